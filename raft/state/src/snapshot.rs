@@ -10,6 +10,7 @@ use crate::entry::Entry;
 use crate::event::Event;
 use crate::keys::{KeyRange, RangeEnd};
 use crate::lease::Lease;
+use crate::resource_entries::ResourceEntries;
 use crate::scalars::Scalars;
 use crate::{Epoch, Revision};
 
@@ -113,6 +114,11 @@ impl Snapshot {
     /// The live entry of a key.
     pub fn get(&self, key: &[u8]) -> Option<&Arc<Entry>> {
         self.partitions.get(partition(key))?.get(key)
+    }
+
+    /// The entries of the resource with this prefix, `/registry/<group>/<resource>/`.
+    pub fn resource(&self, prefix: &[u8]) -> ResourceEntries {
+        ResourceEntries(self.partitions.get(prefix).cloned().unwrap_or_default())
     }
 
     /// The lease with this id.
