@@ -1,0 +1,65 @@
+//! Indexes over resources that are brought up to date when they are read.
+//!
+//! The reader brings a snapshot, and the index applies its difference from the last one. So an index is never behind its
+//! reader, needs no task, and costs nothing while nobody asks.
+
+use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use raft_state::{Entry, ResourceEntries, Revision, Snapshot};
+
+/// What is derived from the objects of some resources.
+pub(crate) trait Index: Default {
+    /// The key prefixes of these resources.
+    const PREFIXES: &'static [&'static str];
+
+    /// Takes up the creation, change or deletion of an object under one of the prefixes.
+    fn apply(&mut self, prefix: &str, old: Option<&Entry>, new: Option<&Entry>);
+}
+
+/// An index, and the entries that it reflects.
+#[derive(Default)]
+pub(crate) struct LazyIndex<T>(RwLock<State<T>>);
+
+#[derive(Default)]
+struct State<T> {
+    index: T,
+    revision: Revision,
+    /// In the order of the prefixes; empty before the first read.
+    entries: Vec<ResourceEntries>,
+}
+
+impl<T: Index> LazyIndex<T> {
+    /// The index at the snapshot's revision, or a later one. The guard must be dropped before the next call.
+    pub(crate) fn read(&self, snapshot: &Snapshot) -> MappedRwLockReadGuard<'_, T> {
+        let mut state = self.0.read();
+        if state.is_behind(snapshot) {
+            drop(state);
+            let mut writer = self.0.write();
+            if writer.is_behind(snapshot) {
+                writer.catch_up(snapshot);
+            }
+            state = RwLockWriteGuard::downgrade(writer);
+        }
+        RwLockReadGuard::map(state, |state| &state.index)
+    }
+}
+
+impl<T: Index> State<T> {
+    fn is_behind(&self, snapshot: &Snapshot) -> bool {
+        let mut resources = T::PREFIXES.iter().zip(&self.entries);
+        snapshot.revision() > self.revision
+            && (self.entries.is_empty()
+                || resources.any(|(prefix, known)| !snapshot.resource(prefix.as_bytes()).is_same(known)))
+    }
+
+    fn catch_up(&mut self, snapshot: &Snapshot) {
+        self.entries.resize_with(T::PREFIXES.len(), ResourceEntries::default);
+        for (prefix, known) in T::PREFIXES.iter().zip(&mut self.entries) {
+            let current = snapshot.resource(prefix.as_bytes());
+            for (old, new) in current.changes_since(known) {
+                self.index.apply(prefix, old.map(AsRef::as_ref), new.map(AsRef::as_ref));
+            }
+            *known = current;
+        }
+        self.revision = snapshot.revision();
+    }
+}
