@@ -67,7 +67,7 @@ fn validate(object: &Value) -> Causes {
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let shown = |field: &str| match &object["spec"][field] {
         Value::Null => "N/A".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.to_string(),
         number => number.to_string(),
     };
     vec![

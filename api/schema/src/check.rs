@@ -2,7 +2,7 @@
 //! decoder, which clients match on.
 
 use api_kinds::quantity::{QuantityError, canonical};
-use serde_json::{Map, Value};
+use serde_json::{Map, Text, Value};
 
 use crate::Schema;
 use crate::definitions::{Definition, Definitions, Field, Type};
@@ -80,7 +80,7 @@ impl<'a> Checker<'a> {
         for (name, value) in map.iter_mut() {
             let Some(field) = definition.field(name) else {
                 stray = true;
-                self.unknown.push(name.clone());
+                self.unknown.push(name.to_string());
                 continue;
             };
             if value.is_null() {
@@ -186,31 +186,31 @@ fn other<'a>(message: impl Into<String>) -> Mismatch<'a> {
     Mismatch { reason: Reason::Other(message.into()), owner: None, path: Vec::new() }
 }
 
-fn time<'a>(text: &mut String, precision: Precision) -> Result<(), Mismatch<'a>> {
+fn time<'a>(text: &mut Text, precision: Precision) -> Result<(), Mismatch<'a>> {
     if let Some(canonical) = canonical_time(text, precision).map_err(other)? {
-        *text = canonical;
+        *text = canonical.into();
     }
     Ok(())
 }
 
 fn quantity<'a>(value: &mut Value) -> Result<(), Mismatch<'a>> {
     if let Value::Number(number) = value {
-        *value = Value::String(number.to_string());
+        *value = number.to_string().into();
     }
     let Value::String(text) = value else { return Ok(()) };
     // Kubernetes stores what it writes, and reads that again: the family of suffixes may be another then.
     while let Some(canonical) = canonical(text).map_err(|error| other(error.to_string()))? {
-        *text = canonical;
+        *text = canonical.into();
     }
     Ok(())
 }
 
-fn bytes<'a>(text: &mut String) -> Result<(), Mismatch<'a>> {
+fn bytes<'a>(text: &mut Text) -> Result<(), Mismatch<'a>> {
     if let Some(at) = invalid_at(text) {
         return Err(other(format!("illegal base64 data at input byte {at}")));
     }
     if text.contains(['\r', '\n']) {
-        text.retain(|c| c != '\r' && c != '\n');
+        *text = text.replace(['\r', '\n'], "").into();
     }
     Ok(())
 }
@@ -218,8 +218,8 @@ fn bytes<'a>(text: &mut String) -> Result<(), Mismatch<'a>> {
 /// What Go's decoder makes of a null in a list or map.
 fn zero(ty: &Type) -> Value {
     match ty {
-        Type::String | Type::Bytes => Value::String(String::new()),
-        Type::Quantity => Value::String("0".to_owned()),
+        Type::String | Type::Bytes => "".into(),
+        Type::Quantity => "0".into(),
         Type::Boolean => Value::Bool(false),
         Type::Int32 | Type::Int64 | Type::Number | Type::IntOrString => 0.into(),
         Type::List(_) => Value::Array(Vec::new()),

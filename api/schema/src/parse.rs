@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_json::{Map, Number, Value};
+use serde_json::{Map, Number, Text, Value};
 
 use crate::parsed::DEPTH_MAX;
 pub use crate::parsed::{Duplicate, ParseError, Parsed};
@@ -18,8 +18,10 @@ pub fn json(body: &[u8]) -> Result<Parsed, ParseError> {
 }
 
 fn json_with(body: &[u8], mut state: JsonState) -> Result<Parsed, String> {
-    let mut deserializer = serde_json::Deserializer::from_slice(body);
     let explained = |error: serde_json::Error| crate::go::json_error(body).unwrap_or_else(|| error.to_string());
+    // One check of the whole body is cheaper than one for each string.
+    let text = str::from_utf8(body).map_err(|error| explained(serde::de::Error::custom(error)))?;
+    let mut deserializer = serde_json::Deserializer::from_str(text);
     let value = ValueSeed(&mut state).deserialize(&mut deserializer).map_err(explained)?;
     deserializer.end().map_err(explained)?;
     Ok(Parsed { value, duplicates: state.duplicates.into_iter().map(Duplicate::Path).collect() })
@@ -118,11 +120,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-        Ok(Value::String(value.to_owned()))
-    }
-
-    fn visit_string<E>(self, value: String) -> Result<Value, E> {
-        Ok(Value::String(value))
+        Ok(value.into())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
@@ -146,20 +144,16 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
         state.enter::<A::Error>()?;
         let mut map = Map::with_capacity(4);
         let others = state.duplicates.len();
-        while let Some(name) = fields.next_key::<String>()? {
+        while let Some(name) = fields.next_key::<Text>()? {
             let known = state.duplicates.len();
             let value = fields.next_value_seed(ValueSeed(state))?;
             if state.duplicates.len() > known {
                 state.locate(known, |path| join_field(&name, path));
             }
-            match map.entry(name) {
-                serde_json::map::Entry::Vacant(place) => drop(place.insert(value)),
-                serde_json::map::Entry::Occupied(mut place) => {
-                    if !state.duplicates[others..].contains(place.key()) {
-                        state.duplicates.push(place.key().clone());
-                    }
-                    place.insert(value);
-                }
+            if map.insert(name.clone(), value).is_some()
+                && !state.duplicates[others..].iter().any(|known| *known == name)
+            {
+                state.duplicates.push(name.into());
             }
         }
         state.depth -= 1;

@@ -84,7 +84,7 @@ pub fn merge_patch(old: &Value, new: &Value) -> Option<Value> {
     let (Value::Object(before), Value::Object(after)) = (old, new) else {
         return (old != new).then(|| new.clone());
     };
-    let removed = before.keys().filter(|field| !after.contains_key(*field)).map(|field| (field.clone(), Value::Null));
+    let removed = before.keys().filter(|field| !after.contains_key(field)).map(|field| (field.clone(), Value::Null));
     let changed = after.iter().filter_map(|(field, value)| {
         let patch = before.get(field).map_or_else(|| Some(value.clone()), |old| merge_patch(old, value))?;
         Some((field.clone(), patch))

@@ -160,7 +160,7 @@ fn take_annotations(object: &mut Value) -> Map<String, Value> {
     let Some(metadata) = part(object, "metadata") else { return Map::new() };
     let Some(all) = metadata.get_mut("annotations").and_then(Value::as_object_mut) else { return Map::new() };
     let taken: Map<String, Value> =
-        ANNOTATIONS.iter().filter_map(|name| Some(((*name).to_owned(), all.shift_remove(*name)?))).collect();
+        ANNOTATIONS.iter().filter_map(|name| Some(((*name).to_owned(), all.shift_remove(name)?))).collect();
     if all.is_empty() && !taken.is_empty() {
         remove(metadata, "annotations");
     }
@@ -240,7 +240,7 @@ fn convert(metric: &Value, fill: impl Fn(&Value, &mut Map<String, Value>, &[(&st
 fn renamed(value: Value, first: fn(&char) -> char) -> Value {
     match value {
         Value::Object(map) => {
-            let rename = |(name, value): (String, Value)| {
+            let rename = |(name, value): (serde_json::Text, Value)| {
                 let mut letters = name.chars();
                 let name: String = letters.next().iter().map(first).chain(letters).collect();
                 (!value.is_null()).then(|| (name, renamed(value, first)))

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::{Map, Value};
+use serde_json::{Map, Text, Value};
 
 /// Decodes an object; each list in it is `null`. `None` when the bytes are no JSON.
 pub(crate) fn decode_without_lists(bytes: &[u8]) -> Option<Value> {
@@ -30,7 +30,7 @@ impl<'de> Visitor<'de> for WithoutListsVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<WithoutLists, A::Error> {
         let mut object = Map::new();
-        while let Some((name, WithoutLists(value))) = access.next_entry()? {
+        while let Some((name, WithoutLists(value))) = access.next_entry::<Text, _>()? {
             object.insert(name, value);
         }
         Ok(WithoutLists(object.into()))

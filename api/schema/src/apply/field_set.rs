@@ -201,7 +201,7 @@ impl Serialize for Leaf {
 pub(super) fn canonical(fields: &Value) -> Option<Value> {
     let mut map = Map::new();
     for (element, child) in fields.as_object()? {
-        let element = if element == "." { element.clone() } else { path_element::canonical(element)? };
+        let element = if element == "." { element.to_string() } else { path_element::canonical(element)? };
         map.insert(element, canonical(child)?);
     }
     Some(Value::Object(map))

@@ -212,7 +212,7 @@ fn to_value(entry: &Entry<'_>) -> Value {
     let mut map = Map::with_capacity(7);
     let mut put = |name: &str, text: &str| {
         if !text.is_empty() {
-            map.insert(name.to_owned(), Value::String(text.to_owned()));
+            map.insert(name.to_owned(), text.into());
         }
     };
     put("manager", &entry.manager);
@@ -222,7 +222,7 @@ fn to_value(entry: &Entry<'_>) -> Value {
     put("fieldsType", "FieldsV1");
     map.insert("fieldsV1".to_owned(), entry.fields.to_value());
     if !entry.subresource.is_empty() {
-        map.insert("subresource".to_owned(), Value::String(entry.subresource.clone().into_owned()));
+        map.insert("subresource".to_owned(), entry.subresource.as_ref().into());
     }
     Value::Object(map)
 }

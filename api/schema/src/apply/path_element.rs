@@ -84,7 +84,7 @@ pub(super) fn canonical(element: &str) -> Option<String> {
         "f:" => Some(element.to_owned()),
         "k:" => {
             let keys: Map<String, Value> = serde_json::from_str(rest).ok()?;
-            let mut sorted: Vec<(&String, &Value)> = keys.iter().collect();
+            let mut sorted: Vec<_> = keys.iter().collect();
             sorted.sort_unstable_by_key(|(name, _)| *name);
             let parts: Vec<String> =
                 sorted.iter().map(|(name, value)| format!("{}:{value}", Value::from(name.as_str()))).collect();

@@ -129,8 +129,8 @@ fn element(field: &Field, at: usize, item: &Value) -> Result<String, String> {
     Err(why.to_owned())
 }
 
-fn by_name(map: &Map<String, Value>) -> Vec<(&String, &Value)> {
-    let mut fields: Vec<(&String, &Value)> = map.iter().collect();
+fn by_name(map: &Map<String, Value>) -> Vec<(&serde_json::Text, &Value)> {
+    let mut fields: Vec<_> = map.iter().collect();
     fields.sort_unstable_by_key(|(name, _)| *name);
     fields
 }

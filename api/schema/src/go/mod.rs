@@ -69,7 +69,7 @@ pub fn type_of(value: &Value) -> &'static str {
 pub fn text_of(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.to_string(),
         Value::Array(items) => format!("[{}]", items.iter().map(text_of).collect::<Vec<_>>().join(" ")),
         Value::Object(map) => {
             let mut entries: Vec<String> =

@@ -137,7 +137,7 @@ pub(super) fn encode(document: &Value) -> Vec<u8> {
 
 fn write(message: &Message, object: &Map<String, Value>, out: &mut Vec<u8>) {
     for (name, number, shape) in message.fields {
-        if let Some(value) = object.get(*name) {
+        if let Some(value) = object.get(name) {
             put(*number, shape, value, out);
         }
     }

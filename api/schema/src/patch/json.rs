@@ -22,9 +22,8 @@ pub fn apply(target: &mut Value, patch: &Value) -> Result<(), PatchError> {
     if operations.len() > OPERATIONS_MAX {
         return Err(PatchError::TooLarge { max: OPERATIONS_MAX, found: operations.len() });
     }
-    let patch: json_patch::Patch =
-        serde_json::from_value(patch.clone()).map_err(|error| PatchError::DoesNotApply(error.to_string()))?;
-    json_patch::patch(target, &patch).map_err(|error| PatchError::DoesNotApply(error.to_string()))
+    *target = serde_json::patched(target, patch).map_err(|error| PatchError::DoesNotApply(error.to_string()))?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn merged_lists_are_in_the_clients_order() {
-        let list = |text: &str| text.chars().map(|c| Value::String(c.to_string())).collect::<Vec<_>>();
+        let list = |text: &str| text.chars().map(|c| Value::from(c.to_string())).collect::<Vec<_>>();
         let check = |merged: &str, wanted: &str, before: &str, expected: &str| {
             assert_eq!(
                 normalize(list(merged), &list(wanted), &list(before), None),

@@ -65,7 +65,7 @@ impl<'a> Merge<'a> {
             } else if change.is_null() {
                 target.shift_remove(&name);
             } else {
-                self.member(definition, target, name, change)?;
+                self.member(definition, target, name.into(), change)?;
             }
         }
         Ok(())
@@ -78,7 +78,7 @@ impl<'a> Merge<'a> {
         target: &mut Map<String, Value>,
         patch: &mut Map<String, Value>,
     ) -> Result<(), PatchError> {
-        let directives: Vec<String> = patch.keys().filter(|name| name.starts_with(ORDER)).cloned().collect();
+        let directives: Vec<_> = patch.keys().filter(|name| name.starts_with(ORDER)).cloned().collect();
         for directive in directives {
             let Some(Value::Array(order)) = patch.shift_remove(&directive) else {
                 return Err(PatchError::Malformed("invalid patch format of setElementOrder list".to_owned()));

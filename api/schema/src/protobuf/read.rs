@@ -64,9 +64,9 @@ impl Reader {
         }
         for slot in slots.iter().filter(|slot| slot.shown_empty && !slot.pointer) {
             if let Some(empty) = empty(&slot.ty)
-                && !into.contains_key(&*slot.name)
+                && !into.contains_key(&slot.name)
             {
-                into.insert(slot.name.clone().into(), empty);
+                into.insert(&*slot.name, empty);
             }
         }
         Ok(())
@@ -100,7 +100,7 @@ impl Reader {
                 let value = self.value(ty, piece, depth)?;
                 let hidden = !slot.pointer && !slot.shown_empty && empty(ty).is_some_and(|empty| empty == value);
                 if !hidden && !value.is_null() {
-                    into.insert(slot.name.clone().into(), value);
+                    into.insert(&*slot.name, value);
                 }
                 Ok(())
             }

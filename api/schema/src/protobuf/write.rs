@@ -96,7 +96,7 @@ fn write(messages: &Messages, index: usize, map: &Map<String, Value>, out: &mut 
             }
             continue;
         }
-        match (&slot.ty, map.get(&*slot.name)) {
+        match (&slot.ty, map.get(&slot.name)) {
             (_, None) => {}
             (Type::List(item), Some(Value::Array(items))) if !slot.wrapped => {
                 for value in items {

@@ -138,7 +138,7 @@ impl Resolved<'_> {
                 Some(number) => Value::Number(number),
                 None => return Err(format!("unsupported value: {}", self.in_go())),
             },
-            Self::Text(text) => Value::String(text.into_owned()),
+            Self::Text(text) => text.into(),
         })
     }
 
