@@ -22,22 +22,27 @@ pub enum Feature {
     EtcdUsers = 3,
     /// Tokens of ServiceAccounts are signed with ES256, and name configured issuers.
     SharedTokens = 4,
+    /// One command writes an object and the quotas that it is charged to.
+    AtomicObjects = 5,
 }
 
 /// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::SharedTokens as u32;
+pub const FEATURE_LEVEL: u32 = Feature::AtomicObjects as u32;
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]
 pub struct FeatureLevels {
     own: u32,
     cluster: AtomicU32,
+    /// The highest level that the cluster has had since this member started.
+    reached: AtomicU32,
 }
 
 impl FeatureLevels {
     /// `own` is the level of this member. The cluster's counts as the lowest until it is known.
     pub(crate) fn new(own: u32) -> Self {
-        Self { own: own.clamp(Feature::Plain as u32, FEATURE_LEVEL), cluster: AtomicU32::new(Feature::Plain as u32) }
+        let first = Feature::Plain as u32;
+        Self { own: own.clamp(first, FEATURE_LEVEL), cluster: AtomicU32::new(first), reached: AtomicU32::new(first) }
     }
 
     /// The level of this member.
@@ -55,6 +60,12 @@ impl FeatureLevels {
         self.cluster() >= feature as u32
     }
 
+    /// Whether all members could read this format at some time since this one started. Unlike [`FeatureLevels::allow`] it
+    /// stays true under a new leader that has never heard the old one.
+    pub fn have_reached(&self, feature: Feature) -> bool {
+        self.reached.load(Ordering::Relaxed).min(self.own) >= feature as u32
+    }
+
     /// At the leader: sets the cluster's level from what each other member reported last; `None` for one that never
     /// did.
     pub(crate) fn set_lowest(&self, others: &BTreeMap<u64, Option<u32>>) {
@@ -64,6 +75,7 @@ impl FeatureLevels {
     /// Sets the cluster's level.
     pub(crate) fn set_cluster(&self, level: u32) {
         let level = level.max(Feature::Plain as u32);
+        self.reached.fetch_max(level, Ordering::Relaxed);
         let before = self.cluster.swap(level, Ordering::Relaxed);
         if before != level {
             tracing::debug!(before, level, "the cluster works at another level");
@@ -104,6 +116,7 @@ mod tests {
         assert!(levels.allow(Feature::CompressedEntries));
         levels.set_cluster(0);
         assert_eq!(levels.cluster(), 1);
+        assert!(levels.have_reached(Feature::AtomicObjects));
         assert_eq!((FeatureLevels::new(0).own(), FeatureLevels::new(99).own()), (1, FEATURE_LEVEL));
     }
 }

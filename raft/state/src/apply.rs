@@ -143,6 +143,7 @@ impl State {
     fn apply_one(&mut self, command: &Command, applied: &mut ApplyResult) -> Outcome {
         let outcome = match command {
             Command::Object(command) => self.object(command, applied),
+            Command::Objects(commands) => self.objects(commands, applied),
             Command::EtcdTxn(txn) => self.txn(txn, applied),
             // Builds of level 2 refuse negative ids in this command, and replicas must agree.
             Command::LeaseGrant { id, .. } if *id < 0 => Err(Refusal::BadLease),
@@ -186,6 +187,17 @@ impl State {
             Action::Delete => self.delete(&mut change, live.ok_or(Refusal::NotFound)?),
         }
         Ok(Outcome::Done { revision: self.commit(change, applied) })
+    }
+
+    fn objects(&mut self, commands: &[ObjectCommand], applied: &mut ApplyResult) -> Result<Outcome, Refusal> {
+        let (before, events, records) = (self.live.clone(), applied.events.len(), applied.delta.records.len());
+        let outcomes: Result<Vec<_>, _> = commands.iter().map(|command| self.object(command, applied)).collect();
+        if outcomes.is_err() {
+            self.live = before;
+            applied.events.truncate(events);
+            applied.delta.records.truncate(records);
+        }
+        outcomes?.into_iter().next().ok_or(Refusal::NotFound)
     }
 
     fn check_epoch(&self, epoch: Option<Epoch>) -> Result<(), Refusal> {

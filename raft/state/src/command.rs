@@ -86,6 +86,9 @@ pub enum Command {
         /// Time to live, seconds.
         ttl_s: i64,
     },
+    /// Write objects of different keys if the preconditions of all hold, else none: an object and the quotas that it is charged
+    /// to. Each takes a revision of its own, in order; the outcome names that of the first. Builds of level 4 cannot read it.
+    Objects(Vec<ObjectCommand>),
 }
 
 /// A conditional write of one key. It touches no other key, so that a watch cut after any event resumes without a gap.
