@@ -8,7 +8,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(["peer.proto", "backup.proto", "otlp.proto"].iter().chain(&etcd), ["proto"])?;
     tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;
     let mut descriptors = protox::compile(
-        ["trireme/v1/store.proto", "trireme/v1/maintenance.proto", "trireme/v1/cluster.proto"],
+        [
+            "trireme/v1/store.proto",
+            "trireme/v1/maintenance.proto",
+            "trireme/v1/cluster.proto",
+            "trireme/v1/objects.proto",
+        ],
         ["proto"],
     )?;
     tonic_prost_build::configure().bytes(".").compile_fds(descriptors.clone())?;
