@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use raft_state::store::Store;
 
+use crate::storage::watch_index::WatchIndex;
 use crate::{Config, Metrics};
 
 /// The API over a store. One a process.
@@ -12,6 +13,7 @@ pub struct Api {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) config: Config,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) watch_index: WatchIndex,
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
 }
@@ -19,7 +21,13 @@ pub struct Api {
 impl Api {
     /// The API over a store.
     pub fn new(store: Arc<dyn Store>, config: Config) -> Arc<Self> {
-        Arc::new(Self { store, config, metrics: Arc::default(), bootstrapped: AtomicBool::new(false) })
+        Arc::new(Self {
+            store,
+            config,
+            metrics: Arc::default(),
+            watch_index: WatchIndex::default(),
+            bootstrapped: AtomicBool::new(false),
+        })
     }
 
     /// The counters of this member's API.

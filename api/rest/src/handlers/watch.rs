@@ -92,7 +92,11 @@ pub(super) async fn begin(
     }
     list_options::check(query, true)?;
     let (start, initial) = beginning(api, context, query, &filter).await?;
-    let cursor = match api.store.watch(context.prefix().as_bytes(), start) {
+    let cursor = match filter.indexed(context.kind) {
+        Some(term) => api.watch_index.watch(&api.store, context.kind, context.prefix(), term, start),
+        None => api.store.watch(context.prefix().as_bytes(), start),
+    };
+    let cursor = match cursor {
         Ok(cursor) => cursor,
         Err(error) => {
             return Ok(WatchStart::Refused(framed(format.encoding, "ERROR", &Status::watching(&error).to_json())));
@@ -191,6 +195,8 @@ impl Watcher {
                 return None;
             }
             let bookmark_at = if self.bookmarks { self.next_bookmark.min(self.end) } else { self.end };
+            // A watch that waits for events does not lag, however long none is for it.
+            self.open_watch.reached(u64::MAX);
             tokio::select! {
                 biased;
                 batch = self.cursor.next(BATCH) => self.take(batch),

@@ -4,7 +4,7 @@ use api_kinds::Kind;
 use api_schema::{FieldValidation, Schema, check, fill_zero_values};
 use bytes::Bytes;
 use raft_state::{Entry, Keyring, Payload};
-use serde_json::Value;
+use serde_json::{Value, write_string};
 
 use crate::Status;
 
@@ -37,48 +37,41 @@ pub(crate) fn encode_with(kind: &Kind, object: &Value, managers: Option<&[u8]>) 
 
 /// `kind`, `apiVersion` and `metadata` come first.
 fn serialize(kind: &Kind, object: &Value, managers: Option<&[u8]>) -> Result<EncodedObject, Status> {
+    let metadata = object["metadata"].as_object().ok_or_else(|| Status::internal("an object without metadata"))?;
     let mut out = Vec::with_capacity(4096);
-    out.extend_from_slice(
-        format!("{{\"kind\":\"{}\",\"apiVersion\":\"{}\",\"metadata\":", kind.kind, kind.api_version()).as_bytes(),
-    );
-    let splice_at = u32::try_from(out.len() + 1).map_err(Status::internal)?;
-    let write = |out: &mut Vec<u8>, value: &Value| serde_json::to_writer(out, value).map_err(Status::internal);
-    let empty = Value::Null;
-    match object.get("metadata").unwrap_or(&empty) {
-        Value::Object(metadata) => {
-            out.push(b'{');
-            let mut first = true;
-            for (name, value) in metadata.iter().filter(|(name, _)| *name != "resourceVersion") {
-                if !first {
-                    out.push(b',');
-                }
-                first = false;
-                serde_json::to_writer(&mut out, name).map_err(Status::internal)?;
-                out.push(b':');
-                write(&mut out, value)?;
-            }
-            if let Some(managers) = managers {
-                out.extend_from_slice(b",\"managedFields\":");
-                out.extend_from_slice(managers);
-            }
-            out.push(b'}');
-        }
-        _ => return Err(Status::internal("an object without metadata")),
+    let slash = if kind.group.is_empty() { "" } else { "/" };
+    for part in [r#"{"kind":""#, kind.kind, r#"","apiVersion":""#, kind.group, slash, kind.version, r#"","metadata":{"#]
+    {
+        out.extend_from_slice(part.as_bytes());
     }
+    let splice_at = u32::try_from(out.len()).map_err(Status::internal)?;
+    for (name, value) in metadata.iter().filter(|(name, _)| *name != "resourceVersion") {
+        write_field(name, value, &mut out);
+    }
+    if let Some(managers) = managers {
+        out.extend_from_slice(b",\"managedFields\":");
+        out.extend_from_slice(managers);
+    }
+    out.push(b'}');
     for (name, value) in object.as_object().into_iter().flatten() {
-        if matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
-            continue;
+        if !matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
+            write_field(name, value, &mut out);
         }
-        out.push(b',');
-        serde_json::to_writer(&mut out, name).map_err(Status::internal)?;
-        out.push(b':');
-        write(&mut out, value)?;
     }
     out.push(b'}');
     if out.len() > OBJECT_BYTES_MAX {
         return Err(Status::too_large(OBJECT_BYTES_MAX));
     }
     Ok(EncodedObject { json: out.into(), splice_at, served: None })
+}
+
+fn write_field(name: &str, value: &Value, out: &mut Vec<u8>) {
+    if out.last() != Some(&b'{') {
+        out.push(b',');
+    }
+    write_string(name, out);
+    out.push(b':');
+    value.write_to(out);
 }
 
 impl EncodedObject {

@@ -6,4 +6,5 @@ mod partial_decoder;
 pub(crate) mod read;
 pub(crate) mod retry;
 pub(crate) mod selection_predicate;
+pub(crate) mod watch_index;
 pub(crate) mod write;

@@ -16,6 +16,14 @@ pub(crate) struct SelectionPredicate {
     fields: Vec<FieldTerm>,
 }
 
+/// A field by which many watch, each for a value of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum IndexedField {
+    Name,
+    /// One of the kind's selectable fields, by its position.
+    Selectable(usize),
+}
+
 impl SelectionPredicate {
     /// Parses the selectors of a query.
     pub(crate) fn parse(kind: &Kind, labels: Option<&str>, fields: Option<&str>) -> Result<Self, Status> {
@@ -52,28 +60,43 @@ impl SelectionPredicate {
         self
     }
 
-    /// Whether it matches an entry.
+    /// An indexed field, and the value that all matching objects have in it.
+    pub(crate) fn indexed(&self, kind: &Kind) -> Option<(IndexedField, &str)> {
+        self.fields.iter().filter(|term| term.equal && !term.value.is_empty()).find_map(|term| {
+            let field = match term.field.as_str() {
+                "metadata.name" => IndexedField::Name,
+                "spec.nodeName" if kind.stored_as.is_none() => {
+                    IndexedField::Selectable(kind.selectable.iter().position(|(name, _)| *name == term.field)?)
+                }
+                _ => return None,
+            };
+            Some((field, term.value.as_str()))
+        })
+    }
+
+    /// Whether it matches an entry. Selectors of name and namespace read its key alone.
     pub(crate) fn selects(&self, kind: &'static Kind, entry: &Arc<Entry>) -> bool {
         if self.is_empty() {
             return true;
         }
-        let (namespace, name) = address(kind, &entry.key);
-        let forms = forms_of(kind, entry);
+        let forms = || forms_of(kind, entry);
         let field = |term: &FieldTerm| match term.field.as_str() {
-            "metadata.name" => name == term.value,
-            "metadata.namespace" => namespace == term.value,
+            "metadata.name" => address(kind, &entry.key).1 == term.value,
+            "metadata.namespace" => address(kind, &entry.key).0 == term.value,
             field => {
                 let index = kind.selectable.iter().position(|(name, _)| *name == field);
-                index.is_some_and(|i| *forms.fields[i] == *term.value)
+                index.is_some_and(|i| *forms().fields[i] == *term.value)
             }
         };
         self.fields.iter().all(|term| field(term) == term.equal)
-            && self.labels.matches(|key| forms.labels.iter().find(|(k, _)| **k == *key).map(|(_, v)| &**v))
+            && self.labels.matches(|key| forms().labels.iter().find(|(k, _)| **k == *key).map(|(_, v)| &**v))
     }
 }
 
 /// The namespace and name in a key; the namespace is empty for cluster-wide kinds.
 pub(crate) fn address<'a>(kind: &Kind, key: &'a [u8]) -> (&'a str, &'a str) {
-    let rest = key.get(kind.key_prefix().len()..).and_then(|rest| std::str::from_utf8(rest).ok()).unwrap_or_default();
+    // `/registry/<group>/<resource>/` comes first.
+    let rest =
+        key.splitn(5, |byte| *byte == b'/').nth(4).and_then(|rest| str::from_utf8(rest).ok()).unwrap_or_default();
     if kind.namespaced() { rest.split_once('/').unwrap_or(("", rest)) } else { ("", rest) }
 }

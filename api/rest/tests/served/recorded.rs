@@ -51,14 +51,14 @@ fn normalise(value: &mut Value) {
         Value::String(text) => {
             // A difference of two Go structs, for people too.
             if let Some(end) = text.find('\n') {
-                text.truncate(end);
+                *text = text[..end].into();
             }
             let is_age = text.strip_suffix('s').is_some_and(|number| number.parse::<u8>().is_ok());
             let time = text.len() >= 20 && text.as_bytes()[10] == b'T' && text.ends_with('Z');
             if is_age || text.starts_with("10.96.") || (time && !text.starts_with("2020-")) {
-                *text = "now".to_owned();
+                *text = "now".into();
             } else if let Some(at) = text.find("kube-api-access-") {
-                text.truncate(at + "kube-api-access-".len());
+                *text = text[..at + "kube-api-access-".len()].into();
             }
         }
         _ => {}
@@ -70,7 +70,7 @@ fn differences(path: &str, expected: &Value, found: &Value, out: &mut Vec<String
     match (expected, found) {
         (Value::Object(a), Value::Object(b)) => {
             let absent = json!("(absent)");
-            let names: BTreeMap<&String, ()> = a.keys().chain(b.keys()).map(|name| (name, ())).collect();
+            let names: BTreeMap<_, ()> = a.keys().chain(b.keys()).map(|name| (name, ())).collect();
             for name in names.into_keys() {
                 let (a, b) = (a.get(name).unwrap_or(&absent), b.get(name).unwrap_or(&absent));
                 differences(&format!("{path}/{name}"), a, b, out);

@@ -120,3 +120,47 @@ async fn bookmarks_come_each_minute_and_the_end_when_it_is_due() {
     }
     assert_eq!(revisions, [begun + 1, begun + 1], "one after a minute, one at the end");
 }
+
+#[tokio::test]
+async fn a_watch_of_a_node_gets_its_own_pods() {
+    const PODS: &str = "/api/v1/namespaces/default/pods";
+    let server = Server::new().await;
+    let pod = |name: &str, node: &str| json!({"metadata": {"name": name}, "spec": {"nodeName": node, "containers": [{"name": "c", "image": "i"}]}});
+    let of_node = |node: &str| format!("/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3D{node}");
+    let (mut one, mut two) = (server.watch(&of_node("one")).await, server.watch(&of_node("two")).await);
+    for (name, node) in [("a", "one"), ("b", "two"), ("c", "")] {
+        server.post(PODS, &pod(name, node)).await.ok();
+    }
+    assert_eq!(one.names(1).await, ["ADDED a"]);
+    assert_eq!(two.names(1).await, ["ADDED b"]);
+    server
+        .post(&format!("{PODS}/c/binding"), &json!({"metadata": {"name": "c"}, "target": {"name": "two"}}))
+        .await
+        .ok();
+    server.post(PODS, &pod("d", "one")).await.ok();
+    assert_eq!(one.names(1).await, ["ADDED d"]);
+    assert_eq!(two.names(1).await, ["ADDED c"]);
+}
+
+#[tokio::test]
+async fn a_watch_of_a_name_loses_nothing_while_it_is_not_read() {
+    let server = Server::new().await;
+    let first = make(&server, "a").await;
+    let path = format!("{MAPS}?watch=true&fieldSelector=metadata.name%3Da&resourceVersion={first}");
+    let mut watch = server.watch(&path).await;
+    // Rounds below and above what the watch index queues.
+    for (round, changes) in [1, 1, 600, 1, 1, 3].into_iter().enumerate() {
+        make(&server, &format!("other-{round}")).await;
+        for change in 0..changes {
+            let patch = json!({"data": {"k": format!("{round}.{change}")}});
+            server.patch(&format!("{MAPS}/a"), "application/merge-patch+json", &patch).await.ok();
+            tokio::task::yield_now().await;
+        }
+        for change in 0..changes {
+            assert_eq!(watch.next().await.unwrap()["object"]["data"]["k"], format!("{round}.{change}"));
+        }
+    }
+    assert_eq!(server.watch(&path).await.next().await.unwrap()["object"]["data"]["k"], "0.0");
+    server.delete(&format!("{MAPS}/a"), &json!({})).await.ok();
+    assert_eq!(watch.names(1).await, ["DELETED a"]);
+}

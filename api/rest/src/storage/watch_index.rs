@@ -1,0 +1,212 @@
+//! The watch index: watches of one node's pods, or of one name, are looked up by an event instead of each reading every event.
+//!
+//! One dispatcher reads the events of a resource and queues each for the watches of its value. A watch that is behind the
+//! dispatcher, because it began in the past or let its queue overflow, reads the store by itself until it has caught up.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use api_kinds::Kind;
+use parking_lot::Mutex;
+use raft_state::store::{BoxFuture, Cursor, EventBatch, Store, WatchError};
+use raft_state::{Entry, Event, Revision};
+use tokio::sync::Notify;
+
+use super::cached_forms::forms_of;
+use super::selection_predicate::{IndexedField, address};
+
+/// Events that wait for one watch. They keep old versions in memory, which a client that does not read must not do for long.
+const QUEUE_MAX: usize = 256;
+/// Events that are dispatched under one lock.
+const BATCH: usize = 256;
+
+/// The dispatchers of one member, by resource and field. Each lives as long as one of its watches.
+#[derive(Default)]
+pub(crate) struct WatchIndex(Mutex<BTreeMap<(String, IndexedField), Weak<Dispatcher>>>);
+
+impl WatchIndex {
+    /// A cursor over the events of `prefix` above `after` that may leave out those in which `field` neither has nor had `value`.
+    pub(crate) fn watch(
+        &self,
+        store: &Arc<dyn Store>,
+        kind: &'static Kind,
+        prefix: String,
+        (field, value): (IndexedField, &str),
+        after: Revision,
+    ) -> Result<Box<dyn Cursor>, WatchError> {
+        let source = Source::Store(store.watch(prefix.as_bytes(), after)?);
+        let mut dispatchers = self.0.lock();
+        let known = dispatchers.entry((kind.key_prefix(), field)).or_default();
+        let dispatcher = match known.upgrade().filter(|dispatcher| !dispatcher.lock().ended) {
+            Some(dispatcher) => dispatcher,
+            None => start(&**store, kind, field)?,
+        };
+        *known = Arc::downgrade(&dispatcher);
+        let (store, value) = (store.clone(), value.to_owned());
+        Ok(Box::new(IndexedCursor { store, dispatcher, prefix, value, position: after, source }))
+    }
+}
+
+type Dispatcher = Mutex<Queues>;
+
+#[derive(Default)]
+struct Queues {
+    by_value: BTreeMap<String, BTreeMap<u64, Queue>>,
+    last_id: u64,
+    /// Every event up to this revision is queued.
+    progress: Revision,
+    /// The dispatcher's own watch has failed.
+    ended: bool,
+}
+
+struct Queue {
+    events: Vec<Event>,
+    /// Set by an overflow: the revision before the first event that was dropped.
+    overflowed_after: Option<Revision>,
+    changed: Arc<Notify>,
+}
+
+impl Queues {
+    fn push(&mut self, value: &str, event: &Event) {
+        let Some(queues) = self.by_value.get_mut(value) else { return };
+        for queue in queues.values_mut().filter(|queue| queue.overflowed_after.is_none()) {
+            queue.events.push(event.clone());
+            if queue.events.len() > QUEUE_MAX {
+                queue.overflowed_after = Some(std::mem::take(&mut queue.events)[0].revision - 1);
+            }
+            queue.changed.notify_one();
+        }
+    }
+
+    fn end(&mut self) {
+        self.ended = true;
+        self.by_value.values().flat_map(BTreeMap::values).for_each(|queue| queue.changed.notify_one());
+    }
+
+    fn remove(&mut self, value: &str, id: u64) {
+        let Some(queues) = self.by_value.get_mut(value) else { return };
+        queues.remove(&id);
+        if queues.is_empty() {
+            self.by_value.remove(value);
+        }
+    }
+}
+
+fn start(store: &dyn Store, kind: &'static Kind, field: IndexedField) -> Result<Arc<Dispatcher>, WatchError> {
+    let progress = store.snapshot().revision();
+    let cursor = store.watch(kind.key_prefix().as_bytes(), progress)?;
+    let dispatcher = Arc::new(Mutex::new(Queues { progress, ..Queues::default() }));
+    tokio::spawn(dispatch(Arc::downgrade(&dispatcher), cursor, kind, field));
+    Ok(dispatcher)
+}
+
+async fn dispatch(dispatcher: Weak<Dispatcher>, mut cursor: Box<dyn Cursor>, kind: &'static Kind, field: IndexedField) {
+    loop {
+        let batch = cursor.next(BATCH).await;
+        let Some(dispatcher) = dispatcher.upgrade() else { return };
+        let Ok(batch) = batch else { return dispatcher.lock().end() };
+        // Objects are parsed before the lock is taken.
+        let mut routed = Vec::with_capacity(batch.events.len());
+        for event in &batch.events {
+            let before = event.previous.as_ref().map(|entry| value_of(kind, field, entry));
+            let after =
+                (!event.deleted).then(|| value_of(kind, field, &event.entry)).filter(|now| Some(*now) != before);
+            routed.extend(before.into_iter().chain(after).map(|value| (value, event)));
+        }
+        {
+            let mut queues = dispatcher.lock();
+            routed.into_iter().for_each(|(value, event)| queues.push(value, event));
+            queues.progress = batch.progress;
+        }
+        if batch.events.len() >= BATCH {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+fn value_of<'e>(kind: &'static Kind, field: IndexedField, entry: &'e Entry) -> &'e str {
+    match field {
+        IndexedField::Name => address(kind, &entry.key).1,
+        IndexedField::Selectable(index) => &forms_of(kind, entry).fields[index],
+    }
+}
+
+struct IndexedCursor {
+    store: Arc<dyn Store>,
+    dispatcher: Arc<Dispatcher>,
+    prefix: String,
+    value: String,
+    /// Every event up to this revision was taken.
+    position: Revision,
+    source: Source,
+}
+
+enum Source {
+    Store(Box<dyn Cursor>),
+    Queue { id: u64, changed: Arc<Notify> },
+}
+
+impl IndexedCursor {
+    /// Changes from the store to a queue, if the dispatcher has not passed this cursor.
+    fn subscribe(&mut self) {
+        let Source::Store(_) = self.source else { return };
+        let mut queues = self.dispatcher.lock();
+        if queues.ended || queues.progress > self.position {
+            return;
+        }
+        queues.last_id += 1;
+        let (id, changed) = (queues.last_id, Arc::<Notify>::default());
+        let queue = Queue { events: Vec::new(), overflowed_after: None, changed: changed.clone() };
+        queues.by_value.entry(self.value.clone()).or_default().insert(id, queue);
+        self.source = Source::Queue { id, changed };
+    }
+
+    /// Empties this cursor's queue. The flag says whether more will come through it.
+    fn take(&self, id: u64) -> (EventBatch, bool) {
+        let mut queues = self.dispatcher.lock();
+        let (progress, ended) = (queues.progress, queues.ended);
+        let Some(queue) = queues.by_value.get_mut(&self.value).and_then(|queues| queues.get_mut(&id)) else {
+            return (EventBatch::default(), false);
+        };
+        let mut events = std::mem::take(&mut queue.events);
+        events.retain(|event| event.revision > self.position && event.entry.key.starts_with(self.prefix.as_bytes()));
+        let is_open = !ended && queue.overflowed_after.is_none();
+        (EventBatch { events, progress: queue.overflowed_after.unwrap_or(progress) }, is_open)
+    }
+
+    async fn next_batch(&mut self, max: usize) -> Result<EventBatch, WatchError> {
+        loop {
+            self.subscribe();
+            let (id, changed) = match &mut self.source {
+                Source::Store(cursor) => return cursor.next(max).await,
+                Source::Queue { id, changed } => (*id, changed.clone()),
+            };
+            match self.take(id) {
+                (batch, _) if batch.progress > self.position => return Ok(batch),
+                (_, true) => changed.notified().await,
+                (_, false) => {
+                    self.dispatcher.lock().remove(&self.value, id);
+                    self.source = Source::Store(self.store.watch(self.prefix.as_bytes(), self.position)?);
+                }
+            }
+        }
+    }
+}
+
+impl Cursor for IndexedCursor {
+    fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
+        Box::pin(async move {
+            let batch = self.next_batch(max).await?;
+            self.position = batch.progress;
+            Ok(batch)
+        })
+    }
+}
+
+impl Drop for IndexedCursor {
+    fn drop(&mut self) {
+        if let Source::Queue { id, .. } = self.source {
+            self.dispatcher.lock().remove(&self.value, id);
+        }
+    }
+}
