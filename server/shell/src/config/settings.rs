@@ -136,7 +136,7 @@ fn parse(text: impl AsRef<[u8]>) -> Result<BTreeMap<String, Vec<String>>> {
                 Value::Array(items) => items.iter().map(|item| word(&key, item)).collect::<Result<_>>()?,
                 one => vec![word(&key, &one)?],
             };
-            Ok((key, values))
+            Ok((key.to_string(), values))
         })
         .collect()
 }
@@ -147,7 +147,7 @@ fn word(key: &str, value: &Value) -> Result<String> {
         Value::String(text) if ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word)) => {
             Ok(text.to_ascii_lowercase())
         }
-        Value::String(text) => Ok(text.clone()),
+        Value::String(text) => Ok(text.to_string()),
         _ => bail!("{key}: a word, a number or a list of them is expected"),
     }
 }
