@@ -10,7 +10,7 @@ pub(super) fn find<'a>(conditions: &'a [Value], kind: &str) -> Option<&'a Value>
 }
 
 /// The condition `Complete` or `Failed` of a finished Job; `None` for another one.
-pub(in crate::controllers) fn finished(job: &Value) -> Option<&Value> {
+pub(crate) fn finished(job: &Value) -> Option<&Value> {
     let conditions = items(&job["status"], "conditions");
     find(conditions, "Complete").or_else(|| find(conditions, "Failed"))
 }

@@ -21,10 +21,10 @@ mod tracking;
 use api_kinds::batch::job::JOB;
 use serde_json::json;
 
-pub(in crate::controllers) use conditions::finished;
-pub(in crate::controllers) use orphan_pods::CONTROLLER as ORPHAN_PODS;
+pub(crate) use conditions::finished;
+pub(crate) use orphan_pods::CONTROLLER as ORPHAN_PODS;
 
-use crate::controllers::replica_set::wakes_of;
+use crate::controllers::apps::replica_set::wakes_of;
 use crate::objects::{JOB_TRACKING, Meta, Pod};
 use crate::{Change, Controller, Key, Now, Plan, View};
 use backoff::Backoff;
@@ -34,7 +34,7 @@ use pods::PodCounts;
 use results::Results;
 use spec::Job;
 
-pub(in crate::controllers) static CONTROLLER: Controller = Controller::new("job-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("job-controller", wakes, reconcile);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     wakes_of(change, &JOB, |meta| adopters(view, meta))

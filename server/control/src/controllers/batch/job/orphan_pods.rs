@@ -9,8 +9,7 @@ use super::spec::Job;
 use crate::objects::Pod;
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(in crate::controllers) static CONTROLLER: Controller =
-    Controller::new("job-orphan-pod-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("job-orphan-pod-controller", wakes, reconcile);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&POD) {

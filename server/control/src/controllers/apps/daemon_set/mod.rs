@@ -1,0 +1,103 @@
+//! DaemonSets: a pod on every node that would have one.
+
+mod backoff;
+mod manage;
+mod set;
+mod status;
+mod template;
+mod update;
+
+use api_kinds::apps::daemon_set::DAEMON_SET;
+use api_kinds::core::node::NODE;
+use api_kinds::pod::POD;
+use serde_json::Value;
+
+use self::set::{Changes, Places, Set};
+use super::revisions;
+use crate::controllers::ownership::{self, Workload};
+use crate::intent::CREATED_NAME;
+use crate::scheduler::Fit;
+use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("daemonset-controller", wakes, reconcile);
+
+/// Pods made, and pods deleted, at a time (`BurstReplicas`).
+const BURST: usize = 250;
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    if !change.is(&NODE) {
+        return ownership::wakes(view, change, &DAEMON_SET);
+    }
+    let all = view.daemons.iter();
+    let Some(node) = view.nodes.get(&change.key.name) else { return all.map(|(key, _)| key.clone()).collect() };
+    // A node reports again and again: only those have to do with it that have a pod too many there, or too few.
+    let concerned = all.filter(|(key, daemon)| {
+        let Some(uid) = view.meta(&DAEMON_SET, key).map(|meta| &meta.uid) else { return false };
+        let has_pod = view.pods_on(&node.name).any(|pod| pod.meta.controller().is_some_and(|owner| owner.uid == *uid));
+        let misplaced = |set: &Value| set["status"]["numberMisscheduled"].as_i64().unwrap_or(0);
+        match daemon.fit(node) {
+            Fit::Wanted => !has_pod || view.get(&DAEMON_SET, key).is_some_and(|set| misplaced(set) > 0),
+            Fit::Kept | Fit::Unfit => has_pod,
+        }
+    });
+    concerned.map(|(key, _)| key.clone()).collect()
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let mut plan = Plan { observation: now.last.clone(), ..Plan::default() };
+    let Some(workload) = Workload::find(view, &DAEMON_SET, key).filter(|set| !set.meta.deleting) else { return plan };
+    let Some(daemon) = view.daemons.get(key) else { return plan };
+    ownership::claim(view, &workload, |_| true, &mut plan);
+    if !plan.intents.is_empty() {
+        // What is decided about pods is decided about all of them.
+        return plan;
+    }
+    let Some(history) = revisions::history(view, &workload, revisions::POD_LABEL, &mut plan) else { return plan };
+    let min_ready_s = workload.object["spec"]["minReadySeconds"].as_i64().unwrap_or(0);
+    let set = Set { workload, daemon, history, min_ready_s };
+    let mut places = Places::new();
+    // One that has ended and is being deleted takes no place.
+    for pod in view.pods_of(&set.workload.meta.uid).filter(|pod| !(pod.finished() && pod.meta.deleting)) {
+        let node = if pod.node.is_empty() { &pod.meant_for } else { &pod.node };
+        if !node.is_empty() {
+            places.entry(node).or_default().push(pod);
+        }
+    }
+    // Of several on a node the first counts: one that is bound, then the oldest.
+    for pods in places.values_mut() {
+        pods.sort_by_key(|pod| (pod.node.is_empty(), pod.meta.created_us, &pod.meta.name));
+    }
+    let changes = manage::changes(&set, view, &places, now, &mut plan);
+    if changes.is_empty() {
+        carry_out(&set, &update::changes(&set, view, &places, now.wall_us), &mut plan);
+    } else {
+        carry_out(&set, &changes, &mut plan);
+    }
+    forget(&set, &places, &mut plan);
+    status::report(&set, view, &places, now.wall_us, &mut plan);
+    plan
+}
+
+fn carry_out(set: &Set<'_>, changes: &Changes<'_>, plan: &mut Plan) {
+    for node in changes.nodes.iter().take(BURST) {
+        plan.push(template::pod(set, node));
+        plan.push(set.workload.event("Normal", "SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
+    }
+    for meta in changes.pods.iter().take(BURST).map(|pod| &pod.meta) {
+        let deletion = Deletion { uid: Some(meta.uid.clone()), ..Deletion::default() };
+        plan.push(Intent::Delete { target: Target::of(&POD, &meta.namespace, &meta.name), deletion });
+        plan.push(set.workload.event("Normal", "SuccessfulDelete", format!("Deleted pod: {}", meta.name)));
+    }
+}
+
+/// Deletes the earliest revisions beyond the limit, but for those that pods were made of.
+fn forget(set: &Set<'_>, places: &Places<'_>, plan: &mut Plan) {
+    let Some(limit) = revisions::limit(&set.workload) else { return };
+    let earlier = &set.history.revisions[..set.history.newest];
+    let is_used = |hash: Option<&str>| {
+        let mut pods = places.values().flatten();
+        hash.is_some() && pods.any(|pod| pod.meta.labels.get(revisions::POD_LABEL) == hash)
+    };
+    let unused = earlier.iter().filter(|revision| !is_used(revision.meta.labels.get(revisions::POD_LABEL)));
+    revisions::forget(unused, earlier.len().saturating_sub(limit), plan);
+}

@@ -1,0 +1,63 @@
+//! A DaemonSet as the parts of its controller see it, with its pods by node.
+
+use std::collections::BTreeMap;
+
+use crate::controllers::apps::revisions::{self, History};
+use crate::controllers::ownership::Workload;
+use crate::objects::{Pod, amount};
+use crate::scheduler::Daemon;
+
+/// The older count of template changes, on the set and on its pods.
+pub(super) const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
+pub(super) const POD_GENERATION: &str = "pod-template-generation";
+
+/// A DaemonSet.
+pub(super) struct Set<'a> {
+    pub(super) workload: Workload<'a>,
+    pub(super) daemon: &'a Daemon,
+    pub(super) history: History,
+    pub(super) min_ready_s: i64,
+}
+
+/// Pods by the node that they are on, or are meant for.
+pub(super) type Places<'a> = BTreeMap<&'a str, Vec<&'a Pod>>;
+
+/// What is to happen to the pods.
+#[derive(Default)]
+pub(super) struct Changes<'a> {
+    /// Nodes that get one.
+    pub(super) nodes: Vec<&'a str>,
+    /// Pods that go.
+    pub(super) pods: Vec<&'a Pod>,
+}
+
+impl Set<'_> {
+    pub(super) fn is_available(&self, pod: &Pod, now_us: i64) -> bool {
+        pod.ready_since_us.is_some_and(|since| self.min_ready_s == 0 || since + self.min_ready_s * 1_000_000 <= now_us)
+    }
+
+    /// Whether a pod was made of the template in force. Several revisions may hold it, and pods of old say it by number alone.
+    pub(super) fn is_updated(&self, pod: &Pod) -> bool {
+        let annotation = self.workload.object["metadata"]["annotations"][TEMPLATE_GENERATION].as_str();
+        let hash = pod.meta.labels.get(revisions::POD_LABEL);
+        let mut current = self.history.revisions.iter().filter(|revision| revision.is_current);
+        (annotation.is_some() && pod.meta.labels.get(POD_GENERATION) == annotation)
+            || hash.is_some() && current.any(|revision| revision.meta.labels.get(revisions::POD_LABEL) == hash)
+    }
+
+    /// A bound of rolling updates, in pods, when so many nodes are to have one. Shares are rounded up.
+    pub(super) fn bound(&self, name: &str, nodes: usize) -> usize {
+        let strategy = &self.workload.object["spec"]["updateStrategy"];
+        let nodes = i64::try_from(nodes).unwrap_or(i64::MAX);
+        match strategy["type"] == "RollingUpdate" {
+            true => usize::try_from(amount(&strategy["rollingUpdate"][name], nodes, true)).unwrap_or(0),
+            false => 0,
+        }
+    }
+}
+
+impl Changes<'_> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.pods.is_empty()
+    }
+}

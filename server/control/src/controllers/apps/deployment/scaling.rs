@@ -1,0 +1,159 @@
+//! Proportional scaling: a Deployment that is resized while it rolls, or while it is paused, spreads the change over all its
+//! ReplicaSets. To grow the new version alone would hasten a rollout that may be bad.
+
+use std::cmp::Reverse;
+
+use super::{DESIRED, MAX, Version};
+use crate::objects::Deployment;
+
+/// The sizes that all versions are to have because the Deployment was resized since they were, or is paused; `None` when it
+/// rolls on.
+pub(super) fn resized(deployment: &Deployment, versions: &[Version], current: Option<usize>) -> Option<Vec<i64>> {
+    let number = |version: &Version, name: &str| version.set.annotation(name).and_then(|text| text.parse::<i64>().ok());
+    let is_active = |version: &&Version| version.set.replicas > 0;
+    let is_other = |version: &Version| number(version, DESIRED).is_some_and(|desired| desired != deployment.replicas);
+    if !deployment.paused && !versions.iter().filter(is_active).any(is_other) {
+        return None;
+    }
+    if deployment.rolling.is_none() && versions.iter().filter(is_active).count() > 1 {
+        // There is never to be more than one: who goes is up to the strategy.
+        return deployment.paused.then(|| versions.iter().map(|version| version.set.replicas).collect());
+    }
+    let all_told = deployment.object["status"]["replicas"].as_i64().unwrap_or(0);
+    let part = |version: &Version| Part {
+        told: version.set.replicas,
+        active: version.active,
+        before: number(version, MAX).filter(|max| *max > 0).unwrap_or(all_told),
+    };
+    let is_saturated = current.map(|index| &versions[index]).is_some_and(|new| {
+        [Some(new.set.replicas), Some(new.available), number(new, DESIRED)] == [Some(deployment.replicas); 3]
+    });
+    let parts: Vec<Part> = versions.iter().map(part).collect();
+    let surge = deployment.rolling.map_or(0, |bounds| bounds.surge);
+    Some(spread(deployment.replicas, surge, &parts, current, is_saturated))
+}
+
+/// A ReplicaSet.
+#[derive(Clone, Copy, Debug)]
+struct Part {
+    /// Pods that it was told to have.
+    told: i64,
+    /// Pods that it has.
+    active: i64,
+    /// Pods that all of them were allowed when it was sized last.
+    before: i64,
+}
+
+/// The sizes of ReplicaSets, the oldest first.
+fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_saturated: bool) -> Vec<i64> {
+    let mut next: Vec<i64> = parts.iter().map(|part| part.told).collect();
+    let mut order: Vec<usize> = (0..parts.len()).filter(|index| parts[*index].told > 0).collect();
+    match order[..] {
+        [] => {
+            let Some(newest) = current.or(parts.len().checked_sub(1)) else { return next };
+            next[newest] = desired;
+            order.push(newest);
+        }
+        [only] => next[only] = desired,
+        // Only what was adopted can be there beside a version that is complete.
+        _ if is_saturated => {
+            return (0..parts.len()).map(|index| if Some(index) == current { desired } else { 0 }).collect();
+        }
+        _ => {
+            let allowed = if desired > 0 { desired + surge } else { 0 };
+            let change = allowed - next.iter().sum::<i64>();
+            // The largest first. Of equal ones the newer grows first, and the older shrinks first.
+            order.sort_by_key(|index| {
+                let age = i64::try_from(*index).unwrap_or(i64::MAX);
+                (Reverse(parts[*index].told), if change > 0 { -age } else { age })
+            });
+            let mut left = change;
+            for index in &order {
+                let share = share(parts[*index], desired, surge);
+                let share = if change > 0 { share.min(left) } else { share.max(left) };
+                next[*index] += share;
+                left -= share;
+            }
+            // What rounding left over is the largest one's.
+            next[order[0]] = (next[order[0]] + left).max(0);
+        }
+    }
+    // Pods that are still to go count too, until they are gone.
+    let there = |next: &[i64]| next.iter().zip(parts).map(|(next, part)| part.active.max(*next)).sum::<i64>();
+    for index in order.into_iter().rev() {
+        let excess = (there(&next) - desired - surge).max(0);
+        let grown = next[index] - parts[index].told.max(parts[index].active);
+        next[index] -= excess.min(grown.max(0));
+    }
+    next
+}
+
+/// By how much a ReplicaSet changes so that its part of the whole stays what it is.
+fn share(part: Part, desired: i64, surge: i64) -> i64 {
+    match (desired, part.before) {
+        (0, _) => -part.told,
+        (_, ..=0) => 0,
+        (_, before) => {
+            // Rounded; the product of two sizes may not fit.
+            let [told, allowed, before] = [part.told, desired + surge, before].map(i128::from);
+            i64::try_from((2 * told * allowed + before) / (2 * before)).unwrap_or(i64::MAX) - part.told
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What `--replicas` did: from so many with so much surge, to so many with so much.
+    type Scaled = [(i64, i64); 2];
+
+    #[test]
+    fn a_change_is_spread_as_kubernetes_spreads_it() {
+        let check = |[before, (desired, surge)]: Scaled, sizes: &[i64], current, expected: &[i64]| {
+            let part = |told: &i64| Part { told: *told, active: *told, before: before.0 + before.1 };
+            let parts: Vec<Part> = sizes.iter().map(part).collect();
+            let found = spread(desired, surge, &parts, current, false);
+            assert_eq!(found, expected, "{sizes:?} from {before:?} to {desired} and {surge}");
+        };
+        check([(10, 0), (12, 0)], &[10], Some(0), &[12]);
+        check([(10, 0), (5, 0)], &[10], Some(0), &[5]);
+        check([(5, 0), (10, 0)], &[3, 2], Some(1), &[6, 4]);
+        check([(5, 0), (3, 0)], &[3, 2], Some(1), &[2, 1]);
+        check([(9, 0), (4, 0)], &[1, 8], Some(1), &[0, 4]);
+        check([(7, 0), (10, 0)], &[2, 3, 2], Some(2), &[3, 4, 3]);
+        check([(13, 0), (8, 0)], &[3, 8, 2], Some(2), &[2, 5, 1]);
+        // What is left over: to the newest of equal ones, or from the oldest.
+        check([(3, 0), (4, 0)], &[1, 1, 1], Some(2), &[1, 1, 2]);
+        check([(3, 0), (2, 0)], &[1, 1, 1], Some(2), &[0, 1, 1]);
+        // A new template came with the new size: its ReplicaSet is made afterwards.
+        check([(4, 0), (5, 0)], &[2, 2], None, &[2, 3]);
+        check([(10, 0), (14, 0)], &[3, 7], None, &[4, 10]);
+        check([(6, 0), (0, 0)], &[1, 2, 3], Some(2), &[0, 0, 0]);
+        check([(0, 0), (6, 0)], &[0, 0, 0], Some(2), &[0, 0, 6]);
+        check([(10, 2), (20, 2)], &[6, 6], Some(1), &[11, 11]);
+        check([(10, 3), (50, 6)], &[8, 5], Some(1), &[34, 22]);
+        check([(2, 1), (2, 1)], &[1, 2], Some(1), &[1, 2]);
+    }
+
+    #[test]
+    fn a_change_that_was_carried_out_in_part_is_completed() {
+        // The middle one was sized last when the Deployment had three pods.
+        let part = |told, before| Part { told, active: told, before };
+        assert_eq!(spread(5, 0, &[part(1, 5), part(1, 3), part(2, 5)], Some(2), false), [1, 2, 2]);
+    }
+
+    #[test]
+    fn pods_that_are_still_to_go_leave_less_room() {
+        let old = Part { told: 0, active: 2, before: 3 };
+        let new = Part { told: 2, active: 2, before: 3 };
+        assert_eq!(spread(4, 1, &[old, new], Some(1), false), [0, 3]);
+        assert_eq!(spread(1, 1, &[old, new], Some(1), false), [0, 1]);
+    }
+
+    #[test]
+    fn a_complete_version_leaves_nothing_to_others() {
+        let part = |told| Part { told, active: told, before: 3 };
+        assert_eq!(spread(3, 1, &[part(1), part(3)], Some(1), true), [0, 3]);
+    }
+}

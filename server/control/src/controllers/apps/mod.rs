@@ -1,0 +1,8 @@
+//! The controllers of workloads that keep pods running.
+
+pub(super) mod daemon_set;
+pub(super) mod deployment;
+pub(super) mod replica_set;
+pub(super) mod replication_controller;
+mod revisions;
+pub(super) mod stateful_set;

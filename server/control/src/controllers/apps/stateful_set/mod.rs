@@ -1,0 +1,169 @@
+//! StatefulSets: pods that have a name, an order and storage of their own.
+//!
+//! Names make two pods of one ordinal impossible. Each look at a set plans what may happen at once; what has to come afterwards is
+//! planned when that is done and seen.
+
+mod claims;
+mod set;
+mod status;
+mod template;
+mod update;
+
+use api_kinds::apps::stateful_set::STATEFUL_SET;
+use api_kinds::pod::POD;
+use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+use serde_json::json;
+
+use self::set::{Member, POD_INDEX, POD_NAME, Set, is_ready, revision_of};
+use super::revisions::{self, History};
+use crate::controllers::ownership;
+use crate::objects::{Phase, Pod};
+use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("statefulset-controller", wakes, reconcile);
+
+/// Pods made at a time (`MaxBatchSize`).
+const BURST: usize = 500;
+
+const HASH: &str = "controller.kubernetes.io/hash";
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    let mut keys = ownership::wakes(view, change, &STATEFUL_SET);
+    // A pod may wait until the name of another's is free, or the claim of an earlier one gone.
+    let is_pod = change.is(&POD);
+    if change.new.is_none() && (is_pod || change.is(&PERSISTENT_VOLUME_CLAIM)) {
+        let name = &change.key.name;
+        let sets =
+            view.list(&STATEFUL_SET, &change.key.namespace).filter_map(|(key, _)| Some((key, Set::find(view, key)?)));
+        let waiting =
+            sets.filter(|(_, set)| if is_pod { set.ordinal(name).is_some() } else { claims::is_of(set, name) });
+        keys.extend(waiting.map(|(key, _)| key.clone()));
+    }
+    keys
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let now_us = now.wall_us;
+    let mut plan = Plan::default();
+    let Some(set) = Set::find(view, key) else { return plan };
+    ownership::claim(view, &set.workload, |pod| set.ordinal(&pod.meta.name).is_some(), &mut plan);
+    if !plan.intents.is_empty() {
+        // What is decided about pods is decided about all of them.
+        return plan;
+    }
+    let Some(history) = revisions::history(view, &set.workload, HASH, &mut plan) else { return plan };
+    let pods = view.pods_of(&set.workload.meta.uid);
+    let mut members: Vec<Member<'_>> =
+        pods.filter_map(|pod| Some(Member { ordinal: set.ordinal(&pod.meta.name)?, pod })).collect();
+    members.sort_by_key(|member| member.ordinal);
+    let replaced = if set.workload.meta.deleting {
+        0
+    } else {
+        let replaced = advance(view, &set, &history, &members, now_us, &mut plan);
+        forget(&set, &history, &members, &mut plan);
+        replaced
+    };
+    status::report(&set, &history, &members, replaced, now_us, &mut plan);
+    plan
+}
+
+/// Plans what may happen to the pods: first those that are wanted come, then the others go, the last ones first, then old ones are
+/// replaced. In order, each waits for what is before it. How many are replaced.
+fn advance(view: &View, set: &Set<'_>, history: &History, members: &[Member<'_>], now_us: i64, plan: &mut Plan) -> i64 {
+    let (wanted, mut surplus): (Vec<Member<'_>>, Vec<Member<'_>>) =
+        members.iter().copied().partition(|member| set.is_wanted(member.ordinal));
+    let mut pods = wanted.iter().peekable();
+    let mut missing = 0;
+    for ordinal in set.start..set.start + set.replicas {
+        let pod = pods.next_if(|member| member.ordinal == ordinal).map(|member| member.pod);
+        let is_settled = settle(view, set, history, ordinal, pod, now_us, plan);
+        if !is_settled && !set.is_parallel {
+            return 0;
+        }
+        missing += usize::from(pod.is_none());
+        if missing == BURST {
+            break;
+        }
+    }
+    surplus.reverse();
+    let before = plan.intents.len();
+    for member in &surplus {
+        claims::retain(view, set, *member, plan);
+    }
+    // A claim goes with its pod only if it belongs to it before.
+    if plan.intents.len() > before || !scale_down(set, &surplus, now_us, plan) {
+        return 0;
+    }
+    update::replace(set, history, &wanted, now_us, plan)
+}
+
+/// Plans what an ordinal needs; whether it has a pod that serves.
+fn settle(
+    view: &View,
+    set: &Set<'_>,
+    history: &History,
+    ordinal: i64,
+    pod: Option<&Pod>,
+    now_us: i64,
+    plan: &mut Plan,
+) -> bool {
+    let Some(pod) = pod else {
+        let key = Key::new(&set.workload.meta.namespace, set.pod_name(ordinal));
+        let is_taken = view.pods.contains_key(&key);
+        if claims::provide(view, set, ordinal, plan) && !is_taken {
+            plan.push(template::pod(set, history, ordinal));
+            plan.push(set.told("SuccessfulCreate", "Create", ordinal));
+        }
+        return false;
+    };
+    let member = Member { ordinal, pod };
+    if pod.finished() {
+        // Evicted, or ended: a set's pods run for ever, whatever the exit code says.
+        if !pod.meta.deleting {
+            set.delete(member, plan);
+        }
+        return false;
+    }
+    if pod.phase == Phase::Pending {
+        claims::provide(view, set, ordinal, plan);
+    }
+    let serves = is_ready(pod) && set.serves(pod, now_us);
+    if !serves && !set.is_parallel {
+        return false;
+    }
+    claims::retain(view, set, member, plan);
+    if pod.meta.labels.get(POD_NAME) != Some(&pod.meta.name) {
+        let labels = json!({POD_NAME: pod.meta.name, POD_INDEX: ordinal.to_string()});
+        let patch = json!({"metadata": {"uid": pod.meta.uid, "labels": labels}});
+        plan.push(Intent::Patch { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), at: None, patch });
+        plan.push(set.told("SuccessfulUpdate", "Update", ordinal));
+    }
+    serves
+}
+
+/// Plans which pods beyond the wanted ones go, the last ordinal first; whether updates may go on beside that.
+fn scale_down(set: &Set<'_>, surplus: &[Member<'_>], now_us: i64, plan: &mut Plan) -> bool {
+    if set.is_parallel {
+        surplus.iter().filter(|member| !member.pod.meta.deleting).for_each(|member| set.delete(*member, plan));
+        return true;
+    }
+    let Some(last) = surplus.first() else { return true };
+    // All that are wanted serve. One that does not serve goes only if none before it has the same trouble.
+    let first_in_trouble = surplus.iter().rev().find(|member| !set.serves(member.pod, now_us));
+    let serves = is_ready(last.pod) && set.serves(last.pod, now_us);
+    let may_go = serves || first_in_trouble.is_some_and(|member| member.ordinal == last.ordinal);
+    if may_go && !last.pod.meta.deleting {
+        set.delete(*last, plan);
+    }
+    false
+}
+
+/// Deletes the earliest revisions that no pod was made of, beyond the limit.
+fn forget(set: &Set<'_>, history: &History, members: &[Member<'_>], plan: &mut Plan) {
+    let Some(limit) = revisions::limit(&set.workload) else { return };
+    let current = status::current(set, history);
+    let is_used = |name: &str| name == current || members.iter().any(|member| revision_of(member.pod) == name);
+    let earlier = history.revisions[..history.newest].iter().filter(|revision| !is_used(&revision.meta.name));
+    let excess = earlier.clone().count().saturating_sub(limit);
+    revisions::forget(earlier, excess, plan);
+}

@@ -1,0 +1,99 @@
+//! A StatefulSet as the parts of its controller see it, and its pods.
+
+use api_kinds::apps::stateful_set::STATEFUL_SET;
+use api_kinds::pod::POD;
+use serde_json::Value;
+
+use crate::controllers::apps::revisions;
+use crate::controllers::ownership::Workload;
+use crate::objects::{Phase, Pod};
+use crate::{Deletion, Intent, Key, Plan, Target, View};
+
+pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+pub(super) const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
+
+/// A StatefulSet.
+pub(super) struct Set<'a> {
+    pub(super) workload: Workload<'a>,
+    pub(super) replicas: i64,
+    /// The first ordinal.
+    pub(super) start: i64,
+    /// Whether pods come and go without regard to each other (`podManagementPolicy: Parallel`).
+    pub(super) is_parallel: bool,
+    pub(super) min_ready_s: i64,
+}
+
+/// A pod of the set.
+#[derive(Clone, Copy)]
+pub(super) struct Member<'a> {
+    pub(super) ordinal: i64,
+    pub(super) pod: &'a Pod,
+}
+
+impl<'a> Set<'a> {
+    pub(super) fn find(view: &'a View, key: &Key) -> Option<Self> {
+        let workload = Workload::find(view, &STATEFUL_SET, key)?;
+        let spec = &workload.object["spec"];
+        Some(Self {
+            replicas: spec["replicas"].as_i64().unwrap_or(1),
+            start: spec["ordinals"]["start"].as_i64().unwrap_or(0),
+            is_parallel: spec["podManagementPolicy"] == "Parallel",
+            min_ready_s: spec["minReadySeconds"].as_i64().unwrap_or(0),
+            workload,
+        })
+    }
+
+    pub(super) fn spec(&self) -> &'a Value {
+        &self.workload.object["spec"]
+    }
+
+    pub(super) fn name(&self) -> &'a str {
+        &self.workload.meta.name
+    }
+
+    pub(super) fn pod_name(&self, ordinal: i64) -> String {
+        format!("{}-{ordinal}", self.name())
+    }
+
+    /// The ordinal of a pod by its name; `None` when it is no name of this set's.
+    pub(super) fn ordinal(&self, pod: &str) -> Option<i64> {
+        let ordinal = pod.strip_prefix(self.name())?.strip_prefix('-')?.parse().ok()?;
+        (self.pod_name(ordinal) == pod).then_some(ordinal)
+    }
+
+    /// Whether an ordinal is to have a pod.
+    pub(super) fn is_wanted(&self, ordinal: i64) -> bool {
+        (self.start..self.start + self.replicas).contains(&ordinal)
+    }
+
+    /// Tells of something done to the pod of an ordinal.
+    pub(super) fn told(&self, reason: &'static str, verb: &str, ordinal: i64) -> Intent {
+        let message = format!("{verb} Pod {} in StatefulSet {} successful", self.pod_name(ordinal), self.name());
+        self.workload.event("Normal", reason, message)
+    }
+
+    pub(super) fn delete(&self, member: Member<'_>, plan: &mut Plan) {
+        let meta = &member.pod.meta;
+        let deletion = Deletion { uid: Some(meta.uid.clone()), ..Deletion::default() };
+        plan.push(Intent::Delete { target: Target::of(&POD, &meta.namespace, &meta.name), deletion });
+        plan.push(self.told("SuccessfulDelete", "Delete", member.ordinal));
+    }
+
+    pub(super) fn is_available(&self, pod: &Pod, now_us: i64) -> bool {
+        pod.ready_since_us.is_some_and(|since| self.min_ready_s == 0 || since + self.min_ready_s * 1_000_000 <= now_us)
+    }
+
+    /// Whether a pod serves, and is to go on.
+    pub(super) fn serves(&self, pod: &Pod, now_us: i64) -> bool {
+        self.is_available(pod, now_us) && !pod.meta.deleting
+    }
+}
+
+pub(super) fn is_ready(pod: &Pod) -> bool {
+    pod.phase == Phase::Running && pod.ready_since_us.is_some()
+}
+
+/// The name of the revision that a pod was made of.
+pub(super) fn revision_of(pod: &Pod) -> &str {
+    pod.meta.labels.get(revisions::POD_LABEL).unwrap_or_default()
+}

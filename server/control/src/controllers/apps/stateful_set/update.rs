@@ -1,0 +1,44 @@
+//! Rolling updates: which pods of an earlier revision make room for one of the newest, the last ordinal first.
+
+use serde_json::Value;
+
+use super::set::{Member, Set, revision_of};
+use crate::Plan;
+use crate::controllers::apps::revisions::History;
+use crate::objects::{Pod, amount};
+
+/// Plans which pods are replaced, within `maxUnavailable` and down to the partition; how many that are.
+pub(super) fn replace(set: &Set<'_>, history: &History, wanted: &[Member<'_>], now_us: i64, plan: &mut Plan) -> i64 {
+    let strategy = &set.spec()["updateStrategy"];
+    if strategy["type"] != "RollingUpdate" {
+        return 0;
+    }
+    let rolling = &strategy["rollingUpdate"];
+    let partition = set.start + rolling["partition"].as_i64().unwrap_or(0);
+    let newest = &history.newest().meta.name;
+    let serves = |pod: &Pod| set.serves(pod, now_us);
+    let serving = wanted.iter().filter(|member| serves(member.pod)).count();
+    let unavailable = usize::try_from(set.replicas).unwrap_or(0).saturating_sub(serving);
+    let unavailable_max = match &rolling["maxUnavailable"] {
+        Value::Null => 1,
+        // A small share may round to nothing; then nothing would ever move.
+        value => usize::try_from(amount(value, set.replicas, false).max(1)).unwrap_or(1),
+    };
+    let mut room = unavailable_max.saturating_sub(unavailable);
+    // Of pods that have ended another is made anyway.
+    let is_old =
+        |member: &Member<'_>| revision_of(member.pod) != newest && !member.pod.meta.deleting && !member.pod.finished();
+    let updated = wanted.iter().rev().take_while(|member| member.ordinal >= partition);
+    let mut replaced = 0;
+    for member in updated.filter(|member| is_old(member)) {
+        // Without an order, one that does not serve costs nothing, and may never serve.
+        let is_free = set.is_parallel && !serves(member.pod);
+        if !is_free && room == 0 {
+            continue;
+        }
+        room -= usize::from(!is_free);
+        set.delete(*member, plan);
+        replaced += 1;
+    }
+    replaced
+}

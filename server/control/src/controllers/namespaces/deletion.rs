@@ -1,0 +1,109 @@
+//! A namespace that is being deleted loses its content, then itself. While it waits, its conditions say what for.
+
+use api_kinds::core::event::EVENT;
+use api_kinds::core::namespace::NAMESPACE;
+use api_kinds::pod::POD;
+use serde_json::{Value, json};
+
+use super::conditions::conditions;
+use crate::objects::Meta;
+use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("namespace-controller", wakes, reconcile);
+
+/// Deletes planned at a time.
+const DELETES_MAX: usize = 500;
+
+/// Between two looks at all that is left, once all of it has been told to go: whatever goes wakes the namespace, and there may
+/// be very much.
+const LOOK_EVERY_US: i64 = 1_000_000;
+
+/// What this controller takes off the finalizers of a namespace's spec.
+const FINALIZER: &str = "kubernetes";
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    if change.is(&NAMESPACE) {
+        return vec![change.key.clone()];
+    }
+    if view.is_terminating(&change.key.namespace) { vec![Key::new("", &change.key.namespace)] } else { Vec::new() }
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let mut plan = Plan::default();
+    let Some(namespace) = view.get(&NAMESPACE, key).filter(|_| view.is_terminating(&key.name)) else { return plan };
+    if view.is_empty_namespace(&key.name) {
+        finish(view, key, namespace, now, &mut plan);
+        return plan;
+    }
+    // Pods go first: until they have ended they may need the rest, policies and secrets above all.
+    let has_pods = view.pods_in(&key.name).next().is_some();
+    let told = if has_pods { "pods were told to go" } else { "all was told to go" };
+    let waiting = now.last.as_ref().filter(|last| last.what == told);
+    if let Some((last, look_at)) = waiting.and_then(|last| Some((last, now.until(last, LOOK_EVERY_US)?))) {
+        // Nothing new can come but Events, which tell how the end comes about.
+        let events = view.events.range(Key::new(&key.name, "")..).take_while(|(event, _)| event.namespace == key.name);
+        for (event, _) in events.filter(|_| !has_pods).take(DELETES_MAX) {
+            plan.push(delete(Target::of(&EVENT, &event.namespace, &event.name), None));
+        }
+        plan.again_at(look_at);
+        plan.observation = Some(last.clone());
+        return plan;
+    }
+    for ((id, content), entry) in view.in_namespace(&key.name) {
+        if has_pods && !std::ptr::eq(id.kind(), &POD) {
+            continue;
+        }
+        let Some(meta) = Meta::read_bytes(&entry.value, entry.mod_revision) else { continue };
+        // What is going already goes by itself: pods by their nodes, others when their finalizers are done. But nothing here has
+        // to wait for dependents, or to leave any behind.
+        if meta.deleting && !meta.awaits_collector() {
+            continue;
+        }
+        plan.push(delete(Target::of(id.kind(), &content.namespace, &content.name), Some(meta.uid)));
+        if plan.intents.len() == DELETES_MAX {
+            break;
+        }
+    }
+    let mut observation = now.observe(if plan.intents.is_empty() { told } else { "being told to go" }.to_owned());
+    if now.until(&observation, LOOK_EVERY_US).is_none() {
+        report(view, key, namespace, now, &mut plan);
+        observation.since_us = now.steady_us;
+    }
+    plan.again_at(now.wall_us.saturating_add(LOOK_EVERY_US));
+    plan.observation = Some(observation);
+    plan
+}
+
+fn delete(target: Target, uid: Option<String>) -> Intent {
+    Intent::Delete { target, deletion: Deletion { uid, propagation: Some("Background"), ..Deletion::default() } }
+}
+
+/// Nothing is left: the namespace goes, unless others still hold it.
+fn finish(view: &View, key: &Key, namespace: &Value, now: &Now, plan: &mut Plan) {
+    let finalizers: Vec<String> = namespace["spec"]["finalizers"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|name| name.as_str().map(str::to_owned))
+        .collect();
+    let others: Vec<String> = finalizers.iter().filter(|name| *name != FINALIZER).cloned().collect();
+    let is_held = !others.is_empty() || view.meta(&NAMESPACE, key).is_some_and(|meta| !meta.finalizers.is_empty());
+    if is_held {
+        report(view, key, namespace, now, plan);
+    }
+    if others.len() < finalizers.len() {
+        plan.push(Intent::Finalize { target: Target::of(&NAMESPACE, "", &key.name), finalizers: others });
+    }
+}
+
+/// Says in the namespace's status what it waits for, if that is new.
+fn report(view: &View, key: &Key, namespace: &Value, now: &Now, plan: &mut Plan) {
+    let all = conditions(view, &key.name, namespace, now.wall_us);
+    if namespace["status"]["conditions"] != all {
+        plan.push(Intent::PatchStatus {
+            target: Target::of(&NAMESPACE, "", &key.name),
+            at: None,
+            patch: json!({"metadata": {"uid": namespace["metadata"]["uid"]}, "status": {"conditions": all}}),
+        });
+    }
+}

@@ -1,0 +1,5 @@
+//! The controllers of nodes, and of the pods on nodes that fail.
+
+pub(super) mod lifecycle;
+pub(super) mod pod_gc;
+pub(super) mod taint_eviction;
