@@ -1,52 +1,6 @@
 //! The interface of a controller: the keys that a change affects, and the reconciliation of a key.
 
-use std::sync::Arc;
-
-use api_kinds::Kind;
-
-use crate::objects::Meta;
-use crate::{Now, Plan, View};
-
-/// The key of a controller's queue: namespace and name of an object.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key {
-    /// Namespace; empty for a cluster-wide object.
-    pub namespace: String,
-    /// Name.
-    pub name: String,
-}
-
-impl Key {
-    /// A key.
-    pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
-        Self { namespace: namespace.into(), name: name.into() }
-    }
-}
-
-/// The change of an object.
-#[derive(Clone, Debug)]
-pub struct Change {
-    /// Its kind.
-    pub kind: &'static Kind,
-    /// Its namespace and name.
-    pub key: Key,
-    /// The metadata before; `None` when the object is new.
-    pub old: Option<Arc<Meta>>,
-    /// The metadata after; `None` when the object is deleted.
-    pub new: Option<Arc<Meta>>,
-}
-
-impl Change {
-    /// Whether the object is of a kind.
-    pub fn is(&self, kind: &'static Kind) -> bool {
-        std::ptr::eq(self.kind, kind)
-    }
-
-    /// The metadata before and after, as far as they exist.
-    pub fn both(&self) -> impl Iterator<Item = &Meta> {
-        self.old.iter().chain(&self.new).map(|meta| &**meta)
-    }
-}
+use crate::{Change, Key, Now, Plan, View};
 
 /// A controller: maps a change to keys, and reconciles a key.
 pub struct Controller {
@@ -58,6 +12,8 @@ pub struct Controller {
     pub reconcile: fn(&View, &Key, &Now) -> Plan,
     /// Keys of other controllers whose plans must be carried out, and visible in the view, before this one reconciles a key.
     pub after: fn(&View, &Key) -> Vec<(&'static Controller, Key)>,
+    /// Keys to reconcile at the start of an epoch, beside those that the cached objects wake.
+    pub at_start: fn(&View) -> Vec<Key>,
 }
 
 impl Controller {
@@ -67,6 +23,6 @@ impl Controller {
         wakes: fn(&View, &Change) -> Vec<Key>,
         reconcile: fn(&View, &Key, &Now) -> Plan,
     ) -> Self {
-        Self { name, wakes, reconcile, after: |_, _| Vec::new() }
+        Self { name, wakes, reconcile, after: |_, _| Vec::new(), at_start: |_| Vec::new() }
     }
 }

@@ -1,11 +1,15 @@
 //! Plans: the API requests that a controller wants sent, as values.
 
+use std::any::Any;
 use std::borrow::Cow;
+use std::sync::Arc;
 
+use api_kinds::Kind;
 use raft_state::Revision;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use crate::Observation;
+use crate::objects::{Meta, Object};
+use crate::{Memory, Now, Observation};
 
 /// A placeholder in the message of an event after an [`Intent::Create`], for the name of the created object.
 pub const CREATED_NAME: &str = "{name}";
@@ -19,6 +23,8 @@ pub struct Plan {
     pub again_at_us: Option<i64>,
     /// What the controller observed of the key: the next reconciliation in this epoch gets it as [`crate::Now::last`].
     pub observation: Option<Observation>,
+    /// State for the next reconciliation of the key in this epoch: [`Plan::remember`].
+    pub memory: Option<Memory>,
 }
 
 /// The address of an object.
@@ -36,12 +42,37 @@ pub struct Target {
 
 impl Target {
     /// The address of an object of a kind.
-    pub fn of(kind: &'static api_kinds::Kind, namespace: &str, name: &str) -> Self {
+    pub fn of(kind: &'static Kind, namespace: &str, name: &str) -> Self {
         Self { group: kind.group, plural: kind.plural, namespace: namespace.to_owned(), name: name.to_owned() }
     }
 }
 
 impl Plan {
+    /// A plan of these intents.
+    pub fn of(intents: impl IntoIterator<Item = Intent>) -> Self {
+        Self { intents: intents.into_iter().collect(), ..Self::default() }
+    }
+
+    /// A plan that reports a lasting state by events, unless the last plan reported the same.
+    pub fn report_once(now: &Now, events: impl IntoIterator<Item = Intent>) -> Self {
+        let mut plan = Self::of(events);
+        if !plan.intents.is_empty() {
+            plan.observation = Some(now.observe(format!("{:?}", plan.intents)));
+            plan.intents.retain(|_| plan.observation != now.last);
+        }
+        plan
+    }
+
+    /// Hands state to the next reconciliation of the key ([`Now::recall`]). What a plan does not remember is forgotten.
+    pub fn remember(&mut self, state: impl Any + Send + Sync) {
+        self.memory = Some(Memory(Arc::new(state)));
+    }
+
+    /// Whether it waits for an aggregated API.
+    pub fn reads(&self) -> bool {
+        self.intents.iter().any(|intent| matches!(intent, Intent::Get { .. }))
+    }
+
     /// Adds an intent.
     pub fn push(&mut self, intent: Intent) {
         self.intents.push(intent);
@@ -145,6 +176,24 @@ pub enum Intent {
         /// RFC 7386; `{"status": …}`.
         patch: Value,
     },
+    /// JSON merge patch of another subresource.
+    PatchSubresource {
+        /// The object.
+        target: Target,
+        /// As `scale` or `approval`.
+        subresource: &'static str,
+        /// As in `Patch`.
+        at: Option<Revision>,
+        /// RFC 7386.
+        patch: Value,
+    },
+    /// Send these one after the other, up to the first that fails.
+    InOrder(Vec<Intent>),
+    /// Read from an aggregated API. The next reconciliation finds the result in [`Now::answers`].
+    Get {
+        /// Path and query.
+        path: String,
+    },
     /// Delete an object.
     Delete {
         /// The object.
@@ -190,6 +239,73 @@ pub enum Intent {
     },
 }
 
+impl Intent {
+    /// Merge patch of an object, if it is still as the view has it.
+    pub fn patch(kind: &'static Kind, meta: &Meta, patch: Value) -> Self {
+        Self::Patch { target: Target::of(kind, &meta.namespace, &meta.name), at: Some(meta.revision), patch }
+    }
+
+    /// Merge patch (`{"status": …}`) of an object's status, if the object is still as the view has it.
+    pub fn patch_status(kind: &'static Kind, meta: &Meta, patch: Value) -> Self {
+        Self::PatchStatus { target: Target::of(kind, &meta.namespace, &meta.name), at: Some(meta.revision), patch }
+    }
+
+    /// Deletes an object, if it is still as the view has it.
+    pub fn delete(kind: &'static Kind, meta: &Meta) -> Self {
+        let deletion = Deletion { uid: Some(meta.uid.clone()), at: Some(meta.revision), ..Deletion::default() };
+        Self::Delete { target: Target::of(kind, &meta.namespace, &meta.name), deletion }
+    }
+
+    /// Adds a finalizer that the object lacks.
+    pub fn add_finalizer(kind: &'static Kind, meta: &Meta, name: &str) -> Self {
+        let all: Vec<&str> = meta.finalizers.iter().map(String::as_str).chain([name]).collect();
+        Self::patch(kind, meta, json!({"metadata": {"finalizers": all}}))
+    }
+
+    /// Removes a finalizer.
+    pub fn remove_finalizer(kind: &'static Kind, meta: &Meta, name: &str) -> Self {
+        let others: Vec<&str> = meta.finalizers.iter().map(String::as_str).filter(|own| *own != name).collect();
+        Self::patch(kind, meta, json!({"metadata": {"finalizers": others}}))
+    }
+
+    /// An event of the type Normal.
+    pub fn normal(kind: &'static Kind, meta: &Meta, reason: &'static str, message: impl Into<String>) -> Self {
+        Self::event(kind, meta, "Normal", reason, message.into())
+    }
+
+    /// An event of the type Warning.
+    pub fn warning(kind: &'static Kind, meta: &Meta, reason: &'static str, message: impl Into<String>) -> Self {
+        Self::event(kind, meta, "Warning", reason, message.into())
+    }
+
+    fn event(kind: &'static Kind, meta: &Meta, severity: &'static str, reason: &'static str, message: String) -> Self {
+        let (regarding, api_version) = (Target::of(kind, &meta.namespace, &meta.name), kind.api_version().into());
+        Self::Event { regarding, kind: kind.kind, api_version, uid: meta.uid.clone(), severity, reason, message }
+    }
+}
+
+impl Object<'_> {
+    /// Merge patch, if the object is still as the view has it.
+    pub fn patch(self, patch: Value) -> Intent {
+        Intent::patch(self.kind, self.meta, patch)
+    }
+
+    /// Merges fields into the status, if the object is still as the view has it.
+    pub fn set_status(self, fields: Value) -> Intent {
+        Intent::patch_status(self.kind, self.meta, json!({"status": fields}))
+    }
+
+    /// An event of the type Normal about it.
+    pub fn normal(self, reason: &'static str, message: impl Into<String>) -> Intent {
+        Intent::normal(self.kind, self.meta, reason, message)
+    }
+
+    /// An event of the type Warning about it.
+    pub fn warning(self, reason: &'static str, message: impl Into<String>) -> Intent {
+        Intent::warning(self.kind, self.meta, reason, message)
+    }
+}
+
 /// Options of a delete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deletion {
@@ -205,8 +321,6 @@ pub struct Deletion {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -7,17 +7,21 @@
 //! A controller is one file in `controllers/` and one row in [`controllers::ALL`]; a scheduler plugin one file in
 //! `scheduler/filter/` or `scheduler/score/`.
 
+pub mod change;
 pub mod controller;
 pub mod controllers;
 pub mod intent;
+pub mod key;
 pub mod now;
 pub mod objects;
 pub mod runner;
 pub mod scheduler;
 pub mod view;
 
-pub use controller::{Change, Controller, Key};
+pub use change::Change;
+pub use controller::Controller;
 pub use intent::{Deletion, Intent, Plan, Target};
-pub use now::{Moment, Now, Observation};
+pub use key::Key;
+pub use now::{Answers, Memory, Moment, Now, Observation, Refusal};
 pub use runner::{PendingPlan, Runner};
-pub use view::View;
+pub use view::{Index, View};

@@ -4,6 +4,12 @@
 //! the steady clock. So a jump of the leader's or a node's wall clock does not make a condition older than it is, and a new
 //! leader begins to measure anew.
 
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+
 /// A point in time by both clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moment {
@@ -29,8 +35,30 @@ pub struct Observation {
     pub since_us: i64,
 }
 
-/// The time of a reconciliation, and the last observation of its key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// State that a controller carries from one reconciliation of a key to the next. A new leader starts without it.
+#[derive(Clone, Debug)]
+pub struct Memory(pub(crate) Arc<dyn Any + Send + Sync>);
+
+impl PartialEq for Memory {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+/// A request that the API refused for another reason than a conflict: a quota, a webhook, an invalid template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// `create`, `delete` or `update`.
+    pub verb: &'static str,
+    /// The message of the API's Status.
+    pub message: String,
+}
+
+/// The bodies or errors with which a plan's reads were answered, by path.
+pub type Answers = BTreeMap<String, Result<Value, String>>;
+
+/// The time of a reconciliation, and what the last plan for its key left behind.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Now {
     /// The wall clock, microseconds since the Unix epoch.
     pub wall_us: i64,
@@ -38,9 +66,25 @@ pub struct Now {
     pub steady_us: i64,
     /// The observation of the last plan for this key, in this epoch.
     pub last: Option<Observation>,
+    /// What the last plan remembered.
+    pub memory: Option<Memory>,
+    /// The first request of the last plan that was refused.
+    pub refusal: Option<Refusal>,
+    /// The answers to the reads of the last plan.
+    pub answers: Answers,
 }
 
 impl Now {
+    /// What the last plan remembered, if it is of this type.
+    pub fn recall<T: Any>(&self) -> Option<&T> {
+        self.memory.as_ref()?.0.downcast_ref()
+    }
+
+    /// The message with which a request of the last plan with this verb was refused.
+    pub fn refused(&self, verb: &str) -> Option<&str> {
+        self.refusal.as_ref().filter(|refusal| refusal.verb == verb).map(|refusal| &*refusal.message)
+    }
+
     /// The observation of a condition: the last one if that is equal, else a new one.
     pub fn observe(&self, what: String) -> Observation {
         match &self.last {

@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_state::{Event, Revision, Snapshot};
 
-use crate::controller::{Change, Controller, Key};
 use crate::controllers::ALL;
 use crate::view::ObjectRef;
-use crate::{Moment, Now, Observation, Plan, View};
+use crate::{Answers, Change, Controller, Key, Moment, Now, Plan, Refusal, View};
 
 /// The first backoff after a failure; it doubles with each one, as in Kubernetes' rate-limiting queues.
 const BACKOFF_MIN_US: i64 = 5_000;
@@ -37,12 +36,16 @@ pub struct PendingPlan {
 }
 
 /// The result of carrying out a plan.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct PlanResult {
     /// The highest revision of its writes.
     pub revision: Revision,
     /// Whether a request failed or conflicted.
     pub failed: bool,
+    /// The first request that was refused.
+    pub refusal: Option<Refusal>,
+    /// The answers to its reads.
+    pub answers: Answers,
 }
 
 /// The length of a controller's queue.
@@ -74,8 +77,11 @@ pub struct Runner {
     awaiting: BTreeMap<Item, Revision>,
     /// By the steady clock: a wall clock that jumps neither wakes a key early nor lets it sleep.
     timers: BTreeSet<(i64, Item)>,
+    /// The time of each item in `timers`. The earliest is enough: its reconciliation plans the later ones again.
+    timer_of: BTreeMap<Item, i64>,
     failures: BTreeMap<Item, u32>,
-    observations: BTreeMap<Item, Observation>,
+    /// What the last plan of an item left for the next one.
+    carried: BTreeMap<Item, Now>,
     /// Reconciliations of each controller since the last call of [`Runner::depths`].
     reconciled: Vec<u64>,
     initial_list: InitialList,
@@ -100,8 +106,9 @@ impl Runner {
             blocked: BTreeMap::new(),
             awaiting: BTreeMap::new(),
             timers: BTreeSet::new(),
+            timer_of: BTreeMap::new(),
             failures: BTreeMap::new(),
-            observations: BTreeMap::new(),
+            carried: BTreeMap::new(),
             reconciled: vec![0; ALL.len()],
             initial_list: InitialList::NotStarted,
             has_more: false,
@@ -116,7 +123,12 @@ impl Runner {
     /// Wakes the keys of the next page of objects. Changes since the start of the epoch arrive as events.
     fn list_next_page(&mut self) {
         let after = match &self.initial_list {
-            InitialList::NotStarted => None,
+            InitialList::NotStarted => {
+                for (row, controller) in ALL.iter().enumerate() {
+                    self.ready.extend((controller.at_start)(&self.view).into_iter().map(|key| (row, key)));
+                }
+                None
+            }
             InitialList::After(place) => Some(place),
             InitialList::Done => return,
         };
@@ -161,6 +173,16 @@ impl Runner {
         }
     }
 
+    fn wake_at(&mut self, item: Item, steady_us: i64) {
+        if self.timer_of.get(&item).is_some_and(|planned| *planned <= steady_us) {
+            return;
+        }
+        if let Some(later) = self.timer_of.insert(item.clone(), steady_us) {
+            self.timers.remove(&(later, item.clone()));
+        }
+        self.timers.insert((steady_us, item));
+    }
+
     /// The next plan with requests to send. Keys without any are skipped, up to a limit in one call.
     pub fn next(&mut self, now: Moment) -> Option<PendingPlan> {
         self.list_next_page();
@@ -168,7 +190,8 @@ impl Runner {
             if at > now.steady_us {
                 break;
             }
-            self.timers.remove(&(at, item.clone()));
+            self.timers.pop_first();
+            self.timer_of.remove(&item);
             self.wake(item);
         }
         let mut skipped: Vec<Item> = Vec::new();
@@ -198,7 +221,7 @@ impl Runner {
             self.reconciled[item.0] += 1;
             let plan = self.reconcile(controller, &item, now);
             if let Some(at) = plan.again_at_us {
-                self.timers.insert((now.steady_at(at).max(now.steady_us + 1000), item.clone()));
+                self.wake_at(item.clone(), now.steady_at(at).max(now.steady_us + 1000));
             }
             if plan.intents.is_empty() {
                 self.failures.remove(&item);
@@ -224,15 +247,16 @@ impl Runner {
         others.filter_map(|(other, key)| Some((row(other)?, key))).collect()
     }
 
-    /// Reconciles a key, and stores the observation.
+    /// Reconciles a key, and keeps what the plan leaves for the next one.
     fn reconcile(&mut self, controller: &Controller, item: &Item, now: Moment) -> Plan {
-        let last = self.observations.remove(item);
-        let now = Now { wall_us: now.wall_us, steady_us: now.steady_us, last };
+        let carried = self.carried.remove(item).unwrap_or_default();
+        let now = Now { wall_us: now.wall_us, steady_us: now.steady_us, ..carried };
         let mut plan = (controller.reconcile)(&self.view, &item.1, &now);
         // A terminating namespace refuses creations.
         plan.drop_creations(|target| self.view.is_terminating(&target.namespace));
-        if let Some(observation) = plan.observation.take() {
-            self.observations.insert(item.clone(), observation);
+        let (last, memory) = (plan.observation.take(), plan.memory.take());
+        if last.is_some() || memory.is_some() {
+            self.carried.insert(item.clone(), Now { last, memory, ..Now::default() });
         }
         plan
     }
@@ -245,11 +269,15 @@ impl Runner {
         if done.revision > self.view.revision() {
             self.awaiting.insert(item.clone(), done.revision);
         }
+        if done.refusal.is_some() || !done.answers.is_empty() {
+            let carried = self.carried.entry(item.clone()).or_default();
+            (carried.refusal, carried.answers) = (done.refusal, done.answers);
+        }
         if done.failed {
             let failures = self.failures.entry(item.clone()).or_insert(0);
             let backoff_us = (BACKOFF_MIN_US << (*failures).min(20)).min(BACKOFF_MAX_US);
             *failures += 1;
-            self.timers.insert((steady_us + backoff_us, item));
+            self.wake_at(item, steady_us + backoff_us);
         } else {
             self.failures.remove(&item);
             // A plan may be the first of several steps, and the object may have changed meanwhile.

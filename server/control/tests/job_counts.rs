@@ -142,7 +142,7 @@ impl World {
         let controller = ALL.iter().find(|one| one.name == "job-controller").unwrap();
         let view = View::new(&self.state.snapshot(), String::new());
         let us = self.seconds * 1_000_000;
-        let now = Now { wall_us: us, steady_us: us, last: self.observation.take() };
+        let now = Now { wall_us: us, steady_us: us, last: self.observation.take(), ..Now::default() };
         let plan = (controller.reconcile)(&view, &Key::new("n", "j"), &now);
         let is_lost = self.random.below(5) == 0;
         self.observation = plan.observation.filter(|_| !is_lost);

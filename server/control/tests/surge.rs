@@ -90,7 +90,7 @@ fn rolled_twice() -> (RunnerDriver, PendingPlan) {
 fn pods_in_creation_count_against_the_surge() {
     let (mut driver, making) = rolled_twice();
     // They are made, and the view does not show them yet.
-    driver.runner.done(making.row, making.key, PlanResult { revision: 1_000, failed: false }, NOW.steady_us);
+    driver.runner.done(making.row, making.key, PlanResult { revision: 1_000, ..PlanResult::default() }, NOW.steady_us);
     assert!(plan(&mut driver, "deployment-controller", "d").is_none(), "what was made is still to be seen");
 }
 

@@ -61,7 +61,8 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
             let next = runner.next(executor.moment());
             options.metrics.plan_made(runtime.now().duration_since(start));
             let Some(plan) = next else { break };
-            plans += 1;
+            // Reads do not count: an aggregated API that hangs must not hold up other controllers.
+            plans += usize::from(!plan.plan.reads());
             runtime.spawn(Box::pin(plan_execution::execute_plan(executor.clone(), plan, completions.clone())));
         }
         let busy_us = (runner.is_busy() && plans < PLANS_IN_FLIGHT_MAX).then(|| executor.moment().steady_us);
@@ -86,7 +87,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                 while let Some(completion) = next {
                     match completion {
                         Completion::Plan(row, key, result) => {
-                            plans -= 1;
+                            plans -= usize::from(result.answers.is_empty());
                             runner.done(row, key, result, executor.moment().steady_us);
                         }
                         Completion::Bindings(results) => {

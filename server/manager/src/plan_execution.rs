@@ -7,7 +7,7 @@ use api_rest::{Status, StatusReason};
 use futures::stream::{FuturesUnordered, StreamExt};
 use server_control::intent::CREATED_NAME;
 use server_control::runner::PlanResult;
-use server_control::{Intent, PendingPlan, Target};
+use server_control::{Answers, Intent, PendingPlan, Refusal, Target};
 use tokio::sync::mpsc;
 
 use super::completion::Completion;
@@ -21,16 +21,25 @@ fn address(target: Target) -> Address {
 fn group_events(intents: Vec<Intent>) -> Vec<Vec<Intent>> {
     let mut groups: Vec<Vec<Intent>> = Vec::new();
     for intent in intents {
-        match groups.last_mut() {
-            Some(group) if matches!(intent, Intent::Event { .. }) => group.push(intent),
-            _ => groups.push(vec![intent]),
+        match (groups.last_mut(), intent) {
+            (Some(group), event @ Intent::Event { .. }) => group.push(event),
+            (_, Intent::InOrder(steps)) => groups.push(steps),
+            (_, intent) => groups.push(vec![intent]),
         }
     }
     groups
 }
 
+/// The outcome of a group of intents.
+struct Sent {
+    /// The highest revision of the writes that succeeded.
+    revision: u64,
+    /// The verb and the error of the request that failed.
+    error: Option<(&'static str, Status)>,
+}
+
 /// Sends the intents of a group in order, up to the first error: events report only what succeeded.
-async fn send_group(executor: &Executor, caller: &Caller, component: &str, group: Vec<Intent>) -> Result<u64, Status> {
+async fn send_group(executor: &Executor, caller: &Caller, component: &str, group: Vec<Intent>) -> Sent {
     let mut revision = 0;
     let mut created = None;
     for mut intent in group {
@@ -43,9 +52,24 @@ async fn send_group(executor: &Executor, caller: &Caller, component: &str, group
             }
             _ => {}
         }
-        revision = send(executor, caller, component, intent).await?.max(revision);
+        let verb = match intent {
+            Intent::Create { .. } => "create",
+            Intent::Delete { .. } => "delete",
+            _ => "update",
+        };
+        match send(executor, caller, component, intent).await {
+            Ok(written) => revision = revision.max(written),
+            Err(status) => return Sent { revision, error: Some((verb, status)) },
+        }
     }
-    Ok(revision)
+    Sent { revision, error: None }
+}
+
+/// Sends the reads of a plan.
+async fn read(_executor: &Executor, _caller: &Caller, reads: Vec<Intent>) -> Answers {
+    let paths =
+        reads.into_iter().filter_map(|intent| if let Intent::Get { path } = intent { Some(path) } else { None });
+    paths.map(|path| (path, Err(Status::no_such_path().message))).collect()
 }
 
 /// Carries out a plan, its groups of intents in parallel, and reports the result.
@@ -56,22 +80,22 @@ pub(super) async fn execute_plan(
 ) {
     let start = executor.runtime.now();
     let caller = executor.caller(pending.controller.name);
-    let groups = group_events(pending.plan.intents);
+    let (reads, writes) = pending.plan.intents.into_iter().partition(|intent| matches!(intent, Intent::Get { .. }));
+    let answers = read(&executor, &caller, reads).await;
+    let groups = group_events(writes);
     let mut calls: FuturesUnordered<_> =
         groups.into_iter().map(|group| send_group(&executor, &caller, pending.controller.name, group)).collect();
-    let mut result = PlanResult::default();
+    let mut result = PlanResult { answers, ..PlanResult::default() };
     let mut ended = None;
-    while let Some(outcome) = calls.next().await {
-        match outcome {
-            Ok(revision) => result.revision = result.revision.max(revision),
-            Err(status) => {
-                ended = ended.or_else(|| epoch_end(&status));
-                let class = ErrorClass::of(&status);
-                result.failed |= class != ErrorClass::Obsolete;
-                if class == ErrorClass::Unexpected {
-                    tracing::warn!(controller = pending.controller.name, key = ?pending.key, message = status.message, "a request of a controller was refused");
-                }
-            }
+    while let Some(Sent { revision, error }) = calls.next().await {
+        result.revision = result.revision.max(revision);
+        let Some((verb, status)) = error else { continue };
+        ended = ended.or_else(|| epoch_end(&status));
+        let class = ErrorClass::of(&status);
+        result.failed |= class != ErrorClass::Obsolete;
+        if class == ErrorClass::Unexpected && result.refusal.is_none() {
+            tracing::warn!(controller = pending.controller.name, key = ?pending.key, message = status.message, "a request of a controller was refused");
+            result.refusal = Some(Refusal { verb, message: status.message });
         }
     }
     drop(calls);
@@ -122,6 +146,10 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         Intent::PatchStatus { target, at, patch } => {
             api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at }).await
         }
+        Intent::PatchSubresource { target, subresource, at, patch } => {
+            api.call(caller, &address(target), Verb::Merge { subresource, patch, at }).await
+        }
+        Intent::InOrder(_) | Intent::Get { .. } => Err(Status::internal("a sequence of requests holds writes only")),
         Intent::Delete { target, deletion } => {
             let verb = Verb::Delete {
                 uid: deletion.uid,

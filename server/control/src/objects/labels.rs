@@ -9,6 +9,11 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 pub struct Labels(Box<[(Box<str>, Box<str>)]>);
 
 impl Labels {
+    /// All keys with their values.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (&**key, &**value))
+    }
+
     /// The value of a label.
     pub fn get(&self, key: &str) -> Option<&str> {
         let found = self.0.binary_search_by(|(own, _)| (**own).cmp(key));

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Labels;
+use crate::Key;
 
 /// The finalizer of an object that is deleted with the propagation policy Foreground.
 pub const FOREGROUND: &str = "foregroundDeletion";
@@ -91,6 +92,7 @@ pub(super) struct MetaJson<'a> {
     deletion_timestamp: Option<Cow<'a, str>>,
     #[serde(borrow)]
     creation_timestamp: Option<Cow<'a, str>>,
+    pub(super) deletion_grace_period_seconds: Option<i64>,
     pub(super) annotations: Annotations,
 }
 
@@ -134,6 +136,16 @@ impl Meta {
             deleting: json.deletion_timestamp.is_some(),
             created_us: json.creation_timestamp.as_deref().and_then(time::parse).unwrap_or(0),
         }
+    }
+
+    /// Its namespace and name.
+    pub fn key(&self) -> Key {
+        Key::new(&self.namespace, &self.name)
+    }
+
+    /// Whether its controller has this UID.
+    pub fn is_controlled_by(&self, uid: &str) -> bool {
+        self.controller().is_some_and(|owner| owner.uid == uid)
     }
 
     /// Whether it has a finalizer.

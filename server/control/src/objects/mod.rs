@@ -1,15 +1,21 @@
 //! The fields of API objects that controllers read.
 
+pub mod conditions;
 mod event;
 mod job_pod;
 mod labels;
 mod meta;
+mod object;
 mod pod;
+mod pod_claims;
+pub mod storage;
 mod workload;
 
 pub use event::EventTime;
 pub use job_pod::{JOB_TRACKING, JobPod};
 pub use labels::Labels;
 pub use meta::{FOREGROUND, Meta, ORPHAN, Owner};
+pub use object::Object;
 pub use pod::{NamedPort, Phase, Pod, Toleration};
+pub use pod_claims::PodClaims;
 pub use workload::{Deployment, ReplicaSet, RollingUpdate, amount};

@@ -7,7 +7,9 @@ use api_kinds::time;
 use raft_state::Revision;
 use serde::Deserialize;
 
+use super::pod_claims::{PodClaims, ResourceClaimJson, VolumeJson};
 use super::{JOB_TRACKING, JobPod, Meta, meta};
+use crate::Key;
 
 /// `status.phase`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +42,16 @@ pub struct Pod {
     pub ready_since_us: Option<i64>,
     /// `status.podIP`
     pub ip: Box<str>,
+    /// Its address of the other family, in a dual-stack cluster.
+    pub second_ip: Box<str>,
+    /// `spec.hostname` and `spec.subdomain`, if it has both.
+    pub dns_name: Option<Box<(String, String)>>,
+    /// Its claims for volumes and devices, if it has any.
+    pub claims: Option<Box<PodClaims>>,
+    /// Whether the condition DisruptionTarget is true.
+    pub is_disruption_target: bool,
+    /// Whether it is deleted without a grace period: only finalizers keep it.
+    pub is_force_deleted: bool,
     /// Sum of the containers' restart counts.
     pub restarts: i64,
     /// `controller.kubernetes.io/pod-deletion-cost`
@@ -98,6 +110,11 @@ struct PodJson<'a> {
 struct Spec<'a> {
     #[serde(borrow)]
     node_name: Cow<'a, str>,
+    hostname: String,
+    subdomain: String,
+    volumes: Vec<VolumeJson>,
+    resource_claims: Vec<ResourceClaimJson>,
+    init_containers: Vec<Container>,
     containers: Vec<Container>,
     tolerations: Vec<Toleration>,
     affinity: Affinity,
@@ -150,7 +167,15 @@ impl Affinity {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
+struct PodIp<'a> {
+    #[serde(borrow)]
+    ip: Cow<'a, str>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Container {
+    restart_policy: String,
     ports: Vec<NamedPort>,
 }
 
@@ -161,6 +186,10 @@ struct Status<'a> {
     phase: Cow<'a, str>,
     #[serde(borrow, rename = "podIP")]
     pod_ip: Cow<'a, str>,
+    #[serde(borrow, rename = "podIPs")]
+    pod_ips: Vec<PodIp<'a>>,
+    resource_claim_statuses: Vec<ResourceClaimJson>,
+    extended_resource_claim_status: Option<ResourceClaimJson>,
     #[serde(borrow)]
     conditions: Vec<Condition<'a>>,
     container_statuses: Vec<ContainerStatus>,
@@ -195,17 +224,28 @@ impl Pod {
             "Unknown" => Phase::Unknown,
             _ => Phase::Pending,
         };
-        let ports = spec.containers.into_iter().flat_map(|c| c.ports).filter(|port| !port.name.is_empty());
+        let sidecars = spec.init_containers.into_iter().filter(|c| c.restart_policy == "Always");
+        let ports =
+            spec.containers.into_iter().chain(sidecars).flat_map(|c| c.ports).filter(|port| !port.name.is_empty());
         let cost = metadata.annotations.pod_deletion_cost.as_deref().and_then(|cost| cost.parse().ok());
+        let is_force_deleted = metadata.deletion_grace_period_seconds == Some(0);
         let meta = Meta::of(metadata, revision);
         let is_of_job = meta.controller().is_some_and(|owner| owner.kind == "Job") || meta.has_finalizer(JOB_TRACKING);
         let is_bound = !spec.node_name.is_empty();
+        let has_dns_name = !spec.hostname.is_empty() && !spec.subdomain.is_empty();
+        let mut generated = status.resource_claim_statuses;
+        generated.extend(status.extended_resource_claim_status);
         Some(Self {
             meant_for: if is_bound { Box::default() } else { spec.affinity.node() },
             node: spec.node_name.into(),
             phase,
             ready_since_us: ready.map(|c| c.last_transition_time.as_deref().and_then(time::parse).unwrap_or(0)),
             ip: status.pod_ip.into(),
+            second_ip: status.pod_ips.get(1).map(|second| (*second.ip).into()).unwrap_or_default(),
+            dns_name: has_dns_name.then(|| Box::new((spec.hostname, spec.subdomain))),
+            claims: PodClaims::of(&meta.name, spec.volumes, spec.resource_claims, generated),
+            is_disruption_target: status.conditions.iter().any(|c| c.kind == "DisruptionTarget" && c.status == "True"),
+            is_force_deleted,
             restarts: status.container_statuses.iter().map(|c| c.restart_count).sum(),
             deletion_cost: cost.unwrap_or(0),
             ports: ports.collect(),
@@ -213,6 +253,16 @@ impl Pod {
             job: if is_of_job { JobPod::read(bytes).map(Box::new) } else { None },
             meta: Arc::new(meta),
         })
+    }
+
+    /// The PersistentVolumeClaims that it mounts.
+    pub fn volume_claims(&self) -> impl Iterator<Item = Key> {
+        self.claims.iter().flat_map(|claims| &claims.volumes).map(|name| Key::new(&self.meta.namespace, name))
+    }
+
+    /// The ResourceClaims that it uses.
+    pub fn resource_claims(&self) -> impl Iterator<Item = Key> {
+        self.claims.iter().flat_map(|claims| &claims.resources).map(|name| Key::new(&self.meta.namespace, name))
     }
 
     /// Whether it is neither finished nor being deleted, as Kubernetes' `IsPodActive`.

@@ -2,17 +2,23 @@
 //!
 //! As the informers and listers of client-go. An update costs as much as what changed; no lookup scans all objects.
 
+mod cached_kinds;
+mod indexes;
+
+pub use indexes::Index;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, LazyLock};
 
-use api_kinds::{Kind, Scope, apps, batch, core, networking, pod, policy, registry};
-use memchr::memmem;
+use api_kinds::{Kind, Scope, apps, core, pod, registry};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use serde_json::Value;
 
-use crate::controller::{Change, Key};
-use crate::objects::{Deployment, EventTime, Meta, Owner, Pod, ReplicaSet, Toleration};
+use self::cached_kinds::{has_relevant_metadata, is_parsed};
+use self::indexes::Indexes;
+use crate::objects::{Deployment, EventTime, Meta, Object, Owner, Pod, ReplicaSet, Toleration};
 use crate::scheduler::{Daemon, Node};
+use crate::{Change, Key};
 
 /// A kind, by its row in the registry: small, and ordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +69,7 @@ pub struct View {
     /// Metadata of the objects that concern a controller. Of ConfigMaps, Secrets and other kinds that can have very many
     /// objects, only those with owners, finalizers or a deletion timestamp.
     pub metas: BTreeMap<ObjectRef, Arc<Meta>>,
+    indexes: Indexes,
     dependents: BTreeMap<String, BTreeSet<ObjectRef>>,
     pods_by_node: BTreeMap<String, BTreeSet<Key>>,
     /// Pods without a controller, by namespace.
@@ -73,41 +80,6 @@ pub struct View {
 
 /// The number of recent lists of tolerations: a cluster has a few, and each new pod is compared with all of them.
 const TOLERATIONS_MAX: usize = 16;
-
-/// Whether complete objects of a kind are cached.
-fn is_kept(kind: &'static Kind) -> bool {
-    let kept: [&Kind; 13] = [
-        &batch::job::JOB,
-        &batch::cron_job::CRON_JOB,
-        &core::namespace::NAMESPACE,
-        &core::node::NODE,
-        &core::service::SERVICE,
-        &core::endpoints::ENDPOINTS,
-        &core::lease::LEASE,
-        &core::replication_controller::REPLICATION_CONTROLLER,
-        &networking::endpoint_slice::ENDPOINT_SLICE,
-        &apps::controller_revision::CONTROLLER_REVISION,
-        &apps::daemon_set::DAEMON_SET,
-        &apps::stateful_set::STATEFUL_SET,
-        &policy::POD_DISRUPTION_BUDGET,
-    ];
-    kept.iter().any(|k| std::ptr::eq(*k, kind))
-}
-
-/// Whether more than the metadata of a kind is parsed.
-fn is_parsed(kind: &'static Kind) -> bool {
-    let read: [&Kind; 4] =
-        [&pod::POD, &core::event::EVENT, &apps::replica_set::REPLICA_SET, &apps::deployment::DEPLOYMENT];
-    is_kept(kind) || read.iter().any(|k| std::ptr::eq(*k, kind))
-}
-
-/// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur elsewhere in it: then its
-/// metadata is cached needlessly.
-fn has_relevant_metadata(bytes: &[u8]) -> bool {
-    static WORDS: LazyLock<[memmem::Finder<'static>; 3]> =
-        LazyLock::new(|| ["\"ownerReferences\"", "\"finalizers\"", "\"deletionTimestamp\""].map(memmem::Finder::new));
-    WORDS.iter().any(|word| word.find(bytes).is_some())
-}
 
 /// The [`KindId`] of a kind.
 ///
@@ -134,14 +106,19 @@ fn kind_of(owner: &Owner) -> Option<&'static Kind> {
 
 /// The object that a storage key belongs to; `None` for other keys, as those of etcd clients.
 fn parse_storage_key(key: &[u8]) -> Option<ObjectRef> {
+    let (prefix, key) = split_storage_key(key)?;
+    Some((*PREFIXES.get(prefix)?, key))
+}
+
+/// The prefix of its kind and the key of its object in a storage key.
+fn split_storage_key(key: &[u8]) -> Option<(&str, Key)> {
     let text = std::str::from_utf8(key).ok()?;
     let (at, _) = text.match_indices('/').nth(3)?;
-    let id = *PREFIXES.get(&text[..=at])?;
     let key = match text[at + 1..].split_once('/') {
         Some((namespace, name)) => Key::new(namespace, name),
         None => Key::new("", &text[at + 1..]),
     };
-    Some((id, key))
+    Some((&text[..=at], key))
 }
 
 /// The storage key of an object.
@@ -188,10 +165,22 @@ impl View {
         let object_ref = parse_storage_key(&event.entry.key)?;
         let read = |entry: &Entry| Meta::read_bytes(&entry.value, entry.mod_revision).map(Arc::new);
         let old = self.metas.get(&object_ref).cloned().or_else(|| event.previous.as_deref().and_then(read));
+        let (old_pod, old_object) = self.cached(&object_ref);
         self.update(event);
+        let (new_pod, new_object) = self.cached(&object_ref);
         let kept = || self.metas.get(&object_ref).cloned();
         let new = if event.deleted { None } else { kept().or_else(|| read(&event.entry)) };
-        Some(Change { kind: object_ref.0.kind(), key: object_ref.1, old, new })
+        let (pods, objects) = ([old_pod, new_pod], [old_object, new_object]);
+        Some(Change { kind: object_ref.0.kind(), key: object_ref.1, old, new, pods, objects })
+    }
+
+    /// What is cached of an object beside its metadata.
+    fn cached(&self, object_ref: &ObjectRef) -> (Option<Arc<Pod>>, Option<Arc<Value>>) {
+        if std::ptr::eq(object_ref.0.kind(), &pod::POD) {
+            (self.pods.get(&object_ref.1).cloned(), None)
+        } else {
+            (None, self.whole.get(object_ref).cloned())
+        }
     }
 
     /// Applies an event without computing the change: enough for a follower, which runs no controllers.
@@ -210,11 +199,10 @@ impl View {
         use std::ops::Bound;
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let page = self.metas.range((start, Bound::Unbounded)).take(max);
-        let change = |(id, key): &ObjectRef, meta: &Arc<Meta>| Change {
-            kind: id.kind(),
-            key: key.clone(),
-            old: None,
-            new: Some(meta.clone()),
+        let change = |object_ref: &ObjectRef, meta: &Arc<Meta>| {
+            let (pod, object) = self.cached(object_ref);
+            let change = Change::new(object_ref.0.kind(), object_ref.1.clone(), None, Some(meta.clone()));
+            Change { pods: [None, pod], objects: [None, object], ..change }
         };
         page.map(|(object_ref, meta)| (object_ref.clone(), change(object_ref, meta))).collect()
     }
@@ -253,6 +241,7 @@ impl View {
             } else if std::ptr::eq(kind, &apps::daemon_set::DAEMON_SET) {
                 self.daemons.extend(Daemon::of(&object).map(|daemon| (key.clone(), daemon)));
             }
+            self.indexes.insert(indexes::of_object(kind, key, &object), key);
             self.whole.insert(object_ref.clone(), Arc::new(object));
         }
         Some(meta)
@@ -274,6 +263,7 @@ impl View {
         if meta.controller().is_none() {
             self.orphan_pods.entry(key.namespace.clone()).or_default().insert(key.clone());
         }
+        self.indexes.insert(indexes::of_pod(&pod), key);
         self.pods.insert(key.clone(), Arc::new(pod));
         Some(meta)
     }
@@ -292,6 +282,7 @@ impl View {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         if std::ptr::eq(kind, &pod::POD) {
             if let Some(pod) = self.pods.remove(key) {
+                self.indexes.remove(indexes::of_pod(&pod), key);
                 if !pod.node.is_empty() {
                     remove_from_index(&mut self.pods_by_node, &pod.node, key);
                 }
@@ -311,13 +302,41 @@ impl View {
             } else if std::ptr::eq(kind, &apps::daemon_set::DAEMON_SET) {
                 self.daemons.remove(key);
             }
-            self.whole.remove(object_ref);
+            if let Some(object) = self.whole.remove(object_ref) {
+                self.indexes.remove(indexes::of_object(kind, key, &object), key);
+            }
         }
     }
 
     /// A complete object of a cached kind.
     pub fn get(&self, kind: &'static Kind, key: &Key) -> Option<&Arc<Value>> {
         self.whole.get(&(id_of(kind), key.clone()))
+    }
+
+    /// A complete object of a cached kind, with its metadata.
+    pub fn object(&self, kind: &'static Kind, key: &Key) -> Option<Object<'_>> {
+        let object_ref = (id_of(kind), key.clone());
+        Some(Object { kind, json: self.whole.get(&object_ref)?, meta: self.metas.get(&object_ref)? })
+    }
+
+    /// A cluster-wide object of a cached kind.
+    pub fn named(&self, kind: &'static Kind, name: &str) -> Option<Object<'_>> {
+        self.object(kind, &Key::new("", name))
+    }
+
+    /// The keys in an index.
+    pub fn keys(&self, index: Index) -> impl Iterator<Item = &Key> {
+        self.indexes.get(&index).into_iter().flatten()
+    }
+
+    /// The objects in an index of a cached kind.
+    pub fn objects(&self, kind: &'static Kind, index: Index) -> impl Iterator<Item = Object<'_>> {
+        self.keys(index).filter_map(move |key| self.object(kind, key))
+    }
+
+    /// The pods in an index.
+    pub fn pods_by(&self, index: Index) -> impl Iterator<Item = &Arc<Pod>> {
+        self.keys(index).filter_map(|key| self.pods.get(key))
     }
 
     /// The objects of a cached kind in a namespace, or in all when `namespace` is empty.
@@ -377,6 +396,18 @@ impl View {
     pub fn read_object(&self, kind: &'static Kind, key: &Key) -> Option<Value> {
         let entry = self.snapshot.get(storage_key(id_of(kind), key).as_bytes())?;
         serde_json::from_slice(&entry.value).ok()
+    }
+
+    /// The stored objects of any kind in a namespace, or in all when `namespace` is empty: from the state, not parsed.
+    pub fn entries(&self, kind: &Kind, namespace: &str) -> impl Iterator<Item = (Key, Arc<Entry>)> + use<> {
+        let prefix = if namespace.is_empty() { kind.key_prefix() } else { kind.key(namespace, "") };
+        let entries: Vec<_> = self.snapshot.range(prefix.as_bytes(), None).cloned().collect();
+        entries.into_iter().filter_map(|entry| Some((split_storage_key(&entry.key)?.1, entry)))
+    }
+
+    /// As [`View::entries`], parsed.
+    pub fn read_list(&self, kind: &Kind, namespace: &str) -> impl Iterator<Item = (Key, Value)> + use<> {
+        self.entries(kind, namespace).filter_map(|(key, entry)| Some((key, serde_json::from_slice(&entry.value).ok()?)))
     }
 
     /// The objects with an owner of this UID.

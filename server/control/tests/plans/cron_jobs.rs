@@ -44,8 +44,11 @@ fn job(time: &str, end: Option<&str>) -> (String, Value) {
 }
 
 fn planned(objects: &[(String, Value)], at: &str, last: Option<&Plan>) -> Plan {
-    let now =
-        Now { wall_us: time::parse(at).unwrap(), steady_us: 0, last: last.and_then(|plan| plan.observation.clone()) };
+    let now = Now {
+        wall_us: time::parse(at).unwrap(),
+        last: last.and_then(|plan| plan.observation.clone()),
+        ..Now::default()
+    };
     plan("cronjob-controller", &view(objects), &Key::new("n", "c"), &now)
 }
 

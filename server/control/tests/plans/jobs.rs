@@ -56,7 +56,7 @@ fn pod(words: &str) -> (String, Value) {
 }
 
 fn now(seconds: i64) -> Now {
-    Now { wall_us: NOW_US + seconds * 1_000_000, steady_us: seconds * 1_000_000, last: None }
+    Now { wall_us: NOW_US + seconds * 1_000_000, steady_us: seconds * 1_000_000, ..Now::default() }
 }
 
 fn planned(job: (String, Value), pods: &[&str]) -> Plan {

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::View;
+use crate::objects::conditions::set;
 use crate::view::KindId;
 
 /// What is read of an object that is left.
@@ -96,16 +97,4 @@ fn sorted(texts: impl Iterator<Item = String>) -> Vec<String> {
     let mut all: Vec<String> = texts.collect();
     all.sort_unstable();
     all
-}
-
-/// Puts a condition in the place of the earlier one of its type. The time is that of the last change of its status.
-fn set(all: &mut Vec<Value>, mut condition: Value, now_us: i64) {
-    let place = all.iter().position(|earlier| earlier["type"] == condition["type"]);
-    let same = place.map(|place| &all[place]).filter(|earlier| earlier["status"] == condition["status"]);
-    condition["lastTransitionTime"] =
-        same.map_or_else(|| time::rfc3339(now_us).into(), |earlier| earlier["lastTransitionTime"].clone());
-    match place {
-        Some(place) => all[place] = condition,
-        None => all.push(condition),
-    }
 }

@@ -35,7 +35,7 @@ mod tests {
         let view = View::default();
         for (name, comes_back) in [("kube-node-lease", true), ("default", true), ("shop", false)] {
             let key = Key::new("", name);
-            let gone = Change { kind: &NAMESPACE, key: key.clone(), old: Some(Arc::default()), new: None };
+            let gone = Change::new(&NAMESPACE, key.clone(), Some(Arc::default()), None);
             assert_eq!(wakes(&view, &gone) == [key.clone()], comes_back, "{name}");
             let changed = Change { new: Some(Arc::default()), ..gone };
             assert_eq!(wakes(&view, &changed), [], "{name} is still there");

@@ -1,0 +1,68 @@
+//! The change of an object, as controllers are told of it.
+
+use std::sync::Arc;
+
+use api_kinds::Kind;
+use serde_json::Value;
+
+use crate::Key;
+use crate::objects::{Meta, Pod};
+
+/// The change of an object.
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// Its kind.
+    pub kind: &'static Kind,
+    /// Its namespace and name.
+    pub key: Key,
+    /// The metadata before; `None` when the object is new.
+    pub old: Option<Arc<Meta>>,
+    /// The metadata after; `None` when the object is deleted.
+    pub new: Option<Arc<Meta>>,
+    /// The pod before and after, if it is one.
+    pub pods: [Option<Arc<Pod>>; 2],
+    /// The complete object before and after, if the view caches its kind.
+    pub objects: [Option<Arc<Value>>; 2],
+}
+
+impl Change {
+    /// The change of an object of which the view has the metadata only.
+    pub fn new(kind: &'static Kind, key: Key, old: Option<Arc<Meta>>, new: Option<Arc<Meta>>) -> Self {
+        Self { kind, key, old, new, pods: [None, None], objects: [None, None] }
+    }
+
+    /// The pod before and after, as far as they exist; nothing for other kinds.
+    pub fn both_pods(&self) -> impl Iterator<Item = &Pod> {
+        self.pods.iter().flatten().map(|pod| &**pod)
+    }
+
+    /// The pod after the change.
+    pub fn new_pod(&self) -> Option<&Pod> {
+        self.pods[1].as_deref()
+    }
+
+    /// The complete object before and after, as far as they exist and are cached.
+    pub fn both_objects(&self) -> impl Iterator<Item = &Value> {
+        self.objects.iter().flatten().map(|object| &**object)
+    }
+
+    /// Whether a cached object appeared, disappeared, or differs in a part.
+    pub fn alters<'a, T: PartialEq>(&'a self, part: impl Fn(&'a Value) -> T) -> bool {
+        self.objects[0].as_deref().map(&part) != self.objects[1].as_deref().map(&part)
+    }
+
+    /// The object's key if it is of a kind: what wakes a controller that reads nothing else.
+    pub fn key_if(&self, kind: &'static Kind) -> Vec<Key> {
+        if self.is(kind) { vec![self.key.clone()] } else { Vec::new() }
+    }
+
+    /// Whether the object is of a kind.
+    pub fn is(&self, kind: &'static Kind) -> bool {
+        std::ptr::eq(self.kind, kind)
+    }
+
+    /// The metadata before and after, as far as they exist.
+    pub fn both(&self) -> impl Iterator<Item = &Meta> {
+        self.old.iter().chain(&self.new).map(|meta| &**meta)
+    }
+}

@@ -1,0 +1,51 @@
+//! Which objects the view caches, and how much of each.
+
+use std::sync::LazyLock;
+
+use api_kinds::Kind;
+use memchr::memmem;
+
+/// The kinds whose complete objects are cached: those with few objects, or that controllers read often. One row each.
+static COMPLETE: &[&Kind] = &[
+    &api_kinds::apps::controller_revision::CONTROLLER_REVISION,
+    &api_kinds::apps::daemon_set::DAEMON_SET,
+    &api_kinds::apps::stateful_set::STATEFUL_SET,
+    &api_kinds::autoscaling::HORIZONTAL_POD_AUTOSCALER,
+    &api_kinds::batch::cron_job::CRON_JOB,
+    &api_kinds::batch::job::JOB,
+    &api_kinds::core::endpoints::ENDPOINTS,
+    &api_kinds::core::lease::LEASE,
+    &api_kinds::core::namespace::NAMESPACE,
+    &api_kinds::core::node::NODE,
+    &api_kinds::core::replication_controller::REPLICATION_CONTROLLER,
+    &api_kinds::core::resource_quota::RESOURCE_QUOTA,
+    &api_kinds::core::service::SERVICE,
+    &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE,
+    &api_kinds::networking::service_cidr::SERVICE_CIDR,
+    &api_kinds::policy::POD_DISRUPTION_BUDGET,
+    &api_kinds::rbac::CLUSTER_ROLE,
+    &api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM,
+    &api_kinds::storage::storage_class::STORAGE_CLASS,
+    &api_kinds::storage::volume::PERSISTENT_VOLUME,
+];
+
+/// The kinds that are cached as types of their own.
+static TYPED: &[&Kind] = &[
+    &api_kinds::pod::POD,
+    &api_kinds::core::event::EVENT,
+    &api_kinds::apps::replica_set::REPLICA_SET,
+    &api_kinds::apps::deployment::DEPLOYMENT,
+];
+
+/// Whether more than the metadata of a kind is parsed.
+pub(super) fn is_parsed(kind: &Kind) -> bool {
+    TYPED.iter().chain(COMPLETE).any(|cached| std::ptr::eq(*cached, kind))
+}
+
+/// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur elsewhere in it: then its
+/// metadata is cached needlessly.
+pub(super) fn has_relevant_metadata(bytes: &[u8]) -> bool {
+    static WORDS: LazyLock<[memmem::Finder<'static>; 3]> =
+        LazyLock::new(|| ["\"ownerReferences\"", "\"finalizers\"", "\"deletionTimestamp\""].map(memmem::Finder::new));
+    WORDS.iter().any(|word| word.find(bytes).is_some())
+}
