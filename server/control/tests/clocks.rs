@@ -6,6 +6,7 @@ mod driver;
 
 use api_kinds::time;
 use serde_json::{Value, json};
+use server_control::runner::PlanResult;
 use server_control::{Intent, Moment};
 
 use driver::RunnerDriver;
@@ -34,8 +35,15 @@ impl Manager {
     /// The intents of a controller, some seconds after the start of the epoch. They are not carried out.
     fn plan(&mut self, controller: &str, at_s: i64) -> Vec<Intent> {
         let moment = Moment { wall_us: (START_S + self.jumped_s + at_s) * SECOND_US, steady_us: at_s * SECOND_US };
-        let plans = std::iter::from_fn(|| self.driver.runner.next(moment));
-        plans.filter(|pending| pending.controller.name == controller).flat_map(|pending| pending.plan.intents).collect()
+        let plans: Vec<_> = std::iter::from_fn(|| self.driver.runner.next(moment)).collect();
+        for pending in &plans {
+            self.driver.runner.done(pending.row, pending.key.clone(), PlanResult::default(), moment.steady_us);
+        }
+        plans
+            .into_iter()
+            .filter(|pending| pending.controller.name == controller)
+            .flat_map(|pending| pending.plan.intents)
+            .collect()
     }
 
     /// Updates the node's Lease, renewed at this time by the node's clock.
@@ -60,7 +68,9 @@ impl Manager {
 
     fn evicts(&mut self, at_s: i64) -> bool {
         let wanted = self.plan("taint-eviction-controller", at_s);
-        wanted.iter().any(|intent| matches!(intent, Intent::Delete { .. }))
+        wanted
+            .iter()
+            .any(|intent| matches!(intent, Intent::InOrder(steps) if matches!(steps[..], [_, Intent::Delete { .. }])))
     }
 }
 

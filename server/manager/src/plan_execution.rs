@@ -87,11 +87,13 @@ pub(super) async fn execute_plan(
         groups.into_iter().map(|group| send_group(&executor, &caller, pending.controller.name, group)).collect();
     let mut result = PlanResult { answers, ..PlanResult::default() };
     let mut ended = None;
+    let mut is_obsolete = false;
     while let Some(Sent { revision, error }) = calls.next().await {
         result.revision = result.revision.max(revision);
         let Some((verb, status)) = error else { continue };
         ended = ended.or_else(|| epoch_end(&status));
         let class = ErrorClass::of(&status);
+        is_obsolete |= class == ErrorClass::Obsolete;
         result.failed |= class != ErrorClass::Obsolete;
         if class == ErrorClass::Unexpected && result.refusal.is_none() {
             tracing::warn!(controller = pending.controller.name, key = ?pending.key, message = status.message, "a request of a controller was refused");
@@ -104,6 +106,8 @@ pub(super) async fn execute_plan(
         executor.runtime.now().duration_since(start),
         result.failed,
     );
+    // Without a write to wait for, the same view would give the same plan at once, and again.
+    result.failed |= is_obsolete && result.revision == 0;
     let _ = completions.send(match ended {
         Some(reason) => Completion::EpochEnded(reason),
         None => Completion::Plan(pending.row, pending.key, result),

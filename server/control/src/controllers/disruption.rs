@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use api_kinds::equality::same;
 use api_kinds::pod::POD;
 use api_kinds::policy::POD_DISRUPTION_BUDGET;
-use api_kinds::{registry, time};
+use api_kinds::time;
 use serde_json::{Map, Value, json};
 
 use super::ownership::Workload;
+use super::scale::Scale;
 use crate::objects::{Owner, Pod, amount};
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
@@ -138,15 +139,11 @@ fn scale(view: &View, namespace: &str, owner: &Owner) -> Result<Option<(String, 
         let (meta, replicas) = deployment.map_or((&set.meta, set.replicas), |above| (&above.meta, above.replicas));
         return Ok(Some((meta.uid.clone(), replicas)));
     }
-    let Some(kind) = registry::by_kind(&owner.api_version, &owner.kind) else {
+    let Some(kind) = view.kind_of(owner) else {
         return Err(format!("no matches for kind {:?} in version {:?}", owner.kind, owner.api_version));
     };
-    if !kind.subresources.iter().any(|subresource| subresource.name == "scale") {
-        let group = if kind.group.is_empty() { String::new() } else { format!(".{}", kind.group) };
-        return Err(format!("{}{group} does not implement the scale subresource", kind.plural));
-    }
-    let object = view.read_object(kind, &key).filter(|object| object["metadata"]["uid"] == *owner.uid);
-    Ok(object.map(|object| (owner.uid.clone(), object["spec"]["replicas"].as_i64().unwrap_or(1))))
+    let scale = Scale::read(view, kind, &key)?;
+    Ok(scale.filter(|scale| scale.uid == owner.uid).map(|scale| (scale.uid, scale.desired)))
 }
 
 /// The status of a budget by the state of its pods.

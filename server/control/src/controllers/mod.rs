@@ -1,6 +1,7 @@
 //! All controllers, in folders by topic. `docs/CONTROLLERS.md` maps those of Kubernetes to them.
 
 mod apps;
+mod autoscaling;
 mod batch;
 mod disruption;
 mod endpoints;
@@ -8,6 +9,9 @@ mod garbage;
 mod namespaces;
 mod nodes;
 mod ownership;
+mod pod_disruption;
+mod scale;
+mod storage;
 
 use crate::Controller;
 
@@ -18,7 +22,9 @@ pub static ALL: &[&Controller] = &[
     &apps::replication_controller::CONTROLLER,
     &apps::stateful_set::CONTROLLER,
     &apps::daemon_set::CONTROLLER,
+    &autoscaling::CONTROLLER,
     &disruption::CONTROLLER,
+    &pod_disruption::STALE,
     &batch::job::CONTROLLER,
     &batch::job::ORPHAN_PODS,
     &batch::cron_job::CONTROLLER,
@@ -28,9 +34,21 @@ pub static ALL: &[&Controller] = &[
     &namespaces::service_account::CONTROLLER,
     &namespaces::root_ca::CONTROLLER,
     &nodes::lifecycle::CONTROLLER,
+    &nodes::lifecycle::POD_READINESS,
+    &nodes::zones::CONTROLLER,
+    &nodes::ttl::CONTROLLER,
     &nodes::taint_eviction::CONTROLLER,
     &nodes::pod_gc::CONTROLLER,
-    &endpoints::slices::CONTROLLER,
+    &nodes::pod_gc::FINISHED,
+    &storage::binder::CONTROLLER,
+    &storage::volume_phase::CONTROLLER,
+    &storage::local_path::CONTROLLER,
+    &storage::default_class::CONTROLLER,
+    &storage::expansion::CONTROLLER,
+    &storage::ephemeral::CONTROLLER,
+    &storage::protection::CLAIMS,
+    &storage::protection::VOLUMES,
+    &endpoints::service::CONTROLLER,
     &endpoints::mirroring::CONTROLLER,
     // Before the garbage collector, which deletes what it warns of.
     &garbage::owner_references::CONTROLLER,

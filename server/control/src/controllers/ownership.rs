@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::objects::{Meta, Pod};
 use crate::view::id_of;
-use crate::{Change, Intent, Key, Plan, Target, View};
+use crate::{Change, Intent, Key, Now, Plan, Target, View};
 
 /// A workload that manages pods, and ControllerRevisions of their template.
 pub(super) struct Workload<'a> {
@@ -58,6 +58,24 @@ pub(super) fn managed_by(kind: &Kind, meta: &Meta) -> Value {
         "apiVersion": kind.api_version(), "kind": kind.kind, "name": meta.name, "uid": meta.uid,
         "controller": true, "blockOwnerDeletion": true,
     })
+}
+
+/// An object without a name, made from a template for an owner that manages it.
+pub(super) fn from_template(template: &Value, kind: &Kind, owner: &Meta) -> Value {
+    let mut metadata = json!({"namespace": owner.namespace, "ownerReferences": [managed_by(kind, owner)]});
+    for field in ["labels", "annotations", "finalizers"] {
+        if let Some(value) = template["metadata"].get(field) {
+            metadata[field] = value.clone();
+        }
+    }
+    json!({"metadata": metadata, "spec": template["spec"]})
+}
+
+/// Reports a refused creation as the event FailedCreate. It goes first in the plan, where it depends on no request.
+pub(super) fn report_refusal(kind: &'static Kind, meta: &Meta, now: &Now, plan: &mut Plan) {
+    if let Some(why) = now.refused("create") {
+        plan.intents.insert(0, Intent::warning(kind, meta, "FailedCreate", format!("Error creating: {why}")));
+    }
 }
 
 /// The workloads of a kind that a change concerns: the one that changed, and those whose pods or revisions did. A revision that is

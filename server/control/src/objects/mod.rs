@@ -5,9 +5,11 @@ mod event;
 mod job_pod;
 mod labels;
 mod meta;
+pub mod node;
 mod object;
 mod pod;
 mod pod_claims;
+pub mod service;
 pub mod storage;
 mod workload;
 

@@ -3,9 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use api_kinds::path::text;
 use api_kinds::time;
 use raft_state::Revision;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::pod_claims::{PodClaims, ResourceClaimJson, VolumeJson};
 use super::{JOB_TRACKING, JobPod, Meta, meta};
@@ -92,6 +94,26 @@ pub struct Toleration {
     /// How long the pod stays after a `NoExecute` taint is added; `None` for ever.
     #[serde(rename = "tolerationSeconds")]
     pub seconds: Option<i64>,
+}
+
+impl Toleration {
+    /// How long tolerations allow a NoExecute taint, microseconds; `None` for ever.
+    pub fn limit_us(tolerations: &[Self], taint: &Value) -> Option<i64> {
+        let mut matching = tolerations.iter().filter(|toleration| toleration.matches(taint)).peekable();
+        if matching.peek().is_none() {
+            return Some(0);
+        }
+        matching
+            .filter_map(|toleration| toleration.seconds)
+            .min()
+            .map(|seconds| seconds.max(0).saturating_mul(1_000_000))
+    }
+
+    fn matches(&self, taint: &Value) -> bool {
+        matches!(&*self.effect, "" | "NoExecute")
+            && (self.key.is_empty() || *self.key == *text(taint, "key"))
+            && (&*self.operator == "Exists" || *self.value == *text(taint, "value"))
+    }
 }
 
 /// The JSON form of a pod. Other fields are skipped without decoding.
@@ -330,7 +352,7 @@ mod tests {
 
     #[test]
     fn an_unbound_pod_may_be_meant_for_a_node() {
-        let check = |spec: serde_json::Value, expected: &str| {
+        let check = |spec: Value, expected: &str| {
             let bytes = json!({"metadata": {"name": "a"}, "spec": spec}).to_string();
             assert_eq!(&*Pod::read(bytes.as_bytes(), 1).unwrap().meant_for, expected, "{bytes}");
         };

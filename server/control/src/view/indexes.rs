@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_kinds::Kind;
-use api_kinds::path::{entries, items, text};
+use api_kinds::path::{items, text};
 use serde_json::Value;
 
 use crate::Key;
-use crate::objects::{Pod, storage};
+use crate::objects::{Pod, node, service, storage};
 
 /// A set of objects that a controller looks up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +37,14 @@ pub enum Index {
     /// The Services of a namespace whose selector has a label: `Key::new(namespace, "label=value")`. A Service is listed under
     /// one of its labels only.
     ServicesOfLabel(Key),
+    /// The pods that have an address and a label. Kept only for the labels under which a Service is listed.
+    PodsOfLabel(Key),
+    /// The Services with the topology mode Auto.
+    TopologyAwareServices,
+    /// The nodes whose condition Ready is False or Unknown.
+    UnreadyNodes,
+    /// The pods that have succeeded or failed, and are not being deleted.
+    FinishedPods,
 }
 
 /// The keys in each index.
@@ -46,6 +54,20 @@ pub(super) struct Indexes(BTreeMap<Index, BTreeSet<Key>>);
 impl Indexes {
     pub(super) fn get(&self, index: &Index) -> Option<&BTreeSet<Key>> {
         self.0.get(index)
+    }
+
+    /// The indexes that list a pod.
+    pub(super) fn of_pod(&self, pod: &Pod) -> Vec<Index> {
+        let volumes = pod.volume_claims().map(Index::PodsOfVolumeClaim);
+        let resources = pod.resource_claims().map(Index::PodsOfResourceClaim);
+        let finished = (pod.finished() && !pod.meta.deleting).then_some(Index::FinishedPods);
+        let labels = service::labels_of(pod).filter(|label| self.is_selected(label)).map(Index::PodsOfLabel);
+        volumes.chain(resources).chain(finished).chain(labels).collect()
+    }
+
+    /// Whether a Service is listed under a label.
+    pub(super) fn is_selected(&self, label: &Key) -> bool {
+        self.0.contains_key(&Index::ServicesOfLabel(label.clone()))
     }
 
     pub(super) fn insert(&mut self, indexes: Vec<Index>, key: &Key) {
@@ -58,15 +80,12 @@ impl Indexes {
         for index in indexes {
             if self.0.get_mut(&index).is_some_and(|keys| keys.remove(key) && keys.is_empty()) {
                 self.0.remove(&index);
+                if let Index::ServicesOfLabel(label) = index {
+                    self.0.remove(&Index::PodsOfLabel(label));
+                }
             }
         }
     }
-}
-
-/// The indexes that list a pod.
-pub(super) fn of_pod(pod: &Pod) -> Vec<Index> {
-    let volumes = pod.volume_claims().map(Index::PodsOfVolumeClaim);
-    volumes.chain(pod.resource_claims().map(Index::PodsOfResourceClaim)).collect()
 }
 
 /// The indexes that list an object of a built-in kind.
@@ -97,11 +116,17 @@ pub(super) fn of_object(kind: &Kind, key: &Key, object: &Value) -> Vec<Index> {
         "ResourceSlice" if items(spec, "devices").iter().any(|device| !items(device, "taints").is_empty()) => {
             vec![Index::TaintedSlices(owned(spec, "driver"))]
         }
-        "Service" => {
-            let label = entries(spec, "selector").next();
-            let label = label.map(|(name, value)| format!("{name}={}", value.as_str().unwrap_or_default()));
-            label.map(|label| Index::ServicesOfLabel(Key::new(&key.namespace, label))).into_iter().collect()
-        }
+        "Service" => of_service(key, object),
+        "Node" if node::is_unready(object) => vec![Index::UnreadyNodes],
         _ => Vec::new(),
+    }
+}
+
+fn of_service(key: &Key, service: &Value) -> Vec<Index> {
+    let Some(label) = service::label(&key.namespace, service).map(Index::ServicesOfLabel) else { return Vec::new() };
+    let modes = ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
+    match modes.iter().find_map(|name| service["metadata"]["annotations"][*name].as_str()) {
+        Some("Auto" | "auto") => vec![label, Index::TopologyAwareServices],
+        _ => vec![label],
     }
 }

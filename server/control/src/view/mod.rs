@@ -4,32 +4,24 @@
 
 mod cached_kinds;
 mod indexes;
+mod kinds;
 
 pub use indexes::Index;
+pub use kinds::{KindId, id_of};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use api_kinds::{Kind, Scope, apps, core, pod, registry};
+use api_kinds::{Kind, Scope, apps, core, pod};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use serde_json::Value;
 
 use self::cached_kinds::{has_relevant_metadata, is_parsed};
 use self::indexes::Indexes;
-use crate::objects::{Deployment, EventTime, Meta, Object, Owner, Pod, ReplicaSet, Toleration};
+use self::kinds::{Kinds, split_storage_key};
+use crate::objects::{Deployment, EventTime, Meta, Object, Owner, Pod, ReplicaSet, Toleration, service};
 use crate::scheduler::{Daemon, Node};
 use crate::{Change, Key};
-
-/// A kind, by its row in the registry: small, and ordered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KindId(usize);
-
-impl KindId {
-    /// The kind.
-    pub fn kind(self) -> &'static Kind {
-        registry::KINDS[self.0]
-    }
-}
 
 /// Kind and key of an object.
 pub type ObjectRef = (KindId, Key);
@@ -69,6 +61,7 @@ pub struct View {
     /// Metadata of the objects that concern a controller. Of ConfigMaps, Secrets and other kinds that can have very many
     /// objects, only those with owners, finalizers or a deletion timestamp.
     pub metas: BTreeMap<ObjectRef, Arc<Meta>>,
+    kinds: Kinds,
     indexes: Indexes,
     dependents: BTreeMap<String, BTreeSet<ObjectRef>>,
     pods_by_node: BTreeMap<String, BTreeSet<Key>>,
@@ -81,72 +74,45 @@ pub struct View {
 /// The number of recent lists of tolerations: a cluster has a few, and each new pod is compared with all of them.
 const TOLERATIONS_MAX: usize = 16;
 
-/// The [`KindId`] of a kind.
-///
-/// # Panics
-/// When the kind is not in the registry.
-pub fn id_of(kind: &'static Kind) -> KindId {
-    KindId(registry::KINDS.iter().position(|k| std::ptr::eq(*k, kind)).expect("a kind of the registry"))
-}
-
-/// The storage prefix of each kind.
-static PREFIXES: LazyLock<BTreeMap<String, KindId>> = LazyLock::new(|| {
-    let prefix =
-        |kind: &Kind| format!("/registry/{}/{}/", if kind.group.is_empty() { "core" } else { kind.group }, kind.plural);
-    // Other versions and forms of a kind share its prefix.
-    let stored = registry::KINDS.iter().enumerate().filter(|(_, kind)| kind.stored_as.is_none());
-    stored.map(|(index, kind)| (prefix(kind), KindId(index))).collect()
-});
-
-/// The stored kind of an owner reference; `None` when it is unknown.
-fn kind_of(owner: &Owner) -> Option<&'static Kind> {
-    let kind = registry::by_kind(&owner.api_version, &owner.kind)?.stored();
-    registry::KINDS.iter().copied().find(|known| std::ptr::eq(*known, kind))
-}
-
-/// The object that a storage key belongs to; `None` for other keys, as those of etcd clients.
-fn parse_storage_key(key: &[u8]) -> Option<ObjectRef> {
-    let (prefix, key) = split_storage_key(key)?;
-    Some((*PREFIXES.get(prefix)?, key))
-}
-
-/// The prefix of its kind and the key of its object in a storage key.
-fn split_storage_key(key: &[u8]) -> Option<(&str, Key)> {
-    let text = std::str::from_utf8(key).ok()?;
-    let (at, _) = text.match_indices('/').nth(3)?;
-    let key = match text[at + 1..].split_once('/') {
-        Some((namespace, name)) => Key::new(namespace, name),
-        None => Key::new("", &text[at + 1..]),
-    };
-    Some((&text[..=at], key))
-}
-
-/// The storage key of an object.
-fn storage_key(id: KindId, key: &Key) -> String {
-    let prefix = PREFIXES.iter().find(|(_, of)| **of == id).map_or("", |(prefix, _)| prefix);
-    if key.namespace.is_empty() {
-        format!("{prefix}{}", key.name)
-    } else {
-        format!("{prefix}{}/{}", key.namespace, key.name)
-    }
-}
-
 impl View {
     /// The view of a snapshot.
     pub fn new(snapshot: &Snapshot, ca_pem: String) -> Self {
         let mut view = Self { revision: snapshot.revision(), snapshot: snapshot.clone(), ca_pem, ..Self::default() };
-        for (prefix, id) in PREFIXES.iter() {
-            let is_parsed = is_parsed(id.kind());
-            for entry in snapshot.range(prefix.as_bytes(), None) {
-                if !is_parsed && !has_relevant_metadata(&entry.value) {
-                    continue;
-                }
-                if let Some(object_ref) = parse_storage_key(&entry.key) {
-                    view.put(object_ref, &entry.value, entry.mod_revision);
-                }
-            }
+        let mut kinds: Vec<_> = view.kinds.all().collect();
+        // Pods come last, or each Service would search them.
+        kinds.sort_by_key(|kind| std::ptr::eq(*kind, &pod::POD));
+        for kind in kinds {
+            view.load(kind);
         }
         view
+    }
+
+    /// Caches the objects of a kind from the snapshot.
+    fn load(&mut self, kind: &'static Kind) {
+        let (snapshot, prefix, is_parsed) = (self.snapshot.clone(), kind.key_prefix(), is_parsed(kind));
+        for entry in
+            snapshot.range(prefix.as_bytes(), None).filter(|entry| is_parsed || has_relevant_metadata(&entry.value))
+        {
+            if let Some((_, key)) = split_storage_key(&entry.key) {
+                self.put((id_of(kind), key), &entry.value, entry.mod_revision);
+            }
+        }
+    }
+
+    /// The object that a storage key belongs to; `None` for other keys, as those of etcd clients.
+    pub fn locate(&self, storage_key: &[u8]) -> Option<ObjectRef> {
+        let (prefix, key) = split_storage_key(storage_key)?;
+        Some((id_of(self.kinds.by_prefix(prefix)?), key))
+    }
+
+    /// The kind with a name in an API group, in the form in which it is stored.
+    pub fn kind(&self, group: &str, name: &str) -> Option<&'static Kind> {
+        self.kinds.by_name(group, name)
+    }
+
+    /// The kind of an owner reference; `None` when it is unknown.
+    pub fn kind_of(&self, owner: &Owner) -> Option<&'static Kind> {
+        self.kind(owner.api_version.split_once('/').map_or("", |(group, _)| group), &owner.kind)
     }
 
     /// The revision up to which events are applied.
@@ -162,7 +128,7 @@ impl View {
 
     /// Applies an event. Returns the change; `None` when the key is not that of an object.
     pub fn apply(&mut self, event: &Event) -> Option<Change> {
-        let object_ref = parse_storage_key(&event.entry.key)?;
+        let object_ref = self.locate(&event.entry.key)?;
         let read = |entry: &Entry| Meta::read_bytes(&entry.value, entry.mod_revision).map(Arc::new);
         let old = self.metas.get(&object_ref).cloned().or_else(|| event.previous.as_deref().and_then(read));
         let (old_pod, old_object) = self.cached(&object_ref);
@@ -186,7 +152,7 @@ impl View {
     /// Applies an event without computing the change: enough for a follower, which runs no controllers.
     pub fn update(&mut self, event: &Event) {
         self.revision = self.revision.max(event.revision);
-        let Some(object_ref) = parse_storage_key(&event.entry.key) else { return };
+        let Some(object_ref) = self.locate(&event.entry.key) else { return };
         if !event.deleted && (is_parsed(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value)) {
             self.put(object_ref, &event.entry.value, event.revision);
         } else {
@@ -240,11 +206,24 @@ impl View {
                 self.nodes.extend(Node::parse(bytes).map(|node| (key.name.clone(), node)));
             } else if std::ptr::eq(kind, &apps::daemon_set::DAEMON_SET) {
                 self.daemons.extend(Daemon::of(&object).map(|daemon| (key.clone(), daemon)));
+            } else if std::ptr::eq(kind, &core::service::SERVICE) {
+                self.index_selected_pods(&key.namespace, &object);
             }
             self.indexes.insert(indexes::of_object(kind, key, &object), key);
             self.whole.insert(object_ref.clone(), Arc::new(object));
         }
         Some(meta)
+    }
+
+    /// Lists the pods with the label of a Service that is the first to be listed under it.
+    fn index_selected_pods(&mut self, namespace: &str, service: &Value) {
+        let Some(label) = service::label(namespace, service).filter(|label| !self.indexes.is_selected(label)) else {
+            return;
+        };
+        let pods = self.pods_in(namespace).filter(|pod| service::has_label(pod, &label));
+        for key in pods.map(|pod| pod.meta.key()).collect::<Vec<_>>() {
+            self.indexes.insert(vec![Index::PodsOfLabel(label.clone())], &key);
+        }
     }
 
     fn read_pod(&mut self, key: &Key, bytes: &[u8], revision: Revision) -> Option<Arc<Meta>> {
@@ -263,7 +242,7 @@ impl View {
         if meta.controller().is_none() {
             self.orphan_pods.entry(key.namespace.clone()).or_default().insert(key.clone());
         }
-        self.indexes.insert(indexes::of_pod(&pod), key);
+        self.indexes.insert(self.indexes.of_pod(&pod), key);
         self.pods.insert(key.clone(), Arc::new(pod));
         Some(meta)
     }
@@ -282,7 +261,7 @@ impl View {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         if std::ptr::eq(kind, &pod::POD) {
             if let Some(pod) = self.pods.remove(key) {
-                self.indexes.remove(indexes::of_pod(&pod), key);
+                self.indexes.remove(self.indexes.of_pod(&pod), key);
                 if !pod.node.is_empty() {
                     remove_from_index(&mut self.pods_by_node, &pod.node, key);
                 }
@@ -329,6 +308,11 @@ impl View {
         self.indexes.get(&index).into_iter().flatten()
     }
 
+    /// The number of keys in an index.
+    pub fn count(&self, index: &Index) -> usize {
+        self.indexes.get(index).map_or(0, BTreeSet::len)
+    }
+
     /// The objects in an index of a cached kind.
     pub fn objects(&self, kind: &'static Kind, index: Index) -> impl Iterator<Item = Object<'_>> {
         self.keys(index).filter_map(move |key| self.object(kind, key))
@@ -340,7 +324,7 @@ impl View {
     }
 
     /// The objects of a cached kind in a namespace, or in all when `namespace` is empty.
-    pub fn list(&self, kind: &'static Kind, namespace: &str) -> impl Iterator<Item = (&Key, &Arc<Value>)> {
+    pub fn list(&self, kind: &'static Kind, namespace: &str) -> impl Iterator<Item = (&Key, &Arc<Value>)> + use<'_> {
         let id = id_of(kind);
         let namespace = namespace.to_owned();
         self.whole
@@ -359,13 +343,13 @@ impl View {
         if let Some(meta) = self.metas.get(&(id, key.clone())) {
             return Some(meta.clone());
         }
-        let entry = self.snapshot.get(storage_key(id, key).as_bytes())?;
+        let entry = self.snapshot.get(id.kind().key(&key.namespace, &key.name).as_bytes())?;
         Meta::read_bytes(&entry.value, entry.mod_revision).map(Arc::new)
     }
 
     /// Looks up the owner of an object in this namespace, by kind, name and UID.
     pub fn owner(&self, namespace: &str, owner: &Owner) -> OwnerLookup {
-        let Some(kind) = kind_of(owner) else { return OwnerLookup::Unknown };
+        let Some(kind) = self.kind_of(owner) else { return OwnerLookup::Unknown };
         let namespace = match kind.scope {
             Scope::Namespaced if namespace.is_empty() => return OwnerLookup::Unknown,
             Scope::Namespaced => namespace,
@@ -380,7 +364,7 @@ impl View {
 
     /// Looks up an owner in every namespace, by kind, name and UID.
     pub fn owner_anywhere(&self, owner: &Owner) -> Option<ObjectRef> {
-        let kind = kind_of(owner).filter(|kind| kind.scope == Scope::Namespaced)?;
+        let kind = self.kind_of(owner).filter(|kind| kind.scope == Scope::Namespaced)?;
         let places = self.list(&core::namespace::NAMESPACE, "").map(|(key, _)| Key::new(&key.name, &owner.name));
         let mut found = places.filter(|key| self.look_up(id_of(kind), key).is_some_and(|meta| meta.uid == owner.uid));
         found.next().map(|key| (id_of(kind), key))
@@ -394,7 +378,7 @@ impl View {
 
     /// A complete object, read from the state: for kinds that are not cached.
     pub fn read_object(&self, kind: &'static Kind, key: &Key) -> Option<Value> {
-        let entry = self.snapshot.get(storage_key(id_of(kind), key).as_bytes())?;
+        let entry = self.snapshot.get(kind.key(&key.namespace, &key.name).as_bytes())?;
         serde_json::from_slice(&entry.value).ok()
     }
 
@@ -417,18 +401,13 @@ impl View {
 
     /// All stored objects of a namespace, read from the state: an index is not worth it for the deletion of namespaces.
     pub fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = (ObjectRef, Arc<Entry>)> {
-        let prefixes = PREFIXES.iter().filter(|(_, id)| id.kind().scope == Scope::Namespaced);
-        let prefixes: Vec<String> = prefixes.map(|(prefix, _)| format!("{prefix}{namespace}/")).collect();
-        prefixes.into_iter().flat_map(move |prefix| {
-            let entries: Vec<_> = self.snapshot.range(prefix.as_bytes(), None).cloned().collect();
-            entries.into_iter().filter_map(|entry| Some((parse_storage_key(&entry.key)?, entry)))
-        })
+        let kinds = self.kinds.all().filter(|kind| kind.namespaced());
+        kinds.flat_map(|kind| self.entries(kind, namespace).map(move |(key, entry)| ((id_of(kind), key), entry)))
     }
 
     /// Whether a namespace has no objects.
     pub fn is_empty_namespace(&self, namespace: &str) -> bool {
-        let prefixes = PREFIXES.iter().filter(|(_, id)| id.kind().scope == Scope::Namespaced);
-        let mut prefixes = prefixes.map(|(prefix, _)| format!("{prefix}{namespace}/"));
+        let mut prefixes = self.kinds.all().filter(|kind| kind.namespaced()).map(|kind| kind.key(namespace, ""));
         prefixes.all(|prefix| self.snapshot.range(prefix.as_bytes(), None).next().is_none())
     }
 
@@ -462,6 +441,7 @@ impl View {
     /// The ReplicaSets of the Deployment with this UID.
     pub fn replica_sets_of(&self, uid: &str) -> impl Iterator<Item = &Arc<ReplicaSet>> {
         self.dependents(uid)
+            .filter(|(id, _)| *id == id_of(&apps::replica_set::REPLICA_SET))
             .filter_map(|(_, key)| self.replica_sets.get(key))
             .filter(move |set| set.meta.controller().is_some_and(|owner| owner.uid == uid))
     }

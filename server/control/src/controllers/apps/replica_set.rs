@@ -8,7 +8,9 @@ use api_kinds::pod::POD;
 use planted_bugs::planted;
 use serde_json::{Value, json};
 
-use crate::objects::{Meta, Phase, Pod, ReplicaSet};
+use crate::controllers::ownership::{from_template, managed_by, own, report_refusal};
+use crate::intent::CREATED_NAME;
+use crate::objects::{Meta, Phase, Pod, ReplicaSet, conditions};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("replicaset-controller", wakes, reconcile);
@@ -46,15 +48,14 @@ pub(crate) fn wakes_of(change: &Change, kind: &'static Kind, selecting: impl Fn(
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let now_us = now.wall_us;
     match view.replica_sets.get(key) {
-        Some(set) => plan(view, &REPLICA_SET, set, now_us),
+        Some(set) => plan(view, &REPLICA_SET, set, now),
         None => Plan::default(),
     }
 }
 
 /// What is to be done about a set of pods: a ReplicaSet, or a ReplicationController in its place.
-pub(super) fn plan(view: &View, kind: &'static Kind, set: &ReplicaSet, now_us: i64) -> Plan {
+pub(super) fn plan(view: &View, kind: &'static Kind, set: &ReplicaSet, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let namespace = &set.meta.namespace;
     let selects = |pod: &Pod| set.selector.matches(|label| pod.meta.labels.get(label));
@@ -63,73 +64,89 @@ pub(super) fn plan(view: &View, kind: &'static Kind, set: &ReplicaSet, now_us: i
         if selects(pod) {
             pods.push(pod);
         } else if !pod.meta.deleting {
-            plan.push(own(pod, &pod.meta.references_except(|owner| owner.uid == set.meta.uid)));
+            plan.push(own(&POD, &pod.meta, pod.meta.references_except(|owner| owner.uid == set.meta.uid)));
         }
     }
     if !set.meta.deleting {
         for pod in view.orphan_pods(namespace).filter(|pod| pod.active() && selects(pod)) {
             let others = pod.meta.references_except(|owner| owner.uid == set.meta.uid);
-            plan.push(own(pod, &[vec![owner(kind, set)], others].concat()));
+            plan.push(own(&POD, &pod.meta, [vec![managed_by(kind, &set.meta)], others].concat()));
             pods.push(pod);
             if planted!(AdoptedPodCountedTwice) {
                 pods.push(pod);
             }
         }
-        scale(view, kind, set, &pods, &mut plan);
     }
-    status(kind, set, &pods, now_us, &mut plan);
+    let is_scaling = !set.meta.deleting && scale(view, kind, set, &pods, now, &mut plan);
+    report_refusal(kind, &set.meta, now, &mut plan);
+    status(kind, set, &pods, failure_conditions(set, is_scaling, now), now.wall_us, &mut plan);
     plan
 }
 
-fn owner(kind: &Kind, set: &ReplicaSet) -> Value {
-    json!({
-        "apiVersion": kind.api_version(), "kind": kind.kind, "name": set.meta.name, "uid": set.meta.uid,
-        "controller": true, "blockOwnerDeletion": true,
-    })
-}
-
-fn own(pod: &Pod, owners: &[Value]) -> Intent {
-    Intent::Patch {
-        target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name),
-        at: Some(pod.meta.revision),
-        patch: json!({"metadata": {"uid": pod.meta.uid, "ownerReferences": owners}}),
-    }
-}
-
-fn scale(view: &View, kind: &Kind, set: &ReplicaSet, pods: &[&Pod], plan: &mut Plan) {
+/// Creates or deletes pods. Returns whether their number differs from the desired one.
+fn scale(view: &View, kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now: &Now, plan: &mut Plan) -> bool {
     let mut active: Vec<&Pod> = pods.iter().copied().filter(|pod| pod.active()).collect();
     let wanted = usize::try_from(set.replicas).unwrap_or(0);
+    // After a refusal one request finds out whether the obstacle is gone.
+    let count = active.len().abs_diff(wanted).min(if now.refusal.is_some() { 1 } else { BURST });
+    let mut budget = now.recall::<EventBudget>().copied().unwrap_or_default();
+    let mut event = |reason, message| budget.take(now).then(|| Intent::normal(kind, &set.meta, reason, message));
     if active.len() < wanted {
-        for _ in 0..(wanted - active.len()).min(BURST) {
-            plan.push(create(kind, set));
+        let mut object = from_template(&set.object["spec"]["template"], kind, &set.meta);
+        object["metadata"]["generateName"] = format!("{}-", set.meta.name).into();
+        for object in std::iter::repeat_n(object, count) {
+            plan.push(Intent::Create { target: Target::of(&POD, &set.meta.namespace, ""), object });
+            plan.intents.extend(event("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
         }
-        return;
+    } else if count > 0 {
+        rank(view, &mut active);
+        for pod in &active[..count] {
+            let deletion = Deletion { uid: Some(pod.meta.uid.clone()), ..Deletion::default() };
+            plan.push(Intent::Delete { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), deletion });
+            plan.intents.extend(event("SuccessfulDelete", format!("Deleted pod: {}", pod.meta.name)));
+        }
     }
-    let excess = (active.len() - wanted).min(BURST);
-    if excess == 0 {
-        return;
+    if budget.full_at_us > now.steady_us {
+        plan.remember(budget);
     }
-    rank(view, &mut active);
-    for pod in &active[..excess] {
-        let target = Target::of(&POD, &pod.meta.namespace, &pod.meta.name);
-        let deletion = Deletion { uid: Some(pod.meta.uid.clone()), ..Deletion::default() };
-        plan.push(Intent::Delete { target, deletion });
+    count > 0
+}
+
+/// A token bucket for the events about one set, with the numbers of client-go's spam filter.
+#[derive(Clone, Copy, Default)]
+struct EventBudget {
+    /// When the bucket is full again, by the steady clock.
+    full_at_us: i64,
+}
+
+impl EventBudget {
+    const BURST: i64 = 25;
+    const REFILL_US: i64 = 300_000_000;
+
+    fn take(&mut self, now: &Now) -> bool {
+        let full_at_us = self.full_at_us.max(now.steady_us) + Self::REFILL_US;
+        let has_token = full_at_us - now.steady_us <= Self::BURST * Self::REFILL_US;
+        if has_token {
+            self.full_at_us = full_at_us;
+        }
+        has_token
     }
 }
 
-fn create(kind: &Kind, set: &ReplicaSet) -> Intent {
-    let template = &set.object["spec"]["template"];
-    let mut metadata = json!({
-        "generateName": format!("{}-", set.meta.name), "namespace": set.meta.namespace, "ownerReferences": [owner(kind, set)],
-    });
-    for field in ["labels", "annotations", "finalizers"] {
-        if let Some(value) = template["metadata"].get(field) {
-            metadata[field] = value.clone();
+/// The conditions of a set, if ReplicaFailure comes or goes. Its first message stays: each attempt names another pod.
+fn failure_conditions(set: &ReplicaSet, is_scaling: bool, now: &Now) -> Option<Vec<Value>> {
+    const FAILURE: &str = "ReplicaFailure";
+    let refused = |(verb, reason)| Some((reason, now.refused(verb).filter(|_| is_scaling)?));
+    let failure = [("create", "FailedCreate"), ("delete", "FailedDelete")].into_iter().find_map(refused);
+    match (failure, conditions::find(&set.object, FAILURE)) {
+        (Some((reason, message)), None) => {
+            let condition = json!({"type": FAILURE, "status": "True", "reason": reason, "message": message});
+            Some(conditions::with(&set.object, condition, now.wall_us))
         }
-    }
-    Intent::Create {
-        target: Target::of(&POD, &set.meta.namespace, ""),
-        object: json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]}),
+        (None, Some(_)) if !is_scaling => {
+            Some(conditions::of(&set.object).iter().filter(|condition| condition["type"] != FAILURE).cloned().collect())
+        }
+        _ => None,
     }
 }
 
@@ -161,7 +178,14 @@ fn rank(view: &View, pods: &mut [&Pod]) {
     });
 }
 
-fn status(kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now_us: i64, plan: &mut Plan) {
+fn status(
+    kind: &'static Kind,
+    set: &ReplicaSet,
+    pods: &[&Pod],
+    conditions: Option<Vec<Value>>,
+    now_us: i64,
+    plan: &mut Plan,
+) {
     let labels = set.object["spec"]["template"]["metadata"]["labels"].as_object().cloned().unwrap_or_default();
     let count = |holds: &dyn Fn(&Pod) -> bool| pods.iter().filter(|pod| holds(pod)).count();
     let labelled = count(&|pod| pod.active() && labels.iter().all(|(k, v)| pod.meta.labels.get(k) == v.as_str()));
@@ -173,12 +197,14 @@ fn status(kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now_us: i64, pla
         ("fullyLabeledReplicas", labelled),
         ("readyReplicas", count(&Pod::ready)),
         ("availableReplicas", count(&|pod| pod.available(set.min_ready_s, now_us))),
-        ("terminatingReplicas", count(&|pod| pod.meta.deleting && !pod.finished())),
     ] {
-        if field == "terminatingReplicas" && !std::ptr::eq(kind, &REPLICA_SET) {
-            continue;
-        }
         wanted[field] = if value == 0 { Value::Null } else { value.into() };
+    }
+    if std::ptr::eq(kind, &REPLICA_SET) {
+        wanted["terminatingReplicas"] = count(&|pod| pod.meta.deleting && !pod.finished()).into();
+    }
+    if let Some(conditions) = conditions {
+        wanted["conditions"] = conditions.into();
     }
     // A pod that is ready becomes available by the passing of time alone.
     if set.min_ready_s > 0 {

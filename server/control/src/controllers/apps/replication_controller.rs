@@ -17,9 +17,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let now_us = now.wall_us;
     match read(view, key) {
-        Some(set) => replica_set::plan(view, &REPLICATION_CONTROLLER, &set, now_us),
+        Some(set) => replica_set::plan(view, &REPLICATION_CONTROLLER, &set, now),
         None => Plan::default(),
     }
 }

@@ -1,4 +1,8 @@
 //! The controllers that publish the addresses behind Services.
 
+mod backends;
+mod hints;
 pub(super) mod mirroring;
-pub(super) mod slices;
+pub(super) mod service;
+mod slices;
+mod subsets;

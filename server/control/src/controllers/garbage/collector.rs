@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use api_kinds::{Kind, registry};
+use api_kinds::Kind;
 use planted_bugs::planted;
 use serde_json::json;
 
@@ -13,23 +13,24 @@ use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("generic-garbage-collector", wakes, reconcile);
 
-/// A key for objects of all kinds: the namespace is `<kind index>/<namespace>`.
-pub(super) fn encode(kind: &'static Kind, key: &Key) -> Key {
-    let index = registry::KINDS.iter().position(|k| std::ptr::eq(*k, kind)).unwrap_or_default();
-    Key::new(format!("{index}/{}", key.namespace), &key.name)
+/// How often an object is looked at whose owner is of an unknown kind: its definition may be created later.
+const UNKNOWN_OWNER_RETRY_US: i64 = 30_000_000;
+
+/// A key for objects of all kinds: its name is the storage key.
+pub(super) fn encode(kind: &Kind, key: &Key) -> Key {
+    Key::new("", kind.key(&key.namespace, &key.name))
 }
 
 /// The kind and key that [`encode`] was given.
-pub(super) fn decode(key: &Key) -> Option<(&'static Kind, Key)> {
-    let (index, namespace) = key.namespace.split_once('/')?;
-    let kind = registry::KINDS.get(index.parse::<usize>().ok()?)?;
-    Some((kind, Key::new(namespace, &key.name)))
+pub(super) fn decode(view: &View, key: &Key) -> Option<(&'static Kind, Key)> {
+    view.locate(key.name.as_bytes()).map(|(id, key)| (id.kind(), key))
 }
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let (old, new) = (change.old.as_deref(), change.new.as_deref());
     let mut keys = Vec::new();
-    if new.is_some_and(|meta| !meta.owners.is_empty() || meta.deleting) {
+    let has_new_owners = |new: &Meta| new.owners != old.map_or(&[][..], |old| &old.owners);
+    if new.is_some_and(|meta| has_new_owners(meta) || (meta.deleting && meta.awaits_collector())) {
         keys.push(encode(change.kind, &change.key));
     }
     // Its dependents lose an owner when it is gone, and go before it when it is deleted in the foreground.
@@ -52,22 +53,22 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     keys
 }
 
-fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let Some((kind, key)) = decode(key) else { return plan };
+    let Some((kind, key)) = decode(view, key) else { return plan };
     let Some(meta) = view.meta(kind, &key) else { return plan };
     let target = Target::of(kind, &key.namespace, &key.name);
     if meta.deleting {
         release(view, meta, target, &mut plan);
     } else if !meta.owners.is_empty() {
-        collect(view, meta, target, &mut plan);
+        collect(view, meta, target, now, &mut plan);
     }
     plan
 }
 
 /// Deletes an object of which no owner is left. One that has another living owner forgets those that are gone, and those that
 /// wait for their dependents: they would wait for ever.
-fn collect(view: &View, meta: &Meta, target: Target, plan: &mut Plan) {
+fn collect(view: &View, meta: &Meta, target: Target, now: &Now, plan: &mut Plan) {
     let (mut lost, mut is_waited_for) = (Vec::new(), false);
     for owner in &meta.owners {
         match view.owner(&meta.namespace, owner) {
@@ -77,7 +78,7 @@ fn collect(view: &View, meta: &Meta, target: Target, plan: &mut Plan) {
             }
             OwnerLookup::Alive(..) => {}
             OwnerLookup::Gone => lost.push(owner),
-            OwnerLookup::Unknown => return,
+            OwnerLookup::Unknown => return plan.again_at(now.wall_us + UNKNOWN_OWNER_RETRY_US),
         }
     }
     if lost.len() < meta.owners.len() && !planted!(LivingOwnerForgotten) {

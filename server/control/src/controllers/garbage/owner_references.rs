@@ -20,7 +20,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let Some((kind, key)) = decode(key) else { return plan };
+    let Some((kind, key)) = decode(view, key) else { return plan };
     let Some(meta) = view.meta(kind, &key) else { return plan };
     let is_elsewhere = |owner: &&Owner| {
         !matches!(view.owner(&key.namespace, owner), OwnerLookup::Alive(..)) && view.owner_anywhere(owner).is_some()

@@ -3,3 +3,6 @@
 pub(super) mod lifecycle;
 pub(super) mod pod_gc;
 pub(super) mod taint_eviction;
+mod taints;
+pub(super) mod ttl;
+pub(super) mod zones;

@@ -1,80 +1,88 @@
-//! Pods that nobody will end any more: bound to a node that is gone, or being deleted before they were bound.
+//! The pod garbage collector: deletes pods whose end no kubelet will report, and finished pods when there are too many.
 
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
-use api_kinds::time;
 use serde_json::json;
 
-use crate::objects::Pod;
-use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
+use crate::controllers::pod_disruption;
+use crate::objects::{Pod, node};
+use crate::{Change, Controller, Deletion, Index, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("pod-garbage-collector", wakes, reconcile);
 
+/// Deletes the oldest finished pods. One key stands for the whole cluster.
+pub(crate) static FINISHED: Controller = Controller::new(
+    "terminated-pod-garbage-collector",
+    |_, change| change.new_pod().filter(|pod| pod.finished()).map(|_| Key::default()).into_iter().collect(),
+    trim_finished,
+);
+
 /// A node that registers late finds its pods still there.
 const QUARANTINE_US: i64 = 40_000_000;
+/// The most finished pods that are kept (`--terminated-pod-gc-threshold`).
+const FINISHED_MAX: usize = 12_500;
+/// How long too many finished pods gather before they are sorted (`gcCheckPeriod`).
+const TRIM_PERIOD_US: i64 = 20_000_000;
+
+/// Why no kubelet will report the end of a pod.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Abandoned {
+    NeverBound,
+    NodeGone,
+    NodeOutOfService,
+}
+
+fn abandoned(view: &View, pod: &Pod) -> Option<Abandoned> {
+    if pod.node.is_empty() {
+        return pod.meta.deleting.then_some(Abandoned::NeverBound);
+    }
+    let Some(node) = view.get(&NODE, &Key::new("", &*pod.node)) else { return Some(Abandoned::NodeGone) };
+    let is_stuck = pod.meta.deleting && node::is_out_of_service(node) && node::readiness(node) != Some("True");
+    is_stuck.then_some(Abandoned::NodeOutOfService)
+}
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    if change.is(&POD) && change.new.is_some() {
-        let orphaned = view.pods.get(&change.key).is_some_and(|pod| {
-            (!pod.node.is_empty() && view.meta(&NODE, &Key::new("", &*pod.node)).is_none())
-                || (pod.node.is_empty() && pod.meta.deleting)
-        });
-        return if orphaned { vec![change.key.clone()] } else { Vec::new() };
+    if change.is(&NODE) && (change.new.is_none() || change.both_objects().any(node::is_out_of_service)) {
+        return view.pods_on(&change.key.name).map(|pod| pod.meta.key()).collect();
     }
-    if change.is(&NODE) && change.new.is_none() {
-        return view.pods_on(&change.key.name).map(|pod| Key::new(&pod.meta.namespace, &pod.meta.name)).collect();
-    }
-    Vec::new()
+    change.new_pod().and_then(|pod| abandoned(view, pod)).map(|_| change.key.clone()).into_iter().collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let now_us = now.wall_us;
-    let mut plan = Plan::default();
-    let Some(pod) = view.pods.get(key) else { return plan };
-    let nodeless = !pod.node.is_empty() && view.meta(&NODE, &Key::new("", &*pod.node)).is_none();
-    let unbound = pod.node.is_empty() && pod.meta.deleting;
-    if !nodeless && !unbound {
-        return plan;
+    let Some(pod) = view.pods.get(key) else { return Plan::default() };
+    let Some(why) = abandoned(view, pod) else { return Plan::default() };
+    let due_us = pod.meta.created_us + QUARANTINE_US;
+    if why == Abandoned::NodeGone && now.wall_us < due_us {
+        return Plan { again_at_us: Some(due_us), ..Plan::default() };
     }
-    let due = pod.meta.created_us + QUARANTINE_US;
-    if nodeless && now_us < due {
-        plan.again_at(due);
-        return plan;
-    }
-    if !pod.meta.finalizers.is_empty() {
-        // Controllers wait for its termination, which no node will report.
-        if !pod.finished() {
-            plan.push(fail(view, pod, nodeless, now_us));
-            return plan;
+    let is_held = !pod.meta.finalizers.is_empty();
+    if is_held && !pod.finished() {
+        // The controllers that hold it wait for its end.
+        let mut status = json!({"phase": "Failed"});
+        if why == Abandoned::NodeGone {
+            let condition = pod_disruption::target("DeletionByPodGC", "PodGC: node no longer exists");
+            status["conditions"] = pod_disruption::conditions_with(view, pod, condition, now).into();
         }
-        if pod.meta.deleting {
-            return plan;
-        }
+        return Plan::of([Intent::patch_status(&POD, &pod.meta, json!({"status": status}))]);
     }
-    plan.push(Intent::Delete {
-        target: Target::of(&POD, &key.namespace, &key.name),
-        deletion: Deletion { uid: Some(pod.meta.uid.clone()), grace_period_s: Some(0), ..Deletion::default() },
-    });
-    plan
+    if is_held && pod.meta.deleting { Plan::default() } else { Plan::of([force_delete(pod)]) }
 }
 
-/// Sets the phase of a pod to Failed.
-fn fail(view: &View, pod: &Pod, is_nodeless: bool, now_us: i64) -> Intent {
-    let key = Key::new(&pod.meta.namespace, &pod.meta.name);
-    let mut status = json!({"phase": "Failed"});
-    if is_nodeless {
-        let stored = view.read_object(&POD, &key).map(|pod| pod["status"]["conditions"].clone());
-        let mut conditions = stored.and_then(|all| all.as_array().cloned()).unwrap_or_default();
-        conditions.retain(|condition| condition["type"] != "DisruptionTarget");
-        conditions.push(json!({
-            "type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC",
-            "message": "PodGC: node no longer exists", "lastTransitionTime": time::rfc3339(now_us),
-        }));
-        status["conditions"] = conditions.into();
+fn trim_finished(view: &View, _: &Key, now: &Now) -> Plan {
+    let excess = view.count(&Index::FinishedPods).saturating_sub(FINISHED_MAX);
+    if excess == 0 {
+        return Plan::default();
     }
-    Intent::PatchStatus {
-        target: Target::of(&POD, &key.namespace, &key.name),
-        at: Some(pod.meta.revision),
-        patch: json!({"metadata": {"uid": pod.meta.uid}, "status": status}),
+    let observation = now.observe("too many".to_owned());
+    if let Some(due_us) = now.until(&observation, TRIM_PERIOD_US) {
+        return Plan { again_at_us: Some(due_us), observation: Some(observation), ..Plan::default() };
     }
+    let mut pods: Vec<_> = view.pods_by(Index::FinishedPods).collect();
+    pods.sort_by_key(|pod| pod.meta.created_us);
+    Plan::of(pods.into_iter().take(excess).map(|pod| force_delete(pod)))
+}
+
+fn force_delete(pod: &Pod) -> Intent {
+    let deletion = Deletion { uid: Some(pod.meta.uid.clone()), grace_period_s: Some(0), ..Deletion::default() };
+    Intent::Delete { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), deletion }
 }

@@ -44,8 +44,10 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(workload) = Workload::find(view, &DAEMON_SET, key).filter(|set| !set.meta.deleting) else {
+        return Plan::default();
+    };
     let mut plan = Plan { observation: now.last.clone(), ..Plan::default() };
-    let Some(workload) = Workload::find(view, &DAEMON_SET, key).filter(|set| !set.meta.deleting) else { return plan };
     let Some(daemon) = view.daemons.get(key) else { return plan };
     ownership::claim(view, &workload, |_| true, &mut plan);
     if !plan.intents.is_empty() {
@@ -74,6 +76,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         carry_out(&set, &changes, &mut plan);
     }
     forget(&set, &places, &mut plan);
+    ownership::report_refusal(&DAEMON_SET, set.workload.meta, now, &mut plan);
     status::report(&set, view, &places, now.wall_us, &mut plan);
     plan
 }

@@ -2,27 +2,24 @@
 
 mod rollout;
 mod scaling;
-
-use std::sync::Arc;
+mod status;
+mod version;
 
 use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::apps::replica_set::REPLICA_SET;
-use api_kinds::time;
 use serde_json::{Map, Value, json};
 
+use self::status::NewSet;
+use self::version::{DESIRED, MAX, REVISION, Version, bounds, scaled};
 use super::replica_set;
-use crate::objects::{Deployment, Pod, ReplicaSet};
+use crate::objects::{Deployment, Meta, ReplicaSet};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller =
     Controller { after: sets, ..Controller::new("deployment-controller", wakes, reconcile) };
 
-const REVISION: &str = "deployment.kubernetes.io/revision";
 /// The revisions that a ReplicaSet had before it was rolled back to.
 const HISTORY: &str = "deployment.kubernetes.io/revision-history";
-/// How many pods the Deployment was to have when a ReplicaSet was sized last, and how many it was allowed.
-pub(super) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
-pub(super) const MAX: &str = "deployment.kubernetes.io/max-replicas";
 /// Annotations that a ReplicaSet does not take over from its Deployment.
 const OWN: [&str; 6] = [
     REVISION,
@@ -40,11 +37,13 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&DEPLOYMENT) {
         return vec![change.key.clone()];
     }
-    let owner_of = |meta: &crate::objects::Meta, kind: &str| {
+    let owner_of = |meta: &Meta, kind: &str| {
         meta.controller().filter(|owner| owner.kind == kind).map(|owner| Key::new(&meta.namespace, &owner.name))
     };
     let mut keys: Vec<Key> = if change.is(&REPLICA_SET) {
-        change.both().filter_map(|meta| owner_of(meta, "Deployment")).collect()
+        let orphan = change.new.iter().filter(|meta| meta.controller().is_none());
+        let adopters = orphan.flat_map(|meta| selecting(view, meta));
+        change.both().filter_map(|meta| owner_of(meta, "Deployment")).chain(adopters).collect()
     } else if change.is(&api_kinds::pod::POD) {
         // The bounds are kept over what the pods are, so their every change counts.
         let sets = change.both().filter_map(|meta| owner_of(meta, "ReplicaSet"));
@@ -56,6 +55,13 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     keys
 }
 
+/// The Deployments whose selector matches a ReplicaSet.
+fn selecting(view: &View, set: &Meta) -> impl Iterator<Item = Key> {
+    let all =
+        view.deployments.range(Key::new(&set.namespace, "")..).take_while(|(key, _)| key.namespace == set.namespace);
+    all.filter(|(_, deployment)| deployment.selector.matches(|label| set.labels.get(label))).map(|(key, _)| key.clone())
+}
+
 /// Pods that a ReplicaSet is about to create count against the bounds before anybody sees them.
 fn sets(view: &View, key: &Key) -> Vec<(&'static Controller, Key)> {
     let Some(deployment) = view.deployments.get(key) else { return Vec::new() };
@@ -63,47 +69,24 @@ fn sets(view: &View, key: &Key) -> Vec<(&'static Controller, Key)> {
     sets.map(|set| (&replica_set::CONTROLLER, Key::new(&set.meta.namespace, &set.meta.name))).collect()
 }
 
-/// A ReplicaSet with what its pods do.
-pub(super) struct Version {
-    pub(super) set: Arc<ReplicaSet>,
-    /// Neither ended nor being deleted.
-    pub(super) active: i64,
-    pub(super) ready: i64,
-    pub(super) available: i64,
-    /// Being deleted, still running.
-    pub(super) terminating: i64,
-}
-
-impl Version {
-    fn of(view: &View, set: &Arc<ReplicaSet>, now_us: i64) -> Self {
-        let mut version = Self { set: set.clone(), active: 0, ready: 0, available: 0, terminating: 0 };
-        for pod in view.pods_of(&set.meta.uid) {
-            version.active += i64::from(pod.active());
-            version.ready += i64::from(pod.ready());
-            version.available += i64::from(pod.available(set.min_ready_s, now_us));
-            version.terminating += i64::from(pod.meta.deleting && !Pod::finished(pod));
-        }
-        version
-    }
-
-    fn revision(&self) -> i64 {
-        self.set.annotation(REVISION).and_then(|r| r.parse().ok()).unwrap_or(0)
-    }
-}
-
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let now_us = now.wall_us;
     let mut plan = Plan::default();
-    let Some(deployment) = view.deployments.get(key).filter(|d| !d.meta.deleting) else { return plan };
+    let Some(deployment) = view.deployments.get(key) else { return plan };
     let mut versions: Vec<Version> =
         view.replica_sets_of(&deployment.meta.uid).map(|set| Version::of(view, set, now_us)).collect();
     versions.sort_by(|a, b| (a.set.meta.created_us, &a.set.meta.name).cmp(&(b.set.meta.created_us, &b.set.meta.name)));
+    let current = versions.iter().position(|v| same_template(deployment, &v.set));
+    let found = current.map_or(NewSet::Missing, |index| NewSet::Found(&versions[index]));
+    if deployment.meta.deleting {
+        status::report(deployment, &versions, found, now_us, &mut plan);
+        return plan;
+    }
     claim(view, deployment, &versions, &mut plan);
     if !plan.intents.is_empty() {
         // What is decided about ReplicaSets is decided about all of them.
         return plan;
     }
-    let current = versions.iter().position(|v| same_template(deployment, &v.set));
     let newest = versions.iter().map(Version::revision).max().unwrap_or(0);
     let created = match current {
         Some(index) => {
@@ -120,7 +103,13 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     if !deployment.paused {
         clean_up(deployment, &versions, current, &mut plan);
     }
-    status(deployment, &versions, current, created.as_deref(), now_us, &mut plan);
+    let refusal = created.as_ref().zip(now.refused("create"));
+    let refusal = refusal.map(|(name, why)| format!("Failed to create new replica set {name:?}: {why}"));
+    if let Some(message) = &refusal {
+        plan.intents.insert(0, Intent::warning(&DEPLOYMENT, &deployment.meta, "ReplicaSetCreateError", message));
+    }
+    let new = refusal.as_deref().map(NewSet::Refused).or(created.as_deref().map(NewSet::Created)).unwrap_or(found);
+    status::report(deployment, &versions, new, now_us, &mut plan);
     plan
 }
 
@@ -181,11 +170,6 @@ fn annotations(deployment: &Deployment, revision: i64) -> Map<String, Value> {
     annotations
 }
 
-/// The bounds that a ReplicaSet was scaled under, for proportional scaling.
-fn bounds(deployment: &Deployment) -> (i64, i64) {
-    (deployment.replicas, deployment.replicas + deployment.rolling.map_or(0, |r| r.surge))
-}
-
 /// Makes the ReplicaSet of the template, unless it has to wait; its name.
 fn create(
     view: &View,
@@ -234,20 +218,6 @@ fn create(
     Some(name)
 }
 
-/// Tells of the new size of a ReplicaSet.
-fn scaled(deployment: &Deployment, set: &str, from: i64, to: i64) -> Intent {
-    let direction = if to > from { "up" } else { "down" };
-    Intent::Event {
-        regarding: Target::of(&DEPLOYMENT, &deployment.meta.namespace, &deployment.meta.name),
-        kind: "Deployment",
-        api_version: "apps/v1".into(),
-        uid: deployment.meta.uid.clone(),
-        severity: "Normal",
-        reason: "ScalingReplicaSet",
-        message: format!("Scaled {direction} replica set {set} from {from} to {to}"),
-    }
-}
-
 /// The revisions that a ReplicaSet has had once it gets another: the earliest are forgotten when they are too many.
 fn history(set: &ReplicaSet) -> Option<String> {
     let last = set.annotation(REVISION)?;
@@ -292,27 +262,6 @@ fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: 
     }
 }
 
-/// Sets a ReplicaSet's size.
-pub(super) fn resize(deployment: &Deployment, version: &Version, replicas: i64, plan: &mut Plan) {
-    let set = &version.set;
-    let (desired, max) = bounds(deployment);
-    let annotated =
-        set.annotation(DESIRED) == Some(&desired.to_string()) && set.annotation(MAX) == Some(&max.to_string());
-    if set.replicas == replicas && (annotated || replicas == 0) {
-        return;
-    }
-    let patch = json!({
-        "metadata": {"uid": set.meta.uid, "annotations": {DESIRED: desired.to_string(), MAX: max.to_string()}},
-        "spec": {"replicas": replicas},
-    });
-    // Pods come and go without changing the set: the decision stands as long as nobody else has sized it.
-    plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch);
-    if set.replicas == replicas {
-        return;
-    }
-    plan.push(scaled(deployment, &set.meta.name, set.replicas, replicas));
-}
-
 /// Old versions beyond the limit go, the oldest first.
 fn clean_up(deployment: &Deployment, versions: &[Version], current: Option<usize>, plan: &mut Plan) {
     let mut old: Vec<&Version> = versions
@@ -330,142 +279,4 @@ fn clean_up(deployment: &Deployment, versions: &[Version], current: Option<usize
         let deletion = Deletion { uid: Some(meta.uid.clone()), at: Some(meta.revision), ..Deletion::default() };
         plan.push(Intent::Delete { target: Target::of(&REPLICA_SET, &meta.namespace, &meta.name), deletion });
     }
-}
-
-fn status(
-    deployment: &Deployment,
-    versions: &[Version],
-    current: Option<usize>,
-    created: Option<&str>,
-    now_us: i64,
-    plan: &mut Plan,
-) {
-    let sum = |of: fn(&Version) -> i64| versions.iter().map(of).sum::<i64>();
-    let (replicas, available) = (sum(|v| v.active), sum(|v| v.available));
-    let updated = current.map_or(0, |index| versions[index].active);
-    let unavailable = (versions.iter().map(|v| v.set.replicas).sum::<i64>() - available).max(0);
-    let mut wanted = json!({"observedGeneration": deployment.meta.generation});
-    for (field, value) in [
-        ("replicas", replicas),
-        ("updatedReplicas", updated),
-        ("readyReplicas", sum(|v| v.ready)),
-        ("availableReplicas", available),
-        ("unavailableReplicas", unavailable),
-        ("terminatingReplicas", sum(|v| v.terminating)),
-    ] {
-        wanted[field] = if value == 0 { Value::Null } else { value.into() };
-    }
-    let status = &deployment.object["status"];
-    let complete =
-        updated == deployment.replicas && replicas == deployment.replicas && available == deployment.replicas;
-    let progressed = ["updatedReplicas", "readyReplicas", "availableReplicas", "replicas"]
-        .iter()
-        .any(|field| wanted[field].as_i64().unwrap_or(0) != status[field].as_i64().unwrap_or(0))
-        || status["observedGeneration"] != wanted["observedGeneration"];
-    let progress = Progress { complete, progressed, available, created };
-    let conditions = conditions(deployment, versions, current, &progress, now_us, plan);
-    let old_conditions = status["conditions"].as_array().cloned().unwrap_or_default();
-    let fields = wanted.as_object().cloned().unwrap_or_default();
-    let differs = fields.iter().any(|(field, value)| match value {
-        Value::Null => status[field].as_i64().unwrap_or(0) != 0,
-        value => status[field] != *value,
-    });
-    if differs || conditions != old_conditions {
-        wanted["conditions"] = conditions.into();
-        plan.push(Intent::PatchStatus {
-            target: Target::of(&DEPLOYMENT, &deployment.meta.namespace, &deployment.meta.name),
-            at: None,
-            patch: json!({"metadata": {"uid": deployment.meta.uid}, "status": wanted}),
-        });
-    }
-}
-
-struct Progress<'a> {
-    complete: bool,
-    progressed: bool,
-    available: i64,
-    /// The ReplicaSet that is being made.
-    created: Option<&'a str>,
-}
-
-fn conditions(
-    deployment: &Deployment,
-    versions: &[Version],
-    current: Option<usize>,
-    progress: &Progress<'_>,
-    now_us: i64,
-    plan: &mut Plan,
-) -> Vec<Value> {
-    let old = deployment.object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    let minimum = deployment.replicas - deployment.rolling.map_or(deployment.replicas, |r| r.unavailable);
-    let available = if progress.available >= minimum {
-        condition(&old, "Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.", now_us)
-    } else {
-        let message = "Deployment does not have minimum availability.";
-        condition(&old, "Available", "False", "MinimumReplicasUnavailable", message, now_us)
-    };
-    let mut all = vec![available];
-    let before = old.iter().find(|c| c["type"] == "Progressing");
-    let subject = match current {
-        Some(index) => format!("ReplicaSet {:?}", versions[index].set.meta.name),
-        None => format!("Deployment {:?}", deployment.meta.name),
-    };
-    let progressing = if deployment.paused {
-        Some(condition(&old, "Progressing", "Unknown", "DeploymentPaused", "Deployment is paused", now_us))
-    } else if progress.complete && current.is_some() {
-        let message = format!("{subject} has successfully progressed.");
-        Some(condition(&old, "Progressing", "True", "NewReplicaSetAvailable", &message, now_us))
-    } else if let Some(name) = progress.created {
-        let message = format!("Created new replica set {name:?}");
-        Some(condition(&old, "Progressing", "True", "NewReplicaSetCreated", &message, now_us))
-    } else {
-        progress_condition(deployment, &old, before, &subject, progress.progressed, now_us, plan)
-    };
-    all.extend(progressing);
-    all.extend(old.iter().filter(|c| c["type"] != "Available" && c["type"] != "Progressing").cloned());
-    all
-}
-
-fn progress_condition(
-    deployment: &Deployment,
-    old: &[Value],
-    before: Option<&Value>,
-    subject: &str,
-    progressed: bool,
-    now_us: i64,
-    plan: &mut Plan,
-) -> Option<Value> {
-    let timed_out = before.is_some_and(|c| c["reason"] == "ProgressDeadlineExceeded");
-    let since = before.and_then(|c| c["lastUpdateTime"].as_str()).and_then(time::parse).unwrap_or(now_us);
-    let deadline = since + deployment.progress_deadline_s.min(i64::from(i32::MAX)) * 1_000_000;
-    let message = format!("{subject} is progressing.");
-    if progressed
-        || (before.is_none_or(|c| c["reason"] == "NewReplicaSetAvailable" || c["reason"] == "DeploymentPaused"))
-    {
-        plan.again_at(now_us + deployment.progress_deadline_s.min(i64::from(i32::MAX)) * 1_000_000);
-        let mut fresh = condition(old, "Progressing", "True", "ReplicaSetUpdated", &message, now_us);
-        fresh["lastUpdateTime"] = time::rfc3339(now_us).into();
-        return Some(fresh);
-    }
-    if !timed_out && now_us >= deadline && deployment.progress_deadline_s < i64::from(i32::MAX) {
-        let message = format!("{subject} has timed out progressing.");
-        return Some(condition(old, "Progressing", "False", "ProgressDeadlineExceeded", &message, now_us));
-    }
-    if !timed_out {
-        plan.again_at(deadline);
-    }
-    before.cloned()
-}
-
-/// A condition that keeps its times while nothing about it changes.
-fn condition(old: &[Value], kind: &str, status: &str, reason: &str, message: &str, now_us: i64) -> Value {
-    let before = old.iter().find(|c| c["type"] == kind);
-    if let Some(same) = before.filter(|c| c["status"] == status && c["reason"] == reason && c["message"] == message) {
-        return same.clone();
-    }
-    let now = time::rfc3339(now_us);
-    let since = before.filter(|c| c["status"] == status).and_then(|c| c["lastTransitionTime"].as_str()).unwrap_or(&now);
-    json!({
-        "type": kind, "status": status, "reason": reason, "message": message, "lastUpdateTime": now, "lastTransitionTime": since,
-    })
 }

@@ -6,7 +6,7 @@
 use planted_bugs::planted;
 
 use super::scaling;
-use super::{Version, resize};
+use super::version::{Version, resize};
 use crate::Plan;
 use crate::objects::{Deployment, RollingUpdate};
 

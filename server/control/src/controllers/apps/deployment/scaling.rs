@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use super::{DESIRED, MAX, Version};
+use super::version::{DESIRED, MAX, Version};
 use crate::objects::Deployment;
 
 /// The sizes that all versions are to have because the Deployment was resized since they were, or is paused; `None` when it

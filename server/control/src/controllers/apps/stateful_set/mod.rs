@@ -63,6 +63,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         forget(&set, &history, &members, &mut plan);
         replaced
     };
+    ownership::report_refusal(&STATEFUL_SET, set.workload.meta, now, &mut plan);
     status::report(&set, &history, &members, replaced, now_us, &mut plan);
     plan
 }

@@ -25,6 +25,7 @@ pub(crate) use conditions::finished;
 pub(crate) use orphan_pods::CONTROLLER as ORPHAN_PODS;
 
 use crate::controllers::apps::replica_set::wakes_of;
+use crate::controllers::ownership::report_refusal;
 use crate::objects::{JOB_TRACKING, Meta, Pod};
 use crate::{Change, Controller, Key, Now, Plan, View};
 use backoff::Backoff;
@@ -75,6 +76,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         outcome = Some(Outcome::completed());
     }
     status::write(&job, &pods, results, outcome.as_ref(), &pod_counts, now, &mut plan);
+    report_refusal(&JOB, meta, now, &mut plan);
     plan.observation = Some(backoff.observation);
     plan
 }

@@ -1,0 +1,138 @@
+//! `spec.behavior`: tolerances, stabilization windows, and limits on the rate of scaling.
+
+use std::ops::RangeInclusive;
+
+use api_kinds::path::{integer, items, text};
+use api_kinds::quantity::Quantity;
+use serde_json::Value;
+
+const SECOND_US: i64 = 1_000_000;
+/// `--horizontal-pod-autoscaler-downscale-stabilization`
+const DOWN_WINDOW_S: i64 = 300;
+/// `--horizontal-pod-autoscaler-tolerance`
+const TOLERANCE: f64 = 0.1;
+/// The longest period that a policy may have.
+const PERIOD_MAX_US: i64 = 1800 * SECOND_US;
+
+/// Reason and message of a condition.
+pub(super) type Explanation = (&'static str, &'static str);
+
+const READY: Explanation = ("ReadyForNewScale", "recommended size matches current size");
+const UP_STABILIZED: Explanation = (
+    "ScaleUpStabilized",
+    "recent recommendations were lower than current one, applying the lowest recent recommendation",
+);
+const DOWN_STABILIZED: Explanation = (
+    "ScaleDownStabilized",
+    "recent recommendations were higher than current one, applying the highest recent recommendation",
+);
+const WITHIN_RANGE: Explanation = ("DesiredWithinRange", "the desired count is within the acceptable range");
+const TOO_MANY: Explanation = ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
+const TOO_FEW: Explanation = ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
+const UP_LIMIT: Explanation =
+    ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate");
+const DOWN_LIMIT: Explanation =
+    ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate");
+
+/// Recent recommendations and changes of size, each with its time by the steady clock.
+#[derive(Clone, Default)]
+pub(super) struct History {
+    recommendations: Vec<(i64, i64)>,
+    changes: Vec<(i64, i64)>,
+}
+
+impl History {
+    /// The size that the first cycle finds counts as a recommendation.
+    pub(super) fn begin(&mut self, replicas: i64, now_us: i64) {
+        if self.recommendations.is_empty() {
+            self.recommendations.push((now_us, replicas));
+        }
+    }
+
+    pub(super) fn record_rescale(&mut self, change: i64, now_us: i64) {
+        self.changes.retain(|(at_us, _)| now_us - at_us < PERIOD_MAX_US);
+        self.changes.push((now_us, change));
+    }
+
+    /// Forgets the last change, which was refused.
+    pub(super) fn undo_rescale(&mut self) {
+        self.changes.pop();
+    }
+}
+
+/// The values of the last seconds.
+fn recent(series: &[(i64, i64)], seconds: i64, now_us: i64) -> impl Iterator<Item = i64> {
+    series.iter().filter(move |(at_us, _)| now_us - at_us < seconds * SECOND_US).map(|(_, value)| *value)
+}
+
+/// The rules for both directions, null where the autoscaler has no `behavior`, and its bounds.
+pub(super) struct Behavior<'a> {
+    up: &'a Value,
+    down: &'a Value,
+    min: i64,
+    max: i64,
+}
+
+impl<'a> Behavior<'a> {
+    pub(super) fn of(spec: &'a Value) -> Self {
+        let (up, down) = (&spec["behavior"]["scaleUp"], &spec["behavior"]["scaleDown"]);
+        Self { up, down, min: integer(spec, "minReplicas"), max: integer(spec, "maxReplicas") }
+    }
+
+    /// The ratios of a metric to its target that change nothing.
+    pub(super) fn tolerance(&self) -> RangeInclusive<f64> {
+        let of =
+            |rules: &Value| Quantity::of_json(&rules["tolerance"]).map_or(TOLERANCE, |own| own.milli() as f64 / 1000.0);
+        1.0 - of(self.down)..=1.0 + of(self.up)
+    }
+
+    /// Records a recommendation, and moves the size only as far as all recommendations in the window agree.
+    pub(super) fn stabilize(
+        &self,
+        history: &mut History,
+        current: i64,
+        wanted: i64,
+        now_us: i64,
+    ) -> (i64, Explanation) {
+        let up_s = integer(self.up, "stabilizationWindowSeconds");
+        let down_s = self.down["stabilizationWindowSeconds"].as_i64().unwrap_or(DOWN_WINDOW_S);
+        let lowest = recent(&history.recommendations, up_s, now_us).fold(wanted, i64::min);
+        let highest = recent(&history.recommendations, down_s, now_us).fold(wanted, i64::max);
+        history.recommendations.retain(|(at_us, _)| now_us - at_us < up_s.max(down_s) * SECOND_US);
+        history.recommendations.push((now_us, wanted));
+        match current.clamp(lowest, highest) {
+            stable if stable < wanted => (stable, UP_STABILIZED),
+            stable if stable > wanted => (stable, DOWN_STABILIZED),
+            stable => (stable, READY),
+        }
+    }
+
+    /// Limits a size by the policies and the bounds.
+    pub(super) fn limit(&self, history: &History, current: i64, wanted: i64, now_us: i64) -> (i64, Explanation) {
+        // Without policies a workload may double, or grow to 4, in one cycle, and shrink at any rate.
+        let most = allowance(self.up, 1, history, current, now_us).map_or((current * 2).max(4), |step| current + step);
+        let fewest = allowance(self.down, -1, history, current, now_us).map_or(0, |step| current - step);
+        let ceiling = if most < self.max { (most, UP_LIMIT) } else { (self.max, TOO_MANY) };
+        let floor = if fewest > self.min { (fewest, DOWN_LIMIT) } else { (self.min, TOO_FEW) };
+        match wanted {
+            _ if wanted > ceiling.0 => ceiling,
+            _ if wanted < floor.0 => floor,
+            _ => (wanted, WITHIN_RANGE),
+        }
+    }
+}
+
+/// How many replicas the policies allow to add (`sign` 1) or remove (-1) at this moment; `None` without policies.
+fn allowance(rules: &Value, sign: i64, history: &History, current: i64, now_us: i64) -> Option<i64> {
+    let steps = items(rules, "policies").iter().map(|policy| {
+        let changed: i64 = recent(&history.changes, integer(policy, "periodSeconds"), now_us).sum();
+        let value = integer(policy, "value");
+        let in_period = if policy["type"] == "Pods" { value } else { ((current - changed) * value + 99) / 100 };
+        (in_period - sign * changed).max(0)
+    });
+    match text(rules, "selectPolicy") {
+        "Disabled" => Some(0),
+        "Min" => steps.min(),
+        _ => steps.max(),
+    }
+}

@@ -1,0 +1,238 @@
+//! The HorizontalPodAutoscaler controller.
+//!
+//! A cycle takes two reconciliations: the first plans the reads of the metrics APIs, the second decides on their answers.
+//! The history for stabilization and rate limits is kept in memory, as in Kubernetes: a new leader begins it with the
+//! current size, and so shrinks nothing for one window.
+
+mod behavior;
+mod metrics_api;
+mod pods;
+mod proposal;
+mod status;
+
+use api_kinds::autoscaling::HORIZONTAL_POD_AUTOSCALER;
+use api_kinds::path::{integer, items, text};
+use api_kinds::selector::Selector;
+use serde_json::json;
+
+use self::behavior::{Behavior, History};
+use self::proposal::{Proposal, Workload};
+use self::status::{ABLE_TO_SCALE, SCALED_TO_ZERO, SCALING_ACTIVE, SCALING_LIMITED, Status};
+use super::scale::{Scale, resource_name};
+use crate::objects::{Object, Pod, conditions};
+use crate::{Controller, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("horizontal-pod-autoscaler", |_, change| change.key_if(&HORIZONTAL_POD_AUTOSCALER), reconcile);
+
+/// Between two cycles (`--horizontal-pod-autoscaler-sync-period`).
+const PERIOD_US: i64 = 15_000_000;
+
+/// What is remembered of an autoscaler.
+#[derive(Clone, Default)]
+struct State {
+    uid: String,
+    /// The generation of the last cycle: a new spec does not wait for the period.
+    generation: i64,
+    /// When the next cycle is due, by the steady clock.
+    due_us: i64,
+    history: History,
+    /// The message about the rescale that the last plan asked for.
+    rescale: Option<String>,
+}
+
+/// The result of a cycle.
+enum Decision {
+    /// These paths have to be read first.
+    Read(Vec<String>),
+    /// The size stays.
+    Keep,
+    /// A new size, and the reason.
+    Rescale(i64, String),
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(autoscaler) = view.object(&HORIZONTAL_POD_AUTOSCALER, key) else { return Plan::default() };
+    let remembered = now.recall::<State>().filter(|state| state.uid == autoscaler.meta.uid).cloned();
+    let mut state = remembered.unwrap_or_else(|| State { uid: autoscaler.meta.uid.clone(), ..State::default() });
+    let mut plan = if let Some((rescale, why)) = state.rescale.take().zip(now.refused("update")) {
+        state.history.undo_rescale();
+        let mut status = Status::of(autoscaler, now);
+        status.warn("FailedRescale", format!("{rescale}; error: {why}"));
+        let message = format!("the HPA controller was unable to update the target scale: {why}");
+        status.condition(ABLE_TO_SCALE, false, "FailedUpdateScale", &message);
+        Plan::of(status.intents())
+    } else if now.steady_us >= state.due_us || state.generation != autoscaler.meta.generation {
+        cycle(view, autoscaler, &mut state, now)
+    } else {
+        Plan::default()
+    };
+    if !plan.reads() {
+        plan.again_at(now.wall_us + state.due_us - now.steady_us);
+    }
+    plan.remember(state);
+    plan
+}
+
+fn cycle(view: &View, autoscaler: Object<'_>, state: &mut State, now: &Now) -> Plan {
+    let mut status = Status::of(autoscaler, now);
+    let intents = match target(view, autoscaler) {
+        Ok(scale) => match decide(view, autoscaler, &scale, &mut state.history, now, &mut status) {
+            Decision::Read(paths) => return Plan::of(paths.into_iter().map(|path| Intent::Get { path })),
+            Decision::Keep => status.intents(),
+            Decision::Rescale(replicas, reason) => {
+                let message = state.rescale.insert(format!("New size: {replicas}; reason: {reason}"));
+                state.history.record_rescale(replicas - scale.desired, now.steady_us);
+                status.rescaled(replicas);
+                let steps = [resize(autoscaler, &scale, replicas), autoscaler.normal("SuccessfulRescale", &*message)];
+                vec![Intent::InOrder(steps.into_iter().chain(status.intents()).collect())]
+            }
+        },
+        Err(why) => {
+            let message = format!("the HPA controller was unable to get the target's current scale: {why}");
+            status.condition(ABLE_TO_SCALE, false, "FailedGetScale", &message);
+            status.warn("FailedGetScale", why);
+            status.intents()
+        }
+    };
+    (state.generation, state.due_us) = (autoscaler.meta.generation, now.steady_us + PERIOD_US);
+    Plan::of(intents)
+}
+
+/// The scale of the workload that an autoscaler names.
+fn target(view: &View, autoscaler: Object<'_>) -> Result<Scale, String> {
+    let reference = &autoscaler.spec()["scaleTargetRef"];
+    let (kind, name) = (metrics_api::kind_of(view, reference)?, text(reference, "name"));
+    let scale = Scale::read(view, kind, &Key::new(&autoscaler.meta.namespace, name))?;
+    scale.ok_or_else(|| format!("{} {name:?} not found", resource_name(kind)))
+}
+
+fn resize(autoscaler: Object<'_>, scale: &Scale, replicas: i64) -> Intent {
+    let target = Target::of(scale.kind, &autoscaler.meta.namespace, text(&autoscaler.spec()["scaleTargetRef"], "name"));
+    Intent::PatchSubresource { target, subresource: "scale", at: None, patch: json!({"spec": {"replicas": replicas}}) }
+}
+
+fn decide(
+    view: &View,
+    autoscaler: Object<'_>,
+    scale: &Scale,
+    history: &mut History,
+    now: &Now,
+    status: &mut Status<'_>,
+) -> Decision {
+    let (spec, current) = (autoscaler.spec(), scale.desired);
+    let (min, max) = (integer(spec, "minReplicas"), integer(spec, "maxReplicas"));
+    status.found_scale(current);
+    history.begin(current, now.steady_us);
+    // A workload that a user has scaled to zero is left there.
+    if current == 0 && !conditions::is(autoscaler.json, SCALED_TO_ZERO, "True") {
+        let message = "scaling is disabled since the replica count of the target is zero";
+        status.condition(SCALING_ACTIVE, false, "ScalingDisabled", message);
+        status.set("desiredReplicas", 0);
+        return Decision::Keep;
+    } else if current > max {
+        return Decision::Rescale(max, "Current number of replicas above Spec.MaxReplicas".to_owned());
+    } else if current < min {
+        return Decision::Rescale(min, "Current number of replicas below Spec.MinReplicas".to_owned());
+    }
+    let paths = items(spec, "metrics").iter().map(|metric| metrics_api::path(view, autoscaler.meta, scale, metric));
+    let paths: Vec<String> = paths.flatten().collect();
+    if paths.iter().any(|path| !now.answers.contains_key(path)) {
+        return Decision::Read(paths);
+    }
+    let behavior = Behavior::of(spec);
+    let Some(pods) = selected_pods(view, autoscaler, scale, status) else { return Decision::Keep };
+    let workload = Workload { view, autoscaler, scale, pods, tolerance: behavior.tolerance(), now };
+    let Some(proposal) = largest_proposal(&workload, status) else { return Decision::Keep };
+    let (stable, (reason, message)) = behavior.stabilize(history, current, proposal.replicas, now.steady_us);
+    status.condition(ABLE_TO_SCALE, true, reason, message);
+    let (replicas, (reason, message)) = behavior.limit(history, current, stable, now.steady_us);
+    status.condition(SCALING_LIMITED, replicas != stable, reason, message);
+    status.set("desiredReplicas", replicas);
+    match replicas - current {
+        0 => Decision::Keep,
+        1.. => Decision::Rescale(replicas, format!("{} above target", proposal.source)),
+        _ => Decision::Rescale(replicas, "All metrics below target".to_owned()),
+    }
+}
+
+/// The pods of the workload; `None` when it has no valid selector, or another autoscaler has some of them too.
+fn selected_pods<'a>(
+    view: &'a View,
+    autoscaler: Object<'_>,
+    scale: &Scale,
+    status: &mut Status<'_>,
+) -> Option<Vec<&'a Pod>> {
+    let namespace = &autoscaler.meta.namespace;
+    let selects = |selector: &Selector, pod: &Pod| selector.matches(|label| pod.meta.labels.get(label));
+    let (reason, message) = match Selector::parse(&scale.selector) {
+        Ok(selector) if selector.is_empty() => {
+            ("InvalidSelector", "the HPA target's scale is missing a selector".to_owned())
+        }
+        Ok(selector) => {
+            let pods: Vec<&Pod> =
+                view.pods_in(namespace).map(|pod| &**pod).filter(|pod| selects(&selector, pod)).collect();
+            let Some(rival) = rival(view, autoscaler, &pods) else { return Some(pods) };
+            let both = format!("[{namespace}/{} {namespace}/{}]", autoscaler.meta.name, rival.name);
+            (
+                "AmbiguousSelector",
+                format!("pods by selector {selector} are controlled by more than one HPA (e.g. {both})"),
+            )
+        }
+        Err(why) => (
+            "InvalidSelector",
+            format!("couldn't convert selector into a corresponding internal selector object: {why}"),
+        ),
+    };
+    status.condition(SCALING_ACTIVE, false, reason, &message);
+    status.warn(reason, message);
+    None
+}
+
+/// Another autoscaler whose workload selects one of these pods.
+fn rival<'a>(view: &'a View, autoscaler: Object<'_>, pods: &[&Pod]) -> Option<&'a Key> {
+    let overlaps = |selector: &Selector| {
+        !selector.is_empty() && pods.iter().any(|pod| selector.matches(|label| pod.meta.labels.get(label)))
+    };
+    let mut others =
+        view.list(autoscaler.kind, &autoscaler.meta.namespace).filter(|(key, _)| key.name != autoscaler.meta.name);
+    others.find_map(|(key, other)| {
+        let reference = &other["spec"]["scaleTargetRef"];
+        // Nearly all targets are Deployments, whose selector the view has parsed.
+        let is_rival = if reference["kind"] == "Deployment" && reference["apiVersion"] == "apps/v1" {
+            overlaps(&view.deployments.get(&Key::new(&key.namespace, text(reference, "name")))?.selector)
+        } else {
+            overlaps(&Selector::parse(&target(view, view.object(autoscaler.kind, key)?).ok()?.selector).ok()?)
+        };
+        is_rival.then_some(key)
+    })
+}
+
+/// The metric that asks for the most replicas. While another one cannot be read, the workload may grow but not shrink.
+fn largest_proposal(workload: &Workload<'_>, status: &mut Status<'_>) -> Option<Proposal> {
+    let metrics = items(workload.autoscaler.spec(), "metrics");
+    let results: Vec<Result<Proposal, String>> = metrics.iter().map(|metric| workload.propose(metric)).collect();
+    let shown =
+        results.iter().map(|result| result.as_ref().map_or_else(|_| json!({"type": ""}), |one| one.status.clone()));
+    status.set("currentMetrics", shown.collect::<Vec<_>>());
+    let (mut proposals, mut failures) = (Vec::new(), Vec::new());
+    for (metric, result) in metrics.iter().zip(results) {
+        match result {
+            Ok(proposal) => proposals.push(proposal),
+            Err(why) => failures.push((metrics_api::Source::of(metric).failure, why)),
+        }
+    }
+    failures.iter().for_each(|(reason, why)| status.warn(reason, why.clone()));
+    let largest = proposals.into_iter().rev().max_by_key(|proposal| proposal.replicas);
+    if let Some(proposal) = largest.filter(|one| failures.is_empty() || one.replicas >= workload.scale.desired) {
+        let message = format!("the HPA was able to successfully calculate a replica count from {}", proposal.source);
+        status.condition(SCALING_ACTIVE, true, "ValidMetricFound", &message);
+        return Some(proposal);
+    }
+    let (reason, why) = failures.first()?;
+    status.condition(SCALING_ACTIVE, false, reason, &format!("the HPA was unable to compute the replica count: {why}"));
+    let summary =
+        format!("invalid metrics ({} invalid out of {}), first error is: {why}", failures.len(), metrics.len());
+    status.warn("FailedComputeMetricsReplicas", summary);
+    None
+}

@@ -1,0 +1,199 @@
+//! The number of replicas that one metric asks for: the current number times the ratio of the metric to its target.
+
+use std::ops::RangeInclusive;
+
+use api_kinds::path::{items, remove, text};
+use api_kinds::pod::POD;
+use api_kinds::quantity::Quantity;
+use serde_json::{Value, json};
+
+use super::metrics_api::{self, Samples, Source, milli};
+use super::pods;
+use crate::controllers::scale::Scale;
+use crate::objects::{Object, Phase, Pod};
+use crate::{Now, View};
+
+const NO_PODS: &str = "no pods returned by selector while calculating replica count";
+
+/// What one metric asks for.
+pub(super) struct Proposal {
+    pub(super) replicas: i64,
+    /// The metric, as messages name it.
+    pub(super) source: String,
+    /// Its entry in `status.currentMetrics`.
+    pub(super) status: Value,
+}
+
+/// The target of an autoscaler during one cycle.
+pub(super) struct Workload<'a> {
+    pub(super) view: &'a View,
+    pub(super) autoscaler: Object<'a>,
+    pub(super) scale: &'a Scale,
+    pub(super) pods: Vec<&'a Pod>,
+    pub(super) tolerance: RangeInclusive<f64>,
+    pub(super) now: &'a Now,
+}
+
+/// Sums over some pods, in thousandths.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    pods: f64,
+    usage: f64,
+    /// What the usage is measured against: the requests, or the target value for each pod.
+    basis: f64,
+}
+
+impl Load {
+    fn plus(self, other: Self) -> Self {
+        Self { pods: self.pods + other.pods, usage: self.usage + other.usage, basis: self.basis + other.basis }
+    }
+
+    fn percent(self) -> f64 {
+        (self.usage * 100.0 / self.basis).floor()
+    }
+}
+
+/// The pods by what is known of them.
+#[derive(Default)]
+struct Loads {
+    measured: Load,
+    starting: Load,
+    unmeasured: Load,
+}
+
+/// A number of replicas, and the `current` of the metric's status.
+type Measurement = Result<(i64, Value), String>;
+
+impl Workload<'_> {
+    pub(super) fn propose(&self, metric: &Value) -> Result<Proposal, String> {
+        let (kind, field) = (text(metric, "type"), Source::of(metric).field);
+        let (spec, name) = (&metric[field], text(&metric[field]["metric"], "name"));
+        let (source, measurement) = match kind {
+            "Pods" => {
+                let list =
+                    self.answer(metric, "custom").map_err(|why| format!("unable to get metric {name}: {why}"))?;
+                (format!("pods metric {name}"), self.by_pods(spec, &metrics_api::pod_samples(list)))
+            }
+            "Object" => {
+                let list =
+                    self.answer(metric, "custom").map_err(|why| format!("unable to get metric {name}: {why}"))?;
+                (format!("{} metric {name}", text(&spec["describedObject"], "kind")), self.by_total(spec, list))
+            }
+            "External" => {
+                let failed =
+                    |why| format!("unable to get external metric {}/{name}: {why}", self.autoscaler.meta.namespace);
+                (
+                    format!("external metric {name}"),
+                    self.by_total(spec, self.answer(metric, "external").map_err(failed)?),
+                )
+            }
+            _ => self.by_resource(metric, spec),
+        };
+        let (replicas, current) = measurement?;
+        let mut described = spec.clone();
+        remove(&mut described, "target");
+        described["current"] = current;
+        Ok(Proposal { replicas, source, status: json!({"type": kind, field: described}) })
+    }
+
+    fn answer(&self, metric: &Value, api: &str) -> Result<&Value, String> {
+        match self.now.answers.get(&metrics_api::path(self.view, self.autoscaler.meta, self.scale, metric)?) {
+            Some(Ok(list)) if !items(list, "items").is_empty() => Ok(list),
+            Some(Err(why)) => Err(format!("unable to fetch metrics from {api} metrics API: {why}")),
+            _ => Err(format!("no metrics returned from {api} metrics API")),
+        }
+    }
+
+    fn by_resource(&self, metric: &Value, spec: &Value) -> (String, Measurement) {
+        let (resource, container) = (text(spec, "name"), spec["container"].as_str());
+        let (measure, source) = match (spec["target"]["averageUtilization"].is_null(), container) {
+            (true, _) => ("usage", "resource"),
+            (false, None) => ("utilization", "resource utilization (percentage of request)"),
+            (false, Some(_)) => ("utilization", "container resource utilization (percentage of request)"),
+        };
+        let measurement = self
+            .answer(metric, "resource")
+            .map_err(|why| format!("unable to get metrics for resource {resource}: {why}"))
+            .and_then(|list| self.by_pods(spec, &metrics_api::resource_samples(list, resource, container)))
+            .map_err(|why| format!("failed to get {resource} {measure}: {why}"));
+        (format!("{resource} {source}"), measurement)
+    }
+
+    /// For a metric with a value for each pod. Pods without a usable one are assumed to argue against the change.
+    fn by_pods(&self, spec: &Value, samples: &Samples<'_>) -> Measurement {
+        let target_percent = spec["target"]["averageUtilization"].as_f64();
+        let Loads { measured, starting, unmeasured } = self.loads(spec, samples)?;
+        let ratio = |load: Load| target_percent.map_or(load.usage / load.basis, |target| load.percent() / target);
+        let grows = ratio(measured) > 1.0;
+        let assumed = if grows {
+            measured.plus(starting).plus(unmeasured)
+        } else {
+            let full = target_percent.map_or(1.0, |target| target.max(100.0) / 100.0);
+            measured.plus(Load { usage: unmeasured.basis * full, ..unmeasured })
+        };
+        let (current, wanted) = (self.scale.desired, round_up(ratio(assumed) * assumed.pods));
+        let is_reversed =
+            (ratio(assumed) > 1.0) != grows || (assumed.pods > measured.pods && (wanted > current) != grows);
+        let mut shown = json!({"averageValue": quantity(measured.usage / measured.pods)});
+        if target_percent.is_some() {
+            shown["averageUtilization"] = round_up(measured.percent()).into();
+        }
+        Ok((if is_reversed || self.tolerance.contains(&ratio(assumed)) { current } else { wanted }, shown))
+    }
+
+    fn loads(&self, spec: &Value, samples: &Samples<'_>) -> Result<Loads, String> {
+        let (resource, target_value) = (text(spec, "name"), milli(&spec["target"]["averageValue"]));
+        let mut loads = Loads::default();
+        for pod in self.pods.iter().filter(|pod| !pod.meta.deleting && pod.phase != Phase::Failed) {
+            let Some(stored) = self.view.read_object(&POD, &pod.meta.key()) else { continue };
+            let basis =
+                target_value.map_or_else(|| pods::request(&stored, resource, spec["container"].as_str()), Ok)?;
+            let is_starting = |sample| resource == "cpu" && pods::is_starting(&stored, sample, self.now.wall_us);
+            let (group, usage) = match samples.get(&*pod.meta.name).copied() {
+                sample if pod.phase == Phase::Pending || sample.is_some_and(is_starting) => (&mut loads.starting, 0),
+                Some(sample) => (&mut loads.measured, sample.milli),
+                None => (&mut loads.unmeasured, 0),
+            };
+            *group = group.plus(Load { pods: 1.0, usage: usage as f64, basis: basis as f64 });
+        }
+        match loads.measured {
+            _ if self.pods.is_empty() => Err(NO_PODS.to_owned()),
+            Load { pods: 0.0, .. } => {
+                Err("did not receive metrics for targeted pods (pods might be unready)".to_owned())
+            }
+            Load { basis: 0.0, .. } => Err("no metrics returned matched known pods".to_owned()),
+            _ => Ok(loads),
+        }
+    }
+
+    /// For a metric with one value for the whole workload.
+    fn by_total(&self, spec: &Value, list: &Value) -> Measurement {
+        let (total, target) = (metrics_api::total(list) as f64, &spec["target"]);
+        if let Some(each) =
+            milli(&target["averageValue"]).filter(|_| target["type"] != "Value" || target["value"].is_null())
+        {
+            let (wanted, actual) = (total / each as f64, self.scale.actual as f64);
+            let replicas =
+                if self.tolerance.contains(&(wanted / actual)) { self.scale.actual } else { round_up(wanted) };
+            return Ok((replicas, json!({"averageValue": quantity((total / actual.max(1.0)).ceil())})));
+        }
+        let ratio =
+            total / milli(&target["value"]).ok_or("neither a value target nor an average value target was set")? as f64;
+        let replicas = match self.scale.desired {
+            0 => round_up(ratio),
+            current if self.tolerance.contains(&ratio) => current,
+            _ if self.pods.is_empty() => return Err(format!("unable to calculate ready pods: {NO_PODS}")),
+            _ => round_up(ratio * self.pods.iter().filter(|pod| pod.ready()).count() as f64),
+        };
+        Ok((replicas, json!({"value": quantity(total)})))
+    }
+}
+
+/// Rounds up into the range of the API's 32-bit counts.
+fn round_up(number: f64) -> i64 {
+    (number.ceil() as i32).max(0).into()
+}
+
+fn quantity(milli: f64) -> String {
+    Quantity::from_milli(milli as i64).to_string()
+}

@@ -1,0 +1,97 @@
+//! Topology hints: which zone or node should prefer an endpoint.
+//!
+//! `spec.trafficDistribution` hints each endpoint for where it runs. The annotation `service.kubernetes.io/topology-mode: Auto`
+//! goes before it, and shares the endpoints out in proportion to the processors of each zone.
+
+use std::collections::BTreeMap;
+
+use api_kinds::core::node::NODE;
+use api_kinds::path::text;
+use api_kinds::quantity::Quantity;
+use serde_json::Value;
+
+use super::backends::{Backend, Family};
+use crate::objects::{Object, node};
+use crate::{Index, Intent, View};
+
+/// The load of an endpoint, relative to an even share, above which no hints are given. As in Kubernetes.
+const OVERLOAD_MAX: f64 = 1.2;
+
+/// Sets the hints of a family's backends. In the mode Auto, returns the event that says whether there are any.
+pub(super) fn assign<'a>(view: &'a View, service: Object<'_>, family: &mut Family<'a>) -> Option<Intent> {
+    let mut ready: Vec<&mut Backend<'a>> = family.backends.iter_mut().filter(|backend| backend.is_ready).collect();
+    let key = service.meta.key();
+    if view.keys(Index::TopologyAwareServices).any(|aware| *aware == key) {
+        let message = |what: &str| format!("{what}, addressType: {}", family.name);
+        return Some(match balance(view, &mut ready) {
+            Ok(()) => service.normal("TopologyAwareHintsEnabled", message("Topology Aware Hints has been enabled")),
+            Err(why) => service.warning("TopologyAwareHintsDisabled", message(why)),
+        });
+    }
+    let distribution = text(service.spec(), "trafficDistribution");
+    if matches!(distribution, "PreferClose" | "PreferSameZone" | "PreferSameNode") {
+        for backend in ready {
+            backend.for_zone = backend.zone;
+            backend.for_node =
+                Some(&*backend.pod.node).filter(|node| distribution == "PreferSameNode" && !node.is_empty());
+        }
+    }
+    None
+}
+
+/// The zone and the millicores of a node that runs clients; `None` for masters and nodes that are not ready.
+pub(super) fn weight(node: &Value) -> Option<(Option<&str>, i64)> {
+    let roles = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
+    let counts = node::readiness(node) == Some("True") && roles.iter().all(|role| node::label(node, role).is_none());
+    let millicores = Quantity::of_json(&node["status"]["allocatable"]["cpu"]).unwrap_or_default().milli();
+    counts.then_some((node::label(node, node::ZONE), millicores))
+}
+
+/// How many of so many endpoints each zone deserves.
+fn shares(view: &View, endpoints: usize) -> Result<BTreeMap<&str, f64>, &'static str> {
+    let mut shares: BTreeMap<&str, f64> = BTreeMap::new();
+    for (zone, millicores) in view.list(&NODE, "").filter_map(|(_, node)| weight(node)) {
+        let unknown = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes";
+        *shares.entry(zone.filter(|_| millicores > 0).ok_or(unknown)?).or_default() += millicores as f64;
+    }
+    let total: f64 = shares.values().sum();
+    shares.values_mut().for_each(|share| *share = *share * endpoints as f64 / total);
+    if shares.len() < 2 {
+        Err("Nodes only ready in one zone")
+    } else if shares.len() > endpoints {
+        Err("Insufficient number of endpoints")
+    } else if shares.values().map(|share| minimum(*share)).sum::<usize>() > endpoints {
+        Err("Unable to allocate minimum required endpoints to each zone without exceeding overload threshold")
+    } else {
+        Ok(shares)
+    }
+}
+
+/// The fewest endpoints that carry a share without overload.
+fn minimum(share: f64) -> usize {
+    (share / OVERLOAD_MAX).ceil() as usize
+}
+
+/// Hints each endpoint for its own zone, then lends from the zones with the largest surplus to those below their minimum.
+fn balance<'a>(view: &'a View, backends: &mut [&mut Backend<'a>]) -> Result<(), &'static str> {
+    let shares = shares(view, backends.len())?;
+    let mut members: BTreeMap<&str, Vec<usize>> = shares.keys().map(|zone| (*zone, Vec::new())).collect();
+    for (index, backend) in backends.iter().enumerate() {
+        members
+            .entry(backend.zone.ok_or("One or more endpoints do not have a zone specified")?)
+            .or_default()
+            .push(index);
+    }
+    let needed = |zone: &str| shares.get(zone).map_or(0, |share| minimum(*share));
+    for zone in shares.keys() {
+        for _ in members[zone].len()..needed(zone) {
+            let lender = members.iter_mut().max_by_key(|(zone, own)| own.len().saturating_sub(needed(zone)));
+            let lent = lender.and_then(|(_, own)| own.pop());
+            members.entry(zone).or_default().extend(lent);
+        }
+    }
+    for (zone, own) in members {
+        own.into_iter().for_each(|index| backends[index].for_zone = Some(zone));
+    }
+    Ok(())
+}

@@ -1,0 +1,64 @@
+//! The controller of a Service's EndpointSlices and Endpoints. One selection of its pods serves both.
+
+use api_kinds::core::endpoints::ENDPOINTS;
+use api_kinds::core::node::NODE;
+use api_kinds::core::service::SERVICE;
+use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
+use api_kinds::path::entries;
+
+use super::{backends, hints, slices, subsets};
+use crate::objects::service::{label, labels_of};
+use crate::objects::{Object, Pod, node};
+use crate::{Change, Controller, Index, Key, Now, Plan, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("endpointslice-controller", wakes, reconcile);
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    if change.is(&SERVICE) || change.is(&ENDPOINTS) {
+        return vec![change.key.clone()];
+    }
+    if change.is(&ENDPOINT_SLICE) {
+        return change
+            .both()
+            .filter_map(|m| Some(Key::new(&m.namespace, m.labels.get(slices::SERVICE_NAME)?)))
+            .collect();
+    }
+    let mut keys: Vec<Key> = change.both_pods().flat_map(|pod| services_of(view, pod)).collect();
+    if change.is(&NODE) && change.alters(hints::weight) {
+        keys.extend(view.keys(Index::TopologyAwareServices).cloned());
+    }
+    if change.is(&NODE) && change.alters(|node| node::label(node, node::ZONE)) {
+        keys.extend(view.pods_on(&change.key.name).flat_map(|pod| services_of(view, pod)));
+    }
+    keys
+}
+
+/// The Services that have a pod as an endpoint.
+fn services_of(view: &View, pod: &Pod) -> impl Iterator<Item = Key> {
+    let candidates = labels_of(pod).flat_map(|label| view.objects(&SERVICE, Index::ServicesOfLabel(label)));
+    candidates.filter(|service| selects(&selector(*service), pod)).map(|service| service.meta.key())
+}
+
+fn selector(service: Object<'_>) -> Vec<(&str, Option<&str>)> {
+    entries(service.spec(), "selector").map(|(name, value)| (name, value.as_str())).collect()
+}
+
+fn selects(selector: &[(&str, Option<&str>)], pod: &Pod) -> bool {
+    selector.iter().all(|(name, value)| pod.meta.labels.get(name) == *value)
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(service) = view.object(&SERVICE, key) else { return Plan::of(subsets::delete_stale(view, key)) };
+    let Some(label) = label(&key.namespace, service.json) else { return Plan::default() };
+    if service.spec()["type"] == "ExternalName" || service.meta.deleting {
+        return Plan::default();
+    }
+    let selector = selector(service);
+    let pods = view.pods_by(Index::PodsOfLabel(label)).filter(|pod| !pod.finished() && selects(&selector, pod));
+    let mut families = backends::by_family(view, service, &pods.map(|pod| &**pod).collect::<Vec<_>>());
+    let mut plan =
+        Plan::report_once(now, families.iter_mut().filter_map(|family| hints::assign(view, service, family)));
+    slices::reconcile(view, service, &families, &mut plan);
+    plan.intents.extend(families.first().and_then(|primary| subsets::reconcile(view, service, &primary.backends)));
+    plan
+}

@@ -1,0 +1,95 @@
+//! Rate limits for evictions: nodes that are not ready get their NoExecute taint one after the other, zone by zone.
+//!
+//! When many nodes fall silent at once, the network is the likelier cause, and evicting their pods would do harm.
+
+use std::collections::BTreeMap;
+
+use api_kinds::core::node::NODE;
+use serde_json::{Value, json};
+
+use super::taints;
+use crate::objects::{Object, node};
+use crate::{Change, Controller, Index, Key, Now, Plan, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("node-zones-controller", wakes, reconcile);
+
+/// Between two nodes of a zone (`--node-eviction-rate` of 0.1).
+const INTERVAL_US: i64 = 10_000_000;
+/// Between two nodes of a large unhealthy zone (`--secondary-node-eviction-rate` of 0.01).
+const SLOW_INTERVAL_US: i64 = 100_000_000;
+/// An unhealthy zone of at most this many nodes evicts nothing (`--large-cluster-size-threshold`).
+const SMALL_ZONE: usize = 50;
+/// The share of nodes that are not ready from which a zone is unhealthy (`--unhealthy-zone-threshold`).
+const UNHEALTHY_PERCENT: usize = 55;
+/// The label of nodes that do not count for the health of their zone.
+const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
+
+/// When, by the steady clock, a node of each zone was tainted last.
+type LastTainted = BTreeMap<String, i64>;
+
+#[derive(Clone, Copy, Default)]
+struct Health {
+    ready: usize,
+    unready: usize,
+}
+
+impl Health {
+    /// The pause between two evictions; `None` when there are none. A zone that is down entirely is left at the normal rate.
+    fn interval_us(self) -> Option<i64> {
+        let size = self.ready + self.unready;
+        let is_partly_down = self.ready > 0 && self.unready > 2 && self.unready * 100 >= size * UNHEALTHY_PERCENT;
+        if is_partly_down { (size > SMALL_ZONE).then_some(SLOW_INTERVAL_US) } else { Some(INTERVAL_US) }
+    }
+}
+
+/// One key stands for the whole cluster.
+fn wakes(_: &View, change: &Change) -> Vec<Key> {
+    let matters =
+        change.is(&NODE) && change.alters(|n| (node::readiness(n), node::taints(n), &n["metadata"]["labels"]));
+    if matters { vec![Key::default()] } else { Vec::new() }
+}
+
+fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
+    let mut plan = Plan::default();
+    let unready: Vec<Object<'_>> = view.objects(&NODE, Index::UnreadyNodes).collect();
+    if unready.is_empty() {
+        return plan;
+    }
+    let zones = health(view);
+    let is_tainted = |node: &Object<'_>| node::taints(node.json).iter().any(taints::is_eviction);
+    let (tainted, waiting): (Vec<_>, Vec<_>) = unready.into_iter().partition(is_tainted);
+    let set_taints = |node: Object<'_>, all: Vec<Value>| node.patch(json!({"spec": {"taints": all}}));
+    if !zones.is_empty() && zones.values().all(|zone| zone.ready == 0) {
+        // The masters are cut off, and pods would have nowhere to go.
+        return Plan::of(
+            tainted.into_iter().map(|node| set_taints(node, taints::wanted(node.json, false, now.wall_us))),
+        );
+    }
+    let mut last = now.recall::<LastTainted>().cloned().unwrap_or_default();
+    for node in waiting {
+        let zone = node::failure_domain(node.json);
+        let Some(interval_us) = zones.get(&zone).copied().unwrap_or_default().interval_us() else { continue };
+        let wait_us = last.get(&zone).map_or(0, |last_us| last_us + interval_us - now.steady_us);
+        if wait_us > 0 {
+            plan.again_at(now.wall_us + wait_us);
+        } else if taints::wanted(node.json, false, now.wall_us) == node::taints(node.json) {
+            // Only after its other taints are written: a conflict with that write would waste the zone's turn.
+            plan.push(set_taints(node, taints::wanted(node.json, true, now.wall_us)));
+            last.insert(zone, now.steady_us);
+        }
+    }
+    plan.remember(last);
+    plan
+}
+
+fn health(view: &View) -> BTreeMap<String, Health> {
+    let mut zones: BTreeMap<String, Health> = BTreeMap::new();
+    for (_, node) in view.list(&NODE, "").filter(|(_, node)| node::label(node, EXCLUDED).is_none()) {
+        let zone = zones.entry(node::failure_domain(node)).or_default();
+        match node::readiness(node) {
+            Some("True") => zone.ready += 1,
+            _ => zone.unready += 1,
+        }
+    }
+    zones
+}

@@ -1,0 +1,41 @@
+//! The subresource `scale` of a workload of any kind, read from the view.
+
+use api_kinds::Kind;
+use api_kinds::path::{integer, text};
+
+use crate::{Key, View};
+
+/// The size of a workload.
+pub(super) struct Scale {
+    pub(super) kind: &'static Kind,
+    pub(super) uid: String,
+    /// `spec.replicas`
+    pub(super) desired: i64,
+    /// `status.replicas`
+    pub(super) actual: i64,
+    /// The selector of its pods, as text; empty when it states none.
+    pub(super) selector: String,
+}
+
+/// `deployments.apps`, as messages and the custom metrics API name a resource.
+pub(super) fn resource_name(kind: &Kind) -> String {
+    if kind.group.is_empty() { kind.plural.to_owned() } else { format!("{}.{}", kind.plural, kind.group) }
+}
+
+impl Scale {
+    /// The scale of an object; `None` when it does not exist, an error when its kind has none.
+    pub(super) fn read(view: &View, kind: &'static Kind, key: &Key) -> Result<Option<Self>, String> {
+        if !kind.subresources.iter().any(|subresource| subresource.name == "scale") {
+            return Err(format!("{} does not implement the scale subresource", resource_name(kind)));
+        }
+        let Some(object) = view.read_object(kind, key) else { return Ok(None) };
+        let scale = api_kinds::scale::of(&object);
+        Ok(Some(Self {
+            kind,
+            uid: text(&object["metadata"], "uid").to_owned(),
+            desired: integer(&scale["spec"], "replicas"),
+            actual: integer(&scale["status"], "replicas"),
+            selector: text(&scale["status"], "selector").to_owned(),
+        }))
+    }
+}

@@ -1,0 +1,176 @@
+//! The PersistentVolume binder: finds a volume for each claim, or asks a provisioner for one.
+//!
+//! The volume's `claimRef` is written first, at the revision that was read, so that no two claims get one volume. Each later
+//! write follows from what is stored: a new leader completes a binding that the last one began.
+
+use api_kinds::equality::same;
+use api_kinds::path::text;
+use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+use api_kinds::storage::storage_class::STORAGE_CLASS;
+use api_kinds::storage::volume::PERSISTENT_VOLUME;
+use serde_json::json;
+
+use super::annotations::{
+    BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, PROVISIONER, SELECTED_NODE,
+};
+use super::{default_class, local_path, matching};
+use crate::objects::Object;
+use crate::objects::storage::{claim_of, class_name, stated_class};
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("persistentvolume-controller", wakes, reconcile);
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    let unbound = |class: &str| view.keys(Index::UnboundClaims(class.to_owned())).cloned();
+    if change.is(&STORAGE_CLASS) {
+        return unbound(&change.key.name).chain(unbound("")).collect();
+    }
+    if change.is(&PERSISTENT_VOLUME) {
+        let mut keys: Vec<Key> = view.keys(Index::ClaimsOfVolume(change.key.name.clone())).cloned().collect();
+        keys.extend(change.both_objects().filter_map(claim_of));
+        if let Some(volume) = view.get(&PERSISTENT_VOLUME, &change.key).filter(|volume| claim_of(volume).is_none()) {
+            keys.extend(unbound(class_name(volume)));
+        }
+        return keys;
+    }
+    match change.new_pod() {
+        Some(pod) if pod.node.is_empty() => pod.volume_claims().collect(),
+        _ => change.key_if(&PERSISTENT_VOLUME_CLAIM),
+    }
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(claim) = view.object(&PERSISTENT_VOLUME_CLAIM, key) else { return Plan::default() };
+    let name = text(claim.spec(), "volumeName");
+    let volume = view.named(&PERSISTENT_VOLUME, name);
+    match (claim.annotation(BIND_COMPLETED), volume) {
+        (Some(_), Some(volume)) if claim_of(volume.json).is_none() || matching::is_reserved_for(volume, claim) => {
+            bind(volume, claim)
+        }
+        (Some(_), Some(_)) => {
+            lose(claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
+        }
+        (Some(_), None) => {
+            let lost = if name.is_empty() { "reference to" } else { "its" };
+            lose(
+                claim,
+                "ClaimLost",
+                &format!("Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"),
+            )
+        }
+        (None, Some(volume)) => bind_requested(volume, claim, now),
+        (None, None) if name.is_empty() && !claim.meta.deleting => find_volume(view, claim, now),
+        (None, None) => Plan::default(),
+    }
+}
+
+/// Binds a claim to the volume that it names, if that is free and fits.
+fn bind_requested(volume: Object<'_>, claim: Object<'_>, now: &Now) -> Plan {
+    let name = &volume.meta.name;
+    let obstacle = if matching::is_reserved_for(volume, claim) {
+        None
+    } else if claim_of(volume.json).is_some() {
+        Some(claim.warning("FailedBinding", format!("volume {name:?} already bound to a different claim.")))
+    } else {
+        let why = matching::mismatch(volume, claim);
+        why.map(|why| claim.warning("VolumeMismatch", format!("Cannot bind to requested volume {name:?}: {why}")))
+    };
+    obstacle.map_or_else(|| bind(volume, claim), |event| Plan::report_once(now, [event]))
+}
+
+fn find_volume(view: &View, claim: Object<'_>, now: &Now) -> Plan {
+    let name = class_name(claim.json);
+    let class = view.named(&STORAGE_CLASS, name);
+    // With delayed binding the scheduler chooses the volume, together with the node.
+    let is_delayed = class.is_some_and(|class| class.json["volumeBindingMode"] == "WaitForFirstConsumer");
+    let unclaimed = || if is_delayed { None } else { matching::best_unclaimed(view, claim) };
+    if let Some(volume) = matching::reserved(view, claim).or_else(unclaimed) {
+        return bind(volume, claim);
+    }
+    if let (None, Some(default)) = (stated_class(claim.json), default_class::find(view)) {
+        return Plan::of([claim.patch(json!({"spec": {"storageClassName": default}}))]);
+    }
+    let event = match class {
+        Some(_) if is_delayed && claim.annotation(SELECTED_NODE).is_none() => awaiting_consumer(view, claim),
+        Some(class) => return provision(claim, text(class.json, "provisioner"), now),
+        None if name.is_empty() => {
+            claim.normal("FailedBinding", "no persistent volumes available for this claim and no storage class is set")
+        }
+        None => claim.warning("ProvisioningFailed", format!("storageclass.storage.k8s.io {name:?} not found")),
+    };
+    Plan::report_once(now, [event])
+}
+
+fn awaiting_consumer(view: &View, claim: Object<'_>) -> Intent {
+    let pods = view.pods_by(Index::PodsOfVolumeClaim(claim.meta.key())).filter(|pod| pod.node.is_empty());
+    match &pods.map(|pod| &*pod.meta.name).collect::<Vec<_>>()[..] {
+        [] => claim.normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding"),
+        [pod] => claim.normal("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled")),
+        pods => claim.normal("WaitForPodScheduled", format!("waiting for pods {} to be scheduled", pods.join(","))),
+    }
+}
+
+/// Hands a claim to the provisioner of its class.
+fn provision(claim: Object<'_>, provisioner: &str, now: &Now) -> Plan {
+    if provisioner.starts_with("kubernetes.io/") {
+        let message = format!("no volume plugin matched name: {provisioner}");
+        return Plan::report_once(now, [claim.warning("ProvisioningFailed", message)]);
+    }
+    if claim.annotation(PROVISIONER) == Some(provisioner) {
+        return Plan::default();
+    }
+    let annotations = json!({PROVISIONER: provisioner, BETA_PROVISIONER: provisioner});
+    let mut plan = Plan::of([claim.patch(json!({"metadata": {"annotations": annotations}}))]);
+    if provisioner != local_path::NAME {
+        let message = format!(
+            "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the \
+             system administrator. If volume creation is delayed, please verify that the provisioner is running and \
+             correctly registered."
+        );
+        plan.push(claim.normal("ExternalProvisioning", message));
+    }
+    plan
+}
+
+/// The next write of a binding; none when it is complete.
+fn bind(volume: Object<'_>, claim: Object<'_>) -> Plan {
+    if text(&volume.spec()["claimRef"], "uid") != claim.meta.uid {
+        let mut patch = json!({"spec": {"claimRef": matching::reference(claim)}});
+        if claim_of(volume.json).is_none() {
+            patch["metadata"] = json!({"annotations": {BOUND_BY_CONTROLLER: "yes"}});
+        }
+        return Plan::of([volume.patch(patch)]);
+    }
+    if claim.annotation(BIND_COMPLETED).is_none() {
+        let mut annotations = json!({BIND_COMPLETED: "yes"});
+        if text(claim.spec(), "volumeName").is_empty() {
+            annotations[BOUND_BY_CONTROLLER] = "yes".into();
+        }
+        let patch = json!({"metadata": {"annotations": annotations}, "spec": {"volumeName": volume.meta.name}});
+        return Plan::of([claim.patch(patch)]);
+    }
+    // A client that sees the claim Bound finds the volume Bound too.
+    Plan::of(bound_status(volume, claim).filter(|_| volume.status()["phase"] == "Bound"))
+}
+
+/// Capacity and attributes are copied only when the claim becomes Bound: after that they are the resizer's to report.
+fn bound_status(volume: Object<'_>, claim: Object<'_>) -> Option<Intent> {
+    let (spec, status) = (volume.spec(), claim.status());
+    let mut fields = json!({"phase": "Bound", "accessModes": spec["accessModes"]});
+    if status["phase"] == "Bound" {
+        return (!same(&status["accessModes"], &spec["accessModes"])).then(|| claim.set_status(fields));
+    }
+    let before_resize = volume.annotation(PRE_RESIZE_CAPACITY).map(|size| json!({"storage": size}));
+    fields["capacity"] = before_resize.unwrap_or_else(|| spec["capacity"].clone());
+    fields["currentVolumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
+    Some(claim.set_status(fields))
+}
+
+fn lose(claim: Object<'_>, reason: &'static str, message: &str) -> Plan {
+    if claim.status()["phase"] == "Lost" {
+        return Plan::default();
+    }
+    let status =
+        json!({"phase": "Lost", "accessModes": null, "capacity": null, "currentVolumeAttributesClassName": null});
+    Plan::of([claim.set_status(status), claim.warning(reason, message)])
+}

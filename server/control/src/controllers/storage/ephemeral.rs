@@ -1,0 +1,53 @@
+//! Generic ephemeral volumes: a PersistentVolumeClaim for each, owned by the pod.
+
+use api_kinds::path::{has, items, text};
+use api_kinds::pod::POD;
+use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+
+use crate::controllers::ownership::from_template;
+use crate::objects::Pod;
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("ephemeral_volume", wakes, reconcile);
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    if change.is(&PERSISTENT_VOLUME_CLAIM) && change.new.is_none() {
+        return view.keys(Index::PodsOfVolumeClaim(change.key.clone())).cloned().collect();
+    }
+    let comes_or_goes = change.old.is_none() || change.new.is_none();
+    change.both_pods().filter(|pod| comes_or_goes && has_ephemeral(pod)).map(|pod| pod.meta.key()).collect()
+}
+
+fn has_ephemeral(pod: &Pod) -> bool {
+    pod.claims.as_ref().is_some_and(|claims| !claims.ephemeral.is_empty())
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(pod) = view.pods.get(key).filter(|pod| has_ephemeral(pod) && !pod.meta.deleting) else {
+        return Plan::default();
+    };
+    let Some(stored) = view.read_object(&POD, key) else { return Plan::default() };
+    let (mut creations, mut warnings) = (Vec::new(), Vec::new());
+    for volume in items(&stored["spec"], "volumes").iter().filter(|volume| has(volume, "ephemeral")) {
+        let (namespace, name) = (&key.namespace, format!("{}-{}", key.name, text(volume, "name")));
+        let failure = match view.meta(&PERSISTENT_VOLUME_CLAIM, &Key::new(namespace, &name)) {
+            Some(claim) if claim.is_controlled_by(&pod.meta.uid) => None,
+            Some(_) => Some(format!(
+                "PVC {namespace}/{name} was not created for pod {namespace}/{} (pod is not owner)",
+                key.name
+            )),
+            None => {
+                let mut object = from_template(&volume["ephemeral"]["volumeClaimTemplate"], &POD, &pod.meta);
+                object["metadata"]["name"] = name.as_str().into();
+                creations
+                    .push(Intent::Create { target: Target::of(&PERSISTENT_VOLUME_CLAIM, namespace, &name), object });
+                now.refused("create").map(|why| format!("create PVC {name}: {why}"))
+            }
+        };
+        let message = failure.map(|why| format!("ephemeral volume {}: {why}", text(volume, "name")));
+        warnings.extend(message.map(|message| Intent::warning(&POD, &pod.meta, "FailedBinding", message)));
+    }
+    let mut plan = Plan::report_once(now, warnings);
+    plan.intents.extend(creations);
+    plan
+}

@@ -1,0 +1,11 @@
+//! The controllers of PersistentVolumes and their claims. `docs/STORAGE.md` describes what users see of them.
+
+mod annotations;
+pub(super) mod binder;
+pub(super) mod default_class;
+pub(super) mod ephemeral;
+pub(super) mod expansion;
+pub(super) mod local_path;
+mod matching;
+pub(super) mod protection;
+pub(super) mod volume_phase;

@@ -1,0 +1,62 @@
+//! Storage object in use protection: finalizers that keep a deleted object while another one uses it.
+
+use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+use api_kinds::storage::volume::PERSISTENT_VOLUME;
+use api_kinds::time;
+use serde_json::json;
+
+use crate::objects::{Object, Pod, conditions};
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
+
+pub(crate) static CLAIMS: Controller = Controller::new("pvc-protection-controller", claims_of, protect_claim);
+
+pub(crate) static VOLUMES: Controller =
+    Controller::new("pv-protection-controller", |_, change| change.key_if(&PERSISTENT_VOLUME), protect_volume);
+
+/// Adds the finalizer to a live object, and removes it from a deleted one that is not in use.
+fn protect(object: Object<'_>, finalizer: &str, is_used: impl FnOnce() -> bool) -> Option<Intent> {
+    match (object.meta.deleting, object.meta.has_finalizer(finalizer)) {
+        (false, false) => Some(Intent::add_finalizer(object.kind, object.meta, finalizer)),
+        (true, true) if !is_used() => Some(Intent::remove_finalizer(object.kind, object.meta, finalizer)),
+        _ => None,
+    }
+}
+
+fn protect_volume(view: &View, key: &Key, _now: &Now) -> Plan {
+    let Some(volume) = view.object(&PERSISTENT_VOLUME, key) else { return Plan::default() };
+    Plan::of(protect(volume, "kubernetes.io/pv-protection", || volume.status()["phase"] == "Bound"))
+}
+
+fn claims_of(_: &View, change: &Change) -> Vec<Key> {
+    change.both_pods().flat_map(Pod::volume_claims).chain(change.key_if(&PERSISTENT_VOLUME_CLAIM)).collect()
+}
+
+fn protect_claim(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(claim) = view.object(&PERSISTENT_VOLUME_CLAIM, key) else { return Plan::default() };
+    let pods = || view.pods_by(Index::PodsOfVolumeClaim(key.clone()));
+    let finalizer = protect(claim, "kubernetes.io/pvc-protection", || pods().any(|pod| holds(pod, claim)));
+    Plan::of(finalizer.or_else(|| report_use(claim, pods().any(|pod| !pod.finished()), now)))
+}
+
+/// Whether a pod keeps a claim from being deleted. The scheduler binds no pod whose claim is being deleted.
+fn holds(pod: &Pod, claim: Object<'_>) -> bool {
+    let is_ephemeral = pod.claims.as_ref().is_some_and(|claims| claims.ephemeral.contains(&claim.meta.name));
+    // A pod that is deleted in the foreground waits for its ephemeral claims: once it has stopped, they must not wait for it.
+    let is_own = || claim.meta.is_controlled_by(&pod.meta.uid) && !pod.is_force_deleted;
+    !pod.node.is_empty() && (!is_ephemeral || is_own())
+}
+
+/// Keeps the condition Unused, whose transition time says since when.
+fn report_use(claim: Object<'_>, is_used: bool, now: &Now) -> Option<Intent> {
+    let (status, reason, message) = match is_used {
+        true => ("False", "PodUsingPVC", "A pod is currently referencing this PVC"),
+        false => ("True", "NoPodsUsingPVC", "No pods are currently referencing this PVC"),
+    };
+    if claim.meta.deleting || conditions::is(claim.json, "Unused", status) {
+        return None;
+    }
+    let condition = json!({
+        "type": "Unused", "status": status, "reason": reason, "message": message, "lastProbeTime": time::rfc3339(now.wall_us),
+    });
+    Some(claim.set_status(json!({"conditions": conditions::with(claim.json, condition, now.wall_us)})))
+}
