@@ -4,6 +4,7 @@
 
 mod addresses;
 mod behaviour;
+mod manifest;
 mod metrics;
 mod node;
 mod pods;

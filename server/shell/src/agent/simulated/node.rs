@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_kinds::path::entries;
 use serde_json::{Value, json};
 use server_agent::node::{LEASE_NAMESPACE, LEASE_RENEW_US, Machine};
 
-use super::addresses::node_address;
+use super::addresses::{node_address, pod_address};
 use super::behaviour::Behaviour;
 use super::metrics::AgentMetrics;
 use super::pods;
@@ -15,6 +16,13 @@ use crate::process::clock::now_us;
 
 /// Between attempts to register.
 const RETRY: Duration = Duration::from_millis(500);
+
+/// The annotation with which a node offers a folder to the provisioner `trireme.io/local-path`.
+const VOLUMES: &str = "trireme.io/local-volumes";
+/// The folder that the volumes of a simulated node name. Nothing is written there.
+const VOLUMES_FOLDER: &str = "/var/lib/trireme/volumes";
+/// Prefix of the annotations that name volumes to remove.
+const RELEASED: &str = "released.trireme.io/";
 
 /// Runs a node until the future is dropped.
 pub(super) async fn run(name: String, number: u32, client: Client, behaviour: Behaviour, counts: Arc<AgentMetrics>) {
@@ -26,16 +34,20 @@ pub(super) async fn run(name: String, number: u32, client: Client, behaviour: Be
         version: format!("v1.37.0-trireme-{}", env!("CARGO_PKG_VERSION")),
         name,
     };
-    let uid = register(&machine, &client).await;
+    let uid = register(&machine, number, &client).await;
     tracing::info!(node = machine.name, "registered");
     counts.registered.inc();
-    tokio::join!(heartbeat(&machine, &uid, &client, &counts), pods::run(&machine, number, &client, &behaviour));
+    tokio::join!(heartbeat(&machine, number, &uid, &client, &counts), pods::run(&machine, number, &client, &behaviour));
 }
 
 /// Registers, for as long as it takes, and returns the Node's uid.
-async fn register(machine: &Machine, client: &Client) -> String {
+async fn register(machine: &Machine, number: u32, client: &Client) -> String {
+    let subnet = format!("{}/24", pod_address(number, 0));
     loop {
-        let registered = match client.create("/api/v1/nodes", &machine.object(now_us())).await {
+        let mut node = machine.object(now_us());
+        node["metadata"]["annotations"][VOLUMES] = VOLUMES_FOLDER.into();
+        node["spec"] = json!({"podCIDR": subnet, "podCIDRs": [subnet]});
+        let registered = match client.create("/api/v1/nodes", &node).await {
             Err(error) if error.code() == 409 => report(machine, client).await,
             other => other,
         };
@@ -55,7 +67,7 @@ async fn report(machine: &Machine, client: &Client) -> Result<Value, Error> {
 }
 
 /// Renews the Lease, and reports a status anew that others have called unknown.
-async fn heartbeat(machine: &Machine, uid: &str, client: &Client, counts: &AgentMetrics) {
+async fn heartbeat(machine: &Machine, number: u32, uid: &str, client: &Client, counts: &AgentMetrics) {
     let period = Duration::from_micros(LEASE_RENEW_US.unsigned_abs());
     let mut tick = tokio::time::interval(period);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -67,11 +79,26 @@ async fn heartbeat(machine: &Machine, uid: &str, client: &Client, counts: &Agent
             tracing::warn!(node = machine.name, %error, "cannot renew the lease");
         }
         match client.get(&format!("/api/v1/nodes/{}", machine.name)).await {
-            Ok(node) if is_ready(&node) => {}
+            Ok(node) if is_ready(&node) => tend_volumes(machine, &node, client).await,
             Ok(_) => drop(report(machine, client).await),
-            Err(error) if error.code() == 404 => drop(register(machine, client).await),
+            Err(error) if error.code() == 404 => drop(register(machine, number, client).await),
             Err(error) => tracing::warn!(node = machine.name, %error, "cannot read the node"),
         }
+    }
+}
+
+/// Confirms the removal of released volumes, and offers its folder if the Node does not yet.
+async fn tend_volumes(machine: &Machine, node: &Value, client: &Client) {
+    let annotations = || entries(&node["metadata"], "annotations").map(|(name, _)| name);
+    let released: Vec<&str> = annotations().filter(|name| name.starts_with(RELEASED)).collect();
+    if released.is_empty() && annotations().any(|name| name == VOLUMES) {
+        return;
+    }
+    let mut changes = json!({VOLUMES: VOLUMES_FOLDER});
+    released.into_iter().for_each(|name| changes[name] = Value::Null);
+    let patch = json!({"metadata": {"annotations": changes}});
+    if let Err(error) = client.merge(&format!("/api/v1/nodes/{}", machine.name), &patch).await {
+        tracing::warn!(node = machine.name, %error, "cannot annotate the node");
     }
 }
 

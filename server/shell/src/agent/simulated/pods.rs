@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_kinds::path::{each_mut, text};
 use parking_lot::Mutex;
-use serde::Deserialize;
 use serde_json::{Value, json};
+use server_agent::lifecycle::ContainerState;
 use server_agent::node::Machine;
 use server_agent::{Action, Observation, Pod, PodRun, status};
 use tokio::sync::{Semaphore, mpsc};
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 
 use super::addresses::pod_address;
 use super::behaviour::{Behaviour, PodScript};
+use super::manifest::{Manifest, is_missing};
 use crate::client::{Client, Error};
 use crate::process::clock::now_us;
 
@@ -43,7 +45,7 @@ pub(super) async fn run(machine: &Machine, number: u32, client: &Client, behavio
         writes: Semaphore::new(WRITES_MAX),
         addresses: Mutex::new([false; 256]),
     });
-    let mut pods: HashMap<String, mpsc::UnboundedSender<Option<Pod>>> = HashMap::new();
+    let mut pods: HashMap<String, mpsc::UnboundedSender<Option<Manifest>>> = HashMap::new();
     let mut revision = None;
     loop {
         if let Err(error) = follow(&node, &mut pods, &mut revision).await {
@@ -60,7 +62,7 @@ pub(super) async fn run(machine: &Machine, number: u32, client: &Client, behavio
 /// One list, if there is no revision to resume at, and one watch to its end.
 async fn follow(
     node: &Arc<Node>,
-    pods: &mut HashMap<String, mpsc::UnboundedSender<Option<Pod>>>,
+    pods: &mut HashMap<String, mpsc::UnboundedSender<Option<Manifest>>>,
     revision: &mut Option<String>,
 ) -> Result<(), Error> {
     let selector = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", node.machine.name);
@@ -105,15 +107,20 @@ async fn follow(
 }
 
 /// Passes an update of a pod to its task, and starts the task of a new pod.
-fn take(node: &Arc<Node>, pods: &mut HashMap<String, mpsc::UnboundedSender<Option<Pod>>>, object: &Value, gone: bool) {
-    let pod = match Pod::deserialize(object) {
-        Ok(pod) => pod,
+fn take(
+    node: &Arc<Node>,
+    pods: &mut HashMap<String, mpsc::UnboundedSender<Option<Manifest>>>,
+    object: &Value,
+    gone: bool,
+) {
+    let manifest = match Manifest::read(object) {
+        Ok(manifest) => manifest,
         Err(error) => {
             tracing::warn!(%error, "a pod that cannot be read");
             return;
         }
     };
-    let uid = pod.metadata.uid.clone();
+    let uid = manifest.pod.metadata.uid.clone();
     if gone {
         if let Some(task) = pods.remove(&uid) {
             let _ = task.send(None);
@@ -122,14 +129,15 @@ fn take(node: &Arc<Node>, pods: &mut HashMap<String, mpsc::UnboundedSender<Optio
     }
     let task = pods.entry(uid).or_insert_with(|| {
         let (sender, updates) = mpsc::unbounded_channel();
-        tokio::spawn(run_pod(node.clone(), pod.clone(), updates));
+        tokio::spawn(run_pod(node.clone(), manifest.clone(), updates));
         sender
     });
-    let _ = task.send(Some(pod));
+    let _ = task.send(Some(manifest));
 }
 
 /// Runs a pod until the API has deleted it.
-async fn run_pod(node: Arc<Node>, pod: Pod, mut updates: mpsc::UnboundedReceiver<Option<Pod>>) {
+async fn run_pod(node: Arc<Node>, manifest: Manifest, mut updates: mpsc::UnboundedReceiver<Option<Manifest>>) {
+    let Manifest { pod, deadline_s, exits } = manifest;
     let script = node.behaviour.script(&pod.metadata.annotations);
     let slot = node.take_address();
     let mut task = SimulatedPod {
@@ -139,6 +147,8 @@ async fn run_pod(node: Arc<Node>, pod: Pod, mut updates: mpsc::UnboundedReceiver
         order: 0,
         retry_at: None,
         script,
+        deadline_s,
+        exits,
         pod,
         node: node.clone(),
     };
@@ -152,14 +162,14 @@ async fn run_pod(node: Arc<Node>, pod: Pod, mut updates: mpsc::UnboundedReceiver
         task.advance().await;
         tokio::select! {
             update = updates.recv() => match update {
-                Some(Some(pod)) => task.pod = pod,
+                Some(Some(manifest)) => task.update(manifest),
                 Some(None) | None => break,
             },
             () = task.next_timer() => {}
         }
         while let Ok(update) = updates.try_recv() {
             match update {
-                Some(pod) => task.pod = pod,
+                Some(manifest) => task.update(manifest),
                 None => return node.give_back(slot),
             }
         }
@@ -174,6 +184,8 @@ struct SimulatedPod {
     pod: Pod,
     run: PodRun,
     script: PodScript,
+    deadline_s: Option<i64>,
+    exits: Vec<(String, i32)>,
     timers: BTreeMap<(Instant, u64), Observation>,
     order: u64,
     reported: Value,
@@ -182,6 +194,61 @@ struct SimulatedPod {
 }
 
 impl SimulatedPod {
+    /// Takes in a change of the pod. A container with another image starts anew.
+    fn update(&mut self, manifest: Manifest) {
+        (self.pod, self.deadline_s) = (manifest.pod, manifest.deadline_s);
+        let mut replaced = Vec::new();
+        for (run, container) in self.run.containers.iter_mut().zip(&self.pod.spec.containers) {
+            if run.image != container.image && !self.pod.deleting() {
+                run.image.clone_from(&container.image);
+                run.restarts += u32::from(matches!(run.state, ContainerState::Running { .. }));
+                run.state = ContainerState::Waiting;
+                replaced.push(run.name.clone());
+            }
+        }
+        replaced.iter().for_each(|name| self.cancel_timers(name));
+    }
+
+    /// Forgets what was to happen to a container.
+    fn cancel_timers(&mut self, name: &str) {
+        self.timers.retain(|_, observation| match observation {
+            Observation::Started { container }
+            | Observation::Ready { container, .. }
+            | Observation::Exited { container, .. } => container != name,
+            Observation::Networked { .. } => true,
+        });
+    }
+
+    /// When its active deadline ends, if it has one and still runs.
+    fn deadline_us(&self) -> Option<i64> {
+        let seconds = self.deadline_s.filter(|_| !self.pod.finished() && !self.pod.deleting())?;
+        Some(self.run.started_us.saturating_add(seconds.saturating_mul(1_000_000)))
+    }
+
+    /// The status to report.
+    fn status(&self) -> Value {
+        let (address, now_us) = (&self.node.machine.address, now_us());
+        if self.deadline_us().is_some_and(|deadline_us| deadline_us <= now_us) {
+            let (mut pod, mut run) = (self.pod.clone(), self.run.clone());
+            (pod.status.phase, pod.spec.restart_policy) = ("Failed".to_owned(), "Never".to_owned());
+            for container in &pod.spec.containers {
+                run.observe(Observation::Exited { container: container.name.clone(), exit_code: 137 }, now_us);
+            }
+            let mut status = status::report(&pod, &run, address, now_us);
+            status["reason"] = "DeadlineExceeded".into();
+            status["message"] = "Pod was active on the node longer than the specified deadline".into();
+            return status;
+        }
+        let mut status = status::report(&self.pod, &self.run, address, now_us);
+        for container in each_mut(&mut status, "containerStatuses") {
+            if is_missing(text(container, "image")) && container["state"]["waiting"].is_object() {
+                let message = format!("Back-off pulling image {}", container["image"]);
+                container["state"]["waiting"] = json!({"reason": "ImagePullBackOff", "message": message});
+            }
+        }
+        status
+    }
+
     fn after(&mut self, delay: Duration, observation: Observation) {
         self.order += 1;
         self.timers.insert((Instant::now() + delay, self.order), observation);
@@ -210,7 +277,8 @@ impl SimulatedPod {
     async fn advance(&mut self) {
         self.retry_at = None;
         let step = self.run.step(&self.pod, now_us());
-        if let Some(at_us) = step.again_at_us {
+        let deadline_us = self.deadline_us().filter(|deadline_us| *deadline_us > now_us());
+        if let Some(at_us) = step.again_at_us.into_iter().chain(deadline_us).min() {
             let wait = u64::try_from(at_us - now_us()).unwrap_or(0);
             self.retry_at = Some(Instant::now() + Duration::from_micros(wait));
         }
@@ -231,6 +299,9 @@ impl SimulatedPod {
     }
 
     fn start(&mut self, container: String) {
+        if self.pod.spec.containers.iter().any(|c| c.name == container && is_missing(&c.image)) {
+            return;
+        }
         let init = self.pod.spec.init_containers.iter().find(|c| c.name == container);
         let ends_by_itself = init.is_some_and(|c| c.restart_policy.is_none());
         let PodScript { start, ready, exit, .. } = self.script;
@@ -240,20 +311,16 @@ impl SimulatedPod {
             return;
         }
         self.after(start + ready, Observation::Ready { container: container.clone(), ready: true });
-        if let Some((runs_for, exit_code)) = exit {
+        let by_command =
+            self.exits.iter().find(|(name, _)| *name == container).map(|(_, code)| (Duration::ZERO, *code));
+        if let Some((runs_for, exit_code)) = exit.or(by_command) {
             self.after(start + runs_for, Observation::Exited { container, exit_code });
         }
     }
 
     fn stop(&mut self, container: String, grace_s: i64) {
         let grace = Duration::from_secs(u64::try_from(grace_s).unwrap_or(0));
-        // A stopped container starts and becomes ready no more.
-        let name = container.clone();
-        self.timers.retain(|_, observation| match observation {
-            Observation::Started { container } | Observation::Ready { container, .. } => *container != name,
-            Observation::Exited { container, .. } => *container != name,
-            Observation::Networked { .. } => true,
-        });
+        self.cancel_timers(&container);
         let exit_code = match self.pod.spec.restart_policy.as_str() {
             // One that does not heed SIGTERM in time is killed: 128 + 9.
             _ if self.script.stop > grace => 137,
@@ -265,7 +332,7 @@ impl SimulatedPod {
     }
 
     async fn report(&mut self) -> Result<(), Error> {
-        let status = status::report(&self.pod, &self.run, &self.node.machine.address, now_us());
+        let status = self.status();
         if status == self.reported || self.pod.finished() {
             return Ok(());
         }
