@@ -1,0 +1,58 @@
+//! Questions to the authorizer: `authorizer.group('apps').resource('deployments').check('get').allowed()`.
+
+use api_json::Text;
+
+use super::Price::{Authorization, Scan, Unit};
+use super::{Row, row};
+use crate::error::{Result, failed};
+use crate::value::{AccessCheck, CheckBuilder, Stage, Val};
+
+pub(super) const ROWS: &[Row] = &[
+    row(".serviceAccount(Authorizer, string, string) -> Authorizer", Unit, |a, _| {
+        let mut builder = a[0].check()?.clone();
+        builder.check.service_account = Some((a[1].shared_text()?, a[2].shared_text()?));
+        Ok(Val::Check(builder.into()))
+    }),
+    row(".path(Authorizer, string) -> PathCheck", Unit, |a, _| {
+        set(required(a, "path")?, Stage::Path, |check| &mut check.path)
+    }),
+    row(".group(Authorizer, string) -> GroupCheck", Unit, |a, _| set(a, Stage::Group, |check| &mut check.group)),
+    row(".resource(GroupCheck, string) -> ResourceCheck", Unit, |a, _| {
+        set(required(a, "resource")?, Stage::Resource, |check| &mut check.resource)
+    }),
+    row(".subresource(ResourceCheck, string) -> ResourceCheck", Unit, |a, _| {
+        set(a, Stage::Resource, |check| &mut check.subresource)
+    }),
+    row(".namespace(ResourceCheck, string) -> ResourceCheck", Unit, |a, _| {
+        set(a, Stage::Resource, |check| &mut check.namespace)
+    }),
+    row(".name(ResourceCheck, string) -> ResourceCheck", Unit, |a, _| set(a, Stage::Resource, |check| &mut check.name)),
+    row(".fieldSelector(ResourceCheck, string) -> ResourceCheck", Scan(1), |a, _| {
+        set(a, Stage::Resource, |check| &mut check.field_selector)
+    }),
+    row(".labelSelector(ResourceCheck, string) -> ResourceCheck", Scan(1), |a, _| {
+        set(a, Stage::Resource, |check| &mut check.label_selector)
+    }),
+    row(".check(T, string) -> Decision where T: PathCheck ResourceCheck", Authorization, |a, _| {
+        let CheckBuilder { authorizer, check, .. } = a[0].check()?;
+        Ok(Val::Decision(authorizer.check(&AccessCheck { verb: a[1].shared_text()?, ..check.clone() }).into()))
+    }),
+    row(".allowed(Decision) -> bool", Unit, |a, _| Ok(a[0].decision()?.allowed.into())),
+    row(".reason(Decision) -> string", Unit, |a, _| Ok(a[0].decision()?.reason.as_str().into())),
+    row(".errored(Decision) -> bool", Unit, |a, _| Ok((!a[0].decision()?.error.is_empty()).into())),
+    row(".error(Decision) -> string", Unit, |a, _| Ok(a[0].decision()?.error.as_str().into())),
+];
+
+fn required<'v, 'a>(arguments: &'v [Val<'a>], what: &str) -> Result<&'v [Val<'a>]> {
+    if arguments[1].text()?.trim().is_empty() {
+        Err(failed(format!("{what} must not be empty")))
+    } else {
+        Ok(arguments)
+    }
+}
+
+fn set<'a>(arguments: &[Val<'a>], stage: Stage, field: fn(&mut AccessCheck) -> &mut Text) -> Result<Val<'a>> {
+    let mut builder = CheckBuilder { stage, ..arguments[0].check()?.clone() };
+    *field(&mut builder.check) = arguments[1].shared_text()?;
+    Ok(Val::Check(builder.into()))
+}

@@ -1,0 +1,67 @@
+//! Named formats: `format.dns1123Label().validate(name)`.
+
+use api_kinds::names;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use jiff::civil::Date;
+
+use super::Price::{Items, Unit};
+use super::{Row, row};
+use crate::value::time::parse_timestamp;
+use crate::value::{Url, Val};
+
+macro_rules! named {
+    ($name:literal) => {
+        row(concat!("format.", $name, "() -> NamedFormat"), Unit, |_, _| Ok(Val::Format($name.into())))
+    };
+}
+
+pub(super) const ROWS: &[Row] = &[
+    named!("dns1123Label"),
+    named!("dns1123Subdomain"),
+    named!("dns1035Label"),
+    named!("dns1123LabelPrefix"),
+    named!("dns1123SubdomainPrefix"),
+    named!("dns1035LabelPrefix"),
+    named!("qualifiedName"),
+    named!("labelValue"),
+    named!("uri"),
+    named!("uuid"),
+    named!("byte"),
+    named!("date"),
+    named!("datetime"),
+    row("format.named(string) -> optional<NamedFormat>", Unit, |a, _| {
+        let name = a[0].text()?;
+        Ok(Val::optional(faults(name, "").map(|_| Val::Format(name.into()))))
+    }),
+    row(".validate(NamedFormat, string) -> optional<list<string>>", Items(1), |a, _| {
+        Ok(Val::optional(faults(a[0].format()?, a[1].text()?).filter(|faults| !faults.is_empty()).map(Val::from_iter)))
+    }),
+];
+
+/// `None` for an unknown format.
+fn faults(format: &str, text: &str) -> Option<Vec<String>> {
+    let unless = |is_sound: bool, fault: &str| if is_sound { Vec::new() } else { vec![fault.to_owned()] };
+    Some(match format {
+        "dns1123Label" => names::dns1123_label(text),
+        "dns1123Subdomain" => names::dns1123_subdomain(text),
+        "dns1035Label" => names::dns1035_label(text),
+        "dns1123LabelPrefix" => names::dns1123_label(&names::masked(text)),
+        "dns1123SubdomainPrefix" => names::dns1123_subdomain(&names::masked(text)),
+        "dns1035LabelPrefix" => names::dns1035_label(&names::masked(text)),
+        "qualifiedName" => names::qualified_name(text),
+        "labelValue" => names::label_value(text),
+        "uri" => unless(Url::parse(text).is_some(), "invalid URI"),
+        "uuid" => unless(is_uuid(text), "does not match the UUID format"),
+        "byte" => unless(STANDARD.decode(text).is_ok(), "invalid base64"),
+        "date" => unless(text.parse::<Date>().is_ok_and(|date| date.to_string() == text), "invalid date"),
+        "datetime" => unless(parse_timestamp(text).is_some(), "invalid datetime"),
+        _ => return None,
+    })
+}
+
+fn is_uuid(text: &str) -> bool {
+    let groups = || text.split('-').map(str::len);
+    (groups().eq([8, 4, 4, 4, 12]) || groups().eq([32]))
+        && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+}

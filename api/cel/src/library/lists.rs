@@ -1,0 +1,169 @@
+//! Lists, and lists as sets.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use super::Price::{Items, Pairs, Unit};
+use super::operators::add;
+use super::{Row, row};
+use crate::error::{Result, failed};
+use crate::meter::Meter;
+use crate::value::{ITEM_BYTES, List, Val};
+
+/// Repeats a signature for the types that have an order.
+macro_rules! ordered {
+    ($signature:literal) => {
+        concat!($signature, " where T: int uint double bool string bytes duration timestamp")
+    };
+}
+
+pub(super) const ROWS: &[Row] = &[
+    row("_+_(list<A>, list<A>) -> list<A>", Unit, |a, meter| concatenate(a[0].list()?, a[1].list()?, meter)),
+    row("@in(A, list<A>) -> bool", Items(1), |a, meter| Ok(contains(&a[1], &a[0], meter)?.into())),
+    row(".includes(dyn, dyn) -> bool", Items(0), |a, meter| match a[0] {
+        Val::List(_) => contains(&a[0], &a[1], meter).map(Val::Bool),
+        _ => a[0].equals(&a[1], meter).map(Val::Bool),
+    }),
+    row(".indexOf(list<A>, A) -> int", Items(0), |a, meter| {
+        find(a[0].list()?.iter().enumerate(), &a[1], meter).map(Val::Int)
+    }),
+    row(".lastIndexOf(list<A>, A) -> int", Items(0), |a, meter| {
+        find(a[0].list()?.iter().enumerate().rev(), &a[1], meter).map(Val::Int)
+    }),
+    row(".sum(list<int>) -> int", Items(0), |a, _| sum(&a[0], Val::Int(0))),
+    row(".sum(list<uint>) -> uint", Items(0), |a, _| sum(&a[0], Val::Uint(0))),
+    row(".sum(list<double>) -> double", Items(0), |a, _| sum(&a[0], Val::Double(0.0))),
+    row(".sum(list<duration>) -> duration", Items(0), |a, _| sum(&a[0], Val::Duration(0))),
+    row(ordered!(".min(list<T>) -> T"), Items(0), |a, meter| {
+        comparable(&a[0], meter)?.into_iter().min_by(order).ok_or_else(|| failed("min called on empty list"))
+    }),
+    row(ordered!(".max(list<T>) -> T"), Items(0), |a, meter| {
+        comparable(&a[0], meter)?.into_iter().max_by(order).ok_or_else(|| failed("max called on empty list"))
+    }),
+    row(ordered!(".isSorted(list<T>) -> bool"), Items(0), |a, meter| {
+        Ok(comparable(&a[0], meter)?.is_sorted_by(|a, b| order(a, b).is_le()).into())
+    }),
+    row(ordered!(".sort(list<T>) -> list<T>"), Items(0), |a, meter| sort(&a[0], &a[0], meter)),
+    row(ordered!(".@sortByAssociatedKeys(list<A>, list<T>) -> list<A>"), Items(0), |a, meter| {
+        sort(&a[0], &a[1], meter)
+    }),
+    row(".reverse(list<A>) -> list<A>", Items(0), |a, _| Ok(a[0].list()?.iter().rev().collect())),
+    row(".distinct(list<A>) -> list<A>", Items(0), distinct),
+    row(".slice(list<A>, int, int) -> list<A>", Unit, |a, _| slice(a[0].list()?, a[1].int()?, a[2].int()?)),
+    row(".flatten(list<list<A>>) -> list<A>", Items(0), |a, meter| {
+        Ok(flatten(a[0].list()?, 1, meter)?.into_iter().collect())
+    }),
+    row(".flatten(list<dyn>, int) -> list<dyn>", Items(0), |a, meter| {
+        let levels = a[1].int()?.try_into().map_err(|_| failed("level must be non-negative"))?;
+        Ok(flatten(a[0].list()?, levels, meter)?.into_iter().collect())
+    }),
+    row("lists.range(int) -> list<int>", Unit, |a, meter| {
+        meter.charge(a[0].int()?.try_into().unwrap_or(0))?;
+        Ok((0..a[0].int()?).collect())
+    }),
+    row("sets.contains(list<A>, list<A>) -> bool", Pairs, |a, meter| Ok(is_subset(&a[1], &a[0], meter)?.into())),
+    row("sets.equivalent(list<A>, list<A>) -> bool", Pairs, |a, meter| {
+        Ok((is_subset(&a[0], &a[1], meter)? && is_subset(&a[1], &a[0], meter)?).into())
+    }),
+    row("sets.intersects(list<A>, list<A>) -> bool", Pairs, |a, meter| {
+        Ok((count_shared(&a[0], &a[1], meter)? > 0).into())
+    }),
+];
+
+/// In an unordered list, an item of the second list replaces the one with its keys.
+fn concatenate<'a>(first: &List<'a>, second: &List<'a>, meter: &mut Meter) -> Result<Val<'a>> {
+    let all = first.iter().chain(second.iter());
+    let Some(keys) = first.keys() else { return Ok(all.collect()) };
+    let (mut items, mut positions) = (Vec::new(), BTreeMap::new());
+    for item in all {
+        let position = *positions.entry(item.identity(keys, meter)?).or_insert(items.len());
+        match items.get_mut(position) {
+            Some(earlier) => *earlier = item,
+            None => items.push(item),
+        }
+    }
+    Ok(items.into_iter().collect())
+}
+
+/// The index of the first equal item, or -1.
+fn find<'a>(items: impl Iterator<Item = (usize, Val<'a>)>, sought: &Val<'a>, meter: &mut Meter) -> Result<i64> {
+    for (index, item) in items {
+        if item.equals(sought, meter)? {
+            return Ok(index as i64);
+        }
+    }
+    Ok(-1)
+}
+
+fn contains<'a>(list: &Val<'a>, sought: &Val<'a>, meter: &mut Meter) -> Result<bool> {
+    Ok(find(list.list()?.iter().enumerate(), sought, meter)? >= 0)
+}
+
+fn count_shared<'a>(items: &Val<'a>, among: &Val<'a>, meter: &mut Meter) -> Result<usize> {
+    meter.step(items.size())?;
+    items.list()?.iter().map(|item| contains(among, &item, meter).map(usize::from)).sum()
+}
+
+fn is_subset<'a>(items: &Val<'a>, among: &Val<'a>, meter: &mut Meter) -> Result<bool> {
+    Ok(count_shared(items, among, meter)? == items.size())
+}
+
+fn sum<'a>(list: &Val<'a>, zero: Val<'a>) -> Result<Val<'a>> {
+    list.list()?.iter().try_fold(zero, |sum, item| add(&sum, &item))
+}
+
+/// The items of a list, if [`order`] is total over them.
+fn comparable<'a>(list: &Val<'a>, meter: &mut Meter) -> Result<Vec<Val<'a>>> {
+    let items: Vec<_> = list.list()?.iter().collect();
+    for item in &items {
+        meter.read(item.size())?;
+        item.compare(&items[0])?;
+    }
+    Ok(items)
+}
+
+fn order<'a>(a: &Val<'a>, b: &Val<'a>) -> Ordering {
+    a.compare(b).unwrap_or(Ordering::Equal)
+}
+
+fn sort<'a>(list: &Val<'a>, keys: &Val<'a>, meter: &mut Meter) -> Result<Val<'a>> {
+    let keys = comparable(keys, meter)?;
+    if keys.iter().any(|key| key.type_name() != keys[0].type_name()) {
+        return Err(failed("list elements must have the same type"));
+    }
+    let mut pairs: Vec<_> = keys.into_iter().zip(list.list()?.iter()).collect();
+    pairs.sort_by(|(a, _), (b, _)| order(a, b));
+    Ok(pairs.into_iter().map(|(_, item)| item).collect())
+}
+
+fn distinct<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
+    let mut kept: Vec<Val<'a>> = Vec::new();
+    for item in arguments[0].list()?.iter() {
+        if find(kept.iter().cloned().enumerate(), &item, meter)? < 0 {
+            kept.push(item);
+        }
+    }
+    Ok(kept.into_iter().collect())
+}
+
+fn slice<'a>(list: &List<'a>, start: i64, end: i64) -> Result<Val<'a>> {
+    let fault = match (usize::try_from(start), usize::try_from(end)) {
+        (Ok(start), Ok(end)) if start > end => "start index must be less than or equal to end index".to_owned(),
+        (Ok(_), Ok(end)) if end > list.len() => format!("list is length {}", list.len()),
+        (Ok(start), Ok(end)) => return Ok((start..end).filter_map(|index| list.get(index)).collect()),
+        _ => "negative indexes not supported".to_owned(),
+    };
+    Err(failed(format!("cannot slice({start}, {end}), {fault}")))
+}
+
+fn flatten<'a>(list: &List<'a>, levels: u64, meter: &mut Meter) -> Result<Vec<Val<'a>>> {
+    meter.allocate(list.len() * ITEM_BYTES)?;
+    let mut flat = Vec::new();
+    for item in list.iter() {
+        match item {
+            Val::List(inner) if levels > 0 => flat.extend(flatten(&inner, levels - 1, meter)?),
+            other => flat.push(other),
+        }
+    }
+    Ok(flat)
+}

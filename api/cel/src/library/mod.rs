@@ -1,0 +1,53 @@
+//! The functions and operators: one file a library, one row a function.
+
+mod authorization;
+mod conversions;
+mod formats;
+mod interpolation;
+mod lists;
+mod network;
+mod operators;
+mod optionals;
+mod overload;
+mod patterns;
+mod quantities;
+mod strings;
+mod time;
+mod urls;
+mod versions;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+pub(crate) use overload::{ARGUMENTS_MAX, Overload, Price, TYPE_NAMES};
+
+use self::overload::{Row, row};
+
+const LIBRARIES: &[&[Row]] = &[
+    operators::ROWS,
+    conversions::ROWS,
+    optionals::ROWS,
+    strings::ROWS,
+    interpolation::ROWS,
+    patterns::ROWS,
+    lists::ROWS,
+    time::ROWS,
+    quantities::ROWS,
+    versions::ROWS,
+    network::ROWS,
+    urls::ROWS,
+    formats::ROWS,
+    authorization::ROWS,
+];
+
+/// The overloads of a function; none for an unknown name.
+pub(crate) fn overloads(name: &str) -> &'static [Overload] {
+    static BY_NAME: LazyLock<BTreeMap<String, Vec<Overload>>> = LazyLock::new(|| {
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        for (name, overload) in LIBRARIES.iter().copied().flatten().flat_map(Row::overloads) {
+            by_name.entry(name).or_default().push(overload);
+        }
+        by_name
+    });
+    BY_NAME.get(name).map_or(&[], Vec::as_slice)
+}

@@ -1,0 +1,210 @@
+//! Overloads: a signature, a price, and an implementation.
+//!
+//! A signature reads `.name(string, int?) -> list<A>`. A leading dot makes it a method of its first argument. A last argument
+//! with `?` may be left out. `A` and `B` stand for any type, and `where T: int uint` repeats the signature for each of these.
+
+use crate::error::Result;
+use crate::meter::Meter;
+use crate::types::Type;
+use crate::value::{Stage, Val};
+
+/// The arguments of `replace`, which has most.
+pub(crate) const ARGUMENTS_MAX: usize = 4;
+
+/// The types that expressions can name. Signatures name them by their last word.
+pub(crate) const TYPE_NAMES: &[&str] = &[
+    "bool",
+    "int",
+    "uint",
+    "double",
+    "string",
+    "bytes",
+    "list",
+    "map",
+    "null_type",
+    "optional_type",
+    "type",
+    "google.protobuf.Duration",
+    "google.protobuf.Timestamp",
+    "kubernetes.Quantity",
+    "kubernetes.Semver",
+    "kubernetes.URL",
+    "kubernetes.NamedFormat",
+    "net.IP",
+    "net.CIDR",
+    "kubernetes.authorization.Decision",
+    Stage::Authorizer.type_name(),
+    Stage::Path.type_name(),
+    Stage::Group.type_name(),
+    Stage::Resource.type_name(),
+];
+
+type Implementation = for<'a> fn(&[Val<'a>], &mut Meter) -> Result<Val<'a>>;
+
+/// How the cost of a call follows from the sizes of its first two arguments, as in Kubernetes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Price {
+    Unit,
+    /// Reads the string that is this argument.
+    Scan(usize),
+    /// Visits the items of the list that is this argument.
+    Items(usize),
+    /// Reads both arguments.
+    Concatenation,
+    /// Reads as far as the shorter argument goes.
+    Comparison,
+    /// Looks for the second string in the first.
+    Search,
+    /// Runs a regular expression over a string.
+    Match,
+    /// Compares each item of one list with each of another.
+    Pairs,
+    /// Asks the authorizer, which one expression may do twice.
+    Authorization,
+}
+
+impl Price {
+    pub(crate) fn of(self, size: impl Fn(usize) -> u64) -> u64 {
+        let scan = |bytes: u64| bytes.div_ceil(10);
+        match self {
+            Self::Unit => 1,
+            Self::Scan(argument) => scan(size(argument)),
+            Self::Items(argument) => size(argument),
+            Self::Concatenation => scan(size(0).saturating_add(size(1))),
+            Self::Comparison => scan(size(0).min(size(1))),
+            Self::Search => scan(size(0)).saturating_mul(scan(size(1))),
+            Self::Match => scan(size(0).saturating_add(1)).saturating_mul(size(1).div_ceil(4)),
+            Self::Pairs => size(0).saturating_mul(size(1)).saturating_add(1),
+            Self::Authorization => 350_000,
+        }
+    }
+}
+
+/// A row of a library.
+pub(super) struct Row {
+    signature: &'static str,
+    price: Price,
+    run: Implementation,
+}
+
+pub(super) const fn row(signature: &'static str, price: Price, run: Implementation) -> Row {
+    Row { signature, price, run }
+}
+
+impl Row {
+    pub(super) fn overloads(&self) -> Vec<(String, Overload)> {
+        let (signature, choices) = self.signature.split_once(" where T: ").unwrap_or((self.signature, "T"));
+        let (name, types) = signature.split_once('(').expect("a signature has arguments");
+        let mut overloads = Vec::new();
+        for choice in choices.split(' ') {
+            let words = types.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
+            let mut words = words.map(|word| if word == "T" { choice } else { word });
+            let mut parameters: Vec<Type> = std::iter::from_fn(|| read_type(&mut words)).collect();
+            let result = parameters.pop().expect("a signature has a result");
+            for left_out in 0..=usize::from(types.contains('?')) {
+                let parameters = parameters[..parameters.len() - left_out].to_vec();
+                let overload = Overload {
+                    is_method: name.starts_with('.'),
+                    parameters,
+                    result: result.clone(),
+                    price: self.price,
+                    run: self.run,
+                };
+                overloads.push((name.trim_start_matches('.').to_owned(), overload));
+            }
+        }
+        overloads
+    }
+}
+
+fn read_type(words: &mut dyn Iterator<Item = &'static str>) -> Option<Type> {
+    const SCALARS: [Type; 9] = [
+        Type::Dyn,
+        Type::Bool,
+        Type::Int,
+        Type::Uint,
+        Type::Double,
+        Type::String,
+        Type::Bytes,
+        Type::Duration,
+        Type::Timestamp,
+    ];
+    Some(match words.next()? {
+        "A" => Type::Parameter(0),
+        "B" => Type::Parameter(1),
+        "list" => Type::list(read_type(words)?),
+        "map" => Type::map(read_type(words)?, read_type(words)?),
+        "optional" => Type::optional(read_type(words)?),
+        word => SCALARS.into_iter().find(|ty| ty.to_string() == word).unwrap_or_else(|| {
+            let name = TYPE_NAMES.iter().find(|name| name.rsplit('.').next() == Some(word));
+            Type::Opaque((*name.expect("a signature names known types")).into())
+        }),
+    })
+}
+
+/// One way to call a function.
+#[derive(Debug)]
+pub(crate) struct Overload {
+    pub(crate) is_method: bool,
+    parameters: Vec<Type>,
+    result: Type,
+    pub(crate) price: Price,
+    pub(crate) run: Implementation,
+}
+
+/// What `A` and `B` stand for in one call.
+type Bindings = [Option<Type>; 2];
+
+impl Overload {
+    /// The type of the result; `None` when the arguments do not fit.
+    pub(crate) fn result_for(&self, arguments: &[Type]) -> Option<Type> {
+        let mut bindings = Bindings::default();
+        let fits = arguments.len() == self.parameters.len()
+            && self.parameters.iter().zip(arguments).all(|(parameter, ty)| unify(parameter, ty, &mut bindings));
+        fits.then(|| substitute(&self.result, &bindings))
+    }
+
+    /// Whether it takes these values. Of a list, the first item speaks for all.
+    pub(crate) fn accepts(&self, arguments: &[Val<'_>]) -> bool {
+        self.parameters.iter().zip(arguments).all(|(parameter, value)| has_type(value, parameter))
+    }
+
+    /// Whether it makes its result, and does not just hand on a value.
+    pub(crate) fn allocates(&self) -> bool {
+        !matches!(self.result, Type::Dyn | Type::Parameter(_))
+    }
+}
+
+fn has_type(value: &Val<'_>, ty: &Type) -> bool {
+    match (ty, value) {
+        (Type::Dyn | Type::Parameter(_), _) => true,
+        (Type::List(item, _), Val::List(list)) => list.get(0).is_none_or(|first| has_type(&first, item)),
+        _ => ty.name() == value.type_name(),
+    }
+}
+
+fn unify(parameter: &Type, ty: &Type, bindings: &mut Bindings) -> bool {
+    match (parameter, ty.bare()) {
+        (Type::Parameter(index), _) => {
+            let bound = bindings[*index].get_or_insert_with(|| ty.clone());
+            let fits = bound.is_compatible(ty);
+            *bound = bound.join(ty);
+            fits
+        }
+        (Type::Dyn, _) => true,
+        (_, Type::Dyn) => parameter.arguments().all(|inner| unify(inner, &Type::Dyn, bindings)),
+        _ => {
+            parameter.name() == ty.name()
+                && parameter.arguments().zip(ty.arguments()).all(|(inner, ty)| unify(inner, ty, bindings))
+        }
+    }
+}
+
+fn substitute(ty: &Type, bindings: &Bindings) -> Type {
+    match ty {
+        Type::Parameter(index) => bindings[*index].clone().unwrap_or(Type::Dyn),
+        Type::List(item, _) => Type::list(substitute(item, bindings)),
+        Type::Optional(value) => Type::optional(substitute(value, bindings)),
+        other => other.clone(),
+    }
+}

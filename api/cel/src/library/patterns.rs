@@ -1,0 +1,52 @@
+//! Regular expressions. Those that are literals are compiled with the program.
+
+use std::sync::Arc;
+
+use regex::Regex;
+
+use super::Price::Match;
+use super::strings::limit;
+use super::{Row, row};
+use crate::error::{Result, failed};
+use crate::meter::Meter;
+use crate::pattern::{compile_regex, compile_within};
+use crate::value::{ITEM_BYTES, Val};
+
+/// Most expressions compile into less. The time of a compilation grows with its size.
+const SMALL_BYTES: usize = 32 << 10;
+/// A budget pays for some thousand small compilations, or for some dozen large ones.
+const SMALL_STEPS: usize = 5_000;
+const LARGE_STEPS: usize = 1_000_000;
+
+pub(super) const ROWS: &[Row] = &[
+    row("matches(string, string) -> bool", Match, matches),
+    row(".matches(string, string) -> bool", Match, matches),
+    row(".find(string, string) -> string", Match, |a, meter| {
+        Ok(regex(&a[1], meter)?.find(a[0].text()?).map_or("", |found| found.as_str()).into())
+    }),
+    row(".findAll(string, string, int?) -> list<string>", Match, |a, meter| {
+        let (regex, text) = (regex(&a[1], meter)?, a[0].text()?);
+        let keep = |found: regex::Match<'_>| {
+            // Each search may read to the end.
+            meter.read(text.len() - found.start())?;
+            meter.allocate(ITEM_BYTES + found.len()).map(|()| Val::from(found.as_str()))
+        };
+        regex.find_iter(text).take(limit(a.get(2))).map(keep).collect()
+    }),
+];
+
+fn matches<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
+    Ok(regex(&arguments[1], meter)?.is_match(arguments[0].text()?).into())
+}
+
+fn regex(pattern: &Val<'_>, meter: &mut Meter) -> Result<Arc<Regex>> {
+    if let Val::Pattern(regex, _) = pattern {
+        return Ok(regex.clone());
+    }
+    meter.step(SMALL_STEPS + pattern.size())?;
+    if let Ok(regex) = compile_within(pattern.text()?, SMALL_BYTES) {
+        return Ok(regex.into());
+    }
+    meter.step(LARGE_STEPS)?;
+    compile_regex(pattern.text()?).map(Arc::new).map_err(failed)
+}

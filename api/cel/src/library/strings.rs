@@ -1,0 +1,99 @@
+//! Strings. Indexes count characters.
+
+use super::Price::{Concatenation, Scan, Search, Unit};
+use super::{Row, row};
+use crate::error::{Result, failed};
+use crate::meter::Meter;
+use crate::value::{ITEM_BYTES, Val};
+
+pub(super) const ROWS: &[Row] = &[
+    row("_+_(string, string) -> string", Concatenation, |a, _| Ok([a[0].text()?, a[1].text()?].concat().into())),
+    row("_+_(bytes, bytes) -> bytes", Concatenation, |a, _| {
+        Ok(Val::Bytes([a[0].bytes()?, a[1].bytes()?].concat().into()))
+    }),
+    row(".contains(string, string) -> bool", Search, |a, _| Ok(a[0].text()?.contains(a[1].text()?).into())),
+    row(".startsWith(string, string) -> bool", Scan(1), |a, _| Ok(a[0].text()?.starts_with(a[1].text()?).into())),
+    row(".endsWith(string, string) -> bool", Scan(1), |a, _| Ok(a[0].text()?.ends_with(a[1].text()?).into())),
+    row(".lowerAscii(string) -> string", Scan(0), |a, _| Ok(a[0].text()?.to_ascii_lowercase().into())),
+    row(".upperAscii(string) -> string", Scan(0), |a, _| Ok(a[0].text()?.to_ascii_uppercase().into())),
+    row(".trim(string) -> string", Scan(0), |a, _| Ok(a[0].text()?.trim().into())),
+    row(".charAt(string, int) -> string", Unit, |a, _| {
+        Ok(a[0].text()?[offset(a, 1, 0)?..].chars().take(1).collect::<String>().into())
+    }),
+    row(".indexOf(string, string, int?) -> int", Scan(0), |a, _| {
+        let (text, start) = (a[0].text()?, offset(a, 2, 0)?);
+        Ok(index(text, text[start..].find(a[1].text()?).map(|found| start + found)))
+    }),
+    row(".lastIndexOf(string, string, int?) -> int", Scan(0), |a, _| {
+        let (text, sought) = (a[0].text()?, a[1].text()?);
+        Ok(index(text, text[..text.floor_char_boundary(offset(a, 2, text.len())? + sought.len())].rfind(sought)))
+    }),
+    row(".substring(string, int, int?) -> string", Scan(0), |a, _| {
+        match a[0].text()?.get(offset(a, 1, 0)?..offset(a, 2, a[0].size())?) {
+            Some(part) => Ok(part.into()),
+            None => Err(failed(format!("invalid substring range. start: {}, end: {}", a[1].int()?, a[2].int()?))),
+        }
+    }),
+    row(".replace(string, string, string, int?) -> string", Scan(0), replace),
+    row(".split(string, string, int?) -> list<string>", Scan(0), split),
+    row(".join(list<string>, string?) -> string", Scan(0), join),
+    row("strings.quote(string) -> string", Scan(0), |a, _| Ok(quote(a[0].text()?).into())),
+    row("jsonpatch.escapeKey(string) -> string", Scan(0), |a, _| {
+        Ok(a[0].text()?.replace('~', "~0").replace('/', "~1").into())
+    }),
+];
+
+/// The byte offset in the first argument of the index at `position`, which may be left out.
+fn offset(arguments: &[Val<'_>], position: usize, default: usize) -> Result<usize> {
+    let Some(index) = arguments.get(position) else { return Ok(default) };
+    let (text, index) = (arguments[0].text()?, index.int()?);
+    let mut rest = text.chars();
+    let is_within = index == 0 || usize::try_from(index).is_ok_and(|index| rest.nth(index - 1).is_some());
+    if is_within { Ok(text.len() - rest.as_str().len()) } else { Err(failed(format!("index out of range: {index}"))) }
+}
+
+fn index(text: &str, offset: Option<usize>) -> Val<'static> {
+    Val::Int(offset.map_or(-1, |offset| text[..offset].chars().count() as i64))
+}
+
+/// A count that limits nothing when it is negative or left out.
+pub(super) fn limit(count: Option<&Val<'_>>) -> usize {
+    count.and_then(|count| count.whole_number()?.try_into().ok()).unwrap_or(usize::MAX)
+}
+
+fn replace<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
+    let (text, old, new, count) =
+        (arguments[0].text()?, arguments[1].text()?, arguments[2].text()?, limit(arguments.get(3)));
+    meter.allocate(text.matches(old).take(count).count().saturating_mul(new.len()))?;
+    Ok(text.replacen(old, new, count).into())
+}
+
+fn split<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
+    let (text, separator, count) = (arguments[0].text()?, arguments[1].text()?, limit(arguments.get(2)));
+    meter.allocate(text.len() + text.matches(separator).take(count).count() * ITEM_BYTES)?;
+    if separator.is_empty() && count > 0 {
+        // Rust finds the empty separator at both ends too.
+        return Ok(text.splitn(count.saturating_add(1), "").filter(|part| !part.is_empty()).collect());
+    }
+    Ok(text.splitn(count, separator).collect())
+}
+
+fn join<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
+    let (mut joined, separator) = (String::new(), arguments.get(1).map_or(Ok(""), Val::text)?);
+    for (index, item) in arguments[0].list()?.iter().enumerate() {
+        meter.allocate(separator.len() + item.size())?;
+        joined.extend([if index == 0 { "" } else { separator }, item.text()?]);
+    }
+    Ok(joined.into())
+}
+
+pub(super) fn quote(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for letter in text.chars() {
+        match "\x07\x08\x0c\n\r\t\x0b\\\"".find(letter) {
+            Some(index) => quoted.extend(['\\', b"abfnrtv\\\""[index].into()]),
+            None => quoted.push(letter),
+        }
+    }
+    quoted + "\""
+}

@@ -1,0 +1,85 @@
+//! The syntax tree. Operators are calls, under cel-go's names (`_+_`); macros are calls until they are checked.
+
+mod lexer;
+mod parser;
+
+use api_json::Text;
+
+pub(crate) use parser::parse;
+
+use crate::value::Val;
+
+/// Words that name no variable.
+pub(crate) const RESERVED: [&str; 21] = [
+    "as",
+    "break",
+    "const",
+    "continue",
+    "else",
+    "false",
+    "for",
+    "function",
+    "if",
+    "import",
+    "in",
+    "let",
+    "loop",
+    "namespace",
+    "null",
+    "package",
+    "return",
+    "true",
+    "var",
+    "void",
+    "while",
+];
+
+/// An expression.
+pub(crate) struct Expr {
+    /// The byte offset that errors point at.
+    pub(crate) at: usize,
+    pub(crate) form: Form,
+    pub(crate) operands: Vec<Self>,
+    height: usize,
+}
+
+/// What an expression does with its operands.
+pub(crate) enum Form {
+    Literal(Val<'static>),
+    Identifier(Text),
+    /// `a.field`, or `a.?field`.
+    Select {
+        field: Text,
+        is_optional: bool,
+    },
+    /// `a[b]`, or `a[?b]`.
+    Index {
+        is_optional: bool,
+    },
+    Call(Text),
+    /// A call whose first operand stands before the dot.
+    Method(Text),
+    /// A chain of `||`, which `true` decides, or of `&&`.
+    Logic {
+        decisive: bool,
+    },
+    Conditional,
+    List,
+    /// Keys and values in turns. With a name it constructs an object.
+    Map(Option<String>),
+    /// An item or a value that is marked with `?`.
+    IfPresent,
+}
+
+impl Expr {
+    /// `a.b.c`, if it is nothing else.
+    pub(crate) fn qualified_name(&self) -> Option<String> {
+        match &self.form {
+            Form::Identifier(name) => Some(name.to_string()),
+            Form::Select { field, is_optional: false } => {
+                Some(self.operands[0].qualified_name()? + "." + field.as_str())
+            }
+            _ => None,
+        }
+    }
+}

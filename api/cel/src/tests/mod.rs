@@ -1,0 +1,90 @@
+//! Tables of expressions, the limits, and seeded properties.
+
+mod limits;
+mod properties;
+
+use api_json::{Value, json};
+
+use crate::{AccessCheck, Activation, Authorizer, Budget, Decision, DeviceSelector, Env, Type, Val};
+
+const BUDGET: u64 = 10_000_000;
+
+/// Allows `get`, and gives the question as its reason.
+struct Reader;
+
+impl Authorizer for Reader {
+    fn check(&self, check: &AccessCheck) -> Decision {
+        let reason = format!("{}{}/{}/{}", check.path, check.group, check.resource, check.namespace);
+        Decision { allowed: check.verb == "get", reason, error: String::new() }
+    }
+}
+
+/// The result as JSON, or the error. `self` has a schema; `any` is the same object without one.
+fn run(source: &str) -> Result<Value, String> {
+    let fixture: Value = api_json::from_slice(include_bytes!("object.json")).unwrap();
+    let (ty, object) = (Type::from_schema(&fixture["schema"], true), &fixture["object"]);
+    let env =
+        Env::new().variable("self", ty.clone()).variable("any", Type::Dyn).variable("authorizer", Type::AUTHORIZER);
+    let program = env.with_constructors().compile(source).map_err(|error| error.to_string())?;
+    let variables =
+        [("self", Val::typed(object, &ty)), ("any", Val::json(object)), ("authorizer", Val::authorizer(&Reader))];
+    program
+        .eval(&variables, &mut Budget::new(BUDGET))
+        .and_then(|value| value.to_json())
+        .map_err(|error| error.to_string())
+}
+
+fn cases() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
+    let lines = include_str!("expressions.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| line.split_once(" => ").map_or((line, None), |(source, error)| (source, Some(error))))
+}
+
+#[test]
+fn expressions_are_true_or_fail_as_listed() {
+    let wrong = cases().filter_map(|(source, expected)| match (run(source), expected) {
+        (Ok(Value::Bool(true)), None) => None,
+        (Err(error), Some(expected)) if error.contains(expected) => None,
+        (found, _) => Some(format!("{source}: {found:?}")),
+    });
+    let wrong: Vec<_> = wrong.collect();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn errors_point_at_their_place() {
+    assert_eq!(run("true &&\n self.z").unwrap_err(), "ERROR: <input>:2:6: undefined field 'z'\n |  self.z\n | .....^");
+}
+
+#[test]
+fn constructors_become_json() {
+    let built = run("Object{spec: Object.spec{a__dash__b: [1], ?none: any.?none}}");
+    assert_eq!(built, Ok(json!({"spec": {"a-b": [1]}})));
+}
+
+#[test]
+fn composed_variables_run_once_and_only_when_used() {
+    let compile = |source| Env::new().compile(source).unwrap();
+    let composed = [("dear".into(), compile("lists.range(1000).size()")), ("broken".into(), compile("1 / 0"))];
+    let env = Env::new().composed("dear", 0, Type::Int).composed("broken", 1, Type::Int);
+    let (mut activation, mut budget) = (Activation::new(&[], &composed), Budget::new(1500));
+    let mut eval = |source| activation.eval(&env.compile(source).unwrap(), &mut budget);
+    assert_eq!(eval("variables.dear + variables.dear == 2000").unwrap().as_bool(), Some(true));
+    assert_eq!(
+        eval("variables.broken").unwrap_err().to_string(),
+        r#"composited variable "broken" fails to evaluate: division by zero"#
+    );
+}
+
+#[test]
+fn device_selectors_see_attributes_by_domain() {
+    let device = json!({"attributes": {"model": {"string": "a"}, "x.io/v": {"version": "1.2.3"}}, "capacity": {"memory": {"value": "2Gi"}}});
+    for (source, expected) in [
+        ("device.driver == 'gpu.io' && device.attributes['gpu.io'].model == 'a'", Some(true)),
+        ("device.attributes['x.io'].v.isGreaterThan(semver('1.0.0'))", Some(true)),
+        ("device.capacity['gpu.io'].memory.compareTo(quantity('4Gi')) >= 0", Some(false)),
+        ("has(device.attributes['other.io'].model)", Some(false)),
+        ("device.attributes['other.io'].model", None),
+    ] {
+        assert_eq!(DeviceSelector::compile(source).unwrap().matches("gpu.io", &device).ok(), expected, "{source}");
+    }
+}

@@ -1,0 +1,171 @@
+//! Static types.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use api_json::Text;
+
+/// The type of an expression. Clones are cheap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Type {
+    /// Known only at run time.
+    Dyn,
+    /// Of `null`.
+    Null,
+    /// `bool`.
+    Bool,
+    /// `int`.
+    Int,
+    /// `uint`.
+    Uint,
+    /// `double`.
+    Double,
+    /// `string`.
+    String,
+    /// `bytes`.
+    Bytes,
+    /// `google.protobuf.Duration`.
+    Duration,
+    /// `google.protobuf.Timestamp`.
+    Timestamp,
+    /// A list. With keys, its order does not count: these fields tell its items apart, or in a set the items themselves.
+    List(Arc<Self>, Option<Arc<[Text]>>),
+    /// A map of keys and values.
+    Map(Arc<Self>, Arc<Self>),
+    /// An optional value.
+    Optional(Arc<Self>),
+    /// An object: its name and its fields.
+    Object(&'static str, Arc<BTreeMap<Text, Self>>),
+    /// A type that only its name describes, such as `kubernetes.Quantity`.
+    Opaque(Text),
+    /// A type with the largest size of its values, for estimates of cost.
+    Bounded(Arc<Self>, u64),
+    /// A parameter in the signature of a function.
+    Parameter(usize),
+}
+
+/// Stands in where a reference to a type is needed and none is known.
+pub(crate) static DYN: Type = Type::Dyn;
+
+impl Type {
+    /// `list(item)`.
+    pub fn list(item: Self) -> Self {
+        Self::List(item.into(), None)
+    }
+
+    /// `map(key, value)`.
+    pub fn map(key: Self, value: Self) -> Self {
+        Self::Map(key.into(), value.into())
+    }
+
+    /// `optional_type(value)`.
+    pub fn optional(value: Self) -> Self {
+        Self::Optional(value.into())
+    }
+
+    /// An object with these fields and no others.
+    pub fn object<N: Into<Text>>(name: &'static str, fields: impl IntoIterator<Item = (N, Self)>) -> Self {
+        Self::Object(name, Arc::new(fields.into_iter().map(|(name, ty)| (name.into(), ty)).collect()))
+    }
+
+    /// Whether a value of one type may be of the other at run time.
+    pub fn is_compatible(&self, other: &Self) -> bool {
+        match (self.bare(), other.bare()) {
+            (Self::Dyn, _) | (_, Self::Dyn) | (Self::Object(..), Self::Object(..)) => true,
+            (Self::Null, ty) | (ty, Self::Null) => {
+                matches!(
+                    ty,
+                    Self::Null
+                        | Self::Object(..)
+                        | Self::Opaque(_)
+                        | Self::Optional(_)
+                        | Self::Duration
+                        | Self::Timestamp
+                )
+            }
+            (a, b) => a.name() == b.name() && a.arguments().zip(b.arguments()).all(|(a, b)| a.is_compatible(b)),
+        }
+    }
+
+    /// The type of a value that is of this or of a compatible one.
+    pub(crate) fn join(&self, other: &Self) -> Self {
+        let joined = match (self.bare(), other.bare()) {
+            (Self::Dyn, _) | (_, Self::Dyn) => Self::Dyn,
+            (Self::List(a, _), Self::List(b, _)) => Self::list(a.join(b)),
+            (Self::Map(key_a, a), Self::Map(key_b, b)) => Self::map(key_a.join(key_b), a.join(b)),
+            (Self::Optional(a), Self::Optional(b)) => Self::optional(a.join(b)),
+            (Self::Null, ty) | (ty, _) => ty.clone(),
+        };
+        match (self, other) {
+            // An empty literal says nothing about items.
+            (Self::Bounded(_, 0), ty) | (ty, Self::Bounded(_, 0)) => ty.clone(),
+            _ if self.size() == 0 && other.size() == 0 => joined,
+            _ => joined.bounded(self.size().max(other.size())),
+        }
+    }
+
+    pub(crate) fn bounded(self, size: u64) -> Self {
+        Self::Bounded(self.bare().clone().into(), size)
+    }
+
+    /// Without a bound.
+    pub(crate) fn bare(&self) -> &Self {
+        if let Self::Bounded(ty, _) = self { ty } else { self }
+    }
+
+    /// The bound. An unknown one counts as 0: an estimate that is too low refuses nothing that Kubernetes accepts.
+    pub(crate) fn size(&self) -> u64 {
+        if let Self::Bounded(_, size) = self { *size } else { 0 }
+    }
+
+    /// The types between its parentheses.
+    pub(crate) fn arguments(&self) -> impl Iterator<Item = &Self> {
+        let arguments = match self.bare() {
+            Self::List(ty, _) | Self::Optional(ty) => [Some(&**ty), None],
+            Self::Map(key, value) => [Some(&**key), Some(&**value)],
+            _ => [None, None],
+        };
+        arguments.into_iter().flatten()
+    }
+
+    /// The type of a list's items, a map's values, or an optional's value.
+    pub(crate) fn item(&self) -> &Self {
+        self.arguments().last().unwrap_or(&DYN)
+    }
+
+    /// The name without arguments, as `type()` has it.
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Dyn | Self::Parameter(_) => "dyn",
+            Self::Null => "null_type",
+            Self::Bool => "bool",
+            Self::Int => "int",
+            Self::Uint => "uint",
+            Self::Double => "double",
+            Self::String => "string",
+            Self::Bytes => "bytes",
+            Self::Duration => "google.protobuf.Duration",
+            Self::Timestamp => "google.protobuf.Timestamp",
+            Self::List(..) => "list",
+            Self::Map(..) => "map",
+            Self::Optional(_) => "optional_type",
+            Self::Object(name, _) => name,
+            Self::Opaque(name) => name,
+            Self::Bounded(ty, _) => ty.name(),
+        }
+    }
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.bare() {
+            Self::Null => f.write_str("null"),
+            Self::Duration => f.write_str("duration"),
+            Self::Timestamp => f.write_str("timestamp"),
+            Self::List(ty, _) | Self::Optional(ty) => write!(f, "{}({ty})", self.name()),
+            Self::Map(key, value) => write!(f, "map({key}, {value})"),
+            other => f.write_str(other.name()),
+        }
+    }
+}

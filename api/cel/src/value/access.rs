@@ -1,0 +1,104 @@
+//! Questions to an authorizer, and its answers.
+
+use std::fmt;
+use std::sync::Arc;
+
+use api_json::Text;
+
+use super::Val;
+use crate::types::Type;
+
+/// Answers `authorizer.….check(verb)`.
+pub trait Authorizer: Sync {
+    /// Decides one question.
+    fn check(&self, check: &AccessCheck) -> Decision;
+}
+
+impl fmt::Debug for dyn Authorizer + '_ {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Authorizer")
+    }
+}
+
+/// A question to an authorizer. Fields that an expression did not set are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AccessCheck {
+    /// Namespace and name of the ServiceAccount that it is about; `None` for the user of the request.
+    pub service_account: Option<(Text, Text)>,
+    /// The verb.
+    pub verb: Text,
+    /// A path that is no resource.
+    pub path: Text,
+    /// The API group.
+    pub group: Text,
+    /// The resource.
+    pub resource: Text,
+    /// The subresource.
+    pub subresource: Text,
+    /// The namespace.
+    pub namespace: Text,
+    /// The name of the object.
+    pub name: Text,
+    /// The field selector of a list.
+    pub field_selector: Text,
+    /// The label selector of a list.
+    pub label_selector: Text,
+}
+
+/// An authorizer's answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// Whether the access is allowed.
+    pub allowed: bool,
+    /// Why, if the authorizer says so.
+    pub reason: String,
+    /// Empty unless the authorizer failed.
+    pub error: String,
+}
+
+/// A question that is being put together.
+#[derive(Clone, Debug)]
+pub struct CheckBuilder<'a> {
+    pub(crate) authorizer: &'a dyn Authorizer,
+    pub(crate) stage: Stage,
+    pub(crate) check: AccessCheck,
+}
+
+/// How far a question has come, which is its type in CEL.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stage {
+    Authorizer,
+    Path,
+    Group,
+    Resource,
+}
+
+impl Stage {
+    pub(crate) const fn type_name(self) -> &'static str {
+        match self {
+            Self::Authorizer => "kubernetes.authorization.Authorizer",
+            Self::Path => "kubernetes.authorization.PathCheck",
+            Self::Group => "kubernetes.authorization.GroupCheck",
+            Self::Resource => "kubernetes.authorization.ResourceCheck",
+        }
+    }
+}
+
+impl Type {
+    /// The type of [`Val::authorizer`].
+    pub const AUTHORIZER: Self = Self::Opaque(Text::new_static(Stage::Authorizer.type_name()));
+    /// The type of [`Val::resource_check`].
+    pub const RESOURCE_CHECK: Self = Self::Opaque(Text::new_static(Stage::Resource.type_name()));
+}
+
+impl<'a> Val<'a> {
+    /// The variable `authorizer`.
+    pub fn authorizer(authorizer: &'a dyn Authorizer) -> Self {
+        Self::Check(Arc::new(CheckBuilder { authorizer, stage: Stage::Authorizer, check: AccessCheck::default() }))
+    }
+
+    /// The variable `authorizer.requestResource`.
+    pub fn resource_check(authorizer: &'a dyn Authorizer, check: AccessCheck) -> Self {
+        Self::Check(Arc::new(CheckBuilder { authorizer, stage: Stage::Resource, check }))
+    }
+}
