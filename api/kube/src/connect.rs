@@ -1,0 +1,102 @@
+//! The connection to a master.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::client::conn::http2::{self, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::error::Error;
+
+/// A master that does not finish TCP's and TLS's handshakes within this is passed over.
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+/// A connection that is silent for so long is pinged, and closed when it stays silent for as long again.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
+
+/// The API servers, and the certificate to use.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// `host:port` of each API server.
+    pub endpoints: Vec<String>,
+    /// The cluster's authority, PEM.
+    pub ca_pem: String,
+    /// Client certificate, PEM.
+    pub cert_pem: String,
+    /// Its key, PEM.
+    pub key_pem: String,
+    /// A bearer token, in place of the certificate.
+    pub token: Option<String>,
+}
+
+impl Options {
+    /// Addresses, and certificates as PEM.
+    pub fn new(endpoints: Vec<String>, ca_pem: String, cert_pem: String, key_pem: String) -> Self {
+        Self { endpoints, ca_pem, cert_pem, key_pem, token: None }
+    }
+
+    /// Addresses, the authority as PEM, and a bearer token.
+    pub fn with_token(endpoints: Vec<String>, ca_pem: String, token: String) -> Self {
+        Self { token: Some(token), ..Self::new(endpoints, ca_pem, String::new(), String::new()) }
+    }
+}
+
+/// Sends requests over a connection.
+pub(super) type Sender = SendRequest<Full<Bytes>>;
+
+pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
+    let bad = |error: &dyn std::fmt::Display| Error::Malformed(format!("certificates: {error}"));
+    let certificates = |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(&options.ca_pem).map_err(|error| bad(&error))? {
+        roots.add(certificate).map_err(|error| bad(&error))?;
+    }
+    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let mut config = if options.token.is_some() {
+        builder.with_no_client_auth()
+    } else {
+        let chain = certificates(&options.cert_pem).map_err(|error| bad(&error))?;
+        let key = PrivateKeyDer::from_pem_slice(options.key_pem.as_bytes()).map_err(|error| bad(&error))?;
+        builder.with_client_auth_cert(chain, key).map_err(|error| bad(&error))?
+    };
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(Arc::new(config))
+}
+
+pub(super) async fn dial(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<TlsStream<TcpStream>, Error> {
+    let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host).trim_matches(['[', ']']);
+    let name = ServerName::try_from(host.to_owned()).map_err(|error| Error::Malformed(error.to_string()))?;
+    let connecting = async {
+        let socket = TcpStream::connect(endpoint).await?;
+        socket.set_nodelay(true)?;
+        TlsConnector::from(tls.clone()).connect(name, socket).await
+    };
+    tokio::time::timeout(CONNECT_LIMIT, connecting)
+        .await
+        .map_err(|_| Error::Broken(format!("{endpoint} does not answer")))?
+        .map_err(Error::broken)
+}
+
+pub(super) async fn connect(endpoint: &str, tls: &Arc<ClientConfig>) -> Result<Sender, Error> {
+    let stream = dial(endpoint, tls).await?;
+    let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(1 << 20)
+        .initial_connection_window_size(8 << 20)
+        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE)
+        .keep_alive_while_idle(true)
+        .handshake::<_, Full<Bytes>>(TokioIo::new(stream))
+        .await
+        .map_err(Error::broken)?;
+    // It ends with the connection; requests in flight hear of it.
+    tokio::spawn(connection);
+    Ok(sender)
+}

@@ -1,0 +1,257 @@
+//! A small Kubernetes client for commands, nodes and masters: HTTP/2 over mutual TLS.
+//!
+//! One connection carries all requests. When it breaks, they are sent again to the next master.
+
+mod connect;
+mod error;
+pub mod http1;
+mod reflector;
+mod watch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::Value;
+use bytes::Bytes;
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::upgrade::Upgraded;
+use rustls::ClientConfig;
+use tokio::sync::Mutex;
+
+pub use connect::Options;
+pub use error::Error;
+pub use reflector::{Change, Reflector};
+pub use watch::Watch;
+
+use self::connect::Sender;
+
+/// How often a request is sent before the caller gets the error: with [`PAUSE`], for longer than an election takes.
+const ATTEMPTS: usize = 10;
+/// Between two attempts.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The answer to a request comes within this. Masters answer within 60 s.
+const ANSWER_LIMIT: Duration = Duration::from_secs(65);
+
+/// The client. Clones share the connection.
+#[derive(Clone)]
+pub struct Client {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    endpoints: Vec<String>,
+    token: Option<String>,
+    tls: parking_lot::Mutex<Arc<ClientConfig>>,
+    /// The connection in use, and the endpoint to try next.
+    connection: Mutex<(Option<Sender>, usize)>,
+}
+
+const JSON: &str = "application/json";
+const MERGE_PATCH: &str = "application/merge-patch+json";
+const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
+
+impl Client {
+    /// A client, which connects with its first request.
+    ///
+    /// # Errors
+    /// When a certificate or key cannot be read.
+    pub fn new(options: Options) -> Result<Self, Error> {
+        let tls = connect::tls(&options)?;
+        // Clients begin at different masters, so that they share the load.
+        let first = options.cert_pem.bytes().map(usize::from).sum::<usize>() % options.endpoints.len().max(1);
+        let tls = parking_lot::Mutex::new(tls);
+        let inner =
+            Inner { endpoints: options.endpoints, token: options.token, tls, connection: Mutex::new((None, first)) };
+        Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Uses another certificate, on a new connection.
+    ///
+    /// # Errors
+    /// When it cannot be read; the old one stays in use.
+    pub async fn renew(&self, ca_pem: &str, cert_pem: &str, key_pem: &str) -> Result<(), Error> {
+        let (cert, key) = (cert_pem.to_owned(), key_pem.to_owned());
+        let tls = connect::tls(&Options::new(Vec::new(), ca_pem.to_owned(), cert, key))?;
+        *self.inner.tls.lock() = tls;
+        // Requests in flight hold the old connection until they are answered.
+        self.inner.connection.lock().await.0 = None;
+        Ok(())
+    }
+
+    /// GET of one object or list.
+    ///
+    /// # Errors
+    /// As every call: the API's refusal, or that no master answers.
+    pub async fn get(&self, path: &str) -> Result<Value, Error> {
+        self.call(Method::GET, path, "", Bytes::new()).await
+    }
+
+    /// POST.
+    ///
+    /// # Errors
+    /// As [`Client::get`]. After a broken connection the object may exist: AlreadyExists can mean success.
+    pub async fn create(&self, path: &str, object: &Value) -> Result<Value, Error> {
+        self.call(Method::POST, path, JSON, object.to_string().into()).await
+    }
+
+    /// PATCH with a JSON merge patch (RFC 7386).
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn merge(&self, path: &str, patch: &Value) -> Result<Value, Error> {
+        self.call(Method::PATCH, path, MERGE_PATCH, patch.to_string().into()).await
+    }
+
+    /// PATCH with a strategic merge patch: lists such as `conditions` are merged by their keys.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn patch(&self, path: &str, patch: &Value) -> Result<Value, Error> {
+        self.call(Method::PATCH, path, STRATEGIC_PATCH, patch.to_string().into()).await
+    }
+
+    /// PUT.
+    ///
+    /// # Errors
+    /// As [`Client::get`]; 409 when the object's resourceVersion is not the stored one.
+    pub async fn update(&self, path: &str, object: &Value) -> Result<Value, Error> {
+        self.call(Method::PUT, path, JSON, object.to_string().into()).await
+    }
+
+    /// DELETE with options.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn delete(&self, path: &str, options: &Value) -> Result<Value, Error> {
+        self.call(Method::DELETE, path, JSON, options.to_string().into()).await
+    }
+
+    /// A watch.
+    ///
+    /// # Errors
+    /// As [`Client::get`]; 410 when the revision is too old.
+    pub async fn watch(&self, path: &str) -> Result<Watch, Error> {
+        let response = self.exchange(Method::GET, path, "", Bytes::new()).await?;
+        if !response.status().is_success() {
+            return Err(refusal(response).await);
+        }
+        Ok(Watch::new(response.into_body()))
+    }
+
+    /// A new connection to the master at `endpoint`, upgraded to `protocol` by a GET of `path`.
+    ///
+    /// # Errors
+    /// When that master refuses or does not answer.
+    pub async fn upgrade(&self, endpoint: &str, path: &str, protocol: &str) -> Result<Upgraded, Error> {
+        let mut tls = ClientConfig::clone(&self.inner.tls.lock());
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let request =
+            Request::get(path).header("host", endpoint).header("connection", "Upgrade").header("upgrade", protocol);
+        let request = request.body(()).map_err(|error| Error::Malformed(error.to_string()))?;
+        let answer = http1::send(connect::dial(endpoint, &Arc::new(tls)).await?, request);
+        let response =
+            tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(Error::broken)?.map_err(Error::broken)?;
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return Err(refusal(response).await);
+        }
+        hyper::upgrade::on(response).await.map_err(Error::broken)
+    }
+
+    async fn call(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<Value, Error> {
+        let answer = async {
+            let response = self.exchange(method, path, kind, body).await?;
+            if !response.status().is_success() {
+                return Err(refusal(response).await);
+            }
+            let body = response.into_body().collect().await.map_err(Error::broken)?.to_bytes();
+            api_json::from_slice(&body).map_err(|error| Error::Malformed(error.to_string()))
+        };
+        tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(|_| Error::Broken("no answer in time".to_owned()))?
+    }
+
+    /// Sends a request over the connection at hand, and over new ones while it breaks.
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        kind: &str,
+        body: Bytes,
+    ) -> Result<http::Response<Incoming>, Error> {
+        let mut last = Error::Broken("there is no endpoint".to_owned());
+        for attempt in 0..ATTEMPTS {
+            if attempt > 0 {
+                tokio::time::sleep(PAUSE).await;
+            }
+            let mut sender = match self.sender().await {
+                Ok(sender) => sender,
+                Err(error) => {
+                    last = error;
+                    continue;
+                }
+            };
+            let mut request = Request::builder();
+            if let Some(token) = &self.inner.token {
+                request = request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
+            }
+            let request = request
+                .method(method.clone())
+                .uri(format!("https://trireme{path}"))
+                .header(http::header::CONTENT_TYPE, kind)
+                .body(Full::new(body.clone()))
+                .map_err(|error| Error::Malformed(error.to_string()))?;
+            match sender.send_request(request).await {
+                // A master that is stopping says so; another one will do.
+                Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE && attempt + 1 < ATTEMPTS => {
+                    self.disconnect().await;
+                }
+                Ok(response) => return Ok(response),
+                Err(error) => {
+                    self.disconnect().await;
+                    last = Error::broken(error);
+                }
+            }
+        }
+        Err(last)
+    }
+
+    async fn sender(&self) -> Result<Sender, Error> {
+        let mut connection = self.inner.connection.lock().await;
+        if let Some(sender) = connection.0.as_ref().filter(|sender| !sender.is_closed()) {
+            return Ok(sender.clone());
+        }
+        let count = self.inner.endpoints.len();
+        let mut last = Error::Broken("there is no endpoint".to_owned());
+        for _ in 0..count {
+            let endpoint = &self.inner.endpoints[connection.1 % count];
+            let tls = self.inner.tls.lock().clone();
+            match connect::connect(endpoint, &tls).await {
+                Ok(sender) => {
+                    connection.0 = Some(sender.clone());
+                    return Ok(sender);
+                }
+                Err(error) => {
+                    last = error;
+                    connection.1 += 1;
+                }
+            }
+        }
+        Err(last)
+    }
+
+    /// Gives the connection up: the next request goes to the next master.
+    async fn disconnect(&self) {
+        let mut connection = self.inner.connection.lock().await;
+        connection.0 = None;
+        connection.1 += 1;
+    }
+}
+
+async fn refusal(response: http::Response<Incoming>) -> Error {
+    let code = response.status().as_u16();
+    match response.into_body().collect().await {
+        Ok(body) => Error::from_status(code, &body.to_bytes()),
+        Err(error) => Error::broken(error),
+    }
+}

@@ -1,0 +1,117 @@
+//! The reflector: lists a collection, then watches it, through broken connections and compactions.
+
+use std::time::Duration;
+
+use api_json::Value;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::{Client, Error};
+
+/// The pause after a watch has ended; it doubles with each failure in a row.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The longest pause: a node notices within this that the masters are back.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Changes that wait for the reader. With more, the watch is held back by flow control.
+const BUFFER: usize = 64;
+
+/// A change of a collection.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Change {
+    /// All its objects: the first change, and again after events were missed.
+    Replaced(Vec<Value>),
+    /// An object was added or modified.
+    Applied(Value),
+    /// An object was deleted, or has left the selection.
+    Deleted(Value),
+}
+
+/// The changes of a collection, until it is dropped.
+pub struct Reflector {
+    changes: mpsc::Receiver<Change>,
+    task: JoinHandle<()>,
+}
+
+impl Reflector {
+    /// Follows the collection at `path`, which may have selectors in its query.
+    pub fn new(client: &Client, path: impl Into<String>) -> Self {
+        let (sender, changes) = mpsc::channel(BUFFER);
+        let cursor = Cursor { client: client.clone(), path: path.into(), version: None, sender };
+        Self { changes, task: tokio::spawn(cursor.run()) }
+    }
+
+    /// The next change. Waits while no master answers. Safe to cancel.
+    pub async fn next(&mut self) -> Change {
+        match self.changes.recv().await {
+            Some(change) => change,
+            // The runtime is shutting down.
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The next change, when one is at hand.
+    pub fn try_next(&mut self) -> Option<Change> {
+        self.changes.try_recv().ok()
+    }
+}
+
+impl Drop for Reflector {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+struct Cursor {
+    client: Client,
+    path: String,
+    /// The resourceVersion that the reader has reached; `None` when a list is needed.
+    version: Option<String>,
+    sender: mpsc::Sender<Change>,
+}
+
+impl Cursor {
+    async fn run(mut self) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            let before = self.version.clone();
+            if let Err(error) = self.follow().await {
+                tracing::warn!(path = self.path, %error, "cannot watch");
+                if matches!(error, Error::Refused { .. }) {
+                    self.version = None;
+                }
+            }
+            pause = if self.version == before { (pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn follow(&mut self) -> Result<(), Error> {
+        if self.version.is_none() {
+            let list = self.client.get(&self.path).await?;
+            self.version = version_of(&list);
+            let items = list["items"].as_array().map(|items| items.to_vec()).unwrap_or_default();
+            let _ = self.sender.send(Change::Replaced(items)).await;
+        }
+        let (path, version) = (&self.path, self.version.as_deref().unwrap_or_default());
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let path = format!("{path}{separator}watch=true&allowWatchBookmarks=true&resourceVersion={version}");
+        let mut watch = self.client.watch(&path).await?;
+        while let Some(mut event) = watch.next().await? {
+            let object = event["object"].take();
+            // The Status of an ERROR event has no version, which leads to a new list.
+            self.version = version_of(&object);
+            let change = match event["type"].as_str() {
+                Some("ADDED" | "MODIFIED") => Change::Applied(object),
+                Some("DELETED") => Change::Deleted(object),
+                Some("BOOKMARK") => continue,
+                _ => break,
+            };
+            let _ = self.sender.send(change).await;
+        }
+        Ok(())
+    }
+}
+
+fn version_of(object: &Value) -> Option<String> {
+    object["metadata"]["resourceVersion"].as_str().map(str::to_owned)
+}
