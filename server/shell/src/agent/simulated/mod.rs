@@ -81,7 +81,7 @@ async fn renew(client: Client, ca_pem: String, stem: PathBuf) {
         // The two files were read whole and fit, or the client keeps what it has.
         crate::pki::tls::api_server(&ca_pem, &pair)?;
         tokio::spawn(async move {
-            if let Err(error) = client.renew(&ca_pem, &pair).await {
+            if let Err(error) = client.renew(&ca_pem, &pair.cert_pem, &pair.key_pem).await {
                 tracing::warn!(%error, "a node's new certificate cannot be used");
             }
         });
