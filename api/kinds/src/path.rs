@@ -136,6 +136,14 @@ pub fn each_mut<'a>(value: &'a mut Value, name: &str) -> impl Iterator<Item = &'
     value.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
+/// Gives a field the value that it has in another object, or removes it when that has none.
+pub fn copy(value: &mut Value, from: &Value, name: &str) {
+    match from.get(name) {
+        Some(wanted) => set(value, name, wanted.clone()),
+        None => drop(remove(value, name)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -26,7 +26,7 @@ struct Field {
     shown_empty: bool,
 }
 
-/// Writes the table from a folder that holds `api@<version>` and `apimachinery@<version>`, as the Go module cache does.
+/// Writes the table from a folder that holds `api@<version>` and the other modules, as the Go module cache does.
 pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     let mut messages = Messages::new();
     let mut wrapped = Vec::new();
@@ -39,10 +39,14 @@ pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     }
     let machinery = modules.join(format!("apimachinery@{version}/pkg/apis/meta/v1"));
     read_package(&machinery, "m/apis.meta.v1", &mut messages, &mut wrapped)?;
+    for (module, group) in [("apiextensions-apiserver", "apiextensions"), ("kube-aggregator", "apiregistration")] {
+        let folder = modules.join(format!("{module}@{version}/pkg/apis/{group}/v1"));
+        read_package(&folder, &format!("io.k8s.{module}.pkg.apis.{group}.v1"), &mut messages, &mut wrapped)?;
+    }
     let wanted = wanted(&messages)?;
     let mut table = format!(
         "# Protobuf field numbers of Kubernetes' built-in types. Made by `cargo run -p tests-xtask -- numbers <folder> {version}`\n\
-         # from the Go modules k8s.io/api and k8s.io/apimachinery; the format is described there.\n"
+         # from the Go modules k8s.io/{{api,apimachinery,apiextensions-apiserver,kube-aggregator}}; the format is described there.\n"
     );
     for (name, fields) in messages.iter().filter(|(name, _)| wanted.contains(*name)) {
         writeln!(table, "T {name}")?;
@@ -97,7 +101,7 @@ fn read_package(folder: &Path, package: &str, messages: &mut Messages, wrapped: 
     let mut files: Vec<PathBuf> = entries.filter_map(|e| Some(e.ok()?.path())).collect();
     files.retain(|path| {
         let name = last(path);
-        name.starts_with("types") && name.ends_with(".go") && !name.contains("swagger")
+        (name.starts_with("types") || name == "group_version.go") && name.ends_with(".go") && !name.contains("swagger")
     });
     files.sort();
     for file in files {
@@ -108,6 +112,8 @@ fn read_package(folder: &Path, package: &str, messages: &mut Messages, wrapped: 
                 let mut words = rest.split(' ');
                 let name = words.next().unwrap_or_default();
                 match words.next() {
+                    // Unions and raw JSON have no field names in JSON: the transcoder knows them itself.
+                    Some("struct") if name == "JSON" || name.starts_with("JSONSchemaPropsOr") => {}
                     Some("struct") => open = Some(format!("{package}.{name}")),
                     Some("[]string") => wrapped.push(name.to_owned()),
                     _ => {}

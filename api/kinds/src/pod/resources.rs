@@ -78,7 +78,7 @@ const COUNTED: &[&str] = &[
 ];
 
 /// Findings about the resources of a container.
-pub(super) fn validate(resources: &Value, at: Path<'_>, findings: &mut Findings) {
+pub(crate) fn validate(resources: &Value, at: Path<'_>, findings: &mut Findings) {
     let (at_limits, at_requests) = (at.field("limits"), at.field("requests"));
     let (mut huge, mut computing) = (false, false);
     for (name, amount) in entries(resources, "limits") {

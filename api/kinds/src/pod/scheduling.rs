@@ -83,7 +83,7 @@ fn label_keys(term: &Value, at: Path<'_>, findings: &mut Findings) {
 }
 
 /// Findings about the tolerations of a spec.
-pub(super) fn tolerations(spec: &Value, at: Path<'_>, findings: &mut Findings) {
+pub(crate) fn tolerations(spec: &Value, at: Path<'_>, findings: &mut Findings) {
     let list = at.field("tolerations");
     for (index, toleration) in items(spec, "tolerations").iter().enumerate() {
         let at = list.index(index);

@@ -6,6 +6,8 @@ use serde_json::Value;
 
 use super::env::{FILE_FIELDS, field_ref, resource_ref};
 use super::field_formats::{no_backsteps, pull_policy, relative_path};
+use crate::certificates::pod_request;
+use crate::validation::Field;
 use crate::findings::Findings;
 use crate::path::{Path, has, items, text};
 use crate::quantity::Quantity;
@@ -244,16 +246,27 @@ fn projected(source: &Value, at: Path<'_>, findings: &mut Findings) {
         }
         if has(one, "podCertificate") {
             let certificate = &one["podCertificate"];
-            findings.one_of(
-                at_source.field("podCertificate").field("keyType"),
-                text(certificate, "keyType"),
-                KEY_TYPES,
-            );
+            pod_certificate(Field { value: certificate, at: at_source.field("podCertificate") }, findings);
+            for path in CERTIFICATE_FILES.map(|file| text(certificate, file)) {
+                once(path, path, &mut paths, at, findings);
+            }
         }
         if one.as_object().map_or(0, |map| map.values().filter(|v| !v.is_null()).count()) > 1 {
             findings.forbidden(at_source, "may not specify more than 1 volume type per source");
         }
     }
+}
+
+const CERTIFICATE_FILES: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
+
+fn pod_certificate(projection: Field<'_>, findings: &mut Findings) {
+    pod_request::validate_projection(projection, findings);
+    findings.one_of(projection.at.field("keyType"), text(projection.value, "keyType"), KEY_TYPES);
+    let files = CERTIFICATE_FILES.map(|file| projection.get(file));
+    if files.iter().all(Field::is_empty) {
+        findings.required(projection.at, "specify at least one of credentialBundlePath, keyPath, and certificateChainPath");
+    }
+    files.iter().filter(|file| !file.is_empty()).for_each(|file| local_path(file.text(), file.at, findings));
 }
 
 /// A path that no other source of the same volume has taken.

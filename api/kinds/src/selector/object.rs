@@ -42,6 +42,12 @@ pub fn format(selector: &Value) -> String {
     }
 }
 
+/// Labels as tables print them: `a=1,b=2`, or `<none>`.
+pub fn format_labels(labels: &Value) -> String {
+    let selector = Selector::from_map(labels);
+    if selector.is_empty() { "<none>".to_owned() } else { selector.to_string() }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -69,11 +69,10 @@ fn warnings(class: &Value) -> Vec<String> {
     warnings.done()
 }
 
-fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let provisioner = text(object, "provisioner");
-    let at = Path::root("provisioner");
-    match provisioner {
+/// Findings about the driver that a class names in this field, and about its parameters.
+pub(super) fn validate_driver_and_parameters(object: &Value, field: &str, findings: &mut Findings) {
+    let at = Path::root(field);
+    match text(object, field) {
         "" => findings.required(at, ""),
         provisioner => {
             let lower = provisioner.to_lowercase();
@@ -95,6 +94,11 @@ fn validate(object: &Value) -> Causes {
     } else if bytes > PARAMETERS_BYTES_MAX {
         findings.too_long(at, PARAMETERS_BYTES_MAX);
     }
+}
+
+fn validate(object: &Value) -> Causes {
+    let mut findings = Findings::default();
+    validate_driver_and_parameters(object, "provisioner", &mut findings);
     findings.one_of(Path::root("reclaimPolicy"), text(object, "reclaimPolicy"), &["Delete", "Retain"]);
     if has(object, "volumeBindingMode") {
         let mode = text(object, "volumeBindingMode");

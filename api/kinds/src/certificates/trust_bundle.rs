@@ -1,0 +1,83 @@
+//! ClusterTrustBundle: the trust anchors of a signer, for pods to mount.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::x509::{self, X509Error};
+use super::{GROUP, signer};
+use crate::findings::Findings;
+use crate::kind::column;
+use crate::path::{Path, text};
+use crate::validation::{Field, check, immutable};
+use crate::{Causes, Kind, Scope, Strategy, names};
+
+/// Kubernetes' limit.
+const BUNDLE_BYTES_MAX: usize = 1024 * 1024;
+
+/// ClusterTrustBundle.
+pub static CLUSTER_TRUST_BUNDLE: Kind = Kind {
+    group: GROUP,
+    kind: "ClusterTrustBundle",
+    plural: "clustertrustbundles",
+    singular: "clustertrustbundle",
+    scope: Scope::Cluster,
+    schema: "io.k8s.api.certificates.v1.ClusterTrustBundle",
+    strategy: Strategy {
+        validate,
+        validate_update: |new, old| immutable(new, old, &["spec.signerName"]),
+        unconditional_update: false,
+        ..Strategy::PLAIN
+    },
+    columns: &[column("SignerName")],
+    cells: |bundle, _| vec![bundle["spec"]["signerName"].as_str().unwrap_or("<none>").into()],
+    selectable: &[("spec.signerName", |bundle| text(&bundle["spec"], "signerName").to_owned())],
+    name_rule: names::path_segment,
+    ..Kind::BASE
+};
+
+fn validate(bundle: &Value) -> Causes {
+    check(bundle, "spec", |spec, findings| {
+        let (name, signer) = (text(&bundle["metadata"], "name"), spec.get("signerName"));
+        findings.names(Path::root("metadata.name"), name, name_faults(name, signer.text()));
+        if !signer.is_empty() {
+            signer::validate_name(signer, findings);
+        }
+        validate_anchors(spec.get("trustBundle"), findings);
+    })
+}
+
+/// The name of a bundle begins with that of its signer.
+fn name_faults(name: &str, signer: &str) -> Vec<String> {
+    if signer.is_empty() && name.contains(':') {
+        return vec!["ClusterTrustBundle without signer name must not have \":\" in its name".to_owned()];
+    }
+    let prefix = if signer.is_empty() { String::new() } else { format!("{}:", signer.replace('/', ":")) };
+    match name.strip_prefix(&prefix) {
+        Some(rest) => names::dns1123_subdomain(rest),
+        None => vec![format!("ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}")],
+    }
+}
+
+fn validate_anchors(pem: Field<'_>, findings: &mut Findings) {
+    if pem.text().len() > BUNDLE_BYTES_MAX {
+        return findings.too_long(pem.at, BUNDLE_BYTES_MAX);
+    }
+    let anchors = x509::certificates(pem.text().as_bytes());
+    if anchors.is_empty() {
+        findings.invalid(pem.at, "<value omitted>", "at least one trust anchor must be provided");
+    }
+    let mut seen = BTreeMap::new();
+    for (index, anchor) in anchors.into_iter().enumerate() {
+        let message = match anchor {
+            Err(X509Error::NoCertificate(label)) => format!("entry {index} has bad block type: {label}"),
+            Err(_) => format!("entry {index} does not parse as X.509"),
+            Ok(anchor) if !anchor.is_ca => format!("entry {index} does not have the CA bit set"),
+            Ok(anchor) => match seen.insert(anchor.der, index) {
+                Some(earlier) => format!("duplicate trust anchor (indices [{earlier} {index}])"),
+                None => continue,
+            },
+        };
+        findings.invalid(pem.at, "<value omitted>", &message);
+    }
+}

@@ -1,0 +1,24 @@
+//! ComponentStatus: the health of the control plane. It is computed for each request, and never stored.
+
+use crate::kind::column;
+use crate::path::text;
+use crate::{Kind, Scope};
+
+/// ComponentStatus.
+pub static COMPONENT_STATUS: Kind = Kind {
+    kind: "ComponentStatus",
+    plural: "componentstatuses",
+    singular: "componentstatus",
+    short_names: &["cs"],
+    scope: Scope::Cluster,
+    schema: "io.k8s.api.core.v1.ComponentStatus",
+    verbs: &["get", "list"],
+    columns: &[column("Status"), column("Message"), column("Error")],
+    cells: |component, _| {
+        let healthy = &component["conditions"][0];
+        let status = if healthy["status"] == "True" { "Healthy" } else { "Unhealthy" };
+        vec![status.into(), text(healthy, "message").into(), text(healthy, "error").into()]
+    },
+    warning: Some("v1 ComponentStatus is deprecated in v1.19+"),
+    ..Kind::BASE
+};

@@ -1,0 +1,126 @@
+//! Validation of a device in a ResourceSlice.
+
+use serde_json::Value;
+
+use super::capacity;
+use super::fields::{self, ITEMS_MAX};
+use crate::findings::Findings;
+use crate::path::{has, is_true};
+use crate::validation::Field;
+use crate::{names, selector};
+
+const TAINTS_MAX: usize = 16;
+const CONSUMPTIONS_MAX: usize = 2;
+const VALUE_BYTES_MAX: usize = 64;
+const NODE_FIELDS: [&str; 3] = ["nodeName", "nodeSelector", "allNodes"];
+
+/// `selects_nodes` says whether each device of the slice names its own nodes.
+pub(super) fn validate(device: Field<'_>, selects_nodes: bool, findings: &mut Findings) {
+    device.get("name").name(names::dns1123_label, findings);
+    validate_properties(device, findings);
+    device.get("taints").each(TAINTS_MAX, findings, &fields::taint);
+    device.get("consumesCounters").each(CONSUMPTIONS_MAX, findings, &|consumption, findings| {
+        consumption.get("counterSet").required_name(names::dns1123_label, findings);
+        validate_counters(consumption.get("counters"), findings);
+    });
+    device.get("consumesCounters").unique_by("counterSet", findings);
+    if selects_nodes {
+        validate_nodes(device, &NODE_FIELDS, findings);
+    } else if NODE_FIELDS.iter().any(|name| has(device.value, name)) {
+        let message = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
+        findings.invalid(device.at, &Value::Null, message);
+    }
+    fields::binding_conditions(device, findings);
+}
+
+/// A slice or a device names its nodes in exactly one of these fields.
+pub(super) fn validate_nodes(owner: Field<'_>, choices: &[&str], findings: &mut Findings) {
+    if let Some(name) = owner.find("nodeName") {
+        name.name(names::dns1123_subdomain, findings);
+    }
+    if let Some(nodes) = owner.find("nodeSelector") {
+        selector::validate_node_selector(nodes.value, nodes.at, findings);
+        let terms = nodes.get("nodeSelectorTerms");
+        if terms.count() > 1 {
+            terms.invalid("must have exactly one node selector term", findings);
+        }
+    }
+    let mut given = Vec::new();
+    for name in choices {
+        match owner.find(name) {
+            Some(field) if *field.value == false => field.invalid("must be either unset or set to true", findings),
+            Some(_) => given.push(*name),
+            None => {}
+        }
+    }
+    let message = format!("exactly one of `{}` is required", choices.join("`, `"));
+    if given.is_empty() {
+        findings.required(owner.at, &message);
+    } else if given.len() > 1 {
+        let shown = format!("{{`{}`}}", given.join("`, `"));
+        findings.invalid(owner.at, shown.as_str(), &format!("{message}, but multiple fields are set"));
+    }
+}
+
+pub(super) fn validate_counters(counters: Field<'_>, findings: &mut Findings) {
+    match counters.count() {
+        0 => findings.required(counters.at, ""),
+        1..=ITEMS_MAX => counters.entries().for_each(|(name, _)| findings.names(counters.at, name, names::dns1123_label(name))),
+        count => findings.too_many(counters.at, count, ITEMS_MAX),
+    }
+}
+
+/// Attributes and capacities.
+fn validate_properties(device: Field<'_>, findings: &mut Findings) {
+    let (attributes, capacities) = (device.get("attributes"), device.get("capacity"));
+    let total = attributes.count() + capacities.count();
+    if total > ITEMS_MAX {
+        let message = format!("the total number of attributes and capacities must not exceed {ITEMS_MAX}");
+        return findings.invalid(device.at, total as i64, &message);
+    }
+    for (name, attribute) in attributes.entries() {
+        findings.names(attributes.at, name, fields::attribute_name(name));
+        if attribute.entries().filter(|(_, value)| value.is_set()).count() != 1 {
+            attribute.invalid("exactly one value must be specified", findings);
+        }
+        attribute.get("string").max_bytes(VALUE_BYTES_MAX, findings);
+        attribute.get("version").max_bytes(VALUE_BYTES_MAX, findings);
+        if let Some(version) = attribute.find("version").filter(|version| !is_semantic_version(version.text())) {
+            version.invalid("must be a string compatible with semver.org spec 2.0.0", findings);
+        }
+    }
+    for (name, amount) in capacities.entries() {
+        findings.names(capacities.at, name, fields::attribute_name(name));
+        if is_true(device.value, "allowMultipleAllocations") {
+            capacity::validate_policy(amount, findings);
+        } else {
+            amount.get("requestPolicy").forbid("allowMultipleAllocations must be true", findings);
+        }
+    }
+}
+
+fn is_semantic_version(text: &str) -> bool {
+    let is_word = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    let is_digits = |part: &str| part.chars().all(|c| c.is_ascii_digit());
+    let is_number = |part: &str| is_word(part) && is_digits(part) && (part == "0" || !part.starts_with('0'));
+    let (rest, build) = text.split_once('+').unwrap_or((text, "0"));
+    let (core, pre_release) = rest.split_once('-').unwrap_or((rest, "0"));
+    core.split('.').map(is_number).eq([true; 3])
+        && pre_release.split('.').all(|part| if is_digits(part) { is_number(part) } else { is_word(part) })
+        && build.split('.').all(is_word)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_follow_semver() {
+        for valid in ["0.0.0", "1.20.3", "1.0.0-rc.1", "1.0.0-0a+build.007"] {
+            assert!(is_semantic_version(valid), "{valid}");
+        }
+        for invalid in ["", "1.0", "v1.0.0", "1.0.0.0", "01.0.0", "1.0.0-01", "1.0.0-", "1.0.0+"] {
+            assert!(!is_semantic_version(invalid), "{invalid}");
+        }
+    }
+}

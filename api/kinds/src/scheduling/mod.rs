@@ -1,0 +1,7 @@
+//! scheduling.k8s.io: priorities, and the kinds of gang scheduling.
+
+pub mod pod_group;
+mod priority_class;
+pub mod workload;
+
+pub use priority_class::{HIGHEST_USER_PRIORITY, PRIORITY_CLASS, SYSTEM_CLASSES, system_class};
