@@ -6,7 +6,8 @@ use crate::Causes;
 use crate::equality::same;
 use crate::names::NameRule;
 
-/// A built-in kind. One `pub static` a kind, in that kind's file; [`crate::registry`] lists them.
+/// A kind in one version. A built-in one is a `pub static` in a file of its own, listed in [`crate::registry`]; a custom one comes
+/// from [`crate::apiextensions::Crd`]. Kinds are told apart by address ([`Kind::is`]): a custom kind may be called `Service` too.
 #[derive(Debug)]
 pub struct Kind {
     /// API group; empty for the core group.
@@ -53,6 +54,17 @@ pub struct Kind {
     /// For another version, or another group's form, of objects that are stored as some other kind (events.k8s.io Events are
     /// core Events). See [`crate::version`].
     pub stored_as: Option<Conversion>,
+    /// Set for the kinds of CustomResourceDefinitions. These have their names here, and schema, rules and columns in `api/crd`.
+    pub custom: Option<CustomNames>,
+}
+
+/// The names that only a custom kind chooses.
+#[derive(Clone, Copy, Debug)]
+pub struct CustomNames {
+    /// `WidgetList`
+    pub list_kind: &'static str,
+    /// The fields that `fieldSelector` may name: `spec.color`.
+    pub selectable: &'static [&'static str],
 }
 
 /// How the objects of a kind become those of the kind that they are stored as, and back. Neither loses anything.
@@ -293,7 +305,28 @@ impl Kind {
         returns_deleted: false,
         sealed: false,
         stored_as: None,
+        custom: None,
     };
+
+    /// Whether this is that very kind, in that version.
+    pub fn is(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+
+    /// Whether a CustomResourceDefinition defines it.
+    pub fn is_custom(&self) -> bool {
+        self.custom.is_some()
+    }
+
+    /// `Pod`, to match on; empty for a custom kind, whatever it is called.
+    pub fn builtin_name(&self) -> &'static str {
+        if self.is_custom() { "" } else { self.kind }
+    }
+
+    /// Whether it has a subresource.
+    pub fn has_subresource(&self, name: &str) -> bool {
+        self.subresources.iter().any(|subresource| subresource.name == name)
+    }
 
     /// `apps/v1`, or `v1` for the core group.
     pub fn api_version(&self) -> String {
@@ -302,7 +335,7 @@ impl Kind {
 
     /// `PodList`
     pub fn list_kind(&self) -> String {
-        format!("{}List", self.kind)
+        self.custom.map_or_else(|| format!("{}List", self.kind), |names| names.list_kind.to_owned())
     }
 
     /// Whether objects live in a namespace.

@@ -73,3 +73,27 @@ fn change<V: Version>(object: &mut Value, change: impl FnOnce(&mut Value)) {
 fn judge<V: Version>(new: &Value, old: &Value, judge: fn(&Value, &Value) -> Causes) -> Causes {
     judge(&converted::<V>(new), &converted::<V>(old))
 }
+
+/// Sorts names of versions as discovery does, the preferred one first: `v2`, `v1`, `v1beta2`, `v1beta1`, `v1alpha1`, and then names
+/// of other forms by the alphabet.
+pub fn priority(name: &str) -> impl Ord + use<> {
+    let rank = || {
+        let rest = name.strip_prefix('v')?;
+        let (stability, (major, minor)) = match (rest.split_once("alpha"), rest.split_once("beta")) {
+            (Some(numbers), _) => (0, numbers),
+            (_, Some(numbers)) => (1, numbers),
+            _ => (2, (rest, "0")),
+        };
+        Some((stability, major.parse::<u64>().ok()?, minor.parse::<u64>().ok()?))
+    };
+    (std::cmp::Reverse(rank()), name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn stable_and_high_versions_are_preferred() {
+        let sorted = ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "v11alpha2", "foo1", "foo10"];
+        assert!(sorted.is_sorted_by_key(|name| super::priority(name)));
+    }
+}
