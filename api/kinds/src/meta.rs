@@ -40,7 +40,7 @@ pub fn validate(kind: &Kind, object: &Value) -> Causes {
     labels(metadata, METADATA, "labels", &mut findings);
     annotations(metadata, METADATA, "annotations", &mut findings);
     owners(metadata, &mut findings);
-    finalizers(metadata, &mut findings);
+    finalizers(kind, metadata, &mut findings);
     managed_fields(metadata, &mut findings);
     findings.done()
 }
@@ -117,12 +117,13 @@ fn owners(metadata: &Value, findings: &mut Findings) {
     }
 }
 
-fn finalizers(metadata: &Value, findings: &mut Findings) {
+fn finalizers(kind: &Kind, metadata: &Value, findings: &mut Findings) {
+    let takes_any_name = kind.is_custom() || kind.group == "apiextensions.k8s.io";
     let at = METADATA.field("finalizers");
     let all = items(metadata, "finalizers");
     for (index, finalizer) in all.iter().filter_map(Value::as_str).enumerate() {
         findings.names(at, finalizer, names::qualified_name(finalizer));
-        if !is_standard_finalizer(finalizer) {
+        if !takes_any_name && !is_standard_finalizer(finalizer) {
             findings.invalid(at.index(index), finalizer, NO_STANDARD_FINALIZER);
         }
     }

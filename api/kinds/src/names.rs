@@ -309,7 +309,8 @@ fn wordlike(name: &str) -> bool {
 
 /// An identifier as in C.
 pub fn c_identifier(name: &str) -> Vec<String> {
-    let is_valid = name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let is_valid =
+        name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let message = "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric characters or '_'";
     if is_valid { Vec::new() } else { vec![message.to_owned()] }
 }

@@ -21,7 +21,10 @@ pub static RUNTIME_CLASS: Kind = Kind {
     schema: "io.k8s.api.node.v1.RuntimeClass",
     strategy: Strategy {
         default: |class| {
-            part(class, "overhead").and_then(|overhead| part(overhead, "podFixed")).into_iter().for_each(canonicalize_list);
+            part(class, "overhead")
+                .and_then(|overhead| part(overhead, "podFixed"))
+                .into_iter()
+                .for_each(canonicalize_list);
         },
         validate,
         validate_update: |new, old| immutable(new, old, &["handler"]),

@@ -13,7 +13,11 @@ pub static MUTATING_ADMISSION_POLICY: Kind = Kind {
     plural: "mutatingadmissionpolicies",
     singular: "mutatingadmissionpolicy",
     schema: "io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicy",
-    strategy: Strategy { default: policy::set_defaults, validate: |object| check(object, "spec", validate), ..STRATEGY },
+    strategy: Strategy {
+        default: policy::set_defaults,
+        validate: |object| check(object, "spec", validate),
+        ..STRATEGY
+    },
     columns: &[integer("Mutations"), column("ParamKind"), column("Age")],
     cells: |object, now_us| policy::cells(object, "mutations", now_us),
     ..BASE

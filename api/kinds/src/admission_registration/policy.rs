@@ -10,8 +10,7 @@ use crate::validation::Field;
 use crate::{Cell, Kind, Strategy, names, selector};
 
 /// Words of CEL that cannot name a variable.
-const RESERVED_WORDS: &str =
-    "as break const continue else false for function if import in let loop namespace null package return true var void while";
+const RESERVED_WORDS: &str = "as break const continue else false for function if import in let loop namespace null package return true var void while";
 
 pub(super) const BINDING: Kind = Kind {
     strategy: Strategy {
@@ -47,7 +46,9 @@ pub(super) fn validate(spec: Field<'_>, findings: &mut Findings) {
     for variable in spec.get("variables").items() {
         let name = variable.get("name");
         let is_reserved = RESERVED_WORDS.split(' ').any(|word| word == name.text());
-        if name.require("name is not specified", findings) && (is_reserved || !names::c_identifier(name.text()).is_empty()) {
+        if name.require("name is not specified", findings)
+            && (is_reserved || !names::c_identifier(name.text()).is_empty())
+        {
             name.invalid("must be a valid CEL identifier", findings);
         }
         matching::require_expression(variable.get("expression"), "expression is not specified", findings);

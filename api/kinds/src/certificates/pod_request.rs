@@ -158,7 +158,9 @@ fn validate_chain(status: Field<'_>, spec: &Value, findings: &mut Findings) {
     let too_long = format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({max_s})");
     let message = match &x509::certificates(chain.text().as_bytes())[..] {
         [] => "issued certificate chain must contain at least one certificate",
-        [.., Err(X509Error::NoCertificate(_))] => "issued certificate chain must consist entirely of CERTIFICATE PEM blocks",
+        [.., Err(X509Error::NoCertificate(_))] => {
+            "issued certificate chain must consist entirely of CERTIFICATE PEM blocks"
+        }
         [Err(_), ..] => "leaf certificate does not parse as valid X.509",
         [.., Err(_)] => "intermediate certificate does not parse as valid X.509",
         [Ok(leaf), ..] => match leaf.not_after_s - leaf.not_before_s {
@@ -173,9 +175,13 @@ fn validate_chain(status: Field<'_>, spec: &Value, findings: &mut Findings) {
 
 fn validate_times(status: Field<'_>, leaf: &Certificate, findings: &mut Findings) {
     let seconds = |field: Field<'_>| time::parse(field.text()).unwrap_or_default() / 1_000_000;
-    for (name, shown, wanted_s) in [("notBefore", "NotBefore", leaf.not_before_s), ("notAfter", "NotAfter", leaf.not_after_s)] {
+    for (name, shown, wanted_s) in
+        [("notBefore", "NotBefore", leaf.not_before_s), ("notAfter", "NotAfter", leaf.not_after_s)]
+    {
         let field = status.get(name);
-        if field.require("must be present and consistent with the issued certificate", findings) && seconds(field) != wanted_s {
+        if field.require("must be present and consistent with the issued certificate", findings)
+            && seconds(field) != wanted_s
+        {
             field.invalid(&format!("must be set to the {shown} time encoded in the leaf certificate"), findings);
         }
     }
@@ -192,8 +198,10 @@ fn validate_times(status: Field<'_>, leaf: &Certificate, findings: &mut Findings
 
 fn cells(request: &Value, _: i64) -> Vec<Cell> {
     let spec = &request["spec"];
-    let mut cells: Vec<Cell> =
-        ["podName", "serviceAccountName", "nodeName", "signerName"].iter().map(|name| text(spec, name).into()).collect();
+    let mut cells: Vec<Cell> = ["podName", "serviceAccountName", "nodeName", "signerName"]
+        .iter()
+        .map(|name| text(spec, name).into())
+        .collect();
     cells.push(outcome(request).unwrap_or("Pending").into());
     cells.push(selector::format_labels(&spec["unverifiedUserAnnotations"]).into());
     cells

@@ -24,7 +24,8 @@ pub(crate) fn validate_name(name: Field<'_>, findings: &mut Findings) {
         return;
     }
     let Some((domain, path)) = name.text().split_once('/').filter(|(_, path)| !path.contains('/')) else {
-        return name.invalid("must be a fully qualified domain and path of the form 'example.com/signer-name'", findings);
+        return name
+            .invalid("must be a fully qualified domain and path of the form 'example.com/signer-name'", findings);
     };
     for (part, rule) in [(domain, names::dns1123_label as names::NameRule), (path, names::dns1123_subdomain)] {
         let fault = part.split('.').find_map(|label| Some((label, rule(label).pop()?)));

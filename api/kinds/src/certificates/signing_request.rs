@@ -46,7 +46,13 @@ pub static CERTIFICATE_SIGNING_REQUEST: Kind = Kind {
         validate_status,
         ..strategy::STATUS_ONLY
     },
-    columns: &[column("Age"), column("SignerName"), column("Requestor"), column("RequestedDuration"), column("Condition")],
+    columns: &[
+        column("Age"),
+        column("SignerName"),
+        column("Requestor"),
+        column("RequestedDuration"),
+        column("Condition"),
+    ],
     cells,
     selectable: &[("spec.signerName", |request| text(&request["spec"], "signerName").to_owned())],
     name_rule: names::path_segment,

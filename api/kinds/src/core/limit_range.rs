@@ -1,4 +1,4 @@
-//! LimitRange: stored and validated, not enforced.
+//! LimitRange: defaults and bounds for the resources of pods and claims. `api/admission` applies them.
 
 use serde_json::{Map, Value, json};
 

@@ -16,7 +16,9 @@ pub static POD_TEMPLATE: Kind = Kind {
         default: pod_template::default,
         prepare_update: |new, old| strategy::bump_generation_by("template", new, old),
         validate: |object| {
-            check(object, "template", |template, findings| pod_template::validate(template.value, template.at, findings))
+            check(object, "template", |template, findings| {
+                pod_template::validate(template.value, template.at, findings)
+            })
         },
         warnings: |new, old| {
             let mut warnings = Warnings::default();

@@ -1,4 +1,4 @@
-//! ResourceQuota: stored and validated, not enforced.
+//! ResourceQuota: limits on the sum of what a namespace holds. `api/admission` counts and enforces them.
 
 use serde_json::Value;
 

@@ -142,7 +142,8 @@ fn validate_resource_rule(rule: Field<'_>, findings: &mut Findings) {
     namespaces.lone_wildcard("namespaces", findings);
     for namespace in namespaces.items().filter(|namespace| namespace.text() != "*") {
         for message in names::dns1123_label(namespace.text()) {
-            namespace.invalid(&format!("each member of this list must be '*' or a DNS-1123 label; {message}"), findings);
+            namespace
+                .invalid(&format!("each member of this list must be '*' or a DNS-1123 label; {message}"), findings);
         }
     }
 }

@@ -13,8 +13,10 @@ use crate::strategy::PartialUpdate;
 const FIELD: &str = "ephemeralContainers";
 
 /// The rules of the subresource.
-pub const EPHEMERAL_CONTAINERS: PartialUpdate =
-    PartialUpdate { prepare, validate: |new, old| [super::spec::validate_pod(new), validate_update(new, old)].concat() };
+pub const EPHEMERAL_CONTAINERS: PartialUpdate = PartialUpdate {
+    prepare,
+    validate: |new, old| [super::spec::validate_pod(new), validate_update(new, old)].concat(),
+};
 
 /// Everything else stands as it was.
 pub fn prepare(new: &mut Value, old: &Value) {

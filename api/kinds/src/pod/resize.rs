@@ -43,7 +43,10 @@ fn validate_order(new: &Value, old: &Value) -> Causes {
                 continue;
             }
             for (container, _) in containers.items().zip(before).filter(|(new, old)| new.value["name"] != old["name"]) {
-                findings.forbidden(container.at.field("name"), &format!("{list} may not be renamed or reordered on resize"));
+                findings.forbidden(
+                    container.at.field("name"),
+                    &format!("{list} may not be renamed or reordered on resize"),
+                );
             }
         }
     })
@@ -70,7 +73,8 @@ fn validate(new: &Value, old: &Value) -> Causes {
             for (container, before) in spec.get(list).items().zip(items(&old["spec"], list)) {
                 validate_resources(container.get("resources"), &before["resources"], "resource", findings);
                 if list == "initContainers" && would_rerun(container.value) && !same(container.value, before) {
-                    let message = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
+                    let message =
+                        "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
                     container.forbid(message, findings);
                 }
             }
@@ -90,8 +94,8 @@ fn validate_resources(new: Field<'_>, old: &Value, noun: &str, findings: &mut Fi
         if entries(old, list).any(|(name, _)| !has(&new.value[list], name)) {
             findings.forbidden(new.at.field(list), &format!("{noun} {list} cannot be removed"));
         }
-        others_change |=
-            entries(new.value, list).any(|(name, amount)| !matches!(name, "cpu" | "memory") && old[list][name] != *amount);
+        others_change |= entries(new.value, list)
+            .any(|(name, amount)| !matches!(name, "cpu" | "memory") && old[list][name] != *amount);
     }
     if others_change {
         findings.forbidden(Path::root("spec"), "only cpu and memory resources are mutable");

@@ -7,10 +7,10 @@ use serde_json::Value;
 use super::env::{FILE_FIELDS, field_ref, resource_ref};
 use super::field_formats::{no_backsteps, pull_policy, relative_path};
 use crate::certificates::pod_request;
-use crate::validation::Field;
 use crate::findings::Findings;
 use crate::path::{Path, has, items, text};
 use crate::quantity::Quantity;
+use crate::validation::Field;
 use crate::{meta, names, selector, storage};
 
 /// The sound volumes of a pod, by name.
@@ -264,7 +264,8 @@ fn pod_certificate(projection: Field<'_>, findings: &mut Findings) {
     findings.one_of(projection.at.field("keyType"), text(projection.value, "keyType"), KEY_TYPES);
     let files = CERTIFICATE_FILES.map(|file| projection.get(file));
     if files.iter().all(Field::is_empty) {
-        findings.required(projection.at, "specify at least one of credentialBundlePath, keyPath, and certificateChainPath");
+        findings
+            .required(projection.at, "specify at least one of credentialBundlePath, keyPath, and certificateChainPath");
     }
     files.iter().filter(|file| !file.is_empty()).for_each(|file| local_path(file.text(), file.at, findings));
 }

@@ -14,12 +14,15 @@ pub(super) fn validate_policy(capacity: Field<'_>, findings: &mut Findings) {
     let (policy, total) = (capacity.get("requestPolicy"), amount(capacity.get("value")));
     let (values, range, default) = (policy.get("validValues"), policy.get("validRange"), policy.get("default"));
     if !values.is_empty() && range.is_set() {
-        let message = r#"exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time"#;
+        let message =
+            r#"exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time"#;
         policy.forbid(message, findings);
     } else if !values.is_empty() && default.require("required when validValues is defined", findings) {
         validate_values(values, default, total, findings);
     } else if range.is_set()
-        && [default, range.get("min")].iter().all(|field| field.require("required when validRange is defined", findings))
+        && [default, range.get("min")]
+            .iter()
+            .all(|field| field.require("required when validRange is defined", findings))
     {
         validate_range(range, default, total, findings);
     }
@@ -62,7 +65,12 @@ fn validate_range(range: Field<'_>, default: Field<'_>, total: Quantity, finding
     if min.plus(size) > total {
         step.invalid(&format!("one step {} is larger than capacity value: {total}", min.plus(size)), findings);
     }
-    for bound in [default].into_iter().chain(max).filter(|bound| amount(*bound).minus(min).milli() % size.milli() != 0) {
-        findings.invalid(step.at, bound.value, &format!("value is not a multiple of a given step ({size}) from ({min})"));
+    for bound in [default].into_iter().chain(max).filter(|bound| amount(*bound).minus(min).milli() % size.milli() != 0)
+    {
+        findings.invalid(
+            step.at,
+            bound.value,
+            &format!("value is not a multiple of a given step ({size}) from ({min})"),
+        );
     }
 }

@@ -89,7 +89,8 @@ fn validate_devices(devices: Field<'_>, findings: &mut Findings) {
     devices.get("constraints").each(ITEMS_MAX, findings, &|constraint, findings| {
         fields::request_references(constraint.get("requests"), devices.value, findings);
         let Some(attribute) = constraint.find("matchAttribute").or(constraint.find("distinctAttribute")) else {
-            return findings.required(constraint.at, r#"exactly one of "matchAttribute" or "distinctAttribute" is required"#);
+            return findings
+                .required(constraint.at, r#"exactly one of "matchAttribute" or "distinctAttribute" is required"#);
         };
         attribute.name(fields::attribute_name, findings);
         if !attribute.text().contains('/') {
@@ -135,7 +136,8 @@ fn validate_exact_request(request: Field<'_>, findings: &mut Findings) {
 fn cells(claim: &Value, now_us: i64) -> Vec<Cell> {
     let (deleted, allocated) = (has(&claim["metadata"], "deletionTimestamp"), has(&claim["status"], "allocation"));
     let reserved = count(&claim["status"], "reservedFor") > 0;
-    let states = [("deleted", deleted), ("pending", !deleted && !allocated), ("allocated", allocated), ("reserved", reserved)];
+    let states =
+        [("deleted", deleted), ("pending", !deleted && !allocated), ("allocated", allocated), ("reserved", reserved)];
     let states: Vec<&str> = states.into_iter().filter_map(|(state, holds)| holds.then_some(state)).collect();
     vec![states.join(",").into(), age(claim, now_us)]
 }

@@ -93,7 +93,9 @@ fn validate_reports(reports: Field<'_>, allocation: &Value, findings: &mut Findi
         let network = report.get("networkData");
         network.get("interfaceName").max_bytes(INTERFACE_NAME_BYTES_MAX, findings);
         network.get("hardwareAddress").max_bytes(HARDWARE_ADDRESS_BYTES_MAX, findings);
-        network.get("ips").each(ADDRESSES_MAX, findings, &|address, findings| address.name(interface_address, findings));
+        network
+            .get("ips")
+            .each(ADDRESSES_MAX, findings, &|address, findings| address.name(interface_address, findings));
         network.get("ips").unique(findings);
     }
 }

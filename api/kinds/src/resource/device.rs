@@ -65,7 +65,9 @@ pub(super) fn validate_nodes(owner: Field<'_>, choices: &[&str], findings: &mut 
 pub(super) fn validate_counters(counters: Field<'_>, findings: &mut Findings) {
     match counters.count() {
         0 => findings.required(counters.at, ""),
-        1..=ITEMS_MAX => counters.entries().for_each(|(name, _)| findings.names(counters.at, name, names::dns1123_label(name))),
+        1..=ITEMS_MAX => {
+            counters.entries().for_each(|(name, _)| findings.names(counters.at, name, names::dns1123_label(name)))
+        }
         count => findings.too_many(counters.at, count, ITEMS_MAX),
     }
 }

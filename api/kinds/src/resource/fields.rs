@@ -66,11 +66,14 @@ pub(super) fn driver_data(data: Field<'_>, findings: &mut Findings) {
 
 /// A name of one of the requests in `devices`, the spec of a claim.
 pub(super) fn request_reference(name: Field<'_>, devices: &Value, findings: &mut Findings) {
-    let (parent, child) = name.text().split_once('/').map_or((name.text(), None), |(parent, child)| (parent, Some(child)));
-    let has_child =
-        |request: &Value| child.is_none_or(|child| items(request, "firstAvailable").iter().any(|sub| sub["name"] == child));
+    let (parent, child) =
+        name.text().split_once('/').map_or((name.text(), None), |(parent, child)| (parent, Some(child)));
+    let has_child = |request: &Value| {
+        child.is_none_or(|child| items(request, "firstAvailable").iter().any(|sub| sub["name"] == child))
+    };
     if !items(devices, "requests").iter().any(|request| request["name"] == parent && has_child(request)) {
-        let message = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
+        let message =
+            "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
         name.invalid(message, findings);
     }
 }

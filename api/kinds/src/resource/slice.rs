@@ -29,7 +29,12 @@ pub static RESOURCE_SLICE: Kind = Kind {
     columns: &[column("Node"), column("Driver"), column("Pool"), column("Age")],
     cells: |slice, now_us| {
         let spec = &slice["spec"];
-        vec![text(spec, "nodeName").into(), text(spec, "driver").into(), text(&spec["pool"], "name").into(), age(slice, now_us)]
+        vec![
+            text(spec, "nodeName").into(),
+            text(spec, "driver").into(),
+            text(&spec["pool"], "name").into(),
+            age(slice, now_us),
+        ]
     },
     selectable: &[
         ("spec.nodeName", |slice| text(&slice["spec"], "nodeName").to_owned()),

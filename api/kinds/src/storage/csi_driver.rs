@@ -40,7 +40,9 @@ fn set_defaults(driver: &mut Value) {
     default(driver, "spec", || json!({}));
     let spec = &mut driver["spec"];
     default(spec, "attachRequired", || true.into());
-    for name in ["podInfoOnMount", "storageCapacity", "requiresRepublish", "seLinuxMount", "preventPodSchedulingIfMissing"] {
+    for name in
+        ["podInfoOnMount", "storageCapacity", "requiresRepublish", "seLinuxMount", "preventPodSchedulingIfMissing"]
+    {
         default(spec, name, || false.into());
     }
     default(spec, "fsGroupPolicy", || "ReadWriteOnceWithFSType".into());
@@ -60,7 +62,11 @@ fn validate(spec: Field<'_>, findings: &mut Findings) {
     }
     let modes = spec.get("volumeLifecycleModes");
     modes.items().for_each(|mode| findings.one_of(modes.at, mode.text(), &["Persistent", "Ephemeral"]));
-    spec.get("nodeAllocatableUpdatePeriodSeconds").within(10.., "must be greater than or equal to 10 seconds", findings);
+    spec.get("nodeAllocatableUpdatePeriodSeconds").within(
+        10..,
+        "must be greater than or equal to 10 seconds",
+        findings,
+    );
     if let Some(field) = spec.find("serviceAccountTokenInSecrets").filter(|_| tokens.is_empty()) {
         field.invalid("serviceAccountTokenInSecrets is set but no tokenRequests are specified", findings);
     }

@@ -54,7 +54,8 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
     let before: BTreeMap<_, _> = items(&old["spec"], "drivers").iter().map(|old| (text(old, "name"), old)).collect();
     check(new, "spec.drivers", |drivers, findings| {
         for Field { value: driver, .. } in drivers.items() {
-            let differs = |old: &&Value| ["nodeID", "topologyKeys"].iter().any(|name| !same(&old[*name], &driver[*name]));
+            let differs =
+                |old: &&Value| ["nodeID", "topologyKeys"].iter().any(|name| !same(&old[*name], &driver[*name]));
             if before.get(text(driver, "name")).is_some_and(differs) {
                 findings.invalid(drivers.at, driver, IMMUTABLE);
             }

@@ -28,7 +28,9 @@ pub static CSI_STORAGE_CAPACITY: Kind = Kind {
         ..Strategy::PLAIN
     },
     columns: &[column("StorageClassName"), column("Capacity")],
-    cells: |object, _| vec![text(object, "storageClassName").into(), object["capacity"].as_str().unwrap_or("<unset>").into()],
+    cells: |object, _| {
+        vec![text(object, "storageClassName").into(), object["capacity"].as_str().unwrap_or("<unset>").into()]
+    },
     ..Kind::BASE
 };
 
