@@ -1,72 +1,53 @@
-//! Admission plugins, one file and one row in [`PLUGINS`] each.
+//! Admission: what may change or refuse a request between authorization and storage.
+//!
+//! A write goes through [`mutate`], the validation of its kind, [`validate`] and [`put`], which charges quotas. The built-in
+//! plugins are in `api/admission`.
 
-mod default_toleration_seconds;
-mod namespace_lifecycle;
-mod node_restriction;
-mod node_taint;
-mod plugin;
-mod priority;
-mod service_account;
+mod chain;
+mod quota;
+mod request;
+mod server_fields;
 
-pub(crate) use plugin::Operation;
+pub(crate) use api_admission::Operation;
+pub(crate) use quota::put;
+pub(crate) use request::Request;
 
-use raft_state::Snapshot;
-use raft_state::store::ReadLevel;
 use serde_json::Value;
 
-use self::plugin::{Attributes, Plugin};
-use crate::request::Context;
 use crate::{Api, Status};
 
-/// All plugins, in the order in which they run.
-const PLUGINS: &[&Plugin] = &[
-    &namespace_lifecycle::PLUGIN,
-    &service_account::PLUGIN,
-    &node_restriction::PLUGIN,
-    &node_taint::PLUGIN,
-    &priority::PLUGIN,
-    &default_toleration_seconds::PLUGIN,
-];
-
-/// Runs all plugins.
-pub(crate) async fn admit(
-    api: &Api,
-    context: &Context,
-    operation: Operation,
-    subresource: &str,
-    object: &mut Value,
-    old: Option<&Value>,
-) -> Result<Vec<String>, Status> {
-    let snapshot = api.store.snapshot();
-    let refused = match run(context, operation, subresource, object, old, &snapshot) {
-        Ok(warnings) => return Ok(warnings),
-        Err(status) => status,
-    };
-    // The snapshot may be old, and miss a namespace that was just created on another member.
-    let newer = api
-        .store
-        .read(ReadLevel::Linearizable, context.deadline)
-        .await
-        .map_err(|error| Status::reading(&error, None))?;
-    if newer.revision() == snapshot.revision() {
-        return Err(refused);
+/// The mutating phase. Returns warnings.
+pub(crate) async fn mutate(api: &Api, request: &Request<'_>, object: &mut Value) -> Result<Vec<String>, Status> {
+    let mut warnings = Vec::new();
+    if request.is_admitted() {
+        return Ok(warnings);
     }
-    run(context, operation, subresource, object, old, &newer)
+    chain::mutate(api, request, object, &mut warnings).await?;
+    server_fields::set(api, request, object);
+    Ok(warnings)
 }
 
-fn run(
-    context: &Context,
-    operation: Operation,
-    subresource: &str,
-    object: &mut Value,
-    old: Option<&Value>,
-    snapshot: &Snapshot,
-) -> Result<Vec<String>, Status> {
-    let mut attributes = Attributes { context, operation, subresource, object, old, snapshot, warnings: Vec::new() };
-    for plugin in PLUGINS {
-        (plugin.admit)(&mut attributes).inspect_err(|status| {
-            tracing::debug!(plugin = plugin.name, message = status.message, "refused");
-        })?;
+/// The validating phase, on the object as it will be stored. Returns warnings.
+pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -> Result<Vec<String>, Status> {
+    let mut warnings = Vec::new();
+    if request.is_admitted() {
+        return Ok(warnings);
     }
-    Ok(attributes.warnings)
+    chain::validate(api, request, object, &mut warnings).await?;
+    if request.context.dry_run {
+        quota::check(api, request, object)?;
+    }
+    Ok(warnings)
+}
+
+/// Both phases, for a request whose object is not stored. Returns warnings.
+pub(crate) async fn admit(api: &Api, request: &Request<'_>, object: &mut Value) -> Result<Vec<String>, Status> {
+    let mut warnings = mutate(api, request, object).await?;
+    warnings.extend(validate(api, request, object).await?);
+    Ok(warnings)
+}
+
+/// As [`admit`], where changes of the object have no effect: deletions and connections.
+pub(crate) async fn review(api: &Api, request: &Request<'_>, mut object: Value) -> Result<Vec<String>, Status> {
+    admit(api, request, &mut object).await
 }

@@ -1,10 +1,12 @@
 //! `pods/binding`: sets the node of a pod, once.
 
+use api_kinds::path::{entries, text};
 use axum::response::Response;
 use http::{Method, StatusCode};
 use planted_bugs::planted;
 use serde_json::{Value, json};
 
+use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;
 use crate::handlers::update::{self, Change};
 use crate::request::{Context, RequestBody};
@@ -30,14 +32,29 @@ pub(super) async fn serve(
     if node.is_empty() {
         return Err(Status::unprocessable(format!("Binding {name:?} is invalid: target.name: Required value")));
     }
-    let uid = binding["metadata"]["uid"].as_str().unwrap_or_default();
-    bind(api, context, name, uid, node).await?;
+    for field in ["labels", "annotations"] {
+        let map = &binding["metadata"][field];
+        if !map.is_null() && !map.as_object().is_some_and(|map| map.values().all(Value::is_string)) {
+            return Err(Status::bad_request(format!("metadata.{field} of a Binding must be a map of strings")));
+        }
+    }
+    carry_out(api, context, name, binding).await?;
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
     Ok(respond(StatusCode::CREATED, status.to_string(), &[]))
 }
 
 /// Binds a pod to a node. Refused when it is bound already, is being deleted, or has another uid.
 pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, node: &str) -> Result<Written, Status> {
+    let metadata = json!({"name": name, "namespace": context.namespace, "uid": uid});
+    let binding =
+        json!({"apiVersion": "v1", "kind": "Binding", "metadata": metadata, "target": {"kind": "Node", "name": node}});
+    carry_out(api, context, name, binding).await
+}
+
+/// Gives the pod the node, the labels and the annotations of a Binding.
+async fn carry_out(api: &Api, context: &Context, name: &str, mut binding: Value) -> Result<Written, Status> {
+    admission::admit(api, &Request::subresource(context, Operation::Create, name, "binding"), &mut binding).await?;
+    let (uid, node) = (text(&binding["metadata"], "uid"), text(&binding["target"], "name"));
     let now = api_kinds::time::rfc3339(api.now_us());
     let make = |old: &Value| {
         let refuse = |why: &str| Err(Status::conflict_of("pods/binding", name, why));
@@ -58,6 +75,10 @@ pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, no
         }
         let mut new = old.clone();
         new["spec"]["nodeName"] = node.into();
+        for field in ["labels", "annotations"] {
+            entries(&binding["metadata"], field).for_each(|(key, value)| new["metadata"][field][key] = value.clone());
+        }
+        api_kinds::path::remove(&mut new["status"], "nominatedNodeName");
         let conditions = new["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let mut conditions: Vec<Value> = conditions.into_iter().filter(|c| c["type"] != "PodScheduled").collect();
         conditions

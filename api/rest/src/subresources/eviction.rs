@@ -12,6 +12,7 @@ use raft_state::Snapshot;
 use raft_state::store::ReadLevel;
 use serde_json::{Value, json};
 
+use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;
 use crate::handlers::delete::{self, DeleteOptions};
 use crate::handlers::update::{self, Change};
@@ -43,9 +44,11 @@ pub(super) async fn serve(
     }
     let options = DeleteOptions::of(&eviction["deleteOptions"])?;
     let context = &Context { dry_run: context.dry_run || options.dry_run, ..context.clone() };
+    let warnings =
+        admission::review(api, &Request::subresource(context, Operation::Create, name, "eviction"), eviction).await?;
     evict(api, context, name, &options).await?;
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
-    Ok(respond(StatusCode::CREATED, status.to_string(), &[]))
+    Ok(respond(StatusCode::CREATED, status.to_string(), &warnings))
 }
 
 /// Evicts a pod, or refuses with the reason.

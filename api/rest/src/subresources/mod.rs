@@ -29,7 +29,9 @@ pub(crate) async fn serve(
     let known = context.kind.subresources.iter().any(|s| s.name == subresource);
     match subresource {
         _ if !known => Err(Status::no_such_path()),
-        "status" | "ephemeralcontainers" => status::serve(api, &context, method, name, subresource, query, body).await,
+        "status" | "approval" | "ephemeralcontainers" | "resize" => {
+            status::serve(api, &context, method, name, subresource, query, body).await
+        }
         "scale" => scale::serve(api, &context, method, name, query, body).await,
         "binding" => binding::serve(api, &context, method, name, body).await,
         "eviction" => eviction::serve(api, &context, method, name, body).await,

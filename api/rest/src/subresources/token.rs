@@ -9,6 +9,7 @@ use http::{Method, StatusCode};
 use raft_state::Snapshot;
 use serde_json::{Value, json};
 
+use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;
 use crate::request::{Context, Query, RequestBody};
 use crate::response::json as respond;
@@ -38,6 +39,10 @@ pub(super) async fn serve(
     }
     let snapshot = read::fresh(api, context, &Query { resource_version: None, ..query.clone() }).await?;
     let account = look_up(&snapshot, context.kind, &context.namespace, name)?;
+    request["apiVersion"] = format!("{GROUP}/v1").into();
+    request["kind"] = "TokenRequest".into();
+    let warnings =
+        admission::admit(api, &Request::subresource(context, Operation::Create, name, "token"), &mut request).await?;
     let (issuer, own_audiences) = api.config.issuer.of_new(api.config.tokens.all_know_es256());
     complete(context, name, &account, &own_audiences, &mut request)?;
     let seconds = request["spec"]["expirationSeconds"].as_i64().unwrap_or(DEFAULT_S);
@@ -56,14 +61,12 @@ pub(super) async fn serve(
         node: None,
     };
     bind(context, &snapshot, name, &request["spec"]["boundObjectRef"], &mut claims)?;
-    request["apiVersion"] = format!("{GROUP}/v1").into();
-    request["kind"] = "TokenRequest".into();
     request["metadata"]["creationTimestamp"] = api_kinds::time::rfc3339(now_us).into();
     request["status"] = json!({
         "token": claims.sign(&*api.config.tokens),
         "expirationTimestamp": api_kinds::time::rfc3339(now_us + seconds * 1_000_000),
     });
-    Ok(respond(StatusCode::CREATED, request.to_string(), &[]))
+    Ok(respond(StatusCode::CREATED, request.to_string(), &warnings))
 }
 
 fn look_up(snapshot: &Snapshot, kind: &'static Kind, namespace: &str, name: &str) -> Result<Value, Status> {

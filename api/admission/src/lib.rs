@@ -1,0 +1,18 @@
+//! The built-in admission plugins of kube-apiserver, as functions of a request and the state of the cluster.
+//!
+//! A [`Chain`] runs the enabled plugins over a [`Review`]: their mutating half before the object is validated, their validating
+//! half after. Whatever waits is left to `api/rest`: the [`Permission`]s that plugins demand, webhooks, policies, and the write
+//! that charges a [`quota`].
+
+mod chain;
+mod plugins;
+mod pod;
+mod pod_security;
+pub mod quota;
+mod resources;
+mod review;
+#[cfg(test)]
+mod tests;
+
+pub use chain::{Chain, ChainError};
+pub use review::{Cluster, Operation, Outcome, Permission, Refusal, Review};

@@ -1,0 +1,52 @@
+//! The plugins, one row in [`ALL`] each.
+
+mod certificates;
+mod claim_resize;
+mod default_class;
+mod deny_external_ips;
+mod device_admin_access;
+mod in_use_protection;
+mod limit_ranger;
+mod namespace_lifecycle;
+mod node_restriction;
+mod node_taint;
+mod pods;
+
+use crate::review::Plugin;
+
+/// The plugins that flags may name, in kube-apiserver's order.
+pub(crate) static ALL: &[Plugin] = &[
+    namespace_lifecycle::PLUGIN,
+    limit_ranger::PLUGIN,
+    pods::service_account::PLUGIN,
+    node_restriction::PLUGIN,
+    node_taint::PLUGIN,
+    pods::always_pull_images::PLUGIN,
+    pods::security::PLUGIN,
+    pods::priority::PLUGIN,
+    pods::tolerations::DEFAULT_SECONDS,
+    pods::tolerations::EXTENDED_RESOURCES,
+    default_class::STORAGE,
+    in_use_protection::STORAGE,
+    in_use_protection::POD_GROUPS,
+    claim_resize::PLUGIN,
+    pods::runtime_class::PLUGIN,
+    certificates::APPROVAL,
+    certificates::SIGNING,
+    certificates::ATTESTATION,
+    certificates::SUBJECT_RESTRICTION,
+    default_class::INGRESS,
+    deny_external_ips::PLUGIN,
+    pods::topology_labels::PLUGIN,
+    pods::resize::DECLARED_FEATURES,
+    pods::resize::CAPACITY,
+    // `api/rest` carries these out. Their rows switch them on and off.
+    Plugin::new("MutatingAdmissionPolicy", &[]),
+    Plugin::new("MutatingAdmissionWebhook", &[]),
+    Plugin::new("ValidatingAdmissionPolicy", &[]),
+    Plugin::new("ValidatingAdmissionWebhook", &[]),
+    Plugin::new("ResourceQuota", &[]),
+];
+
+/// Rules of a kind that need the user or other objects. No flag turns them off.
+pub(crate) static MANDATORY: &[Plugin] = &[certificates::POD_SIGNING, device_admin_access::PLUGIN];

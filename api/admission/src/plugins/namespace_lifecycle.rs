@@ -1,0 +1,26 @@
+//! NamespaceLifecycle: refuses new objects in namespaces that do not exist or are being deleted, and protects system namespaces.
+
+use api_json::Value;
+use api_kinds::core::namespace::NAMESPACE;
+use api_kinds::path::has;
+
+use crate::review::{Operation, Plugin, Refusal, Review, require};
+
+pub(super) const PLUGIN: Plugin = Plugin { mutate, ..Plugin::new("NamespaceLifecycle", &[]) };
+
+const IMMORTAL: [&str; 3] = ["default", "kube-public", "kube-system"];
+
+fn mutate(review: &mut Review<'_>, _: &mut Value) -> Result<(), Refusal> {
+    if review.operation == Operation::Delete && review.kind.is(&NAMESPACE) {
+        require!(!IMMORTAL.contains(&review.name), "this namespace may not be deleted");
+    }
+    if !review.creates() || !review.kind.namespaced() {
+        return Ok(());
+    }
+    let namespace = review.existing(&NAMESPACE, review.namespace)?;
+    // Events report how the deletion of the namespace goes on.
+    if has(&namespace["metadata"], "deletionTimestamp") && review.kind.builtin_name() != "Event" {
+        return Err(Refusal::NamespaceTerminating);
+    }
+    Ok(())
+}

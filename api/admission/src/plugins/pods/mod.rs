@@ -1,0 +1,10 @@
+//! The plugins about pods.
+
+pub(super) mod always_pull_images;
+pub(super) mod priority;
+pub(super) mod resize;
+pub(super) mod runtime_class;
+pub(super) mod security;
+pub(super) mod service_account;
+pub(super) mod tolerations;
+pub(super) mod topology_labels;

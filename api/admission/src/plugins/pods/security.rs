@@ -1,0 +1,98 @@
+//! PodSecurity (KEP-2579): holds pods to the standard that the labels of their namespace name, and warns of workloads whose
+//! pods would be refused.
+
+use std::collections::BTreeMap;
+
+use api_json::Value;
+use api_kinds::core::namespace::NAMESPACE;
+use api_kinds::path::text;
+use api_kinds::pod::POD;
+
+use crate::pod;
+use crate::pod_security::{Policy, Standard, describe, violations};
+use crate::review::{Plugin, Refusal, Review};
+
+#[rustfmt::skip]
+const KINDS: &[&str] = &[
+    "Pod", "Namespace", "CronJob", "DaemonSet", "Deployment", "Job", "PodTemplate", "ReplicaSet", "ReplicationController",
+    "StatefulSet",
+];
+/// The pods that are checked when a namespace gets a stricter standard, as in kube-apiserver.
+const EXISTING_PODS_MAX: usize = 3000;
+
+pub(crate) const PLUGIN: Plugin = Plugin { validate, ..Plugin::new("PodSecurity", KINDS) };
+
+fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
+    if !review.writes() && !review.updates("ephemeralcontainers") {
+        return Ok(());
+    }
+    match review.kind.kind {
+        "Namespace" => check_namespace(review, object),
+        // A pod from before the label can still be labelled, and lose its finalizers.
+        "Pod" if !review.creates() && pod::images(object).eq(pod::images(review.old)) => Ok(()),
+        "Pod" => check_pod(review, object),
+        "PodTemplate" => check_pod(review, &object["template"]),
+        "CronJob" => check_pod(review, &object["spec"]["jobTemplate"]["spec"]["template"]),
+        _ => check_pod(review, &object["spec"]["template"]),
+    }
+}
+
+/// Checks a pod, or a template of pods.
+fn check_pod(review: &mut Review<'_>, pod: &Value) -> Result<(), Refusal> {
+    let policy = Policy::of(&review.get(&NAMESPACE, review.namespace).unwrap_or_default());
+    let outcome = &mut review.outcome;
+    if let Some(faults) = describe(policy.audit, pod) {
+        outcome.annotations.push(("pod-security.kubernetes.io/audit-violations", format!("would violate {faults}")));
+    }
+    if review.kind.is(&POD) && !policy.enforce.allows_all() {
+        outcome.annotations.push(("pod-security.kubernetes.io/enforce-policy", policy.enforce.to_string()));
+        if let Some(faults) = describe(policy.enforce, pod) {
+            return Err(Refusal::Forbidden(format!("violates {faults}")));
+        }
+        if policy.warn == policy.enforce {
+            return Ok(());
+        }
+    }
+    outcome.warnings.extend(describe(policy.warn, pod).map(|faults| format!("would violate {faults}")));
+    Ok(())
+}
+
+fn check_namespace(review: &mut Review<'_>, namespace: &Value) -> Result<(), Refusal> {
+    let (new, old) = (Policy::of(namespace), Policy::of(review.old));
+    if !new.faults.is_empty() && new.faults != old.faults {
+        return Err(Refusal::Invalid(new.faults));
+    }
+    if new.enforce.may_refuse_more_than(old.enforce) {
+        warn_of_existing_pods(review, new.enforce);
+    }
+    Ok(())
+}
+
+fn warn_of_existing_pods(review: &mut Review<'_>, standard: Standard) {
+    let (namespace, warnings) = (review.name, &mut review.outcome.warnings);
+    let pods = review.cluster.list(&POD, namespace, EXISTING_PODS_MAX);
+    if pods.len() == EXISTING_PODS_MAX {
+        warnings.push(format!(
+            "new PodSecurity enforce level only checked against the first {EXISTING_PODS_MAX} existing pods"
+        ));
+    }
+    let mut by_reasons = BTreeMap::<String, Vec<&str>>::new();
+    for pod in &pods {
+        let reasons: Vec<&str> = violations(standard, pod).map(|(reason, _)| reason).collect();
+        if !reasons.is_empty() {
+            by_reasons.entry(reasons.join(", ")).or_default().push(text(&pod["metadata"], "name"));
+        }
+    }
+    if !by_reasons.is_empty() {
+        warnings.push(format!(
+            "existing pods in namespace {namespace:?} violate the new PodSecurity enforce level \"{standard}\""
+        ));
+    }
+    let first = warnings.len();
+    warnings.extend(by_reasons.iter().map(|(reasons, names)| match names.len() - 1 {
+        0 => format!("{}: {reasons}", names[0]),
+        1 => format!("{} (and 1 other pod): {reasons}", names[0]),
+        others => format!("{} (and {others} other pods): {reasons}", names[0]),
+    }));
+    warnings[first..].sort();
+}

@@ -1,0 +1,134 @@
+//! The policy of a namespace: the standards that its labels name.
+
+use std::fmt;
+
+use api_json::Value;
+use api_kinds::path::{entries, has};
+use api_kinds::{Cause, Causes, Reason};
+
+const PREFIX: &str = "pod-security.kubernetes.io/";
+
+/// From lenient to strict.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Level {
+    #[default]
+    Privileged,
+    Baseline,
+    Restricted,
+}
+
+impl Level {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Privileged => "privileged",
+            Self::Baseline => "baseline",
+            Self::Restricted => "restricted",
+        }
+    }
+}
+
+/// A level, as one version of Kubernetes defines it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Standard {
+    pub(super) level: Level,
+    /// The minor version; `None` for the latest.
+    minor: Option<u32>,
+}
+
+impl Standard {
+    pub(crate) fn allows_all(self) -> bool {
+        self.level == Level::Privileged
+    }
+
+    pub(crate) fn may_refuse_more_than(self, other: Self) -> bool {
+        !self.allows_all() && (self.level > other.level || self.minor != other.minor)
+    }
+
+    /// Whether it has the changes of this minor version.
+    pub(super) fn since(self, minor: u32) -> bool {
+        self.minor.is_none_or(|own| own >= minor)
+    }
+
+    pub(super) fn is_restricted(self) -> bool {
+        self.level == Level::Restricted
+    }
+
+    /// Root in a user namespace is not root on the node.
+    pub(super) fn exempts_user_namespace(self, pod: &Value) -> bool {
+        self.since(35) && pod["spec"]["hostUsers"] == false
+    }
+
+    /// Pods for Windows cannot set the fields for Linux.
+    pub(super) fn exempts_windows(self, pod: &Value) -> bool {
+        self.since(25) && pod["spec"]["os"]["name"] == "windows"
+    }
+
+    /// Takes the value of the label of a mode. A wrong one means `fallback`.
+    fn set_level(&mut self, name: &str, fallback: Level) -> Result<(), &'static str> {
+        let level =
+            [Level::Privileged, Level::Baseline, Level::Restricted].into_iter().find(|level| level.name() == name);
+        self.level = level.unwrap_or(fallback);
+        level.map(drop).ok_or("must be one of privileged, baseline, restricted")
+    }
+
+    fn set_version(&mut self, version: &str) -> Result<(), &'static str> {
+        let digits = version.strip_prefix("v1.").filter(|digits| *digits == "0" || !digits.starts_with('0'));
+        self.minor = digits.and_then(|digits| digits.parse().ok());
+        if self.minor.is_some() || version == "latest" { Ok(()) } else { Err("must be \"latest\" or \"v1.x\"") }
+    }
+}
+
+impl fmt::Display for Standard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.minor {
+            Some(minor) => write!(f, "{}:v1.{minor}", self.level.name()),
+            None => write!(f, "{}:latest", self.level.name()),
+        }
+    }
+}
+
+/// The standard of each mode.
+#[derive(Default)]
+pub(crate) struct Policy {
+    pub(crate) enforce: Standard,
+    pub(crate) audit: Standard,
+    pub(crate) warn: Standard,
+    /// Findings about the labels, by label.
+    pub(crate) faults: Causes,
+}
+
+impl Policy {
+    pub(crate) fn of(namespace: &Value) -> Self {
+        let mut policy = Self::default();
+        for (key, value) in entries(&namespace["metadata"], "labels") {
+            if let Some(Err(detail)) =
+                key.strip_prefix(PREFIX).zip(value.as_str()).map(|(key, value)| policy.set(key, value))
+            {
+                let (field, message) = (format!("metadata.labels[{key}]"), format!("Invalid value: {value}: {detail}"));
+                policy.faults.push(Cause { reason: Reason::Invalid, field, message });
+            }
+        }
+        policy.faults.sort_by(|a, b| a.field.cmp(&b.field));
+        // Without a label of their own, warnings are about what is enforced.
+        let labels = &namespace["metadata"]["labels"];
+        if !has(labels, "pod-security.kubernetes.io/warn") {
+            policy.warn.level = policy.enforce.level;
+            if !has(labels, "pod-security.kubernetes.io/warn-version") {
+                policy.warn.minor = policy.enforce.minor;
+            }
+        }
+        policy
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<(), &'static str> {
+        match key {
+            "enforce" => self.enforce.set_level(value, Level::Restricted),
+            "audit" => self.audit.set_level(value, Level::Privileged),
+            "warn" => self.warn.set_level(value, Level::Privileged),
+            "enforce-version" => self.enforce.set_version(value),
+            "audit-version" => self.audit.set_version(value),
+            "warn-version" => self.warn.set_version(value),
+            _ => Ok(()),
+        }
+    }
+}

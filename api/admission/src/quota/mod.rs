@@ -1,0 +1,13 @@
+//! ResourceQuota: what an object uses of a quota, and whether a write fits into it. Admission and the quota controller count
+//! by these same functions.
+
+mod charge;
+mod pod_usage;
+mod scopes;
+mod usage;
+
+pub use charge::{Write, charge};
+pub use pod_usage::abandoned_at_us;
+pub use usage::{counts, depends_on_content, usage};
+
+pub use crate::resources::Resources;

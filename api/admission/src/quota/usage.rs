@@ -1,0 +1,97 @@
+//! The usage of an object, by the names that quotas give to resources.
+
+use api_json::Value;
+use api_kinds::Kind;
+use api_kinds::path::{integer, items, text};
+use api_kinds::quantity::Quantity;
+
+use super::{pod_usage, scopes};
+use crate::resources::{Resources, storage_class};
+
+const BY_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
+const BY_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
+/// A request for all devices counts as the most that a claim can hold.
+const DEVICES_MAX: i64 = 32;
+
+/// Whether the objects of a kind use the resource of this name.
+pub fn counts(kind: &Kind, resource: &str) -> bool {
+    if let Some(counted) = resource.strip_prefix("count/") {
+        return counted.split_once('.').unwrap_or((counted, "")) == (kind.plural, kind.group)
+            && kind.builtin_name() != "Event";
+    }
+    match kind.builtin_name() {
+        "Pod" => pod_usage::counts(resource),
+        "Service" => matches!(resource, "services" | "services.nodeports" | "services.loadbalancers"),
+        "PersistentVolumeClaim" => {
+            let plain = resource.split_once(BY_STORAGE_CLASS).map_or(resource, |(_, plain)| plain);
+            matches!(plain, "persistentvolumeclaims" | "requests.storage")
+        }
+        "ResourceClaim" => resource.ends_with(BY_DEVICE_CLASS),
+        "ConfigMap" | "ReplicationController" | "ResourceQuota" | "Secret" => resource == kind.plural,
+        _ => false,
+    }
+}
+
+/// Whether the objects of a kind differ in their usage. Those of other kinds are only counted, and need not be read.
+pub fn depends_on_content(kind: &Kind) -> bool {
+    matches!(kind.builtin_name(), "Pod" | "Service" | "PersistentVolumeClaim" | "ResourceClaim")
+}
+
+/// What an object uses of the resources that `hard` names; nothing when it is outside of the quota's scopes.
+pub fn usage(quota: &Value, hard: &Resources, kind: &Kind, object: &Value, now_us: i64) -> Resources {
+    if !scopes::contain(quota, kind, object) {
+        return Resources::default();
+    }
+    let one = Quantity::from_value(1);
+    let own = match kind.builtin_name() {
+        "Pod" => pod_usage::of(object, now_us),
+        "Service" => of_service(&object["spec"]),
+        "PersistentVolumeClaim" => of_volume_claim(object),
+        "ResourceClaim" => of_device_claim(object),
+        _ => Resources::from_iter([(kind.plural, one)]),
+    };
+    let limited = hard.iter().filter(|(name, _)| counts(kind, name));
+    limited
+        .filter_map(|(name, _)| Some((name, if name.starts_with("count/") { one } else { own.get(name)? })))
+        .collect()
+}
+
+fn of_service(spec: &Value) -> Resources {
+    let is_balanced = spec["type"] == "LoadBalancer";
+    let allocates = spec["type"] == "NodePort" || (is_balanced && spec["allocateLoadBalancerNodePorts"] != false);
+    let node_ports =
+        items(spec, "ports").iter().map(|port| i64::from(allocates || integer(port, "nodePort") != 0)).sum();
+    let counts =
+        [("services", 1), ("services.nodeports", node_ports), ("services.loadbalancers", i64::from(is_balanced))];
+    counts.into_iter().map(|(name, count)| (name, Quantity::from_value(count))).collect()
+}
+
+fn of_volume_claim(claim: &Value) -> Resources {
+    // A request that is lowered after a failed expansion frees nothing until the volume is known not to grow.
+    let lists = [&claim["spec"]["resources"]["requests"], &claim["status"]["allocatedResources"]];
+    let size = lists.iter().filter_map(|list| Quantity::of_json(&list["storage"])).max().unwrap_or_default();
+    let bytes = if size.is_whole() { size } else { Quantity::from_value(size.value()) };
+    let mut usage = Resources::default();
+    for (name, amount) in [("persistentvolumeclaims", Quantity::from_value(1)), ("requests.storage", bytes)] {
+        usage.set(name, amount);
+        if let Some(class) = storage_class(claim) {
+            usage.set(format!("{class}{BY_STORAGE_CLASS}{name}"), amount);
+        }
+    }
+    usage
+}
+
+/// Of the alternatives of a request, the largest of each class counts.
+fn of_device_claim(claim: &Value) -> Resources {
+    let mut usage = Resources::default();
+    for request in items(&claim["spec"]["devices"], "requests") {
+        let mut largest = Resources::default();
+        for option in items(request, "firstAvailable").iter().chain(request.get("exactly")) {
+            let devices = if option["allocationMode"] == "All" { DEVICES_MAX } else { integer(option, "count") };
+            let name = format!("{}{BY_DEVICE_CLASS}", text(option, "deviceClassName"));
+            largest.raise_to(&Resources::from_iter([(name, Quantity::from_value(devices))]));
+        }
+        usage.add(&largest);
+    }
+    usage
+}

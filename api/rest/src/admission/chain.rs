@@ -1,0 +1,97 @@
+//! Runs the built-in plugins on this member's state, and checks the permissions that they demand.
+
+use api_admission::{Cluster, Outcome, Permission, Refusal, Review};
+use api_kinds::Kind;
+use api_kinds::pod::POD;
+use raft_state::store::ReadLevel;
+use raft_state::{Entry, Snapshot};
+use serde_json::Value;
+
+use super::request::Request;
+use crate::storage::{cached_forms, codec};
+use crate::{Api, Status};
+
+pub(super) async fn mutate(
+    api: &Api,
+    request: &Request<'_>,
+    object: &mut Value,
+    warnings: &mut Vec<String>,
+) -> Result<(), Status> {
+    run(api, request, &mut |review| api.config.admission.mutate(review, object), warnings).await
+}
+
+pub(super) async fn validate(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+    warnings: &mut Vec<String>,
+) -> Result<(), Status> {
+    run(api, request, &mut |review| api.config.admission.validate(review, object), warnings).await
+}
+
+/// One half of the plugins.
+type Phase<'a> = dyn FnMut(&mut Review<'_>) -> Result<(), Refusal> + Send + 'a;
+
+async fn run(
+    api: &Api,
+    request: &Request<'_>,
+    phase: &mut Phase<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<(), Status> {
+    let (mut verdict, mut outcome) = run_on(api.store.snapshot(), request, phase);
+    if verdict.is_err() {
+        // The snapshot may be old, and miss a namespace that was just created on another member.
+        (verdict, outcome) = run_on(current_snapshot(api, request).await?, request, phase);
+    }
+    verdict.map_err(|refusal| request.refused(refusal))?;
+    for permission in outcome.permissions {
+        if !Box::pin(is_granted(api, request, &permission)).await {
+            return Err(request.refused(Refusal::Forbidden(permission.refusal)));
+        }
+    }
+    warnings.append(&mut outcome.warnings);
+    Ok(())
+}
+
+fn run_on(snapshot: Snapshot, request: &Request<'_>, phase: &mut Phase<'_>) -> (Result<(), Refusal>, Outcome) {
+    let Request { context, operation, subresource, name, old, .. } = *request;
+    let mut review = Review {
+        kind: context.kind,
+        operation,
+        subresource,
+        namespace: &context.namespace,
+        name,
+        old: old.unwrap_or_default(),
+        node: context.identity.node(),
+        cluster: &StoredObjects(snapshot),
+        outcome: Outcome::default(),
+    };
+    (phase(&mut review), review.outcome)
+}
+
+/// A snapshot with every write that was acknowledged so far.
+pub(super) async fn current_snapshot(api: &Api, request: &Request<'_>) -> Result<Snapshot, Status> {
+    let read = api.store.read(ReadLevel::Linearizable, request.context.deadline).await;
+    read.map_err(|error| Status::reading(&error, None))
+}
+
+async fn is_granted(_api: &Api, request: &Request<'_>, _permission: &Permission) -> bool {
+    request.context.identity.groups.iter().any(|group| group == "system:masters")
+}
+
+struct StoredObjects(Snapshot);
+
+impl Cluster for StoredObjects {
+    fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value> {
+        self.0.get(kind.key(namespace, name).as_bytes()).map(|entry| decoded(kind, entry))
+    }
+
+    fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Vec<Value> {
+        self.0.range(kind.key(namespace, "").as_bytes(), None).take(max).map(|entry| decoded(kind, entry)).collect()
+    }
+}
+
+/// Pods are too many, and looked up too rarely, to be kept in decoded form.
+fn decoded(kind: &Kind, entry: &Entry) -> Value {
+    if kind.is(&POD) { codec::decode(kind, entry).unwrap_or_default() } else { cached_forms::decoded(entry).clone() }
+}

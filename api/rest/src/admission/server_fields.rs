@@ -1,0 +1,26 @@
+//! Fields that come from the user and the time of a request. They are set last, so that no webhook changes them.
+
+use api_admission::Operation;
+use api_kinds::certificates::signing_request;
+use api_kinds::resource::{device_taint_rule, slice};
+use serde_json::Value;
+
+use super::request::Request;
+use crate::Api;
+
+pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
+    if request.operation == Operation::Delete {
+        return;
+    }
+    let identity = &request.context.identity;
+    match (request.context.kind.builtin_name(), request.old) {
+        ("CertificateSigningRequest", None) => signing_request::set_requester(
+            object,
+            &serde_json::json!({"username": identity.user, "groups": identity.groups}),
+        ),
+        ("CertificateSigningRequest", Some(old)) => signing_request::set_condition_times(object, old, api.now_us()),
+        ("DeviceTaintRule", old) => device_taint_rule::set_time_added(object, old, api.now_us()),
+        ("ResourceSlice", _) => slice::set_time_added(object, api.now_us()),
+        _ => {}
+    }
+}

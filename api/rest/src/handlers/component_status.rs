@@ -1,0 +1,36 @@
+//! ComponentStatus, which `kubectl get cs` shows. The three components are parts of the leader, and healthy while there is one.
+
+use api_kinds::core::component_status::COMPONENT_STATUS;
+use axum::response::Response;
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use crate::response::json as respond;
+use crate::response::table::{Form, row, table};
+use crate::{Api, Status};
+
+const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
+
+/// One component, or all for an empty name.
+pub(crate) fn serve(api: &Api, name: &str, form: Form) -> Result<Response, Status> {
+    let (kind, now_us, is_healthy) = (&COMPONENT_STATUS, api.now_us(), api.store.status().borrow().ready);
+    let all = COMPONENTS.map(|name| component(name, is_healthy));
+    let list = match (name, form) {
+        ("", Form::Table { include }) => {
+            table(kind, all.map(|one| row(kind, one, include, now_us)).into(), json!({}), true)
+        }
+        ("", _) => json!({"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": all}),
+        _ => {
+            let one =
+                all.iter().find(|one| one["metadata"]["name"] == name).ok_or_else(|| Status::not_found(kind, name))?;
+            return Ok(respond(StatusCode::OK, form.one(kind, one.to_string().into(), now_us)?, &[]));
+        }
+    };
+    Ok(respond(StatusCode::OK, list.to_string(), &[]))
+}
+
+fn component(name: &str, is_healthy: bool) -> Value {
+    let (status, message) = if is_healthy { ("True", "ok") } else { ("False", "no leader with a quorum") };
+    let conditions = [json!({"type": "Healthy", "status": status, "message": message})];
+    json!({"kind": "ComponentStatus", "apiVersion": "v1", "metadata": {"name": name}, "conditions": conditions})
+}
