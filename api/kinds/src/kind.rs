@@ -373,9 +373,13 @@ impl Kind {
 
     /// The key of one object; `namespace` is ignored for cluster-wide kinds.
     pub fn key(&self, namespace: &str, name: &str) -> String {
+        if let Some(conversion) = &self.stored_as {
+            return conversion.storage.key(namespace, name);
+        }
+        let group = if self.group.is_empty() { "core" } else { self.group };
         match self.scope {
-            Scope::Namespaced => format!("{}{namespace}/{name}", self.key_prefix()),
-            Scope::Cluster => format!("{}{name}", self.key_prefix()),
+            Scope::Namespaced => ["/registry/", group, "/", self.plural, "/", namespace, "/", name].concat(),
+            Scope::Cluster => ["/registry/", group, "/", self.plural, "/", name].concat(),
         }
     }
 }

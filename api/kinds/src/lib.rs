@@ -6,13 +6,18 @@
 //! may rely on field types, not on the presence of fields. What Kubernetes' types make of an object on its way in and out
 //! beyond defaults (canonical quantities) happens in [`Strategy::default`]; what they make equal says [`equality`].
 
+pub mod admission_registration;
+pub mod api_registration;
+pub mod apiextensions;
 pub mod apps;
 pub mod autoscaling;
 pub mod batch;
 pub mod cause;
+pub mod certificates;
 pub mod core;
 pub mod equality;
 pub mod findings;
+pub mod flow_control;
 pub mod kind;
 pub mod meta;
 pub mod names;
@@ -24,11 +29,15 @@ pub mod policy;
 pub mod quantity;
 pub mod rbac;
 pub mod registry;
+pub mod resource;
+pub mod runtime_class;
 pub mod scale;
 pub mod scheduling;
 pub mod selector;
 pub mod storage;
+pub mod strategy;
 pub mod time;
+mod validation;
 pub mod version;
 pub mod warnings;
 

@@ -1,9 +1,14 @@
 //! Every built-in kind, one row each.
 
-use crate::{Kind, apps, autoscaling, batch, core, networking, pod, policy, rbac, scale, scheduling, storage};
+use crate::strategy::PartialUpdate;
+use crate::{
+    Kind, admission_registration, api_registration, apiextensions, apps, autoscaling, batch, certificates, core,
+    flow_control, networking, pod, policy, rbac, resource, runtime_class, scale, scheduling, storage,
+};
 
 /// All kinds, in the order discovery lists them. Of several versions the first one is preferred.
 pub static KINDS: &[&Kind] = &[
+    &core::component_status::COMPONENT_STATUS,
     &core::config_map::CONFIG_MAP,
     &core::endpoints::ENDPOINTS,
     &core::event::EVENT,
@@ -13,6 +18,7 @@ pub static KINDS: &[&Kind] = &[
     &storage::claim::PERSISTENT_VOLUME_CLAIM,
     &storage::volume::PERSISTENT_VOLUME,
     &pod::POD,
+    &core::pod_template::POD_TEMPLATE,
     &core::replication_controller::REPLICATION_CONTROLLER,
     &core::resource_quota::RESOURCE_QUOTA,
     &core::secret::SECRET,
@@ -41,7 +47,34 @@ pub static KINDS: &[&Kind] = &[
     &rbac::ROLE_BINDING,
     &rbac::ROLE,
     &scheduling::PRIORITY_CLASS,
+    &scheduling::pod_group::POD_GROUP,
+    &scheduling::workload::WORKLOAD,
+    &storage::csi_driver::CSI_DRIVER,
+    &storage::csi_node::CSI_NODE,
+    &storage::csi_storage_capacity::CSI_STORAGE_CAPACITY,
     &storage::storage_class::STORAGE_CLASS,
+    &storage::volume_attachment::VOLUME_ATTACHMENT,
+    &storage::volume_attributes_class::VOLUME_ATTRIBUTES_CLASS,
+    &admission_registration::mutating_policy::MUTATING_ADMISSION_POLICY,
+    &admission_registration::mutating_policy::MUTATING_ADMISSION_POLICY_BINDING,
+    &admission_registration::webhook_configuration::MUTATING_WEBHOOK_CONFIGURATION,
+    &admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY,
+    &admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY_BINDING,
+    &admission_registration::webhook_configuration::VALIDATING_WEBHOOK_CONFIGURATION,
+    &apiextensions::CUSTOM_RESOURCE_DEFINITION,
+    &api_registration::API_SERVICE,
+    &certificates::signing_request::CERTIFICATE_SIGNING_REQUEST,
+    &certificates::trust_bundle::CLUSTER_TRUST_BUNDLE,
+    &certificates::pod_request::POD_CERTIFICATE_REQUEST,
+    &flow_control::flow_schema::FLOW_SCHEMA,
+    &flow_control::priority_level::PRIORITY_LEVEL_CONFIGURATION,
+    &runtime_class::RUNTIME_CLASS,
+    &resource::device_class::DEVICE_CLASS,
+    &resource::device_taint_rule::DEVICE_TAINT_RULE,
+    &resource::claim::RESOURCE_CLAIM,
+    &resource::claim::RESOURCE_CLAIM_TEMPLATE,
+    &resource::slice::RESOURCE_SLICE,
+    &storage::version_migration::STORAGE_VERSION_MIGRATION,
 ];
 
 /// Kinds that only subresources take or answer: nothing is stored under them, and they are no resources of their own.
@@ -61,6 +94,16 @@ pub fn by_kind(api_version: &str, kind: &str) -> Option<&'static Kind> {
 /// The kind of a group and plural, in its preferred version.
 pub fn by_plural(group: &str, plural: &str) -> Option<&'static Kind> {
     KINDS.iter().copied().find(|k| k.plural == plural && k.group == group)
+}
+
+/// The rules of a subresource, other than `status`, that writes one part of its object.
+pub fn partial_update(subresource: &str) -> Option<PartialUpdate> {
+    match subresource {
+        "approval" => Some(certificates::signing_request::APPROVAL),
+        "ephemeralcontainers" => Some(pod::ephemeral::EPHEMERAL_CONTAINERS),
+        "resize" => Some(pod::resize::RESIZE),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub struct Api {
     pub(crate) watch_index: WatchIndex,
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
+    /// Writes that are charged to quotas take turns, by the hash of their namespace. Each queue counts its turns.
+    pub(crate) quota_queues: [tokio::sync::Mutex<u32>; 32],
 }
 
 impl Api {
@@ -27,6 +29,7 @@ impl Api {
             metrics: Arc::default(),
             watch_index: WatchIndex::default(),
             bootstrapped: AtomicBool::new(false),
+            quota_queues: Default::default(),
         })
     }
 

@@ -18,6 +18,10 @@ pub struct Config {
     pub issuer: Issuer,
     /// The cluster's authority, PEM.
     pub ca_pem: String,
+    /// The admission plugins that are enabled.
+    pub admission: api_admission::Chain,
+    /// Whether every member can apply a command that writes several objects.
+    pub all_know_atomic_writes: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Microseconds since the epoch.
     pub now_us: fn() -> i64,
     /// Random bits.
@@ -38,6 +42,8 @@ impl Config {
             tokens,
             issuer: Issuer::default(),
             ca_pem,
+            admission: api_admission::Chain::default(),
+            all_know_atomic_writes: Arc::new(|| true),
             now_us: || {
                 let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX)

@@ -29,6 +29,7 @@ mod subresources;
 pub mod token;
 
 pub use api::Api;
+pub use api_admission::Chain as AdmissionChain;
 pub use authentication::{identified, impersonated};
 pub use config::Config;
 pub use identity::Identity;

@@ -113,6 +113,7 @@ async fn dispatch(
         return subresources::serve(&api, context, &method, &name, &subresource, &query, &body).await;
     }
     let answer = match verb {
+        _ if kind.builtin_name() == "ComponentStatus" => handlers::component_status::serve(&api, &name, form),
         "get" => handlers::get::serve(&api, &context, &name, &query, format).await,
         "list" => handlers::list::serve(&api, &context, &query, format).await,
         "watch" if watch_websocket::is_requested(&request) => {

@@ -9,8 +9,12 @@ pub mod webhook_configuration;
 
 use crate::{Kind, Scope, Strategy, strategy};
 
-const BASE: Kind =
-    Kind { group: "admissionregistration.k8s.io", categories: &["api-extensions"], scope: Scope::Cluster, ..Kind::BASE };
+const BASE: Kind = Kind {
+    group: "admissionregistration.k8s.io",
+    categories: &["api-extensions"],
+    scope: Scope::Cluster,
+    ..Kind::BASE
+};
 const STRATEGY: Strategy = Strategy { unconditional_update: false, ..strategy::SPEC_ONLY };
 
 const FAILURE_POLICIES: &[&str] = &["Fail", "Ignore"];

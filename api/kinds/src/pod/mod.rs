@@ -12,6 +12,7 @@ mod overlaps;
 mod printing;
 mod probes;
 mod qos;
+pub mod resize;
 mod resources;
 mod scheduling;
 mod security;
@@ -26,8 +27,11 @@ use serde_json::{Value, json};
 pub use defaults::pod_spec as default_spec;
 pub(crate) use field_formats::{port_number as check_port_number, port_number_or_name as check_port};
 pub use qos::class as qos_class;
-pub(crate) use resources::{is_standard as is_standard_resource, quantity as check_quantity, resource_name};
-pub(crate) use scheduling::taint_effect;
+pub use resources::is_extended as is_extended_resource;
+pub(crate) use resources::{
+    is_standard as is_standard_resource, quantity as check_quantity, resource_name, validate as check_resources,
+};
+pub(crate) use scheduling::{taint_effect, tolerations as check_tolerations};
 pub use spec::validate as validate_spec;
 pub use warnings::template as warn_of_template;
 
@@ -63,6 +67,13 @@ pub static POD: Kind = Kind {
             group_version: None,
             verbs: &["create", "get"],
         },
+        Subresource {
+            name: "proxy",
+            kind: "PodProxyOptions",
+            group_version: None,
+            verbs: &["create", "delete", "get", "patch", "update"],
+        },
+        Subresource { name: "resize", ..status("Pod") },
         status("Pod"),
     ],
     strategy: Strategy {

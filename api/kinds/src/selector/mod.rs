@@ -11,7 +11,7 @@ use serde_json::Value;
 
 pub use field::{FieldTerm, parse_fields};
 pub(crate) use node::{validate as validate_node_selector, validate_term as validate_node_selector_term};
-pub use object::{format, validate};
+pub use object::{format, format_labels, validate};
 
 use crate::path::{entries, items, text};
 

@@ -1,14 +1,23 @@
-//! PersistentVolume, PersistentVolumeClaim and StorageClass, without a provisioner: they are stored, defaulted and
-//! validated.
+//! Volumes, their claims and classes, the kinds of CSI, and migrations of stored objects.
 
 pub mod claim;
+pub mod csi_driver;
+pub mod csi_node;
+pub mod csi_storage_capacity;
 pub mod storage_class;
+pub mod version_migration;
 pub mod volume;
+pub mod volume_attachment;
+pub mod volume_attributes_class;
 
 use serde_json::Value;
 
 use crate::findings::Findings;
 use crate::path::{Path, items};
+use crate::{Kind, Scope};
+
+/// What the cluster-wide kinds of CSI share.
+const CSI_BASE: Kind = Kind { group: "storage.k8s.io", scope: Scope::Cluster, returns_deleted: true, ..Kind::BASE };
 
 const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 const VOLUME_MODES: &[&str] = &["Block", "Filesystem"];

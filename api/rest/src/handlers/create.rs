@@ -9,12 +9,12 @@ use raft_state::{Expect, Refusal};
 use serde_json::Value;
 
 use super::decode;
-use crate::admission::{self, Operation};
+use crate::admission::{self, Request};
 use crate::request::{Context, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json, warning};
 use crate::storage::codec::{self, encode_with};
-use crate::storage::write::{WriteError, Written, metadata, put};
+use crate::storage::write::{WriteError, Written, metadata};
 use crate::{Api, Status, service_allocator};
 
 /// How many generated names are tried, as in kube-apiserver.
@@ -185,9 +185,8 @@ async fn try_create(
     (kind.strategy.default)(&mut object);
     // Before admission and allocation: no manager owns what they add.
     let managers = managed_fields_of_new(context, &mut object, applied.as_ref(), now_us).map_err(WriteError::Final)?;
-    let operation = Operation::Create;
-    let mut warnings =
-        admission::admit(api, context, operation, "", &mut object, None).await.map_err(WriteError::Final)?;
+    let request = Request::create(context, name);
+    let mut warnings = admission::mutate(api, &request, &mut object).await.map_err(WriteError::Final)?;
     (kind.strategy.default)(&mut object);
     (kind.strategy.prepare_create)(&mut object);
     let mut causes: Causes = meta::validate(kind, &object);
@@ -203,6 +202,7 @@ async fn try_create(
         return Err(WriteError::Final(Status::unknown(message)));
     }
     warnings.extend(warning::of(context, "", &object, None));
+    warnings.extend(admission::validate(api, &request, &object).await.map_err(WriteError::Final)?);
     let allocations = service_allocator::allocate(api, context, &mut object, None).await.map_err(WriteError::Final)?;
     fill_zero_values(decode::schema(kind).map_err(WriteError::Final)?, &mut object);
     let encoded = encode_with(kind, &object, managers.as_deref()).map_err(WriteError::Final)?;
@@ -213,10 +213,10 @@ async fn try_create(
         }
         return Ok(Written { bytes: encoded.unrevised(), revision: 0, created: true, warnings });
     }
-    match put(api, context, name, Expect::Absent, &encoded).await {
+    match admission::put(api, &request, &object, Expect::Absent, &encoded).await {
         Ok(revision) => Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings }),
         Err(failure) => {
-            if matches!(failure, WriteError::Refused(_)) {
+            if !matches!(failure, WriteError::Final(_)) {
                 allocations.release(api, context).await;
             }
             Err(failure)

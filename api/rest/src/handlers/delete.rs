@@ -10,7 +10,7 @@ use raft_state::{Action, Entry, Expect};
 use serde_json::{Value, json};
 
 use super::decode;
-use crate::admission::{self, Operation};
+use crate::admission::{self, Request};
 use crate::request::write_options::unknown_dry_run;
 use crate::request::{Context, Query, RequestBody};
 use crate::response::json as respond;
@@ -142,7 +142,8 @@ async fn try_delete(
     let old = codec::decode(kind, &entry).map_err(WriteError::OnSnapshot)?;
     check_preconditions(context, name, &old, options).map_err(WriteError::OnSnapshot)?;
     let mut marked = old.clone();
-    admission::admit(api, context, Operation::Delete, "", &mut marked, Some(&old))
+    let shown = json!({"gracePeriodSeconds": options.grace_period_s, "propagationPolicy": options.propagation});
+    admission::review(api, &Request::delete(context, name, &old, &shown), Value::Null)
         .await
         .map_err(WriteError::OnSnapshot)?;
     let grace = grace_s(context, &old, options);

@@ -1,5 +1,6 @@
 //! Handlers, one verb a file. Each works on a [`crate::request::Context`], so that HTTP and controllers share it.
 
+pub(crate) mod component_status;
 pub(crate) mod create;
 pub(crate) mod decode;
 pub(crate) mod delete;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_kinds::pod::ephemeral;
+use api_kinds::registry::partial_update;
 use api_kinds::{Causes, meta};
 use api_schema::apply::{Writer, resets, track_update};
 use api_schema::{Schema, fill_zero_values};
@@ -12,14 +12,14 @@ use raft_state::{Action, Entry, Expect, Refusal};
 use serde_json::{Map, Value};
 
 use super::decode;
-use crate::admission::{self, Operation};
+use crate::admission::{self, Request};
 use crate::request::{Context, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json, warning};
 use crate::storage::cached_forms;
 use crate::storage::codec::{self, encode};
 use crate::storage::retry::{self, AnswerBasis};
-use crate::storage::write::{WriteError, Written, metadata, propose, put};
+use crate::storage::write::{WriteError, Written, metadata, propose};
 use crate::{Api, Status, service_allocator};
 
 /// An update, as a function from the old object to the new one.
@@ -115,17 +115,15 @@ async fn try_update(
     }
     let strategy = &kind.strategy;
     (strategy.default)(&mut new);
-    let mut warnings = admission::admit(api, context, Operation::Update, change.subresource, &mut new, Some(&old))
-        .await
-        .map_err(WriteError::OnSnapshot)?;
+    let request = Request::update(context, name, change.subresource, &old);
+    let mut warnings = admission::mutate(api, &request, &mut new).await.map_err(WriteError::OnSnapshot)?;
     if change.subresource != "status" {
         (strategy.default)(&mut new);
     }
     match change.subresource {
         "" | "scale" => (strategy.prepare_update)(&mut new, &old),
         "status" => (strategy.prepare_status)(&mut new, &old),
-        "ephemeralcontainers" => ephemeral::prepare(&mut new, &old),
-        _ => {}
+        other => partial_update(other).iter().for_each(|rules| (rules.prepare)(&mut new, &old)),
     }
     let schema = decode::schema(kind).map_err(WriteError::OnSnapshot)?;
     // Before validation, which need not see the managedFields that clients send.
@@ -140,6 +138,7 @@ async fn try_update(
         return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &causes)));
     }
     warnings.extend(warning::of(context, change.subresource, &new, Some(&old)));
+    warnings.extend(admission::validate(api, &request, &new).await.map_err(WriteError::OnSnapshot)?);
     let allocations = match change.subresource {
         "" => service_allocator::allocate(api, context, &mut new, Some(&old)).await.map_err(WriteError::OnSnapshot)?,
         _ => service_allocator::Allocations::default(),
@@ -157,7 +156,7 @@ async fn try_update(
     let outcome = if completes_deletion(&new) {
         propose(api, context, context.key(name), expect, Action::Delete).await
     } else {
-        put(api, context, name, expect, &encoded).await
+        admission::put(api, &request, &new, expect, &encoded).await
     };
     match outcome {
         Ok(revision) => {
@@ -165,7 +164,7 @@ async fn try_update(
             Ok((Written { bytes: encoded.at(revision), revision, created: false, warnings }, AnswerBasis::Committed))
         }
         Err(failure) => {
-            if matches!(failure, WriteError::Refused(_)) {
+            if !matches!(failure, WriteError::Final(_)) {
                 allocations.release(api, context).await;
             }
             Err(failure)
@@ -205,11 +204,7 @@ fn validate(context: &Context, subresource: &str, new: &Value, old: &Value) -> C
             causes.extend((strategy.validate_update)(new, old));
         }
         "status" => causes.extend((strategy.validate_status)(new, old)),
-        "ephemeralcontainers" => {
-            causes.extend((strategy.validate)(new));
-            causes.extend(ephemeral::validate_update(new, old));
-        }
-        _ => {}
+        other => causes.extend(partial_update(other).iter().flat_map(|rules| (rules.validate)(new, old))),
     }
     causes
 }
