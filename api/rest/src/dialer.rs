@@ -1,0 +1,157 @@
+//! The port through which the API reaches other servers.
+
+use axum::Router;
+use axum::body::Body;
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use raft_state::store::BoxFuture;
+use tower::ServiceExt;
+
+/// Sends HTTP requests to other servers.
+pub trait Dialer: Send + Sync + 'static {
+    /// Sends a request whose URI is a path and a query, and returns the answer whatever its status. Both bodies stream.
+    ///
+    /// A request that a client sent for an upgrade keeps its extensions. If the peer answers 101, the dialer joins both
+    /// connections once the client has that answer.
+    fn send(&self, peer: Peer, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>>;
+
+    /// The authorities of [`ClientCertificate::FrontProxy`], PEM; `None` when this dialer has no such certificate.
+    fn front_proxy_ca(&self) -> Option<&str> {
+        None
+    }
+}
+
+/// A server, and how it is spoken to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Peer {
+    /// A name, or an address without brackets.
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
+    /// The node that the server runs on, if known: masters outside the pod network reach it through that node's agent.
+    pub node: Option<String>,
+    /// `None` for plain HTTP.
+    pub tls: Option<Tls>,
+}
+
+impl Peer {
+    /// Host and port as in a URL.
+    pub fn authority(&self) -> String {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
+
+/// TLS toward a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Tls {
+    /// The name that the peer's certificate must have.
+    pub server_name: String,
+    /// Who must have signed it.
+    pub trust: Trust,
+    /// What this master shows.
+    pub certificate: ClientCertificate,
+}
+
+/// The authorities that a peer's certificate is verified with.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Trust {
+    /// The operating system's.
+    System,
+    /// These, PEM.
+    Bundle(Bytes),
+    /// The cluster's.
+    Cluster,
+    /// Any certificate is accepted.
+    Unverified,
+}
+
+/// The certificate that a master shows to a peer.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub enum ClientCertificate {
+    /// No certificate.
+    None,
+    /// The one that makes aggregated API servers believe the `X-Remote-` headers.
+    FrontProxy,
+    /// The one that kubelets know masters by.
+    KubeletClient,
+    /// One from a configuration file.
+    Pem {
+        /// The certificate and its intermediates.
+        chain: Bytes,
+        /// Its private key.
+        key: Bytes,
+    },
+}
+
+impl ClientCertificate {
+    /// The common name of [`Self::FrontProxy`], as kubeadm's.
+    pub const FRONT_PROXY_NAME: &str = "front-proxy-client";
+}
+
+/// Leaves out the private key.
+impl std::fmt::Debug for ClientCertificate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::None => "None",
+            Self::FrontProxy => "FrontProxy",
+            Self::KubeletClient => "KubeletClient",
+            Self::Pem { .. } => "Pem",
+        })
+    }
+}
+
+/// Why an outbound request failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DialError {
+    /// The URL, the authorities or the certificate cannot be used.
+    #[error("{0}")]
+    Configuration(String),
+    /// No Service has this name.
+    #[error("service {0:?} not found")]
+    NoService(String),
+    /// The Service lacks the port.
+    #[error("no service port {port} found for service {service:?}")]
+    NoPort {
+        /// The Service's name.
+        service: String,
+        /// The port's name or number.
+        port: String,
+    },
+    /// The Service of this name has no ready endpoint.
+    #[error("no endpoints available for service {0:?}")]
+    NoEndpoints(String),
+    /// The connection failed or broke.
+    #[error("{0}")]
+    Transport(String),
+    /// The answer was not complete in time.
+    #[error("context deadline exceeded")]
+    Timeout,
+    /// The answer has more than so many bytes.
+    #[error("the response is larger than {0} bytes")]
+    TooLarge(usize),
+    /// The answer is no success. A redirect is none.
+    #[error("the server responded with the status code {}", .0.as_u16())]
+    Status(StatusCode),
+}
+
+/// The dialer of an API without a network: it refuses every request.
+pub struct NoNetwork;
+
+impl Dialer for NoNetwork {
+    fn send(&self, peer: Peer, _: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
+        let error = DialError::Transport(format!("dial tcp {}: network is unreachable", peer.authority()));
+        Box::pin(std::future::ready(Err(error)))
+    }
+}
+
+/// A dialer for tests: one router answers for all peers, and finds the [`Peer`] among the request's extensions.
+pub struct InProcess(pub Router);
+
+impl Dialer for InProcess {
+    fn send(&self, peer: Peer, mut request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
+        request.extensions_mut().insert(peer);
+        let answer = self.0.clone().oneshot(request);
+        Box::pin(async { answer.await.map_err(|never| match never {}) })
+    }
+}

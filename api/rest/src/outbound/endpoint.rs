@@ -1,0 +1,188 @@
+//! Endpoints: servers that users name by a URL or a Service (`WebhookClientConfig` in Kubernetes).
+
+use std::fmt;
+use std::time::Duration;
+
+use axum::body::Body;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::{HeaderValue, Method, Request, Response, Uri, header};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use serde_json::Value;
+
+use super::service_resolver::{self, ServicePort};
+use crate::Api;
+use crate::dialer::{ClientCertificate, DialError, Peer, Tls, Trust};
+
+/// The longest answer that is read into memory. The largest honest ones are converted lists and OpenAPI documents.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// A server and a path on it.
+#[derive(Clone, Debug)]
+pub struct Endpoint {
+    location: Location,
+    port: u16,
+    /// With the query, if any.
+    path: String,
+    is_tls: bool,
+    trust: Trust,
+    certificate: ClientCertificate,
+    authorization: Option<HeaderValue>,
+}
+
+#[derive(Clone, Debug)]
+enum Location {
+    /// As in a URL: an IPv6 address is in brackets.
+    Host(String),
+    Service {
+        namespace: String,
+        name: String,
+    },
+}
+
+impl Endpoint {
+    fn new(location: Location, port: u16, path: &str) -> Self {
+        let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
+        let (trust, certificate) = (Trust::System, ClientCertificate::None);
+        Self { location, port, path, is_tls: true, trust, certificate, authorization: None }
+    }
+
+    /// The endpoint of an `http` or `https` URL, verified with the system's authorities.
+    pub fn from_url(url: &str) -> Result<Self, DialError> {
+        let invalid = || DialError::Configuration(format!("{url:?} is no http or https URL"));
+        let uri: Uri = url.parse().map_err(|_| invalid())?;
+        let (Some(scheme @ ("http" | "https")), Some(host)) = (uri.scheme_str(), uri.host()) else {
+            return Err(invalid());
+        };
+        let is_tls = scheme == "https";
+        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let path = uri.path_and_query().map_or("/", |path| path.as_str());
+        Ok(Self { is_tls, ..Self::new(Location::Host(host.to_owned()), port, path) })
+    }
+
+    /// The endpoint of an object with `url` or `service`, and `caBundle`: a webhook's `clientConfig`, an APIService's `spec`.
+    pub fn from_client_config(config: &Value) -> Result<Self, DialError> {
+        let service = &config["service"];
+        let mut endpoint = match (service["namespace"].as_str(), service["name"].as_str()) {
+            (Some(namespace), Some(name)) => {
+                let location = Location::Service { namespace: namespace.to_owned(), name: name.to_owned() };
+                let port = service_resolver::port_number(&service["port"]).unwrap_or(443);
+                Self::new(location, port, service["path"].as_str().unwrap_or("/"))
+            }
+            _ => Self::from_url(config["url"].as_str().unwrap_or_default())?,
+        };
+        if config["insecureSkipTLSVerify"].as_bool() == Some(true) {
+            endpoint.trust = Trust::Unverified;
+        } else if let Some(bundle) = config["caBundle"].as_str().filter(|bundle| !bundle.is_empty()) {
+            let pem = STANDARD.decode(bundle.replace(['\r', '\n'], ""));
+            endpoint.trust =
+                Trust::Bundle(pem.map_err(|error| DialError::Configuration(format!("caBundle: {error}")))?.into());
+        }
+        Ok(endpoint)
+    }
+
+    /// Trusts these authorities (PEM) and no others.
+    #[must_use]
+    pub fn with_ca_bundle(self, pem: Bytes) -> Self {
+        Self { trust: Trust::Bundle(pem), ..self }
+    }
+
+    /// Shows a client certificate.
+    #[must_use]
+    pub fn with_certificate(self, certificate: ClientCertificate) -> Self {
+        Self { certificate, ..self }
+    }
+
+    /// Sends a bearer token. One that no header can hold is left out, and the server refuses the request.
+    #[must_use]
+    pub fn with_bearer_token(mut self, token: &str) -> Self {
+        self.authorization = HeaderValue::try_from(format!("Bearer {token}")).ok();
+        if let Some(authorization) = &mut self.authorization {
+            authorization.set_sensitive(true);
+        }
+        self
+    }
+
+    /// Adds `name=value`, percent-encoded already, to the query.
+    #[must_use]
+    pub fn with_query(mut self, parameter: &str) -> Self {
+        self.path.push(if self.path.contains('?') { '&' } else { '?' });
+        self.path.push_str(parameter);
+        self
+    }
+
+    /// Posts JSON, and returns the body of a successful answer.
+    pub async fn post_json(&self, api: &Api, body: Vec<u8>, timeout: Duration) -> Result<Bytes, DialError> {
+        let request = Request::builder().method(Method::POST).uri(&self.path);
+        let request =
+            request.header(header::CONTENT_TYPE, "application/json").header(header::ACCEPT, "application/json");
+        self.fetch(api, request.body(body.into())?, timeout).await
+    }
+
+    /// Gets a document, and returns the body of a successful answer.
+    pub async fn get(&self, api: &Api, accept: &str, timeout: Duration) -> Result<Bytes, DialError> {
+        self.fetch(api, Request::get(&self.path).header(header::ACCEPT, accept).body(Body::empty())?, timeout).await
+    }
+
+    /// Sends a request for any path of this server, and returns the body of a successful answer.
+    pub(crate) async fn fetch(&self, api: &Api, request: Request<Body>, timeout: Duration) -> Result<Bytes, DialError> {
+        let exchange = async {
+            let response = self.send(api, request).await?;
+            if !response.status().is_success() {
+                return Err(DialError::Status(response.status()));
+            }
+            read_limited(response.into_body(), ANSWER_BYTES_MAX).await
+        };
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
+    }
+
+    /// Sends a request for any path of this server. The answer streams, and the caller limits the time.
+    pub(crate) async fn send(&self, api: &Api, mut request: Request<Body>) -> Result<Response<Body>, DialError> {
+        let host = self.host();
+        let server_name = host.trim_matches(['[', ']']).to_owned();
+        let mut peer = match &self.location {
+            Location::Host(_) => Peer { host: server_name.clone(), port: self.port, node: None, tls: None },
+            Location::Service { namespace, name } => {
+                service_resolver::resolve(api, namespace, name, ServicePort::Number(self.port))?
+            }
+        };
+        peer.tls =
+            self.is_tls.then(|| Tls { server_name, trust: self.trust.clone(), certificate: self.certificate.clone() });
+        let authority = if self.is_tls && self.port == 443 { host } else { format!("{host}:{}", self.port) };
+        request.headers_mut().insert(header::HOST, HeaderValue::try_from(authority).map_err(http::Error::from)?);
+        if let Some(authorization) = &self.authorization {
+            request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
+        }
+        api.config.dialer.send(peer, request).await
+    }
+
+    fn host(&self) -> String {
+        match &self.location {
+            Location::Host(host) => host.clone(),
+            Location::Service { namespace, name } => format!("{name}.{namespace}.svc"),
+        }
+    }
+}
+
+/// The URL, as messages show it.
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}:{}{}", if self.is_tls { "https" } else { "http" }, self.host(), self.port, self.path)
+    }
+}
+
+impl From<http::Error> for DialError {
+    fn from(error: http::Error) -> Self {
+        Self::Configuration(error.to_string())
+    }
+}
+
+/// Reads a body of at most `limit` bytes.
+pub(crate) async fn read_limited(body: Body, limit: usize) -> Result<Bytes, DialError> {
+    match Limited::new(body, limit).collect().await {
+        Ok(collected) => Ok(collected.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => Err(DialError::TooLarge(limit)),
+        Err(error) => Err(DialError::Transport(error.to_string())),
+    }
+}

@@ -1,0 +1,10 @@
+//! Outbound requests: what the API dials for its users. Webhooks, aggregated APIs, kubelets, proxied pods.
+//!
+//! A [`Dialer`] sends one request to one [`Peer`]; the shell has the one with sockets. An [`Endpoint`] adds what every caller
+//! needs: the lookup of a Service, a timeout, and a size limit. Nothing here follows a redirect.
+
+mod endpoint;
+pub(crate) mod service_resolver;
+
+pub use crate::dialer::{ClientCertificate, DialError, Dialer, InProcess, NoNetwork, Peer, Tls, Trust};
+pub use endpoint::Endpoint;

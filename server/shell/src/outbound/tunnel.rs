@@ -1,0 +1,17 @@
+//! Tunnels: how a master outside the pod network reaches pods and kubelets (Konnectivity's job in Kubernetes).
+
+use std::io;
+
+use raft_state::store::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// A connection, direct or tunnelled.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Opens connections through the agents of nodes.
+pub trait Tunnel: Send + Sync {
+    /// Connects from a node; `None` when that node has no tunnel, and the master dials by itself.
+    fn open(&self, node: &str, host: &str, port: u16) -> BoxFuture<'static, io::Result<Option<Box<dyn Stream>>>>;
+}
