@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raft_state::Keyring;
 
+use crate::dialer::{Dialer, NoNetwork};
 use crate::token::{Issuer, TokenKeys};
 
 /// Configuration. Time and randomness are functions, so that a simulation can replace them.
@@ -22,6 +23,8 @@ pub struct Config {
     pub admission: api_admission::Chain,
     /// Whether every member can apply a command that writes several objects.
     pub all_know_atomic_writes: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Reaches webhooks, aggregated APIs, kubelets and pods.
+    pub dialer: Arc<dyn Dialer>,
     /// Microseconds since the epoch.
     pub now_us: fn() -> i64,
     /// Random bits.
@@ -44,6 +47,7 @@ impl Config {
             ca_pem,
             admission: api_admission::Chain::default(),
             all_know_atomic_writes: Arc::new(|| true),
+            dialer: Arc::new(NoNetwork),
             now_us: || {
                 let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX)

@@ -22,6 +22,7 @@ mod front_door;
 mod join;
 mod master;
 mod net;
+mod outbound;
 mod pki;
 mod process;
 mod traces;

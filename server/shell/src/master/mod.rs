@@ -35,6 +35,7 @@ use crate::config::errors::ConfigErrors;
 use crate::endpoints::etcd::{self, EtcdMember, EtcdPort};
 use crate::endpoints::monitoring::MasterStatus;
 use crate::net::https_server;
+use crate::outbound::NetworkDialer;
 use crate::pki::certificates::ActiveCertificates;
 use crate::pki::credentials::{CredentialFiles, MasterCredentials};
 use crate::pki::keyring::Keyring;
@@ -195,7 +196,8 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
     let api_tls = watch::Sender::new(tls::api_server(&credentials.ca_pem, &credentials.api)?);
     let tls = api_tls.subscribe();
     let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);
-    let reloader = Reloader { api: api_tls, peer: peer_tls, etcd: etcd_tls, status: api.status, certificates };
+    let reloader =
+        Reloader { api: api_tls, peer: peer_tls, etcd: etcd_tls, status: api.status, dialer: api.dialer, certificates };
     tokio::spawn(reload::watch_files(files.all(), move || reloader.reload(&files.read()?)));
     let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
     tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes));
@@ -241,6 +243,7 @@ struct Reloader {
     peer: watch::Sender<PeerTls>,
     etcd: Option<watch::Sender<Arc<ServerConfig>>>,
     status: Arc<MasterStatus>,
+    dialer: NetworkDialer,
     certificates: Arc<ActiveCertificates>,
 }
 
@@ -253,6 +256,7 @@ impl Reloader {
         self.api.send_replace(api);
         self.peer.send_replace(new.peer_tls());
         self.status.set_identity(new.identity());
+        self.dialer.set_identity(new.identity());
         new.publish(&self.certificates);
         Ok(())
     }

@@ -15,6 +15,7 @@ use super::manager_runtime::TokioRuntime;
 use crate::backups::{BackupSource, BackupStatus};
 use crate::endpoints::monitoring::{self, MasterStatus};
 use crate::endpoints::{grpc, master_discovery, ui};
+use crate::outbound::{AgentTunnels, NetworkDialer};
 use crate::pki::CertificateAuthority;
 use crate::pki::certificates::ActiveCertificates;
 use crate::pki::credentials::MasterCredentials;
@@ -46,6 +47,7 @@ pub(super) struct Parts<'a> {
 pub(super) struct ApiPort {
     pub(super) router: Router,
     pub(super) status: Arc<MasterStatus>,
+    pub(super) dialer: NetworkDialer,
     pub(super) backup_source: BackupSource,
     pub(super) backup_status: Arc<BackupStatus>,
     /// Options of the manager; `None` without Kubernetes.
@@ -66,13 +68,15 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         source,
         credentials: Arc::new(for_joiners),
     })?;
+    let tunnels = AgentTunnels::new();
+    let dialer = NetworkDialer::new(credentials.identity(), &keyring, Arc::new(tunnels.clone()))?;
     let api = match mode {
         Mode::Kubernetes => {
             let members = node.clone();
             let all_know_es256 = Box::new(move || members.levels().allow(Feature::SharedTokens));
             let tokens = Arc::new(DerivedTokenKeys::from_keyring(&keyring, all_know_es256)?);
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
-            Some(Api::new(store.clone(), api_rest::Config { issuer, ..config }))
+            Some(Api::new(store.clone(), api_rest::Config { issuer, dialer: Arc::new(dialer.clone()), ..config }))
         }
         Mode::StoreOnly => None,
     };
@@ -89,11 +93,11 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = monitoring::router(status.clone()).merge(master_discovery::router(store.clone())).merge(grpc);
     let Some(api) = api else {
         let router = router.layer(from_fn(api_rest::impersonated)).merge(monitoring::health_router(store));
-        return Ok(ApiPort { router, status, backup_source, backup_status, manager: None });
+        return Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager: None });
     };
     let router = router.merge(ui::router()).layer(from_fn_with_state(api.clone(), api_rest::identified));
-    let router = router.merge(api.clone().router());
+    let router = router.merge(tunnels.router()).merge(api.clone().router());
     let (runtime, boot_id) = (Arc::new(TokioRuntime), node.boot_id());
     let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, metrics });
-    Ok(ApiPort { router, status, backup_source, backup_status, manager })
+    Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })
 }
