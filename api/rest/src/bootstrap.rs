@@ -1,4 +1,5 @@
-//! Bootstrap: the objects that every cluster has. Namespaces, priority classes, the `kubernetes` Service and its endpoints.
+//! Bootstrap: the objects that every cluster has. Namespaces, priority classes, default roles and FlowSchemas, the
+//! `kubernetes` Service and its endpoints.
 
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::core::namespace::OF_EVERY_CLUSTER;
@@ -11,6 +12,7 @@ use raft_state::store::Member;
 use raft_state::{Action, Command, Expect, ObjectCommand, Snapshot};
 use serde_json::{Value, json};
 
+use crate::access::defaults;
 use crate::loopback::{Address, Caller, Verb};
 use crate::{Api, Status, StatusReason, service_allocator};
 
@@ -23,7 +25,8 @@ const MANAGED_BY: &str = "trireme";
 /// When the store refuses: the term is over, or there is no quorum.
 pub async fn ensure(api: &Api, caller: &Caller, members: &[Member]) -> Result<(), Status> {
     give_back_claim(api, caller, &service_address(api)).await?;
-    keep(api, caller, members).await
+    keep(api, caller, members).await?;
+    defaults::ensure_policy(api, caller).await
 }
 
 /// Key prefixes whose changes call for [`keep`]: the objects themselves, and the allocation of the Service's address, without which
@@ -32,7 +35,7 @@ pub fn kept(api: &Api) -> Vec<String> {
     let address = service_address(api);
     let classes = SYSTEM_CLASSES.iter().map(|class| PRIORITY_CLASS.key("", class.0));
     let of_service = [&SERVICE, &ENDPOINTS, &ENDPOINT_SLICE].map(|kind| kind.key("default", "kubernetes"));
-    classes.chain(of_service).chain([IP_ADDRESS.key("", &address)]).collect()
+    classes.chain(of_service).chain([IP_ADDRESS.key("", &address)]).chain(defaults::KEPT.map(str::to_owned)).collect()
 }
 
 /// The address of the `kubernetes` Service: the first of the range.
@@ -49,6 +52,7 @@ pub async fn keep(api: &Api, caller: &Caller, members: &[Member]) -> Result<(), 
     for name in OF_EVERY_CLUSTER {
         create(api, caller, "", "namespaces", "", name, json!({"metadata": {"name": name}})).await?;
     }
+    defaults::keep_flow_control(api, caller).await?;
     for class in SYSTEM_CLASSES {
         create(api, caller, "scheduling.k8s.io", "priorityclasses", "", class.0, system_class(class)).await?;
     }

@@ -1,5 +1,12 @@
 //! The identity of a client (`user.Info` in Kubernetes).
 
+use api_kinds::path::{entries, items, text};
+use serde_json::{Value, json};
+
+pub(crate) const ANONYMOUS: &str = "system:anonymous";
+pub(crate) const AUTHENTICATED: &str = "system:authenticated";
+pub(crate) const UNAUTHENTICATED: &str = "system:unauthenticated";
+
 /// A user with groups, from a client certificate or a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
@@ -11,6 +18,8 @@ pub struct Identity {
     pub uid: String,
     /// Further attributes from the authenticator: key and value.
     pub extra: Vec<(String, String)>,
+    /// Whether `system:authenticated` is not implied, as for the subject of a review.
+    pub has_all_groups: bool,
 }
 
 impl Identity {
@@ -24,18 +33,58 @@ impl Identity {
         Self::new(format!("system:serviceaccount:kube-system:{name}"), vec!["system:masters".to_owned()])
     }
 
+    /// A client without credentials.
+    pub(crate) fn anonymous() -> Self {
+        Self::new(ANONYMOUS, vec![UNAUTHENTICATED.to_owned()])
+    }
+
+    /// A ServiceAccount.
+    pub(crate) fn of_account(namespace: &str, name: &str, uid: &str) -> Self {
+        let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+        Self { uid: uid.to_owned(), ..Self::new(format!("system:serviceaccount:{namespace}:{name}"), groups) }
+    }
+
+    /// A user with the `groups`, `uid` and `extra` of an object.
+    pub(crate) fn described_by(user: &str, info: &Value) -> Self {
+        let texts = |of, field| items(of, field).iter().filter_map(Value::as_str).map(str::to_owned);
+        let extra =
+            entries(info, "extra").flat_map(|(key, _)| texts(&info["extra"], key).map(|value| (key.to_owned(), value)));
+        Self {
+            uid: text(info, "uid").to_owned(),
+            extra: extra.collect(),
+            ..Self::new(user, texts(info, "groups").collect())
+        }
+    }
+
     /// Whether it belongs to a group.
     pub fn is_in(&self, group: &str) -> bool {
         self.groups.iter().any(|g| g == group)
     }
 
-    /// All groups, with `system:authenticated`, as reviews show them.
-    pub(crate) fn groups_told(&self) -> Vec<&str> {
-        let mut groups: Vec<&str> = self.groups.iter().map(String::as_str).collect();
-        if !groups.iter().any(|group| matches!(*group, "system:authenticated" | "system:unauthenticated")) {
-            groups.push("system:authenticated");
+    /// Whether it may do everything, whatever is stored.
+    pub fn is_administrator(&self) -> bool {
+        self.is_in("system:masters")
+    }
+
+    /// Its groups, with `system:authenticated` where that is implied.
+    pub(crate) fn all_groups(&self) -> impl Iterator<Item = &str> {
+        let is_complete = self.has_all_groups || self.is_in(AUTHENTICATED) || self.is_in(UNAUTHENTICATED);
+        self.groups.iter().map(String::as_str).chain((!is_complete).then_some(AUTHENTICATED))
+    }
+
+    /// `authentication/v1 UserInfo`
+    pub(crate) fn user_info(&self) -> Value {
+        let mut info = json!({"username": self.user.as_str(), "groups": self.all_groups().collect::<Vec<_>>()});
+        if !self.uid.is_empty() {
+            info["uid"] = self.uid.as_str().into();
         }
-        groups
+        for (key, value) in &self.extra {
+            match info["extra"][key.as_str()].as_array_mut() {
+                Some(values) => values.push(value.as_str().into()),
+                None => info["extra"][key.as_str()] = json!([value.as_str()]),
+            }
+        }
+        info
     }
 
     /// The name of the node, when it is one.

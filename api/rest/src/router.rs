@@ -1,4 +1,4 @@
-//! Routing: a request is authenticated, authorized, and dispatched to the handler of its path and verb.
+//! Routing: a request that passes the [`filters`] is dispatched to the handler of its path and verb.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 
-use crate::authorization::Attributes;
+use crate::access::filters::{self, Confirmed};
 use crate::discovery::{openapi, openid};
 use crate::handlers::{review, watch_websocket};
 use crate::request::header::text;
@@ -17,7 +17,7 @@ use crate::request::query::query_of;
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
 use crate::response::negotiation::{self, Encoding, ResponseFormat};
 use crate::response::{compression, warning};
-use crate::{Api, Identity, Status, authentication, authorization, discovery, handlers, healthz, subresources};
+use crate::{Api, Identity, Status, discovery, handlers, healthz, subresources};
 
 impl Api {
     /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are anonymous.
@@ -42,23 +42,12 @@ async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
     if let Some(answer) = healthz::answer(&api, path, query_of(&request)) {
         return answer;
     }
-    let identity = match authentication::authenticate(&api, request.extensions(), request.headers()).await {
-        Ok(Some(identity)) => identity,
-        Ok(None) => {
-            let open = openid::serve_to_everybody(&api, path).filter(|_| request.method() == Method::GET);
-            return open.unwrap_or_else(|| Status::unauthorized().into_response());
-        }
-        Err(status) => return status.into_response(),
-    };
-    let identity = match authentication::impersonate(identity, request.headers()) {
-        Ok(identity) => identity,
-        Err(refusal) => return refusal.into_response(),
-    };
     let accept = text(request.headers(), header::ACCEPT).to_owned();
     let encoding =
         ResponseFormat::of(&accept, &Query::default(), false).map_or(Encoding::Json, |format| format.encoding);
     let compresses = compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
-    let response = dispatch(api, identity, path, &accept, request).await.unwrap_or_else(Status::into_response);
+    let route = |identity, request| dispatch(api.clone(), identity, path, &accept, request);
+    let response = filters::apply(&api, path, request, route).await;
     let response = negotiation::encode(encoding, response).await;
     if compresses { compression::compress(response) } else { response }
 }
@@ -70,7 +59,8 @@ async fn dispatch(
     accept: &str,
     request: Request,
 ) -> Result<Response, Status> {
-    let query = Query::parse(query_of(&request))?;
+    let mut query = Query::parse(query_of(&request))?;
+    query.is_confirmed = request.extensions().get::<Confirmed>().is_some();
     if request.method() == Method::GET
         && let Some(answer) = document(&api, path, accept, &request)
     {
@@ -97,8 +87,6 @@ async fn dispatch(
     let format = ResponseFormat::of(accept, &query, verb == "watch")?;
     let form = format.form;
     form.check(&query)?;
-    let authorized = Attributes::of_kind(verb, kind, resource.subresource, resource.namespace, resource.name);
-    authorization::check(&identity, authorized)?;
     check_address(&resource, kind, verb)?;
     write_options::check(verb, &query)?;
     let user_agent = text(request.headers(), header::USER_AGENT);

@@ -4,8 +4,10 @@
 use http::{HeaderMap, HeaderName};
 use percent_encoding::percent_decode_str;
 
+use crate::authorization::read_barrier::ReadBarrier;
 use crate::authorization::{self, Attributes};
-use crate::{Identity, Status};
+use crate::identity::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED};
+use crate::{Api, Identity, Status};
 
 const USER: HeaderName = HeaderName::from_static("impersonate-user");
 const GROUP: HeaderName = HeaderName::from_static("impersonate-group");
@@ -13,9 +15,6 @@ const UID: HeaderName = HeaderName::from_static("impersonate-uid");
 const EXTRA: &str = "impersonate-extra-";
 
 const ACCOUNT: &str = "system:serviceaccount:";
-const ANONYMOUS: &str = "system:anonymous";
-const AUTHENTICATED: &str = "system:authenticated";
-const UNAUTHENTICATED: &str = "system:unauthenticated";
 
 /// The impersonated user, by the request's headers.
 #[derive(Debug, Default)]
@@ -60,6 +59,7 @@ impl ImpersonationRequest {
             subresource,
             namespace,
             name,
+            ..Attributes::default()
         };
         let mut all = vec![match self.account() {
             Some((namespace, name)) => of("", "serviceaccounts", "", namespace, name),
@@ -103,25 +103,50 @@ impl ImpersonationRequest {
         } else if !is_said {
             groups.push(AUTHENTICATED.to_owned());
         }
-        Identity { user: self.user, groups, uid: self.uid, extra: self.extra }
+        Identity { user: self.user, groups, uid: self.uid, extra: self.extra, has_all_groups: true }
     }
 }
 
-/// The identity that a request is served as: its sender's, or the impersonated one.
-pub(crate) fn impersonate(sender: Identity, headers: &HeaderMap) -> Result<Identity, Status> {
-    let requested = ImpersonationRequest::read(headers);
-    if requested.is_empty() {
-        return Ok(sender);
-    }
-    if requested.user.is_empty() {
-        return Err(Status::bad_request(format!(
-            "requested {} without impersonating a user name",
-            requested.as_go_text()
-        )));
-    }
+/// The user that a request is to be served as, if its headers name one. They are removed, so that no proxy passes them on.
+pub(crate) async fn impersonate(
+    api: &Api,
+    sender: &Identity,
+    headers: &mut HeaderMap,
+    barrier: &mut ReadBarrier,
+) -> Result<Option<Identity>, Status> {
+    let Some(requested) = take(headers)? else { return Ok(None) };
     for attributes in requested.impersonated() {
-        authorization::check(&sender, attributes)?;
+        let decision = authorization::authorize_request(api, sender, attributes, barrier).await?;
+        if !decision.allowed {
+            return Err(authorization::forbidden(sender, attributes, &decision.reason));
+        }
     }
-    tracing::debug!(sender = sender.user, user = requested.user, "a request is served as another user");
-    Ok(requested.into_identity())
+    Ok(Some(requested.into_identity()))
+}
+
+/// As [`impersonate`], for administrators only.
+pub(super) fn impersonate_without_rbac(sender: &Identity, headers: &mut HeaderMap) -> Result<Option<Identity>, Status> {
+    match take(headers)? {
+        Some(requested) if !sender.is_administrator() => {
+            Err(authorization::forbidden(sender, requested.impersonated()[0], ""))
+        }
+        requested => Ok(requested.map(ImpersonationRequest::into_identity)),
+    }
+}
+
+fn take(headers: &mut HeaderMap) -> Result<Option<ImpersonationRequest>, Status> {
+    let names: Vec<HeaderName> =
+        headers.keys().filter(|name| name.as_str().starts_with("impersonate-")).cloned().collect();
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let requested = ImpersonationRequest::read(headers);
+    for name in names {
+        headers.remove(name);
+    }
+    if requested.user.is_empty() && !requested.is_empty() {
+        let message = format!("requested {} without impersonating a user name", requested.as_go_text());
+        return Err(Status::bad_request(message));
+    }
+    Ok(Some(requested).filter(|requested| !requested.is_empty()))
 }

@@ -1,32 +1,45 @@
 //! Middleware for routes beside the API's own.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 
-use super::impersonation::impersonate;
+use super::impersonation::{impersonate, impersonate_without_rbac};
 use super::request_identity::authenticate;
-use crate::{Api, Identity};
+use crate::authorization::read_barrier::{Freshness, ReadBarrier};
+use crate::{Api, Identity, Status, StatusReason};
 
-/// Authenticates a request by certificate or bearer token; without either it stays anonymous.
-pub async fn identified(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
-    match authenticate(&api, request.extensions(), request.headers()).await {
-        Ok(Some(identity)) => drop(request.extensions_mut().insert(identity)),
-        Ok(None) => {}
-        Err(status) => return status.into_response(),
+/// Gives a request its [`Identity`] and the [`Api`] as extensions; without valid credentials it has no identity.
+///
+/// # Errors
+/// When a token cannot be checked, or an impersonation is not allowed.
+pub async fn identified(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Result<Response, Status> {
+    let mut barrier = ReadBarrier::new(Freshness::BestEffort, Instant::now() + api.config.request_timeout);
+    let sender = match authenticate(&api, &mut request, &mut barrier).await {
+        Err(status) if status.reason == StatusReason::Unauthorized => None,
+        other => other?,
+    };
+    if let Some(sender) = sender {
+        // An impersonated administrator can do more here than read metrics.
+        let mut barrier = ReadBarrier::new(Freshness::Linearizable, barrier.deadline);
+        let impersonated = impersonate(&api, &sender, request.headers_mut(), &mut barrier).await?;
+        request.extensions_mut().insert(impersonated.unwrap_or(sender));
     }
-    impersonated(request, next).await
+    request.extensions_mut().insert(api);
+    Ok(next.run(request).await)
 }
 
 /// Impersonation alone, for routes without an API, where nobody has a token.
-pub async fn impersonated(mut request: Request, next: Next) -> Response {
-    if let Some(identity) = request.extensions_mut().remove::<Identity>() {
-        match impersonate(identity, request.headers()) {
-            Ok(identity) => drop(request.extensions_mut().insert(identity)),
-            Err(refusal) => return refusal.into_response(),
-        }
+///
+/// # Errors
+/// When the sender is no administrator.
+pub async fn impersonated(mut request: Request, next: Next) -> Result<Response, Status> {
+    if let Some(sender) = request.extensions_mut().remove::<Identity>() {
+        let impersonated = impersonate_without_rbac(&sender, request.headers_mut())?;
+        request.extensions_mut().insert(impersonated.unwrap_or(sender));
     }
-    next.run(request).await
+    Ok(next.run(request).await)
 }

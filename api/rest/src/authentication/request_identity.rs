@@ -1,38 +1,60 @@
 //! The identity of a request.
 
-use std::time::Instant;
+use axum::extract::Request;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::HeaderMap;
+use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 
-use http::header::AUTHORIZATION;
-use http::{Extensions, HeaderMap};
-
-use super::bearer_token::{self, TokenError};
-use crate::request::header;
+use super::bearer_token;
+use super::front_proxy::{self, FrontProxy};
+use super::token_check::TokenError;
+use crate::authorization::read_barrier::ReadBarrier;
 use crate::{Api, Identity, Status};
 
-/// The identity that the connection's client certificate gives, else that of the bearer token; `None` for anonymous clients, and
-/// for invalid tokens.
+/// Browsers cannot set headers of a WebSocket, and send their token as a subprotocol that begins with this.
+const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
+
+/// The user that a front proxy names, else that of the client certificate, else that of the bearer token; `None` without
+/// credentials. The token is taken out of the request, so that no proxy passes it on.
 ///
 /// # Errors
-/// 503 when the store cannot be read: the token may well be valid, and a 401 would make clients drop it.
+/// 401 for an invalid token. 503 when the store cannot be read: the token may well be valid, and a 401 would make clients
+/// drop it.
 pub(crate) async fn authenticate(
     api: &Api,
-    extensions: &Extensions,
-    headers: &HeaderMap,
+    request: &mut Request,
+    barrier: &mut ReadBarrier,
 ) -> Result<Option<Identity>, Status> {
-    if let Some(identity) = extensions.get::<Identity>() {
-        return Ok(Some(identity.clone()));
+    let token = take_header_token(request.headers_mut()).or(take_protocol_token(request.headers_mut()));
+    let proxy = request.extensions().get::<FrontProxy>();
+    let proxied = proxy.and_then(|_| front_proxy::identity(&api.config.access.request_headers, request.headers()));
+    if let Some(identity) = proxied.or(request.extensions_mut().remove::<Identity>()) {
+        return Ok(Some(identity));
     }
-    let (scheme, token) = header::text(headers, AUTHORIZATION).trim().split_once(' ').unwrap_or_default();
-    if !scheme.eq_ignore_ascii_case("bearer") {
-        return Ok(None);
-    }
-    let deadline = Instant::now() + api.config.request_timeout;
-    match bearer_token::authenticate(api, token.trim(), &[], deadline).await {
+    let Some(token) = token else { return Ok(None) };
+    match Box::pin(bearer_token::authenticate(api, &token, &[], barrier)).await {
         Ok((identity, _)) => Ok(Some(identity)),
         Err(TokenError::Unverifiable(error)) => Err(Status::authenticating(&error)),
         Err(why) => {
             tracing::debug!(%why, "a token was not accepted");
-            Ok(None)
+            Err(Status::unauthorized())
         }
     }
+}
+
+fn take_header_token(headers: &mut HeaderMap) -> Option<String> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
+    let token = scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned())?;
+    headers.remove(AUTHORIZATION);
+    Some(token)
+}
+
+fn take_protocol_token(headers: &mut HeaderMap) -> Option<String> {
+    let lists = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
+    let (tokens, others): (Vec<&str>, Vec<&str>) =
+        lists.flat_map(|list| list.split(',')).map(str::trim).partition(|name| name.starts_with(TOKEN_PROTOCOL));
+    let token = URL_SAFE_NO_PAD.decode(tokens.first()?.strip_prefix(TOKEN_PROTOCOL)?).unwrap_or_default();
+    headers.insert(SEC_WEBSOCKET_PROTOCOL, others.join(", ").try_into().ok()?);
+    Some(String::from_utf8_lossy(&token).into_owned())
 }

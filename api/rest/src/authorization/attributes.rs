@@ -1,22 +1,76 @@
-//! The attributes by which a request is authorized.
+//! The question to an authorizer, and its answer.
 
 use api_kinds::Kind;
 
-/// An action on a resource.
-#[derive(Clone, Copy, Debug)]
+/// An action on a resource, or on a path that names none.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attributes<'a> {
-    /// `get`, `list`, `watch`, `create` …
+    /// `get`, `list`, `watch`, `create` …; for a path the HTTP method in lower case.
     pub(crate) verb: &'a str,
     pub(crate) group: &'a str,
+    pub(crate) version: &'a str,
     pub(crate) plural: &'a str,
     pub(crate) subresource: &'a str,
     pub(crate) namespace: &'a str,
     pub(crate) name: &'a str,
+    pub(crate) field_selector: &'a str,
+    pub(crate) label_selector: &'a str,
+    /// A non-resource URL; empty for resources.
+    pub(crate) path: &'a str,
 }
 
 impl<'a> Attributes<'a> {
     /// The attributes of a request for a kind.
     pub(crate) fn of_kind(verb: &'a str, kind: &Kind, subresource: &'a str, namespace: &'a str, name: &'a str) -> Self {
-        Self { verb, group: kind.group, plural: kind.plural, subresource, namespace, name }
+        let (group, version, plural) = (kind.group, kind.version, kind.plural);
+        Self { verb, group, version, plural, subresource, namespace, name, ..Self::default() }
+    }
+
+    pub(crate) fn is_resource(&self) -> bool {
+        self.path.is_empty()
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(self.verb, "get" | "list" | "watch")
+    }
+
+    /// Whether the response is a stream without an end of its own.
+    pub(crate) fn is_long_running(&self) -> bool {
+        self.verb == "watch" || matches!(self.subresource, "attach" | "exec" | "log" | "portforward" | "proxy")
+    }
+
+    /// Whether `pods` or `pods/log` is exactly the resource with its subresource.
+    pub(crate) fn is_named_by(&self, resource: &str) -> bool {
+        match resource.strip_prefix(self.plural) {
+            Some(rest) if self.subresource.is_empty() => rest.is_empty(),
+            Some(rest) => rest.strip_prefix('/') == Some(self.subresource),
+            None => false,
+        }
+    }
+}
+
+/// The answer of an authorizer. Neither allowed nor denied is "no opinion": the next one is asked.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Decision {
+    pub(crate) allowed: bool,
+    pub(crate) denied: bool,
+    pub(crate) reason: String,
+}
+
+impl Decision {
+    pub(super) fn allow(reason: impl Into<String>) -> Self {
+        Self { allowed: true, denied: false, reason: reason.into() }
+    }
+
+    pub(super) fn no_opinion(reason: impl Into<String>) -> Self {
+        Self { allowed: false, denied: false, reason: reason.into() }
+    }
+
+    /// The decision of the next authorizer, with the reasons of both when that has no opinion either.
+    pub(super) fn followed_by(self, next: Self) -> Self {
+        if next.allowed || next.denied || self.reason.is_empty() {
+            return next;
+        }
+        if next.reason.is_empty() { self } else { Self::no_opinion(format!("{}\n{}", self.reason, next.reason)) }
     }
 }

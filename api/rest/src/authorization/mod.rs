@@ -1,33 +1,15 @@
-//! Authorization: administrators may do everything, nodes what nodes do, other users nothing.
+//! Authorization: whether a user may do something. Administrators, the Node authorizer, RBAC, and a webhook, in this order.
 
-mod attributes;
-mod node;
+pub(crate) mod attributes;
+pub(crate) mod chain;
+pub(crate) mod escalation;
+pub(crate) mod node;
+pub(crate) mod rbac;
+pub(crate) mod read_barrier;
+pub(crate) mod request_info;
+pub(crate) mod state;
+pub(crate) mod watch_permit;
+mod webhook;
 
-pub(crate) use attributes::Attributes;
-
-use crate::{Identity, Status};
-
-/// Whether an identity may do it.
-pub(crate) fn allowed(identity: &Identity, attributes: Attributes<'_>) -> bool {
-    identity.is_in("system:masters") || identity.node().is_some_and(|node| node::allows(node, attributes))
-}
-
-/// Refuses what is not allowed, in Kubernetes' words.
-pub(crate) fn check(identity: &Identity, attributes: Attributes<'_>) -> Result<(), Status> {
-    if allowed(identity, attributes) {
-        return Ok(());
-    }
-    let Attributes { verb, group, plural, subresource, namespace, name } = attributes;
-    let resource = if subresource.is_empty() { plural.to_owned() } else { format!("{plural}/{subresource}") };
-    let dotted = if group.is_empty() { plural.to_owned() } else { format!("{plural}.{group}") };
-    let named = if name.is_empty() { dotted } else { format!("{dotted} {name:?}") };
-    let scope = if namespace.is_empty() {
-        "at the cluster scope".to_owned()
-    } else {
-        format!("in the namespace {namespace:?}")
-    };
-    Err(Status::not_authorized(format!(
-        "{named} is forbidden: User {:?} cannot {verb} resource {resource:?} in API group {group:?} {scope}",
-        identity.user
-    )))
-}
+pub(crate) use attributes::{Attributes, Decision};
+pub(crate) use chain::{allowed, authorize_request, check_creation, forbidden, is_always_allowed, with_policy};

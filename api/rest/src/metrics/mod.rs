@@ -2,6 +2,8 @@
 //!
 //! Names are kube-apiserver's wherever it measures the same, so that dashboards made for it work.
 
+mod access;
+mod collector;
 pub(crate) mod watches;
 
 use std::sync::Arc;
@@ -18,13 +20,21 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use raft_state::store::Store;
 
+use self::access::AccessMetrics;
+use self::collector::StateCollector;
 use self::watches::{OpenWatches, WatchCollector};
+use crate::flow_control::configuration::FlowControl;
 use crate::request::Resource;
 use crate::request::query::is_set;
 
 /// Upper bounds of request durations: 0.25 ms to 8 s, doubling.
 fn durations() -> Histogram {
     Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
+}
+
+/// Upper bounds that the rules for Kubernetes' latency objectives name: 1, 5 and 30 s.
+fn objectives() -> Histogram {
+    Histogram::new([0.05, 0.2, 1.0, 5.0, 30.0, 60.0])
 }
 
 /// Labels of a request.
@@ -60,10 +70,14 @@ struct InFlightLabels {
 pub struct Metrics {
     requests: Family<ResponseLabels, Counter>,
     durations: Family<RequestLabels, Histogram, fn() -> Histogram>,
+    objectives: Family<RequestLabels, Histogram, fn() -> Histogram>,
     in_flight: Family<InFlightLabels, Gauge>,
     answered: AtomicU64,
     failed: AtomicU64,
     pub(crate) watches: Arc<OpenWatches>,
+    pub(crate) access: AccessMetrics,
+    /// `None` for a store without the API.
+    flow_control: Option<Arc<FlowControl>>,
 }
 
 impl Default for Metrics {
@@ -71,15 +85,22 @@ impl Default for Metrics {
         Self {
             requests: Family::default(),
             durations: Family::new_with_constructor(durations),
+            objectives: Family::new_with_constructor(objectives),
             in_flight: Family::default(),
             answered: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             watches: Arc::default(),
+            access: AccessMetrics::default(),
+            flow_control: None,
         }
     }
 }
 
 impl Metrics {
+    pub(crate) fn new(flow_control: Arc<FlowControl>) -> Self {
+        Self { flow_control: Some(flow_control), ..Self::default() }
+    }
+
     /// Registers them. The store's revision is what the lag of watches is measured against.
     pub fn register(&self, registry: &mut Registry, store: Arc<dyn Store>) {
         registry.register("apiserver_request", "Requests by verb, resource and HTTP status", self.requests.clone());
@@ -93,6 +114,15 @@ impl Metrics {
             "Requests that wait for the head of their answer",
             self.in_flight.clone(),
         );
+        registry.register(
+            "apiserver_request_sli_duration_seconds",
+            "Request durations, in the buckets of Kubernetes' latency objectives",
+            self.objectives.clone(),
+        );
+        if let Some(flow_control) = self.flow_control.clone() {
+            self.access.register(registry);
+            registry.register_collector(Box::new(StateCollector { store: store.clone(), flow_control }));
+        }
         registry.register_collector(Box::new(WatchCollector { watches: self.watches.clone(), store }));
     }
 
@@ -146,7 +176,9 @@ impl InFlightRequest<'_> {
             self.metrics.failed.fetch_add(1, Ordering::Relaxed);
         }
         if verb != "WATCH" {
-            self.metrics.durations.get_or_create(&self.labels).observe(self.begun.elapsed().as_secs_f64());
+            let seconds = self.begun.elapsed().as_secs_f64();
+            self.metrics.durations.get_or_create(&self.labels).observe(seconds);
+            self.metrics.objectives.get_or_create(&self.labels).observe(seconds);
         }
     }
 }

@@ -21,7 +21,7 @@ impl Issuer {
     }
 
     /// Audiences of the API.
-    fn own_audiences(&self) -> Vec<String> {
+    pub(crate) fn own_audiences(&self) -> Vec<String> {
         match (&self.audiences[..], &self.urls[..]) {
             ([], []) => vec![BUILT_IN.to_owned()],
             ([], urls) => urls.to_vec(),

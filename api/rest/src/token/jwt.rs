@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::keys::{Algorithm, TokenKeys};
 
 /// Signs claims, with ES256 as soon as all masters know it.
-pub(super) fn sign(keys: &dyn TokenKeys, claims: &Value) -> String {
+pub(crate) fn sign(keys: &dyn TokenKeys, claims: &Value) -> String {
     let algorithm = if keys.all_know_es256() { Algorithm::Es256 } else { Algorithm::EdDsa };
     // The header names the key, and is signed with the rest.
     let id = keys.public().iter().find(|key| key.algorithm == algorithm).map_or("", |key| &key.id);
@@ -18,16 +18,29 @@ pub(super) fn sign(keys: &dyn TokenKeys, claims: &Value) -> String {
     format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
+/// A token, taken apart.
+pub(crate) struct Unverified<'a> {
+    pub(crate) header: Value,
+    pub(crate) claims: Value,
+    /// What is signed.
+    pub(crate) message: &'a str,
+    pub(crate) signature: Vec<u8>,
+}
+
+impl<'a> Unverified<'a> {
+    pub(crate) fn parse(token: &'a str) -> Option<Self> {
+        let (message, signature) = token.rsplit_once('.')?;
+        let (header, claims) = message.split_once('.')?;
+        let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
+        let json = |part| serde_json::from_slice(&decode(part)?).ok();
+        Some(Self { header: json(header)?, claims: json(claims)?, message, signature: decode(signature)? })
+    }
+}
+
 /// The claims of a token that one of the keys has signed.
-pub(super) fn open(keys: &dyn TokenKeys, token: &str) -> Option<Value> {
-    let (message, signature) = token.rsplit_once('.')?;
-    let (header, claims) = message.split_once('.')?;
-    let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
-    let header: Value = serde_json::from_slice(&decode(header)?).ok()?;
+pub(crate) fn open(keys: &dyn TokenKeys, token: &str) -> Option<Value> {
+    let Unverified { header, claims, message, signature } = Unverified::parse(token)?;
     // The algorithm is the key's; a token cannot choose another.
     let key = keys.public().iter().find(|key| header["kid"] == key.id.as_str())?;
-    if header["alg"] != key.algorithm.name() || !keys.verify(&key.id, message.as_bytes(), &decode(signature)?) {
-        return None;
-    }
-    serde_json::from_slice(&decode(claims)?).ok()
+    (header["alg"] == key.algorithm.name() && keys.verify(&key.id, message.as_bytes(), &signature)).then_some(claims)
 }

@@ -6,7 +6,7 @@
 
 pub(crate) mod claims;
 mod issuer;
-mod jwt;
+pub(crate) mod jwt;
 mod keys;
 
 pub use issuer::Issuer;

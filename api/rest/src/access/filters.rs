@@ -1,0 +1,161 @@
+//! The filters that every request passes before it is routed, in kube-apiserver's order: authentication, audit,
+//! impersonation, flow control, authorization.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+
+use crate::audit::record::Record;
+use crate::audit::{annotate, annotations};
+use crate::authorization::read_barrier::{Freshness, ReadBarrier};
+use crate::authorization::request_info::RequestInfo;
+use crate::authorization::watch_permit::WatchPermit;
+use crate::authorization::{self, Attributes};
+use crate::flow_control::seat::Classification;
+use crate::request::Query;
+use crate::request::query::query_of;
+use crate::{Api, Identity, Status, authentication};
+
+/// A request extension: a quorum has confirmed this member's state since the request began.
+#[derive(Clone, Copy)]
+pub(crate) struct Confirmed;
+
+/// A request on its way through the filters.
+struct Filters<'a> {
+    api: &'a Arc<Api>,
+    path: &'a str,
+    attributes: Attributes<'a>,
+    barrier: ReadBarrier,
+    record: Option<Box<Record>>,
+    classification: Option<Classification>,
+}
+
+/// Hands a request to `route` if it passes all filters.
+pub(crate) async fn apply<F: Future<Output = Result<Response, Status>>>(
+    api: &Arc<Api>,
+    path: &str,
+    mut request: Request,
+    route: impl FnOnce(Identity, Request) -> F,
+) -> Response {
+    let info = RequestInfo::new(request.method(), path, query_of(&request));
+    let (attributes, mut barrier) = (info.attributes(), barrier(api, &info, query_of(&request)));
+    let sender = authentication::authenticate(api, &mut request, &mut barrier).await;
+    let sender = sender.and_then(|sender| sender.map_or_else(|| anonymous(api, path, attributes), Ok));
+    api.metrics.access.authentication(sender.is_ok());
+    let record = Record::begin(api, sender.as_ref().ok(), attributes, &request);
+    let annotations = record.as_ref().map(|record| record.annotations.clone());
+    let mut filters = Filters { api, path, attributes, barrier, record, classification: None };
+    let answer = match (sender, annotations) {
+        (Err(refusal), _) => Err(refusal),
+        (Ok(sender), None) => filters.limit(sender, request, route).await,
+        (Ok(sender), Some(own)) => annotations::CURRENT.scope(own, filters.limit(sender, request, route)).await,
+    };
+    let mut response = match filters.record {
+        Some(record) => record.respond(answer),
+        None => answer.into_response(),
+    };
+    if let Some(classification) = filters.classification {
+        classification.mark(&mut response);
+    }
+    response
+}
+
+impl Filters<'_> {
+    /// Impersonation and flow control.
+    async fn limit<F: Future<Output = Result<Response, Status>>>(
+        &mut self,
+        sender: Identity,
+        mut request: Request,
+        route: impl FnOnce(Identity, Request) -> F,
+    ) -> Result<Response, Status> {
+        let impersonated =
+            authentication::impersonate(self.api, &sender, request.headers_mut(), &mut self.barrier).await?;
+        if let (Some(record), Some(identity)) = (&mut self.record, &impersonated) {
+            record.set_impersonated(identity);
+        }
+        let identity = impersonated.unwrap_or(sender);
+        self.classification = Classification::of(self.api, &identity, self.attributes);
+        let seat = match &self.classification {
+            Some(classification) => classification.take_seat(self.barrier.deadline.into()).await?,
+            None => None,
+        };
+        let is_list = self.attributes.verb == "list";
+        let work = pin!(self.serve(identity, request, route));
+        match seat {
+            Some(seat) => seat.hold(is_list, work).await,
+            None => work.await,
+        }
+    }
+
+    /// Authorization and routing.
+    async fn serve<F: Future<Output = Result<Response, Status>>>(
+        &mut self,
+        identity: Identity,
+        mut request: Request,
+        route: impl FnOnce(Identity, Request) -> F,
+    ) -> Result<Response, Status> {
+        authorize(self.api, &identity, self.attributes, &mut self.barrier).await?;
+        if self.barrier.is_passed() {
+            request.extensions_mut().insert(Confirmed);
+        }
+        if let Some(record) = &mut self.record {
+            request = Box::pin(record.read_request(request)).await?;
+        }
+        if self.attributes.verb != "watch" || authorization::is_always_allowed(&identity, self.attributes) {
+            return route(identity, request).await;
+        }
+        let (path, query) = (self.path.to_owned(), query_of(&request).to_owned());
+        let permit = WatchPermit { api: self.api.clone(), identity: identity.clone(), path, query };
+        request.extensions_mut().insert(permit.clone());
+        Ok(permit.guard(route(identity, request).await?))
+    }
+}
+
+fn barrier(api: &Api, info: &RequestInfo<'_>, query: &str) -> ReadBarrier {
+    let freshness = match info.attributes().is_resource() {
+        false => Freshness::BestEffort,
+        true if info.accepts_stale => Freshness::Recent,
+        true => Freshness::Linearizable,
+    };
+    let asked =
+        query.split('&').find(|pair| pair.starts_with("timeout=")).and_then(|pair| Query::parse(pair).ok()?.timeout);
+    let limit = api.config.request_timeout;
+    ReadBarrier::new(freshness, Instant::now() + asked.map_or(limit, |asked| asked.min(limit)))
+}
+
+/// The identity of a client without credentials. It is asked for some (401) unless RBAC opens the request to everybody;
+/// so it cannot make a member ask the quorum or a webhook for anything else.
+fn anonymous(api: &Api, path: &str, attributes: Attributes<'_>) -> Result<Identity, Status> {
+    let identity = Identity::anonymous();
+    let is_admitted = api.config.access.anonymous && api.config.access.authentication.admits_anonymous(path);
+    if is_admitted && authorization::allowed(api, &identity, attributes) {
+        Ok(identity)
+    } else {
+        Err(Status::unauthorized())
+    }
+}
+
+async fn authorize(
+    api: &Api,
+    identity: &Identity,
+    mut asked: Attributes<'_>,
+    barrier: &mut ReadBarrier,
+) -> Result<(), Status> {
+    // A WebSocket begins with a GET, but a right to read must not be one to run commands.
+    let connects = matches!(
+        (asked.verb, asked.group, asked.plural, asked.subresource),
+        ("get", "", "pods", "exec" | "attach" | "portforward")
+    );
+    let mut decision = authorization::authorize_request(api, identity, asked, barrier).await?;
+    if decision.allowed && connects {
+        asked.verb = "create";
+        decision = authorization::authorize_request(api, identity, asked, barrier).await?;
+    }
+    api.metrics.access.authorization(decision.allowed);
+    annotate("authorization.k8s.io/decision", if decision.allowed { "allow" } else { "forbid" });
+    annotate("authorization.k8s.io/reason", &decision.reason);
+    if decision.allowed { Ok(()) } else { Err(authorization::forbidden(identity, asked, &decision.reason)) }
+}

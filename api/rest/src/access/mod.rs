@@ -1,0 +1,15 @@
+//! Access control as a whole: its options, and the filters that join authentication, audit, flow control and authorization.
+
+pub(crate) mod config_file;
+pub(crate) mod defaults;
+pub(crate) mod filters;
+mod options;
+pub(crate) mod ttl_cache;
+pub(crate) mod webhook;
+
+pub use options::{AccessOptions, Audit, AuditLog, RequestHeaders, ReviewWebhook, Webhook};
+
+pub use crate::audit::policy::AuditPolicy;
+pub use crate::authentication::front_proxy::FrontProxy;
+pub use crate::authentication::oidc::configuration::AuthenticationConfiguration;
+pub use crate::authentication::static_tokens::StaticTokens;

@@ -1,0 +1,117 @@
+//! The options of access control, named after kube-apiserver's flags.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderName;
+
+use crate::audit::policy::AuditPolicy;
+use crate::authentication::oidc::configuration::AuthenticationConfiguration;
+use crate::authentication::static_tokens::StaticTokens;
+use crate::dialer::ClientCertificate;
+
+/// Who is let in, how many at once, and what is recorded of it.
+#[derive(Clone)]
+pub struct AccessOptions {
+    /// Whether a client without credentials gets what RBAC gives `system:unauthenticated`.
+    pub anonymous: bool,
+    /// The tokens of `--token-auth-file`.
+    pub static_tokens: StaticTokens,
+    /// Whether the bootstrap tokens in `kube-system` are accepted.
+    pub bootstrap_tokens: bool,
+    /// OpenID Connect issuers, and the paths for clients without credentials.
+    pub authentication: Arc<AuthenticationConfiguration>,
+    /// Where a front proxy names the user.
+    pub request_headers: RequestHeaders,
+    /// Is asked about tokens that no other authenticator knows.
+    pub token_webhook: Option<ReviewWebhook>,
+    /// Is asked about requests that neither the Node authorizer nor RBAC allows.
+    pub authorization_webhook: Option<ReviewWebhook>,
+    /// Without it nothing is audited.
+    pub audit: Option<Audit>,
+    /// The concurrent requests that priority levels share; 0 turns flow control off.
+    pub seats: u32,
+    /// Whether the leader stores the default roles, bindings, FlowSchemas and priority levels. Default roles and bindings
+    /// hold without that too, so simulations and tests save some 150 writes.
+    pub stores_defaults: bool,
+}
+
+impl AccessOptions {
+    /// kube-apiserver's defaults of `--max-requests-inflight` and `--max-mutating-requests-inflight`.
+    pub const SEATS: [u32; 2] = [400, 200];
+}
+
+impl Default for AccessOptions {
+    fn default() -> Self {
+        Self {
+            anonymous: true,
+            static_tokens: StaticTokens::default(),
+            bootstrap_tokens: true,
+            authentication: Arc::default(),
+            request_headers: RequestHeaders::default(),
+            token_webhook: None,
+            authorization_webhook: None,
+            audit: None,
+            seats: Self::SEATS.iter().sum(),
+            stores_defaults: false,
+        }
+    }
+}
+
+/// The headers in which a front proxy names the user.
+#[derive(Clone, Debug, Default)]
+pub struct RequestHeaders {
+    /// The first with a value counts.
+    pub username: Vec<HeaderName>,
+    /// The first with a value counts.
+    pub uid: Vec<HeaderName>,
+    /// All values count.
+    pub group: Vec<HeaderName>,
+    /// What follows one of these in a header's name is a key of `extra`.
+    pub extra_prefixes: Vec<HeaderName>,
+}
+
+/// A server that a kubeconfig names.
+#[derive(Clone)]
+pub struct Webhook {
+    /// Where requests are posted.
+    pub url: String,
+    /// Its authorities, PEM; else the system's.
+    pub ca: Option<Bytes>,
+    /// What this master shows.
+    pub certificate: ClientCertificate,
+    /// This master's bearer token.
+    pub token: Option<String>,
+}
+
+/// A webhook that answers reviews, and how long its answers are kept.
+#[derive(Clone)]
+pub struct ReviewWebhook {
+    /// The server.
+    pub webhook: Webhook,
+    /// For a yes.
+    pub granted_ttl: Duration,
+    /// For a no.
+    pub refused_ttl: Duration,
+}
+
+/// What is audited, and where the events go.
+#[derive(Clone)]
+pub struct Audit {
+    /// What is recorded of which requests.
+    pub policy: Arc<AuditPolicy>,
+    /// Gets every event at once.
+    pub log: Option<Arc<dyn AuditLog>>,
+    /// Gets every event, in batches.
+    pub webhook: Option<Webhook>,
+}
+
+/// The log backend of auditing.
+pub trait AuditLog: Send + Sync {
+    /// Takes an event: a line of JSON, with its end.
+    ///
+    /// # Errors
+    /// When the event is lost. The request goes on.
+    fn record(&self, line: &str) -> std::io::Result<()>;
+}

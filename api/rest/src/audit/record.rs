@@ -1,0 +1,224 @@
+//! The audit record of one request: it grows while the request is served, and is written as an event at each stage.
+
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use api_kinds::path::{each_mut, has, remove, text};
+use api_kinds::time::rfc3339_micro;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::{HeaderName, HeaderValue};
+use http_body::{Frame, SizeHint};
+use serde_json::{Value, json};
+
+use super::annotations::Annotations;
+use super::policy::{Detail, Level, Stage};
+use super::webhook;
+use crate::authorization::Attributes;
+use crate::handlers::decode;
+use crate::request::query::query_of;
+use crate::request::{RequestBody, header};
+use crate::{Api, Identity, Status};
+
+const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
+/// The most characters of a header that an event holds, as in kube-apiserver.
+const HEADER_CHARS_MAX: usize = 1024;
+/// The largest response that an event holds: any single object fits, and long lists still stream in flat memory.
+const RESPONSE_BYTES_MAX: usize = 3 << 20;
+
+/// Dropping it writes the last event, so that one is written too when the client goes away.
+pub(crate) struct Record {
+    api: Arc<Api>,
+    detail: Detail,
+    event: Value,
+    is_long_running: bool,
+    /// The media type and the bytes so far of a response that is recorded.
+    response: Option<(String, Vec<u8>)>,
+    pub(crate) annotations: Annotations,
+}
+
+impl Record {
+    /// Begins the record of a request, if the policy wants one. There is no sender when authentication has failed.
+    pub(crate) fn begin(
+        api: &Arc<Api>,
+        sender: Option<&Identity>,
+        a: Attributes<'_>,
+        request: &Request,
+    ) -> Option<Box<Self>> {
+        let detail = api.config.access.audit.as_ref()?.policy.detail(sender, a)?;
+        let header = |name| header::text(request.headers(), name).chars().take(HEADER_CHARS_MAX).collect::<String>();
+        let id = Some(header(AUDIT_ID)).filter(|id| !id.is_empty()).unwrap_or_else(|| api.config.uid());
+        let uri = match query_of(request) {
+            "" => request.uri().path().to_owned(),
+            query => format!("{}?{query}", request.uri().path()),
+        };
+        let mut event = json!({
+            "kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": format!("{:?}", detail.level), "auditID": id,
+            "stage": "", "requestURI": uri, "verb": a.verb, "user": sender.map_or_else(|| json!({}), Identity::user_info),
+            "sourceIPs": source_addresses(request), "userAgent": header(USER_AGENT),
+            "requestReceivedTimestamp": rfc3339_micro(api.now_us()),
+        });
+        let fields = ["resource", "namespace", "name", "apiGroup", "apiVersion", "subresource"];
+        for (field, value) in fields.into_iter().zip([a.plural, a.namespace, a.name, a.group, a.version, a.subresource])
+        {
+            if !value.is_empty() {
+                event["objectRef"][field] = value.into();
+            }
+        }
+        let (api, is_long_running) = (api.clone(), a.is_long_running());
+        let mut record = Self { api, detail, event, is_long_running, response: None, annotations: Arc::default() };
+        record.write(Stage::RequestReceived);
+        record.set_status(&Status::timeout("the client went away before the response"));
+        Some(Box::new(record))
+    }
+
+    pub(crate) fn set_impersonated(&mut self, identity: &Identity) {
+        self.event["impersonatedUser"] = identity.user_info();
+    }
+
+    /// Records the object of a request, or of a creation at least its name; returns the request as it was.
+    pub(crate) async fn read_request(&mut self, request: Request) -> Result<Request, Status> {
+        let lacks_name = self.event["verb"] == "create" && !has(&self.event["objectRef"], "name");
+        if !self.has_objects() || (self.detail.level < Level::Request && !lacks_name) {
+            return Ok(request);
+        }
+        let (parts, body) = request.into_parts();
+        let body = RequestBody::read(Request::from_parts(parts.clone(), body)).await?;
+        if let Some(object) = self.decode(&body) {
+            if lacks_name && object["metadata"]["name"].is_string() {
+                self.event["objectRef"]["name"] = object["metadata"]["name"].clone();
+            }
+            if self.detail.level >= Level::Request {
+                self.event["requestObject"] = object;
+            }
+        }
+        Ok(Request::from_parts(parts, body.bytes.into()))
+    }
+
+    /// Records the answer. The record lives on in the response's body, and ends with it.
+    pub(crate) fn respond(mut self, answer: Result<Response, Status>) -> Response {
+        match &answer {
+            Ok(response) => self.event["responseStatus"] = json!({"metadata": {}, "code": response.status().as_u16()}),
+            Err(status) => self.set_status(status),
+        }
+        let mut response = answer.into_response();
+        if let Ok(id) = HeaderValue::from_str(text(&self.event, "auditID")) {
+            response.headers_mut().insert(AUDIT_ID, id);
+        }
+        if self.is_long_running {
+            self.write(Stage::ResponseStarted);
+        } else if self.detail.level == Level::RequestResponse && self.has_objects() {
+            self.response = Some((header::text(response.headers(), CONTENT_TYPE).to_owned(), Vec::new()));
+        } else {
+            return response;
+        }
+        response.map(|body| Body::new(RecordedBody { body, record: self }))
+    }
+
+    fn read_response(&mut self, data: &[u8]) {
+        let Some((_, bytes)) = &mut self.response else { return };
+        if bytes.len() + data.len() <= RESPONSE_BYTES_MAX {
+            bytes.extend_from_slice(data);
+        } else {
+            self.response = None;
+            self.annotations.lock().insert("audit.k8s.io/truncated".to_owned(), "true".to_owned());
+        }
+    }
+
+    /// Whether the bodies are objects of the API, and no streams or documents.
+    fn has_objects(&self) -> bool {
+        !self.is_long_running && has(&self.event, "objectRef")
+    }
+
+    fn decode(&self, body: &RequestBody) -> Option<Value> {
+        let parsed = api_schema::parse::json(&body.bytes).ok().or_else(|| decode::body(body).ok())?;
+        let mut object = Some(parsed.value).filter(|object| !object.is_null())?;
+        if self.detail.omit_managed_fields {
+            let strip =
+                |object: &mut Value| drop(object.get_mut("metadata").and_then(|of| remove(of, "managedFields")));
+            each_mut(&mut object, "items").for_each(strip);
+            strip(&mut object);
+        }
+        Some(object)
+    }
+
+    fn set_status(&mut self, status: &Status) {
+        let mut status = status.to_json();
+        remove(&mut status, "kind");
+        remove(&mut status, "apiVersion");
+        self.event["responseStatus"] = status;
+    }
+
+    fn write(&mut self, stage: Stage) {
+        if self.detail.omit_stages.contains(&stage) {
+            return;
+        }
+        self.event["stage"] = format!("{stage:?}").into();
+        self.event["stageTimestamp"] = rfc3339_micro(self.api.now_us()).into();
+        for (key, value) in self.annotations.lock().iter() {
+            self.event["annotations"][key.as_str()] = value.as_str().into();
+        }
+        let (line, metrics) = (format!("{}\n", self.event), &self.api.metrics.access);
+        metrics.audit_events.inc();
+        let Some(audit) = &self.api.config.access.audit else { return };
+        if let Some(Err(error)) = audit.log.as_ref().map(|log| log.record(&line)) {
+            metrics.audit_events_lost("log", 1, &error);
+        }
+        if audit.webhook.is_some() {
+            webhook::enqueue(&self.api, line);
+        }
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        if let Some((content_type, bytes)) = self.response.take()
+            && let Some(object) = self.decode(&RequestBody { content_type, bytes: bytes.into() })
+        {
+            self.event["responseObject"] = object;
+        }
+        self.write(if std::thread::panicking() { Stage::Panic } else { Stage::ResponseComplete });
+    }
+}
+
+/// The body of a response, passing through its record.
+struct RecordedBody {
+    body: Body,
+    record: Record,
+}
+
+impl http_body::Body for RecordedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(data) = frame.iter().flatten().find_map(Frame::data_ref) {
+            self.record.read_response(data);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// What proxies claim, and last the address of the connection.
+fn source_addresses(request: &Request) -> Vec<String> {
+    let lists =
+        ["x-forwarded-for", "x-real-ip"].map(|name| header::text(request.headers(), HeaderName::from_static(name)));
+    let claimed = lists.iter().flat_map(|list| list.split(',')).filter_map(|item| item.trim().parse::<IpAddr>().ok());
+    let connected = request.extensions().get::<SocketAddr>().map(SocketAddr::ip);
+    let mut addresses: Vec<String> = claimed.chain(connected).map(|address| address.to_string()).collect();
+    addresses.dedup();
+    addresses
+}

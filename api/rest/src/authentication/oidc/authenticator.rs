@@ -1,0 +1,71 @@
+//! The authenticator of ID tokens.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_kinds::path::text;
+use serde_json::Value;
+
+use super::configuration::{Issuer, Provider};
+use super::mapping::strings;
+use crate::authentication::token_check::{Bearer, TokenCheck, TokenError};
+use crate::outbound::Endpoint;
+use crate::token::jwt::Unverified;
+use crate::{Api, Identity};
+
+/// For each of an issuer's two documents: both end before the next fetch may begin.
+const FETCH_LIMIT: Duration = Duration::from_secs(4);
+/// How far the issuer's clock may be ahead, as in Kubernetes.
+const LEEWAY_S: f64 = 60.0;
+
+pub(in crate::authentication) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, TokenError> {
+    let (api, token) = (check.api, Unverified::parse(check.token).ok_or(TokenError::Foreign)?);
+    let mut providers = api.config.access.authentication.jwt.iter();
+    let provider =
+        providers.find(|provider| token.claims["iss"] == provider.issuer.url.as_str()).ok_or(TokenError::Foreign)?;
+    let fetch = async {
+        let keys = fetch_keys(api, &provider.issuer).await;
+        keys.inspect_err(|why| tracing::warn!(issuer = provider.issuer.url, why, "no keys were fetched")).ok()
+    };
+    let identity = match provider.keys.verifies(&token, fetch).await {
+        true => identity(provider, &token.claims, api.now_us() as f64 / 1e6),
+        false => Err("failed to verify signature".to_owned()),
+    };
+    check.accept_for_api(identity.map_err(|why| TokenError::Refused(format!("oidc: {why}")))?)
+}
+
+fn identity(provider: &Provider, claims: &Value, now_s: f64) -> Result<Identity, String> {
+    let (found, wanted) = (strings(&claims["aud"], "")?, &provider.issuer.audiences);
+    if !found.iter().any(|audience| wanted.contains(audience)) {
+        return Err(format!("expected audience in {wanted:?} got {found:?}"));
+    }
+    if claims["exp"].as_f64().is_none_or(|at_s| at_s < now_s) {
+        return Err("token is expired".to_owned());
+    }
+    if claims["nbf"].as_f64().is_some_and(|at_s| at_s > now_s + LEEWAY_S) {
+        return Err("token is not valid yet".to_owned());
+    }
+    provider.claim_validation_rules.iter().try_for_each(|rule| rule.check(claims))?;
+    let identity = provider.claim_mappings.identity(claims)?;
+    provider.user_validation_rules.iter().try_for_each(|rule| rule.check(&identity))?;
+    Ok(identity)
+}
+
+async fn fetch_keys(api: &Api, issuer: &Issuer) -> Result<Arc<[Value]>, String> {
+    let usual = format!("{}/.well-known/openid-configuration", issuer.url.trim_end_matches('/'));
+    let discovery = fetch(api, issuer, issuer.discovery_url.as_ref().unwrap_or(&usual)).await?;
+    let location = text(&discovery, "jwks_uri");
+    if discovery["issuer"] != issuer.url.as_str() || !location.starts_with("https://") {
+        return Err("the discovery document must name this issuer, and a jwks_uri with https".to_owned());
+    }
+    let set = fetch(api, issuer, location).await?;
+    Ok(set["keys"].as_array().ok_or("the key set has no keys")?.iter().cloned().collect())
+}
+
+async fn fetch(api: &Api, issuer: &Issuer, url: &str) -> Result<Value, String> {
+    let endpoint = Endpoint::from_url(url).map_err(|error| error.to_string())?;
+    let endpoint =
+        issuer.certificate_authority.iter().map(|pem| pem.clone().into()).fold(endpoint, Endpoint::with_ca_bundle);
+    let body = endpoint.get(api, "*/*", FETCH_LIMIT).await.map_err(|error| format!("{url}: {error}"))?;
+    serde_json::from_slice(&body).map_err(|error| format!("{url}: {error}"))
+}

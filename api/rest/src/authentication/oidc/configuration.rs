@@ -1,0 +1,92 @@
+//! The file of `--authentication-config`.
+
+use std::str::FromStr;
+
+use serde::Deserialize;
+
+use super::key_set::KeySet;
+use super::mapping::{ClaimMappings, ClaimRule, UserRule};
+use crate::access::config_file;
+
+/// `apiserver.config.k8s.io/v1 AuthenticationConfiguration`
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct AuthenticationConfiguration {
+    pub(super) jwt: Vec<Provider>,
+    anonymous: Option<Anonymous>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Anonymous {
+    enabled: bool,
+    #[serde(default)]
+    conditions: Vec<Condition>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Condition {
+    path: String,
+}
+
+/// An issuer, and how its tokens become users.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Provider {
+    pub(super) issuer: Issuer,
+    pub(super) claim_validation_rules: Vec<ClaimRule>,
+    pub(super) claim_mappings: ClaimMappings,
+    pub(super) user_validation_rules: Vec<UserRule>,
+    #[serde(skip)]
+    pub(super) keys: KeySet,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Issuer {
+    pub(super) url: String,
+    #[serde(rename = "discoveryURL")]
+    pub(super) discovery_url: Option<String>,
+    pub(super) certificate_authority: Option<String>,
+    pub(super) audiences: Vec<String>,
+    audience_match_policy: String,
+}
+
+impl FromStr for AuthenticationConfiguration {
+    type Err = String;
+
+    fn from_str(file: &str) -> Result<Self, String> {
+        let read: Self = config_file::parse(file.as_bytes(), "apiserver.config.k8s.io", "AuthenticationConfiguration")?;
+        for (index, provider) in read.jwt.iter().enumerate() {
+            provider.validate(&read.jwt[..index]).map_err(|fault| format!("jwt[{index}].{fault}"))?;
+        }
+        Ok(read)
+    }
+}
+
+impl AuthenticationConfiguration {
+    /// Whether a path may be asked for without credentials.
+    pub(crate) fn admits_anonymous(&self, path: &str) -> bool {
+        self.anonymous.as_ref().is_none_or(|Anonymous { enabled, conditions }| {
+            *enabled && (conditions.is_empty() || conditions.iter().any(|condition| condition.path == path))
+        })
+    }
+}
+
+impl Provider {
+    fn validate(&self, earlier: &[Self]) -> Result<(), &'static str> {
+        let issuer = &self.issuer;
+        if !issuer.discovery_url.iter().chain([&issuer.url]).all(|url| url.starts_with("https://")) {
+            Err("issuer: URL scheme must be https")
+        } else if earlier.iter().any(|other| other.issuer.url == issuer.url) {
+            Err("issuer.url: Duplicate value")
+        } else if issuer.audiences.is_empty() || issuer.audiences.iter().any(String::is_empty) {
+            Err("issuer.audiences: Required value")
+        } else if issuer.audiences.len() > 1 && issuer.audience_match_policy != "MatchAny" {
+            Err("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences")
+        } else {
+            self.claim_mappings.validate(&self.claim_validation_rules)
+        }
+    }
+}

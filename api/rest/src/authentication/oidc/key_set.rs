@@ -1,0 +1,85 @@
+//! The public keys of an issuer (RFC 7517), and the signatures that they verify (RFC 7518).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_kinds::path::{has, text};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::token::jwt::Unverified;
+
+/// Between two fetches: forged tokens must not become a flood of requests to the issuer.
+const FETCH_PAUSE: Duration = Duration::from_secs(10);
+/// How long a key that the issuer has withdrawn is still accepted.
+const AGE_MAX: Duration = Duration::from_secs(600);
+
+#[derive(Default)]
+pub(super) struct KeySet {
+    keys: parking_lot::Mutex<Arc<[Value]>>,
+    /// When the last fetch began; locked while one runs.
+    fetched_at: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl KeySet {
+    /// Whether a key has signed a token. `fetch` is awaited when the keys are old or none fits; if it fails, they stay.
+    pub(super) async fn verifies(
+        &self,
+        token: &Unverified<'_>,
+        fetch: impl Future<Output = Option<Arc<[Value]>>>,
+    ) -> bool {
+        let is_older = |at: Option<Instant>, age| at.is_none_or(|at| at.elapsed() >= age);
+        let is_due = self.fetched_at.try_lock().is_ok_and(|at| is_older(*at, AGE_MAX));
+        if !is_due && self.has_signed(token) {
+            return true;
+        }
+        let mut fetched_at = self.fetched_at.lock().await;
+        if is_older(*fetched_at, FETCH_PAUSE) {
+            *fetched_at = Some(Instant::now());
+            if let Some(keys) = fetch.await {
+                *self.keys.lock() = keys;
+            }
+        }
+        drop(fetched_at);
+        self.has_signed(token)
+    }
+
+    fn has_signed(&self, token: &Unverified<'_>) -> bool {
+        let (keys, header) = (self.keys.lock().clone(), &token.header);
+        let fits = |key: &&Value| {
+            key["use"] != "enc"
+                && ["kid", "alg"]
+                    .into_iter()
+                    .all(|field| !has(key, field) || !has(header, field) || key[field] == header[field])
+        };
+        keys.iter().filter(fits).any(|key| verify(key, token).is_some())
+    }
+}
+
+/// Knows asymmetric algorithms only, each for its own type of key.
+fn verify(key: &Value, token: &Unverified<'_>) -> Option<()> {
+    let (message, signature) = (token.message.as_bytes(), &token.signature);
+    let bytes = |field| URL_SAFE_NO_PAD.decode(text(key, field).trim_end_matches('=')).ok();
+    let number = |field| Some(bytes(field)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
+    let rsa = |algorithm| {
+        RsaPublicKeyComponents { n: number("n")?, e: number("e")? }.verify(algorithm, message, signature).ok()
+    };
+    // The first byte says that both coordinates follow.
+    let ecdsa = |algorithm| {
+        UnparsedPublicKey::new(algorithm, [vec![4], bytes("x")?, bytes("y")?].concat()).verify(message, signature).ok()
+    };
+    match (text(key, "kty"), text(&token.header, "alg")) {
+        ("RSA", "RS256") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA256),
+        ("RSA", "RS384") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA384),
+        ("RSA", "RS512") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA512),
+        ("RSA", "PS256") => rsa(&algorithms::RSA_PSS_2048_8192_SHA256),
+        ("RSA", "PS384") => rsa(&algorithms::RSA_PSS_2048_8192_SHA384),
+        ("RSA", "PS512") => rsa(&algorithms::RSA_PSS_2048_8192_SHA512),
+        ("EC", "ES256") => ecdsa(&algorithms::ECDSA_P256_SHA256_FIXED),
+        ("EC", "ES384") => ecdsa(&algorithms::ECDSA_P384_SHA384_FIXED),
+        _ => None,
+    }
+}

@@ -1,0 +1,135 @@
+//! From the claims of a token to a user, and the rules for both.
+
+use api_kinds::path::default;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::expression::Expression;
+use crate::Identity;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ClaimMappings {
+    username: Mapping,
+    groups: Mapping,
+    uid: Mapping,
+    extra: Vec<ExtraMapping>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Mapping {
+    claim: Option<String>,
+    prefix: Option<String>,
+    expression: Option<Expression>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct ExtraMapping {
+    key: String,
+    value_expression: Expression,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct ClaimRule {
+    claim: String,
+    required_value: String,
+    expression: Option<Expression>,
+    message: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UserRule {
+    #[serde(deserialize_with = "Expression::of_user")]
+    expression: Expression,
+    #[serde(default)]
+    message: String,
+}
+
+impl ClaimMappings {
+    pub(super) fn validate(&self, rules: &[ClaimRule]) -> Result<(), &'static str> {
+        let Self { username, groups, uid, extra } = self;
+        let is_reserved =
+            |domain: &str| [".k8s.io", ".kubernetes.io"].iter().any(|end| format!(".{domain}").ends_with(end));
+        let of_rules = rules.iter().flat_map(|rule| &rule.expression);
+        let mut expressions =
+            of_rules.chain(&username.expression).chain(extra.iter().map(|extra| &extra.value_expression));
+        if username.claim.is_none() && username.expression.is_none() {
+            Err("claimMappings.username: claim or expression is required")
+        } else if [username, groups, uid].iter().any(|mapping| mapping.claim.is_some() && mapping.expression.is_some())
+        {
+            Err("claimMappings: claim and expression can't both be set")
+        } else if [username, groups].iter().any(|mapping| mapping.claim.is_some() != mapping.prefix.is_some()) {
+            Err("claimMappings: prefix is required with claim, and only with it; it may be empty")
+        } else if extra.iter().any(|extra| extra.key.split_once('/').is_none_or(|(domain, _)| is_reserved(domain))) {
+            Err("claimMappings.extra: a key is a domain-prefixed path, outside k8s.io and kubernetes.io")
+        } else if rules.iter().any(|rule| rule.claim.is_empty() == rule.expression.is_none()) {
+            Err("claimValidationRules: exactly one of claim and expression is required")
+        } else if username.expression.as_ref().is_some_and(|name| name.source.contains("claims.email"))
+            && !expressions.any(|expression| expression.source.contains("email_verified"))
+        {
+            Err("claimMappings.username: claims.email_verified must be used where claims.email is")
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn identity(&self, claims: &Value) -> Result<Identity, String> {
+        if self.username.claim.as_deref() == Some("email") && claims.get("email_verified").is_some_and(|is| *is != true)
+        {
+            return Err("email not verified".to_owned());
+        }
+        let [user] = self.username.values(claims)?.try_into().map_err(|_| "the username must be one string")?;
+        let uid = self.uid.values(claims)?.pop().unwrap_or_default();
+        let mut identity = Identity { uid, ..Identity::new(user, self.groups.values(claims)?) };
+        for ExtraMapping { key, value_expression } in &self.extra {
+            identity.extra.extend(
+                strings(&value_expression.evaluate(claims)?, "")?.into_iter().map(|value| (key.clone(), value)),
+            );
+        }
+        let id = claims["jti"].as_str().map(|id| format!("JTI={id}"));
+        identity.extra.extend(id.map(|id| ("authentication.kubernetes.io/credential-id".to_owned(), id)));
+        Ok(identity)
+    }
+}
+
+impl Mapping {
+    fn values(&self, claims: &Value) -> Result<Vec<String>, String> {
+        match (&self.claim, &self.expression) {
+            (Some(claim), _) => strings(&claims[claim], self.prefix.as_deref().unwrap_or_default()),
+            (None, Some(expression)) => strings(&expression.evaluate(claims)?, ""),
+            (None, None) => Ok(Vec::new()),
+        }
+    }
+}
+
+/// A string or a list of them, without empty ones.
+pub(super) fn strings(value: &Value, prefix: &str) -> Result<Vec<String>, String> {
+    let items = value.as_array().map_or(std::slice::from_ref(value), |items| items);
+    let given = items.iter().filter(|item| !item.is_null() && **item != "");
+    given
+        .map(|item| item.as_str().map(|text| format!("{prefix}{text}")).ok_or_else(|| format!("{item} is no string")))
+        .collect()
+}
+
+impl ClaimRule {
+    pub(super) fn check(&self, claims: &Value) -> Result<(), String> {
+        match &self.expression {
+            Some(expression) => expression.check(claims, &self.message),
+            None if claims[&self.claim] == self.required_value.as_str() => Ok(()),
+            None => Err(format!("required claim {} value does not match", self.claim)),
+        }
+    }
+}
+
+impl UserRule {
+    pub(super) fn check(&self, identity: &Identity) -> Result<(), String> {
+        let mut user = Identity { has_all_groups: true, ..identity.clone() }.user_info();
+        default(&mut user, "uid", || json!(""));
+        default(&mut user, "extra", || json!({}));
+        self.expression.check(&user, &self.message)
+    }
+}

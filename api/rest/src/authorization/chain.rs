@@ -1,0 +1,104 @@
+//! The chain of authorizers: the first one with an opinion decides.
+
+use std::time::Instant;
+
+use super::attributes::{Attributes, Decision};
+use super::node::authorizer as node;
+use super::rbac::authorizer::Rbac;
+use super::read_barrier::{Freshness, ReadBarrier};
+use super::webhook;
+use crate::request::Context;
+use crate::{Api, Identity, Status};
+
+/// Whether it is allowed whatever is stored: such a request needs no index and no read barrier.
+pub(crate) fn is_always_allowed(identity: &Identity, attributes: Attributes<'_>) -> bool {
+    identity.is_administrator() || identity.node().is_some_and(|name| node::always_allows(name, attributes))
+}
+
+/// Calls a function with RBAC at this member's latest state.
+pub(crate) fn with_policy<T>(api: &Api, read: impl FnOnce(Rbac<'_>) -> T) -> T {
+    read(Rbac::new(&api.authorization.policy.read(&api.store.snapshot())))
+}
+
+/// Decides by this member's state, without asking a webhook.
+pub(crate) fn decide(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> Decision {
+    if identity.is_administrator() {
+        return Decision::allow("");
+    }
+    let of_node = |name| node::decide(&api.authorization.graph, &api.store.snapshot(), name, attributes);
+    let first = identity.node().map(of_node).unwrap_or_default();
+    if first.allowed { first } else { first.followed_by(with_policy(api, |rbac| rbac.decide(identity, attributes))) }
+}
+
+/// Whether [`decide`] allows it.
+pub(crate) fn allowed(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> bool {
+    decide(api, identity, attributes).allowed
+}
+
+/// Decides by this member's state, with all authorizers.
+pub(crate) async fn authorize(
+    api: &Api,
+    identity: &Identity,
+    attributes: Attributes<'_>,
+    deadline: Instant,
+) -> Decision {
+    let decision = decide(api, identity, attributes);
+    let Some(asked) = api.config.access.authorization_webhook.as_ref().filter(|_| !decision.allowed) else {
+        return decision;
+    };
+    decision.followed_by(Box::pin(webhook::decide(api, asked, identity, attributes, deadline)).await)
+}
+
+/// Decides by a state that is as current as the request's barrier demands.
+pub(crate) async fn authorize_request(
+    api: &Api,
+    identity: &Identity,
+    attributes: Attributes<'_>,
+    barrier: &mut ReadBarrier,
+) -> Result<Decision, Status> {
+    if is_always_allowed(identity, attributes) {
+        return Ok(Decision::allow(""));
+    }
+    barrier.before_allowing(api).await.map_err(|error| Status::reading(&error, None))?;
+    let decision = authorize(api, identity, attributes, barrier.deadline).await;
+    if decision.allowed || barrier.is_passed() || barrier.before_refusing(api).await.is_err() {
+        return Ok(decision);
+    }
+    Ok(authorize(api, identity, attributes, barrier.deadline).await)
+}
+
+/// Refuses an update or patch that would create its object, unless the user may also create it.
+pub(crate) async fn check_creation(api: &Api, context: &Context, name: &str) -> Result<(), Status> {
+    let attributes = Attributes::of_kind("create", context.kind, "", &context.namespace, name);
+    let decision = authorize(api, &context.identity, attributes, context.deadline).await;
+    if decision.allowed { Ok(()) } else { Err(forbidden(&context.identity, attributes, &decision.reason)) }
+}
+
+/// The refusal, in Kubernetes' words.
+pub(crate) fn forbidden(identity: &Identity, attributes: Attributes<'_>, reason: &str) -> Status {
+    let Attributes { verb, group, plural, subresource, namespace, name, path, .. } = attributes;
+    let user = &identity.user;
+    let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+    if !attributes.is_resource() {
+        return Status::not_authorized(format!("forbidden: User {user:?} cannot {verb} path {path:?}{reason}"));
+    }
+    let resource = if subresource.is_empty() { plural.to_owned() } else { format!("{plural}/{subresource}") };
+    let dotted = if group.is_empty() { plural.to_owned() } else { format!("{plural}.{group}") };
+    let named = if name.is_empty() { dotted } else { format!("{dotted} {name:?}") };
+    let scope = match namespace {
+        "" => "at the cluster scope".to_owned(),
+        _ => format!("in the namespace {namespace:?}"),
+    };
+    let action = format!("{verb} resource {resource:?} in API group {group:?} {scope}");
+    Status::not_authorized(format!("{named} is forbidden: User {user:?} cannot {action}{reason}"))
+        .about(group, plural, name)
+}
+
+impl Api {
+    /// Whether a user may get a path that is served beside the API, such as `/metrics`.
+    pub async fn may_get(&self, identity: &Identity, path: &str) -> bool {
+        let mut barrier = ReadBarrier::new(Freshness::BestEffort, Instant::now() + self.config.request_timeout);
+        let attributes = Attributes { verb: "get", path, ..Attributes::default() };
+        authorize_request(self, identity, attributes, &mut barrier).await.is_ok_and(|decision| decision.allowed)
+    }
+}

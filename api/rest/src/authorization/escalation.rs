@@ -1,0 +1,91 @@
+//! Prevention of privilege escalation: users grant only rights that they hold, unless they may `escalate` the role that
+//! they write, or `bind` the role that they refer to.
+
+use std::collections::BTreeSet;
+
+use api_kinds::path::{entries, items, text};
+use api_kinds::rbac::{CLUSTER_ROLE, ROLE};
+use serde_json::Value;
+
+use super::attributes::Attributes;
+use super::chain::{authorize, with_policy};
+use super::rbac::policy::RoleRef;
+use super::rbac::rule::{Rule, go_list, uncovered};
+use crate::request::Context;
+use crate::{Api, Status};
+
+/// The most combinations of verb, group, resource and name that are checked: the role `admin` has about five hundred, and a
+/// request of a few kilobytes can name billions.
+const PERMISSIONS_MAX: usize = 50_000;
+
+/// Checks an object that is about to be written; objects other than roles and bindings pass.
+pub(crate) async fn prevent(api: &Api, context: &Context, object: &Value, old: Option<&Value>) -> Result<(), Status> {
+    if context.kind.group != ROLE.group
+        || context.identity.is_administrator()
+        || old.is_some_and(|old| differs_in_ownership_only(object, old))
+    {
+        return Ok(());
+    }
+    match context.kind.plural {
+        "roles" | "clusterroles" => Box::pin(check_role(api, context, object, old)).await,
+        _ => Box::pin(check_binding(api, context, object)).await,
+    }
+}
+
+/// Garbage collectors change owners and finalizers of roles whose rights they do not hold.
+fn differs_in_ownership_only(new: &Value, old: &Value) -> bool {
+    let is_same_list = |field| items(new, field) == items(old, field);
+    let is_same_map = |field| entries(&new["metadata"], field).eq(entries(&old["metadata"], field));
+    ["rules", "subjects"].into_iter().all(is_same_list)
+        && ["roleRef", "aggregationRule"].into_iter().all(|field| new[field] == old[field])
+        && ["labels", "annotations"].into_iter().all(is_same_map)
+}
+
+async fn check_role(api: &Api, context: &Context, role: &Value, old: Option<&Value>) -> Result<(), Status> {
+    let name = text(&role["metadata"], "name");
+    let escalate = Attributes::of_kind("escalate", context.kind, "", &context.namespace, name);
+    if authorize(api, &context.identity, escalate, context.deadline).await.allowed {
+        return Ok(());
+    }
+    check_held(api, context, name, &Rule::all_of(role))?;
+    // Selectors can gather any rule of the cluster.
+    let aggregates = |role: &Value| !items(&role["aggregationRule"], "clusterRoleSelectors").is_empty();
+    if (aggregates(role) || old.is_some_and(aggregates)) && check_held(api, context, name, &Rule::everything()).is_err()
+    {
+        let why = "must have cluster-admin privileges to use the aggregationRule";
+        return Err(Status::forbidden(context.kind, name, why));
+    }
+    Ok(())
+}
+
+async fn check_binding(api: &Api, context: &Context, binding: &Value) -> Result<(), Status> {
+    let role = RoleRef::of(binding);
+    let kind = if role.is_cluster_wide { &CLUSTER_ROLE } else { &ROLE };
+    let bind = Attributes::of_kind("bind", kind, "", &context.namespace, &role.name);
+    if authorize(api, &context.identity, bind, context.deadline).await.allowed {
+        return Ok(());
+    }
+    let rules = with_policy(api, |rbac| rbac.role(&context.namespace, &role).map(<[Rule]>::to_vec));
+    let rules = rules.ok_or_else(|| Status::not_found(kind, &role.name))?;
+    check_held(api, context, text(&binding["metadata"], "name"), &rules)
+}
+
+fn check_held(api: &Api, context: &Context, name: &str, granted: &[Rule]) -> Result<(), Status> {
+    if granted.iter().map(Rule::permissions).fold(0, usize::saturating_add) > PERMISSIONS_MAX {
+        let why = format!("more than {PERMISSIONS_MAX} permissions can be granted only with the verb escalate or bind");
+        return Err(Status::forbidden(context.kind, name, &why));
+    }
+    let identity = &context.identity;
+    let (held, _) = with_policy(api, |rbac| rbac.rules_of(identity, &context.namespace));
+    let missing: BTreeSet<String> = uncovered(&held, granted).iter().map(ToString::to_string).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}",
+        identity.user,
+        go_list(identity.all_groups()),
+        Vec::from_iter(missing).join("\n"),
+    );
+    Err(Status::forbidden(context.kind, name, &why))
+}

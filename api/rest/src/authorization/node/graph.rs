@@ -1,0 +1,85 @@
+//! The graph of the Node authorizer: which nodes an object is needed on.
+//!
+//! Edges lead from Secrets, ConfigMaps, accounts and claims to the nodes of the pods that refer to them, and from
+//! PersistentVolumes and their Secrets to claims.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry::Occupied;
+
+use api_kinds::path::{has, text};
+use raft_state::Entry;
+use serde_json::Value;
+
+use super::references;
+use crate::storage::lazy_index::Index;
+
+const PODS: &str = "/registry/core/pods/";
+const VOLUMES: &str = "/registry/core/persistentvolumes/";
+
+/// An object, `<resource>/<namespace>/<name>`, or the name of a node.
+type Vertex = Box<str>;
+type Edge = (Vertex, Vertex);
+
+/// Edges, each with the number of references that make it.
+#[derive(Default)]
+pub(crate) struct Graph {
+    to_nodes: BTreeMap<Edge, u32>,
+    to_claims: BTreeMap<Edge, u32>,
+}
+
+impl Graph {
+    /// Whether a pod of a node needs an object.
+    pub(super) fn connects(&self, node: &str, plural: &str, namespace: &str, name: &str) -> bool {
+        let object = vertex(plural, namespace, name);
+        let is_on_node = |object: &Vertex| self.to_nodes.contains_key(&(object.clone(), node.into()));
+        let edges = self.to_claims.range((object.clone(), Vertex::default())..).map(|(edge, _)| edge);
+        is_on_node(&object) || edges.take_while(|(from, _)| *from == object).any(|(_, claim)| is_on_node(claim))
+    }
+}
+
+impl Index for Graph {
+    const PREFIXES: &'static [&'static str] = &[PODS, VOLUMES];
+
+    fn apply(&mut self, prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
+        let counts = if prefix == PODS { &mut self.to_nodes } else { &mut self.to_claims };
+        let edges = |entry: Option<&Entry>| {
+            let object: Value = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
+            if prefix == PODS { edges_of_pod(&object) } else { edges_of_volume(&object) }
+        };
+        for edge in edges(new) {
+            *counts.entry(edge).or_default() += 1;
+        }
+        for edge in edges(old) {
+            let Occupied(mut count) = counts.entry(edge) else { continue };
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+}
+
+fn vertex(plural: &str, namespace: &str, name: &str) -> Vertex {
+    format!("{plural}/{namespace}/{name}").into()
+}
+
+fn edges_of_pod(pod: &Value) -> Vec<Edge> {
+    let (node, namespace) = (text(&pod["spec"], "nodeName"), text(&pod["metadata"], "namespace"));
+    // Nodes write mirror pods themselves, and could name anything in them.
+    if node.is_empty() || has(&pod["metadata"]["annotations"], "kubernetes.io/config.mirror") {
+        return Vec::new();
+    }
+    let named = references::of_pod(pod).into_iter().filter(|(_, name)| !name.is_empty());
+    named.map(|(plural, name)| (vertex(plural, namespace, &name), node.into())).collect()
+}
+
+fn edges_of_volume(volume: &Value) -> Vec<Edge> {
+    let Some(claim) = volume["spec"].get("claimRef") else { return Vec::new() };
+    let home = text(claim, "namespace");
+    let claim = vertex("persistentvolumeclaims", home, text(claim, "name"));
+    references::secrets_of_volume(&volume["spec"])
+        .map(|(namespace, name)| vertex("secrets", if namespace.is_empty() { home } else { namespace }, name))
+        .chain([vertex("persistentvolumes", "", text(&volume["metadata"], "name"))])
+        .map(|object| (object, claim.clone()))
+        .collect()
+}

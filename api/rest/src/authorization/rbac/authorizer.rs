@@ -1,0 +1,79 @@
+//! The RBAC authorizer.
+
+use std::sync::LazyLock;
+
+use super::default_policy;
+use super::policy::{Policy, RoleRef};
+use super::rule::Rule;
+use crate::Identity;
+use crate::authorization::attributes::{Attributes, Decision};
+
+static DEFAULTS: LazyLock<Policy> = LazyLock::new(|| {
+    let mut policy = Policy::default();
+    default_policy::objects().iter().for_each(|object| policy.insert(object));
+    policy
+});
+
+/// The policy in force.
+#[derive(Clone, Copy)]
+pub(crate) struct Rbac<'a> {
+    stored: &'a Policy,
+    /// The default policy while it is not stored: in a rolling upgrade the leader may be a build that does not write it.
+    defaults: Option<&'a Policy>,
+}
+
+impl<'a> Rbac<'a> {
+    pub(crate) fn new(stored: &'a Policy) -> Self {
+        Self { stored, defaults: (!stored.has_defaults).then(|| &*DEFAULTS) }
+    }
+
+    /// A number that changes whenever the policy does.
+    pub(crate) fn generation(self) -> u64 {
+        self.stored.generation
+    }
+
+    /// The rules of the role that a binding in a namespace refers to.
+    pub(crate) fn role(self, namespace: &str, role: &RoleRef) -> Option<&'a [Rule]> {
+        self.stored.role(namespace, role).or_else(|| self.defaults?.role(namespace, role))
+    }
+
+    pub(crate) fn decide(self, identity: &'a Identity, attributes: Attributes<'a>) -> Decision {
+        let mut missing = Vec::new();
+        for (role, reason) in self.grants(identity, attributes.namespace) {
+            match self.role(attributes.namespace, role) {
+                Some(rules) if rules.iter().any(|rule| rule.allows(&attributes)) => return Decision::allow(reason),
+                Some(_) => {}
+                None => missing.push(role),
+            }
+        }
+        Decision::no_opinion(not_found(&missing).map(|why| format!("RBAC: {why}")).unwrap_or_default())
+    }
+
+    /// All rules of a user in a namespace, and a message about bound roles that do not exist.
+    pub(crate) fn rules_of(self, identity: &'a Identity, namespace: &'a str) -> (Vec<Rule>, Option<String>) {
+        let (mut all, mut missing) = (Vec::new(), Vec::new());
+        for (role, _) in self.grants(identity, namespace) {
+            match self.role(namespace, role) {
+                Some(rules) => all.extend_from_slice(rules),
+                None => missing.push(role),
+            }
+        }
+        (all, not_found(&missing))
+    }
+
+    fn grants(self, identity: &'a Identity, namespace: &'a str) -> impl Iterator<Item = (&'a RoleRef, &'a str)> {
+        std::iter::once(self.stored).chain(self.defaults).flat_map(|policy| policy.grants(identity, namespace))
+    }
+}
+
+fn not_found(roles: &[&RoleRef]) -> Option<String> {
+    let message = |role: &&RoleRef| {
+        let kind = if role.is_cluster_wide { "clusterrole" } else { "role" };
+        format!("{kind}.rbac.authorization.k8s.io {:?} not found", role.name)
+    };
+    match roles {
+        [] => None,
+        [role] => Some(message(role)),
+        _ => Some(format!("[{}]", roles.iter().map(message).collect::<Vec<_>>().join(", "))),
+    }
+}

@@ -1,0 +1,164 @@
+//! The index of roles and bindings: by namespace, then by subject, so that a request meets only the bindings of its user.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use api_kinds::path::{items, text};
+use raft_state::Entry;
+use serde_json::Value;
+
+use super::rule::Rule;
+use crate::Identity;
+use crate::storage::lazy_index::Index;
+
+/// The role that a binding refers to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RoleRef {
+    pub(crate) is_cluster_wide: bool,
+    pub(crate) name: Box<str>,
+}
+
+impl RoleRef {
+    pub(crate) fn of(binding: &Value) -> Self {
+        let role = &binding["roleRef"];
+        Self { is_cluster_wide: text(role, "kind") == "ClusterRole", name: text(role, "name").into() }
+    }
+}
+
+/// The roles of a subject, each with the descriptions of the bindings that give it.
+type Grants = BTreeMap<RoleRef, BTreeSet<Box<str>>>;
+
+/// The roles and bindings of a namespace, or of the cluster.
+#[derive(Default)]
+struct Scope {
+    roles: HashMap<Box<str>, Vec<Rule>>,
+    /// ServiceAccounts too, by their user name.
+    users: HashMap<Box<str>, Grants>,
+    groups: HashMap<Box<str>, Grants>,
+}
+
+/// Roles and bindings.
+#[derive(Default)]
+pub(crate) struct Policy {
+    cluster: Scope,
+    namespaces: HashMap<Box<str>, Scope>,
+    /// The number of changes so far.
+    pub(super) generation: u64,
+    /// Whether the default policy is among them.
+    pub(super) has_defaults: bool,
+}
+
+/// The ClusterRole that is written last of the default policy.
+pub(crate) const LAST_DEFAULT: &str = "cluster-admin";
+/// The label of the objects of the default policy.
+pub(super) const DEFAULT_LABEL: &str = "kubernetes.io/bootstrapping";
+
+impl Policy {
+    pub(super) fn insert(&mut self, object: &Value) {
+        let metadata = &object["metadata"];
+        let (namespace, name) = (text(metadata, "namespace"), text(metadata, "name"));
+        let scope = self.scope_mut(namespace);
+        if object["roleRef"].is_null() {
+            scope.roles.insert(name.into(), Rule::all_of(object));
+            self.has_defaults |=
+                (namespace, name) == ("", LAST_DEFAULT) && metadata["labels"][DEFAULT_LABEL].is_string();
+            return;
+        }
+        for subject in subjects(object) {
+            let of_kind = if subject.is_group { &mut scope.groups } else { &mut scope.users };
+            of_kind.entry(subject.name).or_default().entry(RoleRef::of(object)).or_default().insert(subject.reason);
+        }
+    }
+
+    fn remove(&mut self, object: &Value) {
+        let namespace = text(&object["metadata"], "namespace");
+        let scope = self.scope_mut(namespace);
+        if object["roleRef"].is_null() {
+            scope.roles.remove(text(&object["metadata"], "name"));
+        }
+        let role = RoleRef::of(object);
+        for subject in subjects(object) {
+            let of_kind = if subject.is_group { &mut scope.groups } else { &mut scope.users };
+            let Some(grants) = of_kind.get_mut(&subject.name) else { continue };
+            if grants.get_mut(&role).is_some_and(|reasons| reasons.remove(&subject.reason) && reasons.is_empty()) {
+                grants.remove(&role);
+            }
+            if grants.is_empty() {
+                of_kind.remove(&subject.name);
+            }
+        }
+        if scope.roles.is_empty() && scope.users.is_empty() && scope.groups.is_empty() {
+            self.namespaces.remove(namespace);
+        }
+    }
+
+    fn scope_mut(&mut self, namespace: &str) -> &mut Scope {
+        if namespace.is_empty() { &mut self.cluster } else { self.namespaces.entry(namespace.into()).or_default() }
+    }
+
+    /// The rules of the role that a binding in a namespace refers to.
+    pub(super) fn role(&self, namespace: &str, role: &RoleRef) -> Option<&[Rule]> {
+        let scope = if role.is_cluster_wide { &self.cluster } else { self.namespaces.get(namespace)? };
+        scope.roles.get(&role.name).map(Vec::as_slice)
+    }
+
+    /// The roles that a user has in a namespace, each with the description of a binding.
+    pub(super) fn grants<'a>(
+        &'a self,
+        identity: &'a Identity,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = (&'a RoleRef, &'a str)> {
+        let of_scope = move |scope: &'a Scope| {
+            let of_groups = identity.all_groups().filter_map(|group| scope.groups.get(group));
+            scope.users.get(identity.user.as_str()).into_iter().chain(of_groups).flatten()
+        };
+        let scopes = std::iter::once(&self.cluster).chain(self.namespaces.get(namespace));
+        scopes.flat_map(of_scope).filter_map(|(role, reasons)| Some((role, &**reasons.first()?)))
+    }
+}
+
+impl Index for Policy {
+    const PREFIXES: &'static [&'static str] = &[
+        "/registry/rbac.authorization.k8s.io/clusterroles/",
+        "/registry/rbac.authorization.k8s.io/clusterrolebindings/",
+        "/registry/rbac.authorization.k8s.io/roles/",
+        "/registry/rbac.authorization.k8s.io/rolebindings/",
+    ];
+
+    fn apply(&mut self, _prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
+        let decode = |entry: &Entry| serde_json::from_slice::<Value>(&entry.value).ok();
+        self.generation += 1;
+        if let Some(old) = old.and_then(decode) {
+            self.remove(&old);
+        }
+        if let Some(new) = new.and_then(decode) {
+            self.insert(&new);
+        }
+    }
+}
+
+/// A subject of a binding.
+struct Subject {
+    is_group: bool,
+    name: Box<str>,
+    /// Why it is allowed what the role allows.
+    reason: Box<str>,
+}
+
+fn subjects(binding: &Value) -> impl Iterator<Item = Subject> {
+    let (namespace, name) = (text(&binding["metadata"], "namespace"), text(&binding["metadata"], "name"));
+    let by = match namespace {
+        "" => format!("ClusterRoleBinding {name:?}"),
+        _ => format!("RoleBinding \"{name}/{namespace}\""),
+    };
+    let (role_kind, role) = (text(&binding["roleRef"], "kind"), text(&binding["roleRef"], "name"));
+    items(binding, "subjects").iter().map(move |subject| {
+        let (kind, name) = (text(subject, "kind"), text(subject, "name"));
+        let home = Some(text(subject, "namespace")).filter(|own| !own.is_empty()).unwrap_or(namespace);
+        let (name, shown) = match kind {
+            "ServiceAccount" => (format!("system:serviceaccount:{home}:{name}"), format!("{name}/{home}")),
+            _ => (name.to_owned(), name.to_owned()),
+        };
+        let reason = format!("RBAC: allowed by {by} of {role_kind} {role:?} to {kind} {shown:?}");
+        Subject { is_group: kind == "Group", name: name.into(), reason: reason.into() }
+    })
+}

@@ -1,0 +1,143 @@
+//! Policy rules: what one allows, and whether some rules cover others.
+
+use std::fmt;
+
+use api_kinds::path::items;
+use serde_json::{Value, json};
+
+use crate::authorization::attributes::Attributes;
+
+type Names = Box<[Box<str>]>;
+
+/// `rbac/v1 PolicyRule`
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rule {
+    verbs: Names,
+    groups: Names,
+    resources: Names,
+    names: Names,
+    paths: Names,
+}
+
+impl Rule {
+    /// The rules of a Role or ClusterRole.
+    pub(crate) fn all_of(role: &Value) -> Vec<Self> {
+        let read = |rule| {
+            let list = |field| items(rule, field).iter().filter_map(Value::as_str).map(Box::from).collect();
+            Self {
+                verbs: list("verbs"),
+                groups: list("apiGroups"),
+                resources: list("resources"),
+                names: list("resourceNames"),
+                paths: list("nonResourceURLs"),
+            }
+        };
+        items(role, "rules").iter().map(read).collect()
+    }
+
+    /// The rules that allow everything.
+    pub(crate) fn everything() -> [Self; 2] {
+        [
+            Self { verbs: one("*"), groups: one("*"), resources: one("*"), ..Self::default() },
+            Self { verbs: one("*"), paths: one("*"), ..Self::default() },
+        ]
+    }
+
+    pub(crate) fn allows(&self, a: &Attributes<'_>) -> bool {
+        let has = |list: &Names, wanted: &str| list.iter().any(|item| &**item == wanted || &**item == "*");
+        if !a.is_resource() {
+            return has(&self.verbs, a.verb) && self.paths.iter().any(|pattern| path_matches(pattern, a.path));
+        }
+        let is_resource = |pattern: &str| {
+            pattern == "*"
+                || a.is_named_by(pattern)
+                || (!a.subresource.is_empty() && pattern.strip_prefix("*/") == Some(a.subresource))
+        };
+        has(&self.groups, a.group)
+            && has(&self.verbs, a.verb)
+            && self.resources.iter().any(|pattern| is_resource(pattern))
+            && (self.names.is_empty() || self.names.iter().any(|name| &**name == a.name))
+    }
+
+    pub(crate) fn is_about_resources(&self) -> bool {
+        self.paths.is_empty()
+    }
+
+    /// A bound on how many single permissions it stands for.
+    pub(crate) fn permissions(&self) -> usize {
+        let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths];
+        lists.iter().map(|list| list.len().max(1)).fold(1, usize::saturating_mul)
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let mut rule = json!({});
+        let fields = ["verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs"];
+        let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths];
+        for (field, list) in fields.into_iter().zip(lists).filter(|(_, list)| !list.is_empty()) {
+            rule[field] = list.iter().map(|item| Value::from(&**item)).collect();
+        }
+        rule
+    }
+
+    /// Rules without verbs, one for each path, and for each combination of group, resource and name.
+    fn targets(&self) -> Vec<Self> {
+        let mut targets: Vec<Self> =
+            self.paths.iter().map(|path| Self { paths: one(path), ..Self::default() }).collect();
+        for group in &self.groups {
+            for resource in &self.resources {
+                let all = Self { groups: one(group), resources: one(resource), ..Self::default() };
+                targets.extend(self.names.iter().map(|name| Self { names: one(name), ..all.clone() }));
+                targets.extend(self.names.is_empty().then_some(all));
+            }
+        }
+        targets
+    }
+
+    /// Whether it allows a verb on all of a target. A wildcard in the target is covered by a wildcard only.
+    fn covers(&self, verb: &str, target: &Self) -> bool {
+        let [group, resource, name, path] = [&target.groups, &target.resources, &target.names, &target.paths]
+            .map(|list| list.first().map_or("", |item| &**item));
+        let (plural, subresource) = resource.split_once('/').unwrap_or((resource, ""));
+        (self.names.is_empty() || !target.names.is_empty())
+            && self.allows(&Attributes { verb, group, plural, subresource, name, path, ..Attributes::default() })
+    }
+}
+
+/// Whether a path is the pattern, or begins with what precedes its final `*`.
+pub(crate) fn path_matches(pattern: &str, path: &str) -> bool {
+    pattern == path || (pattern.ends_with('*') && path.starts_with(pattern.trim_end_matches('*')))
+}
+
+/// What `wanted` allows and `held` does not.
+pub(crate) fn uncovered(held: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
+    let mut missing = Vec::new();
+    for rule in wanted.iter().filter(|rule| !held.contains(rule)) {
+        for target in rule.targets() {
+            let lacking = rule.verbs.iter().filter(|verb| !held.iter().any(|held| held.covers(verb, &target)));
+            let verbs: Names = lacking.cloned().collect();
+            if !verbs.is_empty() {
+                missing.push(Rule { verbs, ..target });
+            }
+        }
+    }
+    missing
+}
+
+fn one(name: &str) -> Names {
+    Box::new([name.into()])
+}
+
+/// `["a" "b"]`, as Go prints a list in Kubernetes' messages.
+pub(crate) fn go_list(items: impl Iterator<Item = impl fmt::Debug>) -> String {
+    format!("[{}]", items.map(|item| format!("{item:?}")).collect::<Vec<_>>().join(" "))
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields = ["APIGroups", "Resources", "NonResourceURLs", "ResourceNames", "Verbs"];
+        let lists = [&self.groups, &self.resources, &self.paths, &self.names, &self.verbs];
+        let given = fields.into_iter().zip(lists).filter(|(_, list)| !list.is_empty());
+        let shown: Vec<String> = given.map(|(field, list)| format!("{field}:{}", go_list(list.iter()))).collect();
+        write!(f, "{{{}}}", shown.join(", "))
+    }
+}

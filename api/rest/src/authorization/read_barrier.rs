@@ -1,0 +1,71 @@
+//! The read barrier of a request: rights and credentials are looked up in a state that holds every write acknowledged
+//! before the request began. So the removal of a right takes effect on all masters at once.
+//!
+//! A request passes it at most once, and concurrent requests share one read index.
+
+use std::time::{Duration, Instant};
+
+use raft_state::store::{ReadError, ReadLevel};
+
+use crate::Api;
+
+/// How old a confirmation may be for [`Freshness::Recent`]: with the time of the request, less than a second.
+const RECENT: Duration = Duration::from_millis(500);
+/// How long [`Freshness::BestEffort`] waits: longer than an election takes.
+const BEST_EFFORT_LIMIT: Duration = Duration::from_secs(1);
+
+/// How current the state must be by which a request is let in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    Linearizable,
+    /// For reads that accept stale data.
+    Recent,
+    /// Linearizable while there is a quorum: discovery and metrics are needed most when there is none.
+    BestEffort,
+}
+
+/// The barrier of one request.
+#[derive(Debug)]
+pub(crate) struct ReadBarrier {
+    freshness: Freshness,
+    pub(crate) deadline: Instant,
+    outcome: Option<Result<(), ReadError>>,
+}
+
+impl ReadBarrier {
+    pub(crate) fn new(freshness: Freshness, deadline: Instant) -> Self {
+        Self { freshness, deadline, outcome: None }
+    }
+
+    /// Waits until this member's state is current enough to allow the request.
+    pub(crate) async fn before_allowing(&mut self, api: &Api) -> Result<(), ReadError> {
+        let is_recent = || api.authorization.confirmed_at.lock().is_some_and(|at| at.elapsed() < RECENT);
+        match self.freshness {
+            Freshness::Recent if is_recent() => Ok(()),
+            Freshness::BestEffort => self.before_refusing(api).await.or(Ok(())),
+            _ => self.before_refusing(api).await,
+        }
+    }
+
+    /// Waits until this member's state is current enough to refuse the request: what is missing may have just been made.
+    pub(crate) async fn before_refusing(&mut self, api: &Api) -> Result<(), ReadError> {
+        if let Some(outcome) = &self.outcome {
+            return outcome.clone();
+        }
+        let begun = Instant::now();
+        let deadline = match self.freshness {
+            Freshness::BestEffort => self.deadline.min(begun + BEST_EFFORT_LIMIT),
+            _ => self.deadline,
+        };
+        let outcome = api.store.read(ReadLevel::Linearizable, deadline).await.map(drop);
+        if outcome.is_ok() {
+            *api.authorization.confirmed_at.lock() = Some(begun);
+        }
+        self.outcome.insert(outcome).clone()
+    }
+
+    /// Whether a quorum has confirmed this member's state since the request began.
+    pub(crate) fn is_passed(&self) -> bool {
+        matches!(self.outcome, Some(Ok(())))
+    }
+}

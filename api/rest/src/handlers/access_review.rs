@@ -1,0 +1,141 @@
+//! The reviews of `authorization.k8s.io`: may a user do this, and what may a user do.
+
+use api_kinds::findings::Findings;
+use api_kinds::path::{Path, has, items, text};
+use api_kinds::selector;
+use serde_json::{Value, json};
+
+use crate::authorization::rbac::rule::Rule;
+use crate::authorization::read_barrier::ReadBarrier;
+use crate::authorization::{self, Attributes, Decision};
+use crate::request::Resource;
+use crate::{Api, Identity, Status};
+
+/// The status of a SubjectAccessReview, LocalSubjectAccessReview or SelfSubjectAccessReview.
+pub(super) async fn access(
+    api: &Api,
+    sender: &Identity,
+    resource: &Resource<'_>,
+    spec: &Value,
+    barrier: &mut ReadBarrier,
+) -> Result<Value, Status> {
+    validate(resource, spec)?;
+    let identity = if resource.plural == "selfsubjectaccessreviews" { sender } else { &subject(spec) };
+    let wanted = &spec["resourceAttributes"];
+    let (fields, labels) = (field_selector(&wanted["fieldSelector"]), label_selector(&wanted["labelSelector"]));
+    let attributes = match spec.get("nonResourceAttributes").filter(|wanted| wanted.is_object()) {
+        Some(wanted) => {
+            let path = Some(text(wanted, "path")).filter(|path| !path.is_empty()).unwrap_or("/");
+            Attributes { verb: text(wanted, "verb"), path, ..Attributes::default() }
+        }
+        None => Attributes {
+            verb: text(wanted, "verb"),
+            group: text(wanted, "group"),
+            version: text(wanted, "version"),
+            plural: text(wanted, "resource"),
+            subresource: text(wanted, "subresource"),
+            namespace: text(wanted, "namespace"),
+            name: text(wanted, "name"),
+            field_selector: &fields,
+            label_selector: &labels,
+            path: "",
+        },
+    };
+    let Decision { allowed, denied, reason } =
+        authorization::authorize_request(api, identity, attributes, barrier).await?;
+    let mut status = json!({"allowed": allowed});
+    if denied {
+        status["denied"] = true.into();
+    }
+    if !reason.is_empty() {
+        status["reason"] = reason.into();
+    }
+    Ok(status)
+}
+
+/// The status of a SelfSubjectRulesReview.
+pub(super) fn rules(api: &Api, identity: &Identity, spec: &Value) -> Result<Value, Status> {
+    let namespace = text(spec, "namespace");
+    if namespace.is_empty() {
+        return Err(Status::bad_request("no namespace on request"));
+    }
+    let (rules, missing) = authorization::with_policy(api, |rbac| rbac.rules_of(identity, namespace));
+    let listed = |about_resources| -> Value {
+        rules.iter().filter(|rule| rule.is_about_resources() == about_resources).map(Rule::to_json).collect()
+    };
+    let unlisted =
+        identity.node().map(|_| "node").or(api.config.access.authorization_webhook.as_ref().map(|_| "webhook"));
+    let mut status =
+        json!({"resourceRules": listed(true), "nonResourceRules": listed(false), "incomplete": unlisted.is_some()});
+    if let Some(error) =
+        unlisted.map(|name| format!("{name} authorizer does not support user rule resolution")).or(missing)
+    {
+        status["evaluationError"] = error.into();
+    }
+    Ok(status)
+}
+
+fn validate(resource: &Resource<'_>, spec: &Value) -> Result<(), Status> {
+    let (mut findings, at) = (Findings::default(), Path::root("spec"));
+    let (wanted, is_of_path) = (&spec["resourceAttributes"], spec["nonResourceAttributes"].is_object());
+    if wanted.is_object() == is_of_path {
+        findings.invalid(
+            at,
+            &Value::Null,
+            "exactly one of nonResourceAttributes or resourceAttributes must be specified",
+        );
+    }
+    if resource.plural != "selfsubjectaccessreviews"
+        && text(spec, "user").is_empty()
+        && items(spec, "groups").is_empty()
+    {
+        findings.invalid(at.field("user"), "", "at least one of user or group must be specified");
+    }
+    let at_wanted = at.field("resourceAttributes");
+    if resource.plural == "localsubjectaccessreviews" {
+        if is_of_path {
+            let given = &spec["nonResourceAttributes"];
+            findings.invalid(at.field("nonResourceAttributes"), given, "disallowed on this kind of request");
+        } else if text(wanted, "namespace") != resource.namespace {
+            findings.invalid(at_wanted.field("namespace"), text(wanted, "namespace"), "must match metadata.namespace");
+        }
+    }
+    for field in ["fieldSelector", "labelSelector"] {
+        let raw = text(&wanted[field], "rawSelector");
+        if !raw.is_empty() && has(&wanted[field], "requirements") {
+            let why = "may not specified at the same time as requirements";
+            findings.invalid(at_wanted.field(field).field("rawSelector"), raw, why);
+        }
+    }
+    if findings.is_empty() { Ok(()) } else { Err(Status::invalid_virtual(resource.group, "", "", &findings.done())) }
+}
+
+/// The user that a review asks about, in the groups that it names and no others.
+fn subject(spec: &Value) -> Identity {
+    Identity { has_all_groups: true, ..Identity::described_by(text(spec, "user"), spec) }
+}
+
+/// A requirement that the text form cannot express is left out, which asks for more and so is safe.
+fn field_selector(selector: &Value) -> String {
+    let term = |requirement: &Value| {
+        let [value] = items(requirement, "values") else { return None };
+        let (key, value) = (text(requirement, "key"), value.as_str()?);
+        let is_plain = [key, value].iter().all(|part| !part.contains([',', '=', '!', '\\']));
+        match text(requirement, "operator") {
+            "In" if is_plain => Some(format!("{key}={value}")),
+            "NotIn" if is_plain => Some(format!("{key}!={value}")),
+            _ => None,
+        }
+    };
+    match items(selector, "requirements") {
+        [] => text(selector, "rawSelector").to_owned(),
+        requirements => requirements.iter().filter_map(term).collect::<Vec<_>>().join(","),
+    }
+}
+
+fn label_selector(wanted: &Value) -> String {
+    match items(wanted, "requirements") {
+        [] => text(wanted, "rawSelector").to_owned(),
+        _ => selector::format(&json!({"matchExpressions": wanted["requirements"]})),
+    }
+}

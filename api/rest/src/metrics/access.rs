@@ -1,0 +1,63 @@
+//! Metrics of authentication, authorization and auditing.
+
+use std::fmt::Display;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::registry::Registry;
+
+type Counters = Family<[(&'static str, &'static str); 1], Counter>;
+
+#[derive(Debug)]
+pub(crate) struct AccessMetrics {
+    authentications: Counters,
+    authorizations: Counters,
+    audit_errors: Counters,
+    /// Members of the families above, failure and success, so that a request looks nothing up.
+    authenticated: [Counter; 2],
+    authorized: [Counter; 2],
+    pub(crate) audit_events: Counter,
+}
+
+impl Default for AccessMetrics {
+    fn default() -> Self {
+        let [authentications, authorizations, audit_errors] = <[Counters; 3]>::default();
+        let authenticated =
+            ["failure", "success"].map(|result| authentications.get_or_create_owned(&[("result", result)]));
+        let authorized =
+            ["no-opinion", "allowed"].map(|result| authorizations.get_or_create_owned(&[("result", result)]));
+        Self {
+            authentications,
+            authorizations,
+            audit_errors,
+            authenticated,
+            authorized,
+            audit_events: Counter::default(),
+        }
+    }
+}
+
+impl AccessMetrics {
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register("authentication_attempts", "Authentications by result", self.authentications.clone());
+        registry.register("authorization_attempts", "Authorizations by result", self.authorizations.clone());
+        registry.register("apiserver_audit_event", "Audit events made", self.audit_events.clone());
+        registry.register("apiserver_audit_error", "Audit events that a backend lost", self.audit_errors.clone());
+    }
+
+    pub(crate) fn authentication(&self, succeeded: bool) {
+        self.authenticated[usize::from(succeeded)].inc();
+    }
+
+    pub(crate) fn authorization(&self, allowed: bool) {
+        self.authorized[usize::from(allowed)].inc();
+    }
+
+    /// Counts lost events, and logs each time that their number has doubled.
+    pub(crate) fn audit_events_lost(&self, backend: &'static str, count: u64, error: &dyn Display) {
+        let before = self.audit_errors.get_or_create(&[("plugin", backend)]).inc_by(count);
+        if before.checked_ilog2() != (before + count).checked_ilog2() {
+            tracing::warn!(backend, lost = before + count, %error, "audit events are lost");
+        }
+    }
+}

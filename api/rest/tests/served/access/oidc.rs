@@ -1,0 +1,98 @@
+//! ID tokens of an issuer that is served in process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_rest::access::AuthenticationConfiguration;
+use api_rest::outbound::InProcess;
+use axum::{Json, Router};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use parking_lot::Mutex;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
+use serde_json::{Value, json};
+
+use super::server;
+
+const CONFIGURATION: &str = r#"
+apiVersion: apiserver.config.k8s.io/v1
+kind: AuthenticationConfiguration
+jwt:
+- issuer: {url: "https://idp.test", audiences: [cluster]}
+  claimValidationRules: [{claim: hd, requiredValue: a}, {expression: "!has(claims.banned)"}]
+  claimMappings:
+    username: {claim: email, prefix: "idp:"}
+    groups: {expression: "claims.roles.split(',')"}
+    extra: [{key: a.test/hd, valueExpression: claims.hd}]
+  userValidationRules: [{expression: "user.groups.all(g, !g.startsWith('system:'))"}]"#;
+
+fn key() -> EcdsaKeyPair {
+    let random = SystemRandom::new();
+    EcdsaKeyPair::from_pkcs8(&ES256, EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap().as_ref(), &random).unwrap()
+}
+
+/// The discovery document and the key set in one.
+fn documents(key: &EcdsaKeyPair) -> Value {
+    let (x, y) = key.public_key().as_ref()[1..].split_at(32);
+    let key = json!({"kty": "EC", "x": BASE64.encode(x), "y": BASE64.encode(y)});
+    json!({"issuer": "https://idp.test", "jwks_uri": "https://idp.test/keys", "keys": [key]})
+}
+
+fn token(key: &EcdsaKeyPair, algorithm: &str, claims: &Value) -> String {
+    let message = [&json!({"alg": algorithm}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
+    format!("{message}.{}", BASE64.encode(key.sign(&SystemRandom::new(), message.as_bytes()).unwrap()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_token_is_checked_and_mapped_to_a_user() {
+    let (old, new) = (key(), key());
+    let published = Arc::new(Mutex::new(documents(&old)));
+    let served = published.clone();
+    let issuer = Router::new().fallback(move || std::future::ready(Json(served.lock().clone())));
+    let first = server(|access| access.authentication = Arc::new(CONFIGURATION.parse().unwrap())).await;
+    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
+    let user = async |key, algorithm, claims: &Value| server.whoami(&token(key, algorithm, claims)).await;
+
+    let claims =
+        json!({"iss": "https://idp.test", "aud": "cluster", "exp": 1e11, "hd": "a", "email": "e", "roles": "x,y"});
+    let expected =
+        json!({"username": "idp:e", "groups": ["x", "y", "system:authenticated"], "extra": {"a.test/hd": ["a"]}});
+    assert_eq!(user(&old, "ES256", &claims).await, expected);
+    for (claim, value) in [
+        ("iss", json!("https://other.test")),
+        ("aud", json!(["other"])),
+        ("exp", json!(1)),
+        ("exp", Value::Null),
+        ("nbf", json!(1e11)),
+        ("hd", json!("b")),
+        ("banned", json!(true)),
+        ("email", json!("")),
+        ("email_verified", json!(false)),
+        ("roles", json!("system:masters")),
+    ] {
+        let mut claims = claims.clone();
+        claims[claim] = value;
+        assert_eq!(user(&old, "ES256", &claims).await, Value::Null, "{claims}");
+    }
+    assert_eq!(user(&old, "none", &claims).await, Value::Null);
+
+    *published.lock() = documents(&new);
+    assert_eq!(user(&new, "ES256", &claims).await, Value::Null, "keys are not fetched for every unknown signature");
+    tokio::time::advance(Duration::from_secs(10)).await;
+    assert_eq!([user(&new, "ES256", &claims).await, user(&old, "ES256", &claims).await], [expected, Value::Null]);
+}
+
+#[test]
+fn a_mistake_in_the_configuration_is_named() {
+    for (right, wrong, expected) in [
+        ("https:", "http:", "jwt[0].issuer"),
+        ("[cluster]", "[]", "jwt[0].issuer.audiences"),
+        (r#", prefix: "idp:""#, "", "prefix is required"),
+        ("a.test/", "authentication.kubernetes.io/", "jwt[0].claimMappings.extra"),
+        ("claims.hd", "token.hd", "undeclared reference"),
+    ] {
+        let error = CONFIGURATION.replace(right, wrong).parse::<AuthenticationConfiguration>().err().unwrap();
+        assert!(error.contains(expected), "{error}");
+    }
+}
