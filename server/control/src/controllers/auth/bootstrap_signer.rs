@@ -1,0 +1,62 @@
+//! The bootstrap signer: signs the kubeconfig in `kube-public/cluster-info` with each bootstrap token, so that a joining node
+//! can trust it.
+
+use api_kinds::core::config_map::CONFIG_MAP;
+use api_kinds::path::entries;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::hmac;
+use serde_json::{Value, json};
+
+use super::bootstrap_token::{BootstrapToken, PREFIX};
+use crate::intent::merge_patch;
+use crate::view::id_of;
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
+
+pub(crate) static CONTROLLER: Controller =
+    Controller { at_start: |_| vec![cluster_info()], ..Controller::new("bootstrap-signer", wakes, reconcile) };
+
+const NAME: &str = "cluster-info";
+/// The token's id follows it in the key of a signature.
+const SIGNATURE: &str = "jws-kubeconfig-";
+
+fn cluster_info() -> Key {
+    Key::new("kube-public", NAME)
+}
+
+fn wakes(_: &View, change: &Change) -> Vec<Key> {
+    let matters = BootstrapToken::is_changed_by(change) || (change.is(&CONFIG_MAP) && change.key.name == NAME);
+    matters.then(cluster_info).into_iter().collect()
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    Plan::of(intent(view, key, now))
+}
+
+fn intent(view: &View, key: &Key, now: &Now) -> Option<Intent> {
+    let map = view.read_object(&CONFIG_MAP, key)?;
+    let kubeconfig = map["data"]["kubeconfig"].as_str()?;
+    let sign = |key: &Key| {
+        let token = BootstrapToken::read(view, key)?;
+        let (id, secret) = (token.get("token-id")?, token.get("token-secret")?);
+        let signs = key.name.strip_prefix(PREFIX)? == id
+            && token.get("usage-bootstrap-signing")? == "true"
+            && token.expires_at_us().is_none_or(|at_us| at_us > now.wall_us);
+        signs.then(|| (format!("{SIGNATURE}{id}"), detached_signature(&id, &secret, kubeconfig)))
+    };
+    let wanted: Value = BootstrapToken::keys(view).iter().filter_map(sign).collect();
+    let held: Value = entries(&map, "data")
+        .filter(|(name, _)| name.starts_with(SIGNATURE))
+        .map(|(name, value)| (name, value.clone()))
+        .collect();
+    let data = merge_patch(&held, &wanted)?;
+    Some(Intent::patch(&CONFIG_MAP, &*view.look_up(id_of(&CONFIG_MAP), key)?, json!({"data": data})))
+}
+
+/// A JSON Web Signature without its payload (RFC 7515, appendix F).
+fn detached_signature(id: &str, secret: &str, payload: &str) -> String {
+    let header = URL_SAFE_NO_PAD.encode(json!({"alg": "HS256", "kid": id}).to_string());
+    let message = format!("{header}.{}", URL_SAFE_NO_PAD.encode(payload));
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), message.as_bytes());
+    format!("{header}..{}", URL_SAFE_NO_PAD.encode(tag))
+}

@@ -1,0 +1,40 @@
+//! The Secrets that hold bootstrap tokens.
+
+use api_kinds::core::secret::SECRET;
+use api_kinds::path::text;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::{Change, Key, View};
+
+const NAMESPACE: &str = "kube-system";
+/// The token's id follows it in the name of its Secret.
+pub(super) const PREFIX: &str = "bootstrap-token-";
+
+pub(super) struct BootstrapToken(Value);
+
+impl BootstrapToken {
+    pub(super) fn keys(view: &View) -> Vec<Key> {
+        view.entries(&SECRET, NAMESPACE).map(|(key, _)| key).filter(|key| key.name.starts_with(PREFIX)).collect()
+    }
+
+    pub(super) fn is_changed_by(change: &Change) -> bool {
+        change.is(&SECRET) && change.key.namespace == NAMESPACE && change.key.name.starts_with(PREFIX)
+    }
+
+    pub(super) fn read(view: &View, key: &Key) -> Option<Self> {
+        view.read_object(&SECRET, key).filter(|secret| secret["type"] == "bootstrap.kubernetes.io/token").map(Self)
+    }
+
+    /// A value of its data, unless that is empty.
+    pub(super) fn get(&self, field: &str) -> Option<String> {
+        let bytes = STANDARD.decode(text(&self.0["data"], field)).ok().filter(|bytes| !bytes.is_empty())?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// A time that cannot be read has passed.
+    pub(super) fn expires_at_us(&self) -> Option<i64> {
+        Some(api_kinds::time::parse(&self.get("expiration")?).unwrap_or(0))
+    }
+}

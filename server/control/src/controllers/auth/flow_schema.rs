@@ -1,0 +1,37 @@
+//! The condition `Dangling` of a FlowSchema: whether its priority level is missing.
+
+use api_kinds::flow_control::flow_schema::FLOW_SCHEMA;
+use api_kinds::flow_control::priority_level::PRIORITY_LEVEL_CONFIGURATION;
+use api_kinds::path::text;
+use serde_json::json;
+
+use crate::objects::conditions;
+use crate::view::id_of;
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
+
+pub(crate) static CONTROLLER: Controller =
+    Controller { at_start: all, ..Controller::new("api-priority-and-fairness-config-consumer-v1", wakes, reconcile) };
+
+fn all(view: &View) -> Vec<Key> {
+    view.entries(&FLOW_SCHEMA, "").map(|(key, _)| key).collect()
+}
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    if change.is(&PRIORITY_LEVEL_CONFIGURATION) { all(view) } else { change.key_if(&FLOW_SCHEMA) }
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some((schema, meta)) = view.read_object(&FLOW_SCHEMA, key).zip(view.look_up(id_of(&FLOW_SCHEMA), key)) else {
+        return Plan::default();
+    };
+    let level = text(&schema["spec"]["priorityLevelConfiguration"], "name");
+    let (status, reason, finding) = match view.look_up(id_of(&PRIORITY_LEVEL_CONFIGURATION), &Key::new("", level)) {
+        Some(_) => ("False", "Found", "and it exists"),
+        None => ("True", "NotFound", "but there is no such object"),
+    };
+    let message = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?} {finding}");
+    let condition = json!({"type": "Dangling", "status": status, "reason": reason, "message": message});
+    let wanted = conditions::with(&schema, condition, now.wall_us);
+    let patch = || Intent::patch_status(&FLOW_SCHEMA, &meta, json!({"status": {"conditions": wanted}}));
+    Plan::of((wanted != conditions::of(&schema)).then(patch))
+}

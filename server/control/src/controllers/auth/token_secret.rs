@@ -1,0 +1,64 @@
+//! Token Secrets: one of the type `kubernetes.io/service-account-token` gets a token of its account, and ends with that.
+
+use api_kinds::core::secret::SECRET;
+use api_kinds::core::service_account::SERVICE_ACCOUNT;
+use api_kinds::path::text;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use memchr::memmem::Finder;
+use serde_json::json;
+
+use crate::view::id_of;
+use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller = Controller {
+    at_start: |view| candidates(view, ""),
+    ..Controller::new("serviceaccount-token-controller", wakes, reconcile)
+};
+
+const TYPE: &str = "kubernetes.io/service-account-token";
+const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
+const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    if change.is(&SERVICE_ACCOUNT) && change.new.is_none() {
+        candidates(view, &change.key.namespace)
+    } else {
+        change.key_if(&SECRET)
+    }
+}
+
+/// The Secrets that may be of the type, found without parsing the others.
+fn candidates(view: &View, namespace: &str) -> Vec<Key> {
+    let finder = Finder::new(TYPE);
+    view.entries(&SECRET, namespace).filter_map(|(key, entry)| finder.find(&entry.value).map(|_| key)).collect()
+}
+
+fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
+    Plan::of(intent(view, key))
+}
+
+fn intent(view: &View, key: &Key) -> Option<Intent> {
+    let secret = view.read_object(&SECRET, key).filter(|secret| secret["type"] == TYPE)?;
+    let meta = view.look_up(id_of(&SECRET), key).filter(|meta| !meta.deleting)?;
+    let [name, uid] =
+        [ACCOUNT_NAME, ACCOUNT_UID].map(|annotation| text(&secret["metadata"]["annotations"], annotation));
+    let account = view.look_up(id_of(&SERVICE_ACCOUNT), &Key::new(&key.namespace, name));
+    let Some(account) = account.filter(|account| uid.is_empty() || account.uid == uid) else {
+        return Some(Intent::delete(&SECRET, &meta));
+    };
+    let data = json!({"ca.crt": STANDARD.encode(&view.ca_pem), "namespace": STANDARD.encode(&key.namespace)});
+    let patch = json!({"metadata": {"annotations": {ACCOUNT_UID: account.uid}}, "data": data});
+    if text(&secret["data"], "token").is_empty() {
+        let target = Target::of(&SECRET, &key.namespace, &key.name);
+        return Some(Intent::IssueToken {
+            target,
+            at: meta.revision,
+            patch,
+            account: name.to_owned(),
+            uid: account.uid.clone(),
+        });
+    }
+    let is_outdated = ["ca.crt", "namespace"].into_iter().any(|field| secret["data"][field] != data[field]);
+    is_outdated.then(|| Intent::patch(&SECRET, &meta, patch))
+}
