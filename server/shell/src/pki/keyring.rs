@@ -7,20 +7,21 @@ use std::fs;
 use std::num::NonZeroU32;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use raft_backup::WrappedKeys;
 use raft_state::Payload;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::digest::{SHA256, digest};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::pbkdf2;
 use ring::rand::{SecureRandom, SystemRandom};
 
 impl raft_state::Keyring for Keyring {
     fn open(&self, key: &[u8], key_id: u32, nonce: &[u8; 12], ciphertext: &[u8]) -> Option<Bytes> {
-        let (_, _, opener) = self.keys.iter().find(|(id, ..)| *id == key_id)?;
+        let opener = &self.keys.iter().find(|key| key.id == key_id)?.cipher;
         let mut buffer = ciphertext.to_vec();
         let plain = opener.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(key), &mut buffer).ok()?;
         let length = plain.len();
@@ -29,7 +30,7 @@ impl raft_state::Keyring for Keyring {
     }
 
     fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload {
-        let (key_id, _, sealer) = self.keys.last().expect("a keyring is never empty");
+        let Key { id: key_id, cipher: sealer, .. } = self.active();
         let mut nonce = [0; 12];
         self.random.fill(&mut nonce).expect("the system's randomness does not fail once it has begun");
         let mut buffer = json.to_vec();
@@ -49,9 +50,43 @@ const ROUNDS_MAX: u32 = 10_000_000;
 /// The associated data of a wrapped keyring: it opens as nothing else.
 const WRAPPING: &[u8] = b"trireme keyring";
 
+/// Ends the line of a retired key.
+const RETIRED: &str = " retired";
+
+struct Key {
+    id: u32,
+    bytes: [u8; KEY_BYTES],
+    cipher: LessSafeKey,
+    /// Nothing is derived from it. It still opens the history, snapshots and backups of its time.
+    is_retired: bool,
+}
+
+impl Key {
+    fn new(id: u32, bytes: [u8; KEY_BYTES]) -> Self {
+        let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).expect("AES-256 takes 32 bytes"));
+        Self { id, bytes, cipher, is_retired: false }
+    }
+
+    fn generate(id: u32) -> Result<Self> {
+        let mut bytes = [0; KEY_BYTES];
+        SystemRandom::new().fill(&mut bytes).ok().context("no randomness to be had")?;
+        Ok(Self::new(id, bytes))
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let (id, bytes) = line.trim_end_matches(RETIRED).split_once(' ')?;
+        let key = Self::new(id.parse().ok()?, STANDARD.decode(bytes.trim()).ok()?.try_into().ok()?);
+        Some(Self { is_retired: line.ends_with(RETIRED), ..key })
+    }
+
+    fn line(&self) -> String {
+        format!("{} {}{}\n", self.id, STANDARD.encode(self.bytes), if self.is_retired { RETIRED } else { "" })
+    }
+}
+
 /// Keys by id; the last one seals, all of them open.
 pub struct Keyring {
-    keys: Vec<(u32, [u8; KEY_BYTES], LessSafeKey)>,
+    keys: Vec<Key>,
     random: SystemRandom,
 }
 
@@ -68,9 +103,7 @@ impl Keyring {
 
     /// A keyring with a new key.
     pub fn generate() -> Result<Self> {
-        let mut key = [0; KEY_BYTES];
-        SystemRandom::new().fill(&mut key).ok().context("no randomness to be had")?;
-        Self::from_keys(vec![(1, key)])
+        Ok(Self { keys: vec![Key::generate(1)?], random: SystemRandom::new() })
     }
 
     /// How many keys it has.
@@ -85,42 +118,62 @@ impl Keyring {
     }
 
     fn parse(text: &str, what: &str) -> Result<Self> {
-        let mut keys = Vec::new();
-        for line in text.lines().filter(|line| !line.trim().is_empty()) {
-            let parsed = line.split_once(' ').and_then(|(id, key)| {
-                Some((id.parse::<u32>().ok()?, STANDARD.decode(key.trim()).ok()?.try_into().ok()?))
-            });
-            keys.push(parsed.with_context(|| format!("{what} holds a damaged key"))?);
-        }
-        if keys.is_empty() {
-            bail!("{what} holds no key");
-        }
-        Self::from_keys(keys)
-    }
-
-    fn from_keys(keys: Vec<(u32, [u8; KEY_BYTES])>) -> Result<Self> {
-        let keys = keys
-            .into_iter()
-            .map(|(id, key)| {
-                let unbound = UnboundKey::new(&AES_256_GCM, &key).ok().context("a key of the wrong length")?;
-                Ok((id, key, LessSafeKey::new(unbound)))
-            })
-            .collect::<Result<_>>()?;
+        let keys: Option<Vec<Key>> =
+            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(Key::parse).collect();
+        let keys = keys.with_context(|| format!("{what} holds a damaged key"))?;
+        let active = keys.last().with_context(|| format!("{what} holds no key"))?;
+        ensure!(!active.is_retired, "the last key of {what} is the active one, and cannot be retired");
         Ok(Self { keys, random: SystemRandom::new() })
     }
 
-    /// Derives a key for another purpose from each key, newest first. Every master that has the keyring derives the same; a
-    /// derived key tells nothing of the keyring's.
+    fn active(&self) -> &Key {
+        self.keys.last().expect("a keyring is never empty")
+    }
+
+    /// The place of a key that is newer than the active one.
+    fn staged(&self) -> Option<usize> {
+        self.keys.iter().position(|key| key.id > self.active().id)
+    }
+
+    /// Adds a key that opens, but does not seal until all masters have it.
+    pub fn add(&mut self) -> Result<()> {
+        ensure!(self.staged().is_none(), "a new key waits to be promoted");
+        self.keys.insert(0, Key::generate(self.active().id.checked_add(1).context("no id is left")?)?);
+        Ok(())
+    }
+
+    /// Makes the added key the active one.
+    pub fn promote(&mut self) -> Result<()> {
+        let key = self.keys.remove(self.staged().context("no key has been added")?);
+        self.keys.push(key);
+        Ok(())
+    }
+
+    /// Retires the keys that are older than the active one.
+    pub fn retire(&mut self) -> Result<()> {
+        let active = self.active().id;
+        ensure!(self.keys.iter().any(|key| key.id < active && !key.is_retired), "no older key is in use");
+        self.keys.iter_mut().for_each(|key| key.is_retired = key.id < active);
+        Ok(())
+    }
+
+    /// Equal for equal keyrings, and no secret.
+    pub fn fingerprint(&self) -> String {
+        STANDARD.encode(&digest(&SHA256, self.text().as_bytes()).as_ref()[..12])
+    }
+
+    /// Derives a key for another purpose from each key that is not retired, the active one first. Every master that has the
+    /// keyring derives the same; a derived key tells nothing of the keyring's.
     pub fn derived(&self, purpose: &str) -> Result<Vec<[u8; KEY_BYTES]>> {
         let salt = Salt::new(HKDF_SHA256, b"trireme keyring");
-        let derive = |(_, key, _): &(u32, [u8; KEY_BYTES], LessSafeKey)| {
+        let derive = |key: &Key| {
             let mut derived = [0; KEY_BYTES];
             let info = [purpose.as_bytes()];
-            let filled = salt.extract(key).expand(&info, HKDF_SHA256).and_then(|okm| okm.fill(&mut derived));
+            let filled = salt.extract(&key.bytes).expand(&info, HKDF_SHA256).and_then(|okm| okm.fill(&mut derived));
             filled.ok().context("a derived key of the wrong length")?;
             Ok(derived)
         };
-        self.keys.iter().rev().map(derive).collect()
+        self.keys.iter().rev().filter(|key| !key.is_retired).map(derive).collect()
     }
 
     /// Writes it where only its owner reads.
@@ -133,7 +186,7 @@ impl Keyring {
 
     /// The text of its file.
     pub fn text(&self) -> String {
-        self.keys.iter().map(|(id, key, _)| format!("{id} {}\n", STANDARD.encode(key))).collect()
+        self.keys.iter().map(Key::line).collect()
     }
 
     /// Encrypts the keyring under a passphrase, for a backup. Takes a third of a second, so that guessing is slow.
@@ -198,6 +251,23 @@ mod tests {
         assert_eq!(again.open(b"/a", key_id, &nonce, &ciphertext).as_deref(), Some(&b"secret"[..]));
         assert_eq!(again.open(b"/b", key_id, &nonce, &ciphertext), None);
         assert_eq!(again.open(b"/a", key_id + 1, &nonce, &ciphertext), None);
+    }
+
+    #[test]
+    fn a_rotation_keeps_old_values_and_ends_old_tokens() {
+        let mut keyring = Keyring::generate().unwrap();
+        let old = keyring.derived("tokens").unwrap()[0];
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0) else { panic!() };
+        assert!(keyring.promote().is_err() && keyring.retire().is_err());
+        keyring.add().unwrap();
+        assert!(keyring.add().is_err() && keyring.retire().is_err());
+        assert_eq!((keyring.active().id, keyring.derived("tokens").unwrap()[0]), (1, old));
+        keyring.promote().unwrap();
+        assert_eq!((keyring.active().id, keyring.derived("tokens").unwrap()[1]), (2, old));
+        keyring.retire().unwrap();
+        let keyring = Keyring::parse(&keyring.text(), "").unwrap();
+        assert!(!keyring.derived("tokens").unwrap().contains(&old));
+        assert!(keyring.open(b"/a", key_id, &nonce, &ciphertext).is_some());
     }
 
     #[test]

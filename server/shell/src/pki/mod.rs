@@ -3,6 +3,7 @@
 mod authority;
 pub mod certificates;
 mod certified_key;
+pub mod client_authentication;
 pub mod credentials;
 pub mod keyring;
 mod p256;

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -34,20 +35,18 @@ pub fn roots(ca_pem: &str) -> Result<RootCertStore> {
     Ok(roots)
 }
 
-/// The API port: a client certificate is checked when the client has one; without, the client is anonymous.
+/// A port where a client certificate is checked when the client has one; without, the client is anonymous.
 pub fn api_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
-    let verifier = WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).allow_unauthenticated().build()?;
-    let mut config = ServerConfig::builder()
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(certificates(&pair.cert_pem)?, private_key(&pair.key_pem)?)?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
+    server(WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).allow_unauthenticated().build()?, pair)
 }
 
 /// A port where every client needs a certificate of the cluster's authority. gRPC clients speak HTTP/2; HTTP/1.1 is for `/health`
 /// and `/metrics`.
 pub fn mutual_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
-    let verifier = WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).build()?;
+    server(WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).build()?, pair)
+}
+
+pub(super) fn server(verifier: Arc<dyn ClientCertVerifier>, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
     let mut config = ServerConfig::builder()
         .with_client_cert_verifier(verifier)
         .with_single_cert(certificates(&pair.cert_pem)?, private_key(&pair.key_pem)?)?;

@@ -1,13 +1,15 @@
 //! gRPC on the API port: `trireme.v1`, health and reflection.
 //!
 //! The services are routes of the router that serves the Kubernetes API, so both have one listener and one identity. Health is for
-//! everybody, reflection for authenticated clients, everything else for administrators.
+//! everybody, reflection for authenticated clients, objects are as in REST, and everything else is for administrators.
 
 mod backup;
 mod cluster;
 mod deadline;
 mod maintenance;
 mod messages;
+mod objects;
+mod rest_call;
 mod status;
 mod store;
 mod txn;
@@ -18,6 +20,7 @@ use std::sync::Arc;
 use api_proto::v1;
 use api_proto::v1::cluster_server::ClusterServer;
 use api_proto::v1::maintenance_server::MaintenanceServer;
+use api_proto::v1::objects_server::ObjectsServer;
 use api_proto::v1::store_server::StoreServer;
 use axum::Router;
 use axum::extract::Request;
@@ -37,7 +40,8 @@ use crate::backups::BackupSource;
 /// The largest request: what a proposal may hold, and a little for what is around it.
 const REQUEST_BYTES_MAX: usize = 17 << 20;
 /// The services that health checks may name.
-const SERVICES: [&str; 4] = ["", "trireme.v1.Store", "trireme.v1.Maintenance", "trireme.v1.Cluster"];
+const SERVICES: [&str; 5] =
+    ["", "trireme.v1.Objects", "trireme.v1.Store", "trireme.v1.Maintenance", "trireme.v1.Cluster"];
 /// What a joining master calls before it has a certificate: joining checks its token.
 const FOR_JOINERS: [&str; 2] = ["/trireme.v1.Cluster/Authority", "/trireme.v1.Cluster/Join"];
 
@@ -72,6 +76,11 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
     let router = serve(serve(serve(Router::new(), store), maintenance), cluster);
     let router = serve(serve(router, reflection), health);
     Ok(router.route_layer(middleware::from_fn(authorize)))
+}
+
+/// The routes of `trireme.v1.Objects`. They need no middleware: the API's own filters see every call.
+pub fn objects_router(api: Arc<api_rest::Api>) -> Router {
+    serve(Router::new(), ObjectsServer::new(objects::Service { api: api.router() }))
 }
 
 /// Adds a service under its name.

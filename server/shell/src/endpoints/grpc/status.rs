@@ -13,7 +13,8 @@ const COMPACTED: &str = "trireme-compacted-revision";
 /// The message of a stream that ends because its master stops.
 const STOPPING: &str = "this member is stopping; go on at another";
 
-fn untouched(mut status: Status) -> Status {
+/// Marks a failure as one that changed nothing.
+pub(super) fn untouched(mut status: Status) -> Status {
     status.metadata_mut().insert(APPLIED, MetadataValue::from_static("no"));
     status
 }

@@ -1,0 +1,132 @@
+//! Calls of the `Objects` service: Kubernetes objects of every kind, as JSON.
+
+use std::sync::Arc;
+
+use api_proto::v1;
+use api_proto::v1::objects_client::ObjectsClient;
+use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
+
+use crate::error::is_transient;
+use crate::masters::{ANSWER_BYTES_MAX, Backoff, Masters, RetryPolicy};
+use crate::{Client, Error};
+
+fn objects(channel: Channel) -> ObjectsClient<Channel> {
+    ObjectsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+impl Client {
+    /// Reads an object.
+    ///
+    /// # Errors
+    /// What the API refuses, and when no master answers.
+    pub async fn get_object(&self, request: v1::GetObjectRequest) -> Result<v1::Object, Error> {
+        let send = |channel, request| async move { objects(channel).get(request).await };
+        self.masters.call(RetryPolicy::Always, request, send).await
+    }
+
+    /// Reads one page of a list.
+    ///
+    /// # Errors
+    /// What the API refuses, and when no master answers.
+    pub async fn list_objects(&self, request: v1::ListObjectsRequest) -> Result<v1::ObjectList, Error> {
+        let send = |channel, request| async move { objects(channel).list(request).await };
+        self.masters.call(RetryPolicy::Always, request, send).await
+    }
+
+    /// Creates an object.
+    ///
+    /// # Errors
+    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    pub async fn create_object(&self, request: v1::WriteObjectRequest) -> Result<v1::Object, Error> {
+        let send = |channel, request| async move { objects(channel).create(request).await };
+        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+    }
+
+    /// Replaces an object.
+    ///
+    /// # Errors
+    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    pub async fn update_object(&self, request: v1::WriteObjectRequest) -> Result<v1::Object, Error> {
+        let send = |channel, request| async move { objects(channel).update(request).await };
+        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+    }
+
+    /// Patches or applies an object.
+    ///
+    /// # Errors
+    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    pub async fn patch_object(&self, request: v1::PatchObjectRequest) -> Result<v1::Object, Error> {
+        let send = |channel, request| async move { objects(channel).patch(request).await };
+        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+    }
+
+    /// Deletes an object.
+    ///
+    /// # Errors
+    /// What the API refuses; [`Error::OutcomeUnknown`] when the answer is lost.
+    pub async fn delete_object(&self, request: v1::DeleteObjectRequest) -> Result<v1::Object, Error> {
+        let send = |channel, request| async move { objects(channel).delete(request).await };
+        self.masters.call(RetryPolicy::IfNotApplied, request, send).await
+    }
+
+    /// Watches the changes after the `resource_version` of a list or an object.
+    ///
+    /// # Errors
+    /// [`Error::Setup`] without one: such a watch could not go on at another master.
+    pub fn watch_objects(&self, request: v1::WatchObjectsRequest) -> Result<ObjectWatch, Error> {
+        if matches!(request.resource_version.as_str(), "" | "0") {
+            return Err(Error::Setup("a watch begins at the resource_version of a list".to_owned()));
+        }
+        Ok(ObjectWatch { masters: self.masters.clone(), request, master: 0, stream: None })
+    }
+}
+
+/// A watch of objects that continues at another master after a failure.
+#[derive(Debug)]
+pub struct ObjectWatch {
+    masters: Arc<Masters>,
+    /// With the version of the last event.
+    request: v1::WatchObjectsRequest,
+    /// The number of the stream's channel.
+    master: usize,
+    stream: Option<Streaming<v1::ObjectEvent>>,
+}
+
+impl ObjectWatch {
+    /// The next change. Dropping the future loses nothing.
+    ///
+    /// # Errors
+    /// `OUT_OF_RANGE` when the watch has fallen too far behind; what the API refuses. Masters that are away are waited for.
+    pub async fn next(&mut self) -> Result<v1::ObjectEvent, Error> {
+        let mut backoff = Backoff::of(&self.masters);
+        loop {
+            match self.receive().await {
+                Ok(event) if event.r#type() == v1::object_event::Type::Bookmark => {}
+                Ok(event) => return Ok(event),
+                Err(status) if is_transient(&status) || status.code() == Code::DeadlineExceeded => {
+                    self.stream = None;
+                    self.masters.fail_over(self.master);
+                    tokio::time::sleep(backoff.next()).await;
+                }
+                Err(status) => return Err(status.into()),
+            }
+        }
+    }
+
+    async fn receive(&mut self) -> Result<v1::ObjectEvent, Status> {
+        let stream = match &mut self.stream {
+            Some(stream) => stream,
+            closed => {
+                let (master, channel) = self.masters.channel();
+                self.master = master;
+                closed.insert(objects(channel).watch(self.request.clone()).await?.into_inner())
+            }
+        };
+        let event = stream.message().await?.ok_or_else(|| Status::unavailable("the watch ended"))?;
+        if let Some(object) = &event.object {
+            self.request.resource_version.clone_from(&object.resource_version);
+        }
+        Ok(event)
+    }
+}

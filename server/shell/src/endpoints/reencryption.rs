@@ -1,0 +1,82 @@
+//! Re-encryption: writes encrypted objects again under the active key, a page a request. For administrators.
+//!
+//! Their content stays, so admission is not asked, and immutable Secrets are written too.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api_rest::{Identity, Status};
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Extension, Json, Router};
+use raft_state::store::{ReadLevel, Store};
+use raft_state::{Action, Command, Entry, Expect, Keyring, ObjectCommand, Outcome, Refusal};
+use serde::{Deserialize, Serialize};
+
+/// Takes a [`Progress`], and answers with the next.
+pub const PATH: &str = "/trireme/reencrypt";
+
+/// A page ends beyond so many bytes: other writes hardly wait for it.
+const PAGE_BYTES: usize = 256 << 10;
+/// Longer than an election takes.
+const PAGE_LIMIT: Duration = Duration::from_secs(5);
+
+/// How far a re-encryption is. It is complete when a request does not move it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The last key that is done.
+    after: String,
+    /// The number of objects that are done.
+    pub count: usize,
+}
+
+/// The route.
+pub fn router(store: Arc<dyn Store>, keyring: Arc<dyn Keyring>) -> Router {
+    Router::new().route(PATH, post(next_page)).with_state((store, keyring))
+}
+
+async fn next_page(
+    State((store, keyring)): State<(Arc<dyn Store>, Arc<dyn Keyring>)>,
+    identity: Option<Extension<Identity>>,
+    Json(mut progress): Json<Progress>,
+) -> Result<Json<Progress>, Status> {
+    if !identity.ok_or_else(Status::unauthorized)?.is_administrator() {
+        return Err(Status::not_authorized(format!("forbidden: only system:masters can post path {PATH:?}")));
+    }
+    let deadline = Instant::now() + PAGE_LIMIT;
+    let snapshot = store.read(ReadLevel::Linearizable, deadline).await.map_err(unavailable)?;
+    let (after, mut commands, mut bytes) = (progress.after.clone(), Vec::new(), 0);
+    let left = snapshot.range(b"/registry/", Some(after.as_bytes()).filter(|after| !after.is_empty()));
+    for entry in left.filter(|entry| entry.sealed) {
+        commands.extend(rewrite(entry, &*keyring));
+        progress = Progress { after: String::from_utf8_lossy(&entry.key).into_owned(), count: progress.count + 1 };
+        bytes += entry.value.len();
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    if !commands.is_empty() {
+        let outcomes = store.propose(commands, deadline).await.map_err(unavailable)?;
+        outcomes.into_iter().try_for_each(|outcome| match outcome {
+            // An object that was written meanwhile has the active key.
+            Outcome::Done { .. } | Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound) => Ok(()),
+            other => Err(Status::internal(format!("a write came to {other:?}"))),
+        })?;
+    }
+    Ok(Json(progress))
+}
+
+fn rewrite(entry: &Entry, keyring: &dyn Keyring) -> Option<Command> {
+    let (head, tail) = entry.unspliced();
+    let action = Action::Put(keyring.seal(&entry.key, &[head, tail].concat(), entry.spliced?.at));
+    Some(Command::Object(ObjectCommand {
+        key: entry.key.clone(),
+        epoch: None,
+        expect: Expect::At(entry.mod_revision),
+        action,
+    }))
+}
+
+fn unavailable(error: impl ToString) -> Status {
+    Status::unavailable(error.to_string())
+}
