@@ -5,6 +5,10 @@ use std::sync::atomic::AtomicBool;
 
 use raft_state::store::Store;
 
+use crate::audit::buffer::AuditBuffer;
+use crate::authentication::state::AuthenticationState;
+use crate::authorization::state::AuthorizationState;
+use crate::flow_control::configuration::FlowControl;
 use crate::storage::watch_index::WatchIndex;
 use crate::{Config, Metrics};
 
@@ -13,6 +17,10 @@ pub struct Api {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) config: Config,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) authentication: AuthenticationState,
+    pub(crate) authorization: AuthorizationState,
+    pub(crate) audit: AuditBuffer,
+    pub(crate) flow_control: Arc<FlowControl>,
     pub(crate) watch_index: WatchIndex,
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
@@ -23,10 +31,15 @@ pub struct Api {
 impl Api {
     /// The API over a store.
     pub fn new(store: Arc<dyn Store>, config: Config) -> Arc<Self> {
+        let flow_control = Arc::new(FlowControl::new(config.access.seats));
         Arc::new(Self {
             store,
             config,
-            metrics: Arc::default(),
+            metrics: Arc::new(Metrics::new(flow_control.clone())),
+            authentication: AuthenticationState::default(),
+            authorization: AuthorizationState::default(),
+            audit: AuditBuffer::default(),
+            flow_control,
             watch_index: WatchIndex::default(),
             bootstrapped: AtomicBool::new(false),
             quota_queues: Default::default(),

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raft_state::Keyring;
 
+use crate::access::AccessOptions;
 use crate::dialer::{Dialer, NoNetwork};
 use crate::token::{Issuer, TokenKeys};
 
@@ -17,6 +18,8 @@ pub struct Config {
     pub tokens: Arc<dyn TokenKeys>,
     /// Issuer and audiences of these tokens.
     pub issuer: Issuer,
+    /// Authentication, authorization, audit and flow control.
+    pub access: AccessOptions,
     /// The cluster's authority, PEM.
     pub ca_pem: String,
     /// The admission plugins that are enabled.
@@ -44,6 +47,7 @@ impl Config {
             keyring,
             tokens,
             issuer: Issuer::default(),
+            access: AccessOptions::default(),
             ca_pem,
             admission: api_admission::Chain::default(),
             all_know_atomic_writes: Arc::new(|| true),

@@ -1,20 +1,24 @@
 //! The Kubernetes API over a replicated store, generic over kinds.
 //!
-//! A request goes through: [`router`] → [`authentication`] → [`authorization`] → [`handlers`] (decoding, defaulting,
+//! A request goes through: [`router`] → [`access`] (authentication, audit, flow control, authorization)
+//! → [`handlers`] (decoding, defaulting,
 //! [`admission`], validation) → [`storage`] (one command). Objects are serialised once, when they are written; reads, lists and
 //! watches pass those bytes on. Controllers use the same handlers in process ([`loopback`]).
 //!
 //! Modules use only those below them: [`router`] and [`bootstrap`] are at the top, [`Api`], [`request`] and [`Status`] at the
 //! bottom.
 
+pub mod access;
 mod admission;
 mod api;
+mod audit;
 mod authentication;
 mod authorization;
 pub mod bootstrap;
 mod config;
 mod dialer;
 mod discovery;
+mod flow_control;
 mod handlers;
 mod healthz;
 mod identity;

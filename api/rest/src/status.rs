@@ -114,14 +114,19 @@ impl Status {
         Self { write: Some(write), ..self }
     }
 
-    fn of(mut self, kind: &Kind, name: &str) -> Self {
+    fn of(self, kind: &Kind, name: &str) -> Self {
+        self.about(kind.group, kind.plural, name)
+    }
+
+    /// With the object in its details.
+    pub(crate) fn about(mut self, group: &str, plural: &str, name: &str) -> Self {
         if !name.is_empty() {
             self.details.insert("name".to_owned(), name.into());
         }
-        if !kind.group.is_empty() {
-            self.details.insert("group".to_owned(), kind.group.into());
+        if !group.is_empty() {
+            self.details.insert("group".to_owned(), group.into());
         }
-        self.details.insert("kind".to_owned(), kind.plural.into());
+        self.details.insert("kind".to_owned(), plural.into());
         self
     }
 

@@ -194,6 +194,19 @@ pub enum Intent {
         /// Path and query.
         path: String,
     },
+    /// As `Patch` of a Secret, with a new token of an account in `data.token`.
+    IssueToken {
+        /// The Secret.
+        target: Target,
+        /// The revision that the decision was made on.
+        at: Revision,
+        /// RFC 7386.
+        patch: Value,
+        /// Name of the ServiceAccount.
+        account: String,
+        /// UID of the ServiceAccount.
+        uid: String,
+    },
     /// Delete an object.
     Delete {
         /// The object.

@@ -154,6 +154,10 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
             api.call(caller, &address(target), Verb::Merge { subresource, patch, at }).await
         }
         Intent::InOrder(_) | Intent::Get { .. } => Err(Status::internal("a sequence of requests holds writes only")),
+        Intent::IssueToken { target, at, mut patch, account, uid } => {
+            patch["data"]["token"] = api.token_for_secret(&target.namespace, &target.name, &account, &uid).into();
+            api.call(caller, &address(target), Verb::Merge { subresource: "", patch, at: Some(at) }).await
+        }
         Intent::Delete { target, deletion } => {
             let verb = Verb::Delete {
                 uid: deletion.uid,

@@ -50,6 +50,8 @@ enum Command {
     Config(crate::config::ShowArgs),
     /// Issue certificates for a cluster whose masters do not share a folder.
     Certs(crate::commands::certs::Args),
+    /// Rotate the keys that encrypt Secrets and sign tokens.
+    Keys(crate::commands::keys::Args),
     /// Show the masters, and let them come and go.
     Cluster(crate::commands::cluster::Args),
     /// Run a whole cluster as processes on this machine (what ./x up does).
@@ -78,6 +80,7 @@ pub fn run() -> Result<()> {
             Command::Man { folder } => write_man_pages(&folder),
             Command::Config(args) => crate::config::run(args, Cli::command()),
             Command::Certs(args) => crate::commands::certs::run(args).await,
+            Command::Keys(args) => crate::commands::keys::run(args).await,
             Command::Cluster(args) => crate::commands::cluster::run(args).await,
             Command::Local(args) => crate::commands::local::run(args).await,
         }

@@ -1,5 +1,6 @@
 //! Label and field selectors: as strings in queries, as objects in specs.
 
+mod cluster_role;
 mod field;
 mod node;
 mod object;
@@ -9,6 +10,7 @@ use std::fmt;
 
 use serde_json::Value;
 
+pub use cluster_role::aggregated_rules;
 pub use field::{FieldTerm, parse_fields};
 pub(crate) use node::{validate as validate_node_selector, validate_term as validate_node_selector_term};
 pub use object::{format, format_labels, validate};

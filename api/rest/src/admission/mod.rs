@@ -14,6 +14,7 @@ pub(crate) use request::Request;
 
 use serde_json::Value;
 
+use crate::authorization::escalation;
 use crate::{Api, Status};
 
 /// The mutating phase. Returns warnings.
@@ -32,6 +33,9 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
     let mut warnings = Vec::new();
     if request.is_admitted() {
         return Ok(warnings);
+    }
+    if request.operation != Operation::Delete {
+        escalation::prevent(api, request.context, object, request.old).await?;
     }
     chain::validate(api, request, object, &mut warnings).await?;
     if request.context.dry_run {

@@ -1,6 +1,5 @@
 //! OpenID Connect discovery: where others find the keys that ServiceAccount tokens are signed with.
 
-use api_kinds::rbac::CLUSTER_ROLE_BINDING;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -9,13 +8,8 @@ use serde_json::{Value, json};
 
 use crate::Api;
 use crate::response::typed;
-use crate::storage::cached_forms;
 use crate::token::{Algorithm, Issuer, PublicKey};
 
-/// Kubernetes' role for reading the documents.
-const READERS: &str = "system:service-account-issuer-discovery";
-/// The group of everybody without an identity.
-const EVERYBODY: &str = "system:unauthenticated";
 /// An hour, as in Kubernetes: keys change with the keyring, which is rare.
 const KEPT_FOR: &str = "public, max-age=3600";
 
@@ -25,19 +19,6 @@ pub(crate) fn serve(api: &Api, path: &str) -> Option<Response> {
     let mut response = typed(StatusCode::OK, media_type, found.to_string(), &[]);
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(KEPT_FOR));
     Some(response)
-}
-
-/// As [`serve`], for anonymous clients: only when a ClusterRoleBinding gives everybody the role.
-pub(crate) fn serve_to_everybody(api: &Api, path: &str) -> Option<Response> {
-    let answer = serve(api, path)?;
-    let snapshot = api.store.snapshot();
-    let is_open = snapshot.range(CLUSTER_ROLE_BINDING.key_prefix().as_bytes(), None).any(|entry| {
-        let binding = cached_forms::decoded(entry);
-        let mut subjects = binding["subjects"].as_array().into_iter().flatten();
-        binding["roleRef"]["name"] == READERS
-            && subjects.any(|subject| subject["kind"] == "Group" && subject["name"] == EVERYBODY)
-    });
-    is_open.then_some(answer)
 }
 
 /// A document and its media type.

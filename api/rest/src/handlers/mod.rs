@@ -1,5 +1,6 @@
 //! Handlers, one verb a file. Each works on a [`crate::request::Context`], so that HTTP and controllers share it.
 
+mod access_review;
 pub(crate) mod component_status;
 pub(crate) mod create;
 pub(crate) mod decode;

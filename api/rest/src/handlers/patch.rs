@@ -77,6 +77,7 @@ pub(crate) async fn serve(
 /// Creates the object that a configuration describes.
 async fn create(api: &Api, context: &Context, name: &str, config: &Value) -> Result<Written, Status> {
     update::check_name_and_namespace(context, name, config)?;
+    crate::authorization::check_creation(api, context, name).await?;
     let given = |field: &str| config["metadata"][field].as_str().filter(|text| !text.is_empty());
     if let Some(uid) = given("uid") {
         let why = format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");

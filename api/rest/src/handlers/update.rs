@@ -75,7 +75,10 @@ pub(crate) async fn replace(
     let make = |_: &Value| Ok(object.clone());
     let creates = kind.strategy.create_on_update && subresource.is_empty();
     match try_run(api, context, name, Change { subresource, make: &make, tracked: false, is_patch: false }).await {
-        Err(WriteError::Refused(Refusal::NotFound)) if creates => super::create::run(api, context, object).await,
+        Err(WriteError::Refused(Refusal::NotFound)) if creates => {
+            crate::authorization::check_creation(api, context, name).await?;
+            super::create::run(api, context, object).await
+        }
         other => other.map_err(|error| error.status(kind, name)),
     }
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::header;
 
 use super::watch::{WatchStart, begin};
+use crate::authorization::watch_permit::WatchPermit;
 use crate::request::{Context, Query};
 use crate::response::negotiation::{Encoding, ResponseFormat};
 use crate::{Api, Status};
@@ -31,7 +32,13 @@ pub(crate) async fn serve(
     let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
     let upgrade = upgrade.map_err(|refused| Status::bad_request(refused.to_string()))?;
     let start = begin(&api, &context, name, query, format).await?;
-    Ok(upgrade.on_upgrade(move |socket| run(socket, start, format.encoding)))
+    let permit = parts.extensions.remove::<WatchPermit>();
+    Ok(upgrade.on_upgrade(move |socket| async move {
+        tokio::select! {
+            () = run(socket, start, format.encoding) => {}
+            () = WatchPermit::revoked(permit) => {}
+        }
+    }))
 }
 
 async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding) {

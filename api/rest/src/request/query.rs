@@ -36,6 +36,8 @@ pub(crate) struct Query {
     /// Only the object with this uid is deleted.
     pub(crate) uid: Option<String>,
     pub(crate) verbose: bool,
+    /// No parameter: authorization has waited for a read index, so this member's snapshot is linearizable.
+    pub(crate) is_confirmed: bool,
 }
 
 impl Query {

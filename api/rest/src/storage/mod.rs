@@ -2,6 +2,7 @@
 
 pub(crate) mod cached_forms;
 pub(crate) mod codec;
+pub(crate) mod lazy_index;
 mod partial_decoder;
 pub(crate) mod read;
 pub(crate) mod retry;

@@ -16,6 +16,7 @@ pub(crate) async fn fresh(api: &Api, context: &Context, query: &Query) -> Result
 /// As [`fresh`]; with `exact` of exactly the query's revision.
 pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact: bool) -> Result<Snapshot, Status> {
     let level = match revision(query)? {
+        None if query.is_confirmed => return Ok(api.store.snapshot()),
         None => ReadLevel::Linearizable,
         Some(0) => return Ok(api.store.snapshot()),
         Some(revision) if exact => ReadLevel::Exact(revision),

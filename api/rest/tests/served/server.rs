@@ -19,7 +19,8 @@ use tower::ServiceExt;
 
 /// A server, and the store below it.
 pub struct Server {
-    api: Arc<Api>,
+    pub api: Arc<Api>,
+    config: Config,
     router: Router,
     pub store: Arc<Solo>,
 }
@@ -106,9 +107,18 @@ impl Server {
         config.issuer = issuer;
         config.random = random.unwrap_or(config.random);
         config.request_timeout = Duration::from_secs(5);
-        let api = Api::new(front, config);
+        let api = Api::new(front, config.clone());
         bootstrap::ensure(&api, &manager(), &[]).await.unwrap();
-        Self { router: api.clone().router(), api, store }
+        Self { router: api.clone().router(), api, store, config }
+    }
+
+    /// Another member over `front`, whose configuration `change` makes.
+    pub async fn member(&self, front: Arc<dyn Store>, change: impl FnOnce(&mut Config)) -> Self {
+        let mut config = self.config.clone();
+        change(&mut config);
+        let api = Api::new(front, config.clone());
+        bootstrap::ensure(&api, &manager(), &[]).await.unwrap();
+        Self { router: api.clone().router(), api, store: self.store.clone(), config }
     }
 
     /// Sets right what every cluster has, as the manager does in the midst of its term: one member has come.

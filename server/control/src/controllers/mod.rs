@@ -1,6 +1,7 @@
 //! All controllers, in folders by topic. `docs/CONTROLLERS.md` maps those of Kubernetes to them.
 
 mod apps;
+mod auth;
 mod autoscaling;
 mod batch;
 mod disruption;
@@ -33,6 +34,11 @@ pub static ALL: &[&Controller] = &[
     &namespaces::system::CONTROLLER,
     &namespaces::service_account::CONTROLLER,
     &namespaces::root_ca::CONTROLLER,
+    &auth::role_aggregation::CONTROLLER,
+    &auth::token_secret::CONTROLLER,
+    &auth::bootstrap_signer::CONTROLLER,
+    &auth::token_cleaner::CONTROLLER,
+    &auth::flow_schema::CONTROLLER,
     &nodes::lifecycle::CONTROLLER,
     &nodes::lifecycle::POD_READINESS,
     &nodes::zones::CONTROLLER,

@@ -23,7 +23,6 @@ static COMPLETE: &[&Kind] = &[
     &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE,
     &api_kinds::networking::service_cidr::SERVICE_CIDR,
     &api_kinds::policy::POD_DISRUPTION_BUDGET,
-    &api_kinds::rbac::CLUSTER_ROLE,
     &api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM,
     &api_kinds::storage::storage_class::STORAGE_CLASS,
     &api_kinds::storage::volume::PERSISTENT_VOLUME,

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs)]
 
+mod auth;
 mod budgets;
 mod cron_jobs;
 mod daemon_sets;

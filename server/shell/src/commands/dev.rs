@@ -105,6 +105,7 @@ pub async fn run(args: Args) -> Result<()> {
         api_listener,
         etcd: None,
         mode: master::Mode::Kubernetes,
+        access: crate::config::access::Access::default(),
         backups: None,
         tracing: None,
         issuer: api_rest::token::Issuer::default(),

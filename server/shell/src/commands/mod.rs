@@ -4,6 +4,7 @@ pub mod certs;
 pub mod cluster;
 pub mod dev;
 pub mod health;
+pub mod keys;
 pub mod local;
 mod output;
 pub mod snapshot;

@@ -5,4 +5,5 @@ pub mod grpc;
 pub mod master_discovery;
 pub mod metrics_port;
 pub mod monitoring;
+pub mod reencryption;
 pub mod ui;

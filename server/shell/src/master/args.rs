@@ -87,6 +87,8 @@ pub struct Args {
     #[command(flatten)]
     pub(super) traces: traces::Args,
     #[command(flatten)]
+    pub(super) access: crate::config::access::AccessArgs,
+    #[command(flatten)]
     pub(super) issuer: token_issuer::Args,
 }
 

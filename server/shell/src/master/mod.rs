@@ -31,12 +31,14 @@ use self::exit::ExitReason;
 use self::first_member::check_members;
 use self::identity::MemberIdentity;
 use self::tasks::Tasks;
+use crate::config::access::Access;
 use crate::config::errors::ConfigErrors;
 use crate::endpoints::etcd::{self, EtcdMember, EtcdPort};
 use crate::endpoints::monitoring::MasterStatus;
 use crate::net::https_server;
 use crate::outbound::NetworkDialer;
 use crate::pki::certificates::ActiveCertificates;
+use crate::pki::client_authentication::{ApiTls, ClientAuthorities};
 use crate::pki::credentials::{CredentialFiles, MasterCredentials};
 use crate::pki::keyring::Keyring;
 use crate::pki::{CertificateAuthority, reload, tls};
@@ -45,6 +47,9 @@ use crate::{backups, traces};
 
 /// How long a master that leaves the cluster waits for the others to know it. They remove it without that, too.
 const LEAVE_LIMIT: Duration = Duration::from_secs(5);
+
+/// How long a master that stops waits for the audit webhook: with the rest, well within the ten seconds of a container.
+const AUDIT_LIMIT: Duration = Duration::from_secs(2);
 
 /// What a master is started with, by `trireme server` or `trireme dev`.
 pub struct Options {
@@ -66,6 +71,8 @@ pub struct Options {
     pub etcd: Option<EtcdPort>,
     /// What the API port serves.
     pub mode: Mode,
+    /// Authentication, authorization, audit and flow control.
+    pub access: Access,
     /// Scheduled backups, and their target as people write it.
     pub backups: Option<(backups::BackupPlan, String)>,
     /// Chooses which requests are traced.
@@ -93,6 +100,7 @@ pub async fn run(args: Args) -> Result<()> {
     let credentials = errors.collect(files.read());
     let authority = errors.collect(CertificateAuthority::open(&files.ca, &args.tls_dir.join("ca.key")));
     let keyring = errors.collect(Keyring::open(&args.tls_dir.join("secrets.key")));
+    let access = errors.collect(args.access.read()).unwrap_or_default();
     let backups = errors.collect(args.backups.plan()).flatten();
     let tracing = errors.collect(args.traces.begin(&args.name)).flatten();
     let issuer = errors.collect(args.issuer.issuer()).unwrap_or_default();
@@ -151,6 +159,7 @@ pub async fn run(args: Args) -> Result<()> {
         api_listener,
         etcd,
         mode,
+        access,
         backups,
         tracing,
         issuer,
@@ -171,6 +180,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         api_listener,
         etcd,
         mode,
+        access,
         backups,
         tracing,
         issuer,
@@ -186,6 +196,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
     let parts = router::Parts {
         name,
         data_dir: data_dir.clone(),
+        access: access.options,
         keyring,
         issuer,
         authority,
@@ -193,14 +204,21 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         certificates: certificates.clone(),
     };
     let api = router::build(&node, parts, mode)?;
-    let api_tls = watch::Sender::new(tls::api_server(&credentials.ca_pem, &credentials.api)?);
+    let api_tls = watch::Sender::new(ApiTls::new(&credentials.ca_pem, &credentials.api, &access.authorities)?);
     let tls = api_tls.subscribe();
     let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);
-    let reloader =
-        Reloader { api: api_tls, peer: peer_tls, etcd: etcd_tls, status: api.status, dialer: api.dialer, certificates };
+    let reloader = Reloader {
+        api: api_tls,
+        authorities: access.authorities,
+        peer: peer_tls,
+        etcd: etcd_tls,
+        status: api.status,
+        dialer: api.dialer,
+        certificates,
+    };
     tokio::spawn(reload::watch_files(files.all(), move || reloader.reload(&files.read()?)));
     let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
-    tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes));
+    tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
     let mut tasks = Tasks::default();
     if let Some((plan, target)) = backups {
         let scheduler = backups::BackupScheduler::new(node.clone(), api.backup_source, plan, target, api.backup_status);
@@ -227,6 +245,11 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
     };
     systemd::stopping();
     tasks.shut_down(&node).await?;
+    if let Some(api) = kubernetes
+        && tokio::time::timeout(AUDIT_LIMIT, api.flush_audit()).await.is_err()
+    {
+        tracing::warn!("the audit webhook has not taken the last events");
+    }
     if reason == ExitReason::Leaving
         && let Err(e) = node.leave(Instant::now() + LEAVE_LIMIT).await
     {
@@ -239,7 +262,8 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
 
 /// Hands new certificates to all that use them.
 struct Reloader {
-    api: watch::Sender<Arc<ServerConfig>>,
+    api: watch::Sender<Arc<ApiTls>>,
+    authorities: ClientAuthorities,
     peer: watch::Sender<PeerTls>,
     etcd: Option<watch::Sender<Arc<ServerConfig>>>,
     status: Arc<MasterStatus>,
@@ -249,7 +273,7 @@ struct Reloader {
 
 impl Reloader {
     fn reload(&self, new: &MasterCredentials) -> Result<()> {
-        let api = tls::api_server(&new.ca_pem, &new.api)?;
+        let api = ApiTls::new(&new.ca_pem, &new.api, &self.authorities)?;
         if let Some(etcd) = &self.etcd {
             etcd.send_replace(tls::mutual_server(&new.ca_pem, &new.api)?);
         }

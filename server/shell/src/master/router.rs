@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use api_rest::Api;
+use api_rest::access::AccessOptions;
 use api_rest::token::Issuer;
 use axum::Router;
 use axum::middleware::{from_fn, from_fn_with_state};
@@ -14,7 +15,7 @@ use raft_state::store::Store;
 use super::manager_runtime::TokioRuntime;
 use crate::backups::{BackupSource, BackupStatus};
 use crate::endpoints::monitoring::{self, MasterStatus};
-use crate::endpoints::{grpc, master_discovery, ui};
+use crate::endpoints::{grpc, master_discovery, reencryption, ui};
 use crate::outbound::{AgentTunnels, NetworkDialer};
 use crate::pki::CertificateAuthority;
 use crate::pki::certificates::ActiveCertificates;
@@ -36,6 +37,7 @@ pub(super) struct Parts<'a> {
     /// The master's name.
     pub(super) name: String,
     pub(super) data_dir: PathBuf,
+    pub(super) access: AccessOptions,
     pub(super) keyring: Arc<Keyring>,
     pub(super) issuer: Issuer,
     pub(super) authority: Option<CertificateAuthority>,
@@ -56,7 +58,7 @@ pub(super) struct ApiPort {
 
 /// Builds the router.
 pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<ApiPort> {
-    let Parts { name, data_dir, keyring, issuer, authority, credentials, certificates } = parts;
+    let Parts { name, data_dir, access, keyring, issuer, authority, credentials, certificates } = parts;
     let store: Arc<dyn Store> = node.clone();
     let source = BackupSource { cluster: node.cluster_id().to_owned(), member: name, keyring: keyring.clone() };
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
@@ -75,8 +77,12 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             let members = node.clone();
             let all_know_es256 = Box::new(move || members.levels().allow(Feature::SharedTokens));
             let tokens = Arc::new(DerivedTokenKeys::from_keyring(&keyring, all_know_es256)?);
+            let access = AccessOptions { stores_defaults: true, ..access };
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
-            Some(Api::new(store.clone(), api_rest::Config { issuer, dialer: Arc::new(dialer.clone()), ..config }))
+            Some(Api::new(
+                store.clone(),
+                api_rest::Config { issuer, access, dialer: Arc::new(dialer.clone()), ..config },
+            ))
         }
         Mode::StoreOnly => None,
     };
@@ -86,6 +92,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         requests: api.as_ref().map(|api| api.metrics().clone()).unwrap_or_default(),
         manager: metrics.clone(),
         certificates,
+        keyring: backup_source.keyring.fingerprint(),
         backups: backup_status.clone(),
         data_dir,
         identity: credentials.identity(),
@@ -95,8 +102,9 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         let router = router.layer(from_fn(api_rest::impersonated)).merge(monitoring::health_router(store));
         return Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager: None });
     };
+    let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
     let router = router.merge(ui::router()).layer(from_fn_with_state(api.clone(), api_rest::identified));
-    let router = router.merge(tunnels.router()).merge(api.clone().router());
+    let router = router.merge(tunnels.router()).merge(grpc::objects_router(api.clone())).merge(api.clone().router());
     let (runtime, boot_id) = (Arc::new(TokioRuntime), node.boot_id());
     let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })

@@ -9,7 +9,6 @@ use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
@@ -18,7 +17,7 @@ use tower::ServiceExt;
 use super::graceful_shutdown::{self, LastAnswer, first_bytes};
 use super::rewrite::long_uri::{self, LongUriRewriter};
 use super::tcp;
-use crate::pki::tls;
+use crate::pki::client_authentication::{CertifiedClient, ServerTls};
 
 /// A client that does not finish its handshake within this is dropped.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
@@ -44,38 +43,37 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
 /// latest when it comes.
 pub async fn serve(
     listener: TcpListener,
-    tls: watch::Receiver<Arc<ServerConfig>>,
+    tls: watch::Receiver<Arc<impl ServerTls>>,
     router: Router,
     stop: watch::Receiver<bool>,
 ) {
     let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
-        let acceptor = TlsAcceptor::from(tls.borrow().clone());
-        connection(socket, acceptor, router.clone(), stop.clone())
+        let tls = tls.borrow().clone();
+        connection(socket, tls, router.clone(), stop.clone())
     });
     connections.await.drain(DRAIN_LIMIT).await;
 }
 
 async fn connection(
     socket: TcpStream,
-    acceptor: TlsAcceptor,
+    tls: Arc<dyn ServerTls>,
     router: Router,
     mut stop: watch::Receiver<bool>,
 ) -> Result<()> {
     tcp::set_options(&socket)?;
+    let (address, acceptor) = (socket.peer_addr()?, TlsAcceptor::from(tls.clone().config()));
     let mut stream = tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(socket)).await.context("handshake")??;
     let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
-    let identity = stream
-        .get_ref()
-        .1
-        .peer_certificates()
-        .and_then(|chain| chain.first())
-        .and_then(tls::subject)
-        .map(|(user, groups)| api_rest::Identity::new(user, groups));
+    let client = stream.get_ref().1.peer_certificates().and_then(|chain| tls.client(chain));
     let last_answer = LastAnswer::new(protocol, &stop);
     let service = router
         .map_request(move |mut request: http::Request<hyper::body::Incoming>| {
-            if let Some(identity) = &identity {
-                request.extensions_mut().insert(identity.clone());
+            let extensions = request.extensions_mut();
+            extensions.insert(address);
+            match &client {
+                Some(CertifiedClient::User(identity)) => _ = extensions.insert(identity.clone()),
+                Some(CertifiedClient::FrontProxy) => _ = extensions.insert(api_rest::access::FrontProxy),
+                None => {}
             }
             long_uri::restore(&mut request);
             api_rest::plain_path(&mut request);
@@ -120,7 +118,7 @@ mod tests {
     use tokio_rustls::client::TlsStream;
 
     use super::*;
-    use crate::pki::{CertificateAuthority, Subject};
+    use crate::pki::{CertificateAuthority, Subject, tls};
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
 

@@ -31,6 +31,9 @@ pub struct Shape {
     /// Masters that were removed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removed: BTreeSet<usize>,
+    /// Further flags of every master.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub server_flags: Vec<String>,
 }
 
 /// How a store alone is served.
@@ -192,6 +195,7 @@ impl Layout {
             store_only,
             joined: BTreeMap::new(),
             removed: BTreeSet::new(),
+            server_flags: Vec::new(),
         };
         let layout = Self { dir: fs::canonicalize(dir)?, shape };
         layout.save()?;
@@ -316,6 +320,7 @@ impl Layout {
                 args.push(format!("--member={id}={peer},{},{},{etcd}", loopback(ports.peer), loopback(ports.api)));
             }
         }
+        args.extend(self.shape.server_flags.iter().map(|flag| flag.replace("{dir}", &self.folder(&name))));
         let ports = vec![("API", ports.api), ("peer", ports.peer), ("etcd", ports.etcd)];
         Process { folder: self.dir.join(&name), name, args, ports }
     }
@@ -365,6 +370,7 @@ mod tests {
             store_only: None,
             joined: BTreeMap::new(),
             removed: BTreeSet::new(),
+            server_flags: Vec::new(),
         }
     }
 

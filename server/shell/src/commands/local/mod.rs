@@ -50,6 +50,9 @@ pub enum Command {
         /// The store alone, without Kubernetes: etcd's API in plain text, or with client certificates when told https.
         #[arg(long, value_name = "SCHEME", num_args = 0..=1, default_missing_value = "http", value_enum)]
         store_only: Option<StoreOnly>,
+        /// Flags of `trireme server` for masters that start from now on, in place of earlier ones. {dir} is a master's folder.
+        #[arg(last = true)]
+        server_flags: Vec<String>,
     },
     /// Stop all processes; the data stay.
     Down,
@@ -103,8 +106,12 @@ pub enum Command {
 /// Runs the command.
 pub async fn run(args: Args) -> Result<()> {
     match args.command {
-        Command::Up { masters, nodes, base_port, store_only } => {
+        Command::Up { masters, nodes, base_port, store_only, server_flags } => {
             let mut layout = Layout::open_or_create(&args.dir, masters, nodes, base_port, store_only)?;
+            if !server_flags.is_empty() {
+                layout.shape.server_flags = server_flags;
+                layout.save()?;
+            }
             up::run(&layout).await?;
             while masters.is_some_and(|wanted| wanted > layout.shape.masters_now().len()) {
                 members::add(&mut layout, false).await?;

@@ -23,6 +23,7 @@ pub struct MasterStatus {
     requests: Arc<api_rest::Metrics>,
     manager: Arc<server_manager::Metrics>,
     certificates: Arc<ActiveCertificates>,
+    keyring: String,
     backups: Arc<backups::BackupStatus>,
     pub(super) history: Arc<History>,
     pub(super) registry: Registry,
@@ -42,6 +43,8 @@ pub struct StatusParts {
     pub manager: Arc<server_manager::Metrics>,
     /// Its certificates.
     pub certificates: Arc<ActiveCertificates>,
+    /// The fingerprint of its keyring.
+    pub keyring: String,
     /// The backups that it makes.
     pub backups: Arc<backups::BackupStatus>,
     /// Where its data lie.
@@ -53,7 +56,7 @@ pub struct StatusParts {
 impl MasterStatus {
     /// Registers all metrics, and takes samples for as long as the result lives.
     pub fn new(parts: StatusParts) -> Arc<Self> {
-        let StatusParts { node, requests, manager, certificates, backups, data_dir, identity } = parts;
+        let StatusParts { node, requests, manager, certificates, keyring, backups, data_dir, identity } = parts;
         let mut registry = Registry::default();
         registry.register_collector(Box::new(store::StoreMetrics { node: node.clone(), data_dir }));
         requests.register(&mut registry, node.clone());
@@ -64,7 +67,19 @@ impl MasterStatus {
         tokio::spawn(sampler::run(Arc::downgrade(&node), Arc::downgrade(&requests), Arc::downgrade(&history)));
         tokio::spawn(sampler::follow(node.status(), Arc::downgrade(&history)));
         let (begun, clients, identity) = (Instant::now(), Mutex::default(), Mutex::new(identity));
-        Arc::new(Self { node, requests, manager, certificates, backups, history, registry, begun, identity, clients })
+        Arc::new(Self {
+            node,
+            requests,
+            manager,
+            certificates,
+            keyring,
+            backups,
+            history,
+            registry,
+            begun,
+            identity,
+            clients,
+        })
     }
 
     /// Uses another certificate for requests to other masters.
@@ -101,6 +116,7 @@ impl MasterStatus {
             objects: store::counts(&snapshot).filter(|(_, count)| *count > 0).collect(),
             manager: ManagerReport::of(&self.manager.status()),
             certificates: self.certificates.all(),
+            keyring: self.keyring.clone(),
             backups: self.backups.report(),
             process: process::usage(),
             recent: self.history.latest(),

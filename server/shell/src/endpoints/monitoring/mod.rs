@@ -1,6 +1,6 @@
 //! Monitoring: `/metrics` for Prometheus, and `/trireme/…` as JSON for `trireme top`, `/ui` and `./x status`.
 //!
-//! For administrators, other masters and clients in `system:monitoring`, by their certificates.
+//! For administrators, other masters, clients in `system:monitoring`, and users whom a role gives the path.
 
 pub mod cluster;
 mod history;
@@ -12,6 +12,7 @@ mod store;
 
 use std::sync::Arc;
 
+use api_rest::{Api, Identity, Status};
 use axum::extract::{Query, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -92,15 +93,17 @@ async fn standing(State(master): State<Arc<MasterStatus>>) -> Json<report::Maste
     Json(master.report())
 }
 
-/// Refuses clients that are in none of [`OBSERVERS`].
-async fn observers_only(request: Request, next: Next) -> Response {
-    match request.extensions().get::<api_rest::Identity>() {
-        None => api_rest::Status::unauthorized().into_response(),
-        Some(identity) if OBSERVERS.iter().any(|group| identity.is_in(group)) => next.run(request).await,
-        Some(identity) => {
-            let path = request.uri().path();
-            let message = format!("forbidden: User \"{}\" cannot get path \"{path}\"", identity.user);
-            api_rest::Status::not_authorized(message).into_response()
-        }
+/// Refuses clients that are in none of [`OBSERVERS`], unless a role gives them the path.
+async fn observers_only(request: Request, next: Next) -> Result<Response, Status> {
+    let (path, extensions) = (request.uri().path(), request.extensions());
+    let identity = extensions.get::<Identity>().ok_or_else(Status::unauthorized)?;
+    let is_allowed = match extensions.get::<Arc<Api>>() {
+        _ if OBSERVERS.iter().any(|group| identity.is_in(group)) => true,
+        Some(api) => api.may_get(identity, path).await,
+        None => false,
+    };
+    if !is_allowed {
+        return Err(Status::not_authorized(format!("forbidden: User {:?} cannot get path {path:?}", identity.user)));
     }
+    Ok(next.run(request).await)
 }

@@ -65,6 +65,8 @@ pub struct MasterReport {
     pub manager: Option<ManagerReport>,
     /// Its certificates.
     pub certificates: Vec<CertificateInfo>,
+    /// The fingerprint of the keyring that it runs with.
+    pub keyring: String,
     /// Scheduled backups; `None` where there are none.
     pub backups: Option<backups::BackupReport>,
     /// Memory, processor time, descriptors.
