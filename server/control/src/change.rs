@@ -58,7 +58,7 @@ impl Change {
 
     /// Whether the object is of a kind.
     pub fn is(&self, kind: &'static Kind) -> bool {
-        std::ptr::eq(self.kind, kind)
+        self.kind.is(kind)
     }
 
     /// The metadata before and after, as far as they exist.

@@ -4,6 +4,7 @@ mod apps;
 mod auth;
 mod autoscaling;
 mod batch;
+mod devices;
 mod disruption;
 mod endpoints;
 mod garbage;
@@ -11,6 +12,7 @@ mod namespaces;
 mod nodes;
 mod ownership;
 mod pod_disruption;
+mod pod_group;
 mod scale;
 mod storage;
 
@@ -26,6 +28,7 @@ pub static ALL: &[&Controller] = &[
     &autoscaling::CONTROLLER,
     &disruption::CONTROLLER,
     &pod_disruption::STALE,
+    &pod_group::PROTECTION,
     &batch::job::CONTROLLER,
     &batch::job::ORPHAN_PODS,
     &batch::cron_job::CONTROLLER,
@@ -54,6 +57,13 @@ pub static ALL: &[&Controller] = &[
     &storage::ephemeral::CONTROLLER,
     &storage::protection::CLAIMS,
     &storage::protection::VOLUMES,
+    &storage::protection::ATTRIBUTES_CLASSES,
+    &storage::attach_detach::CONTROLLER,
+    &storage::attach_detach::NODE_STATUS,
+    &devices::pod_claims::CONTROLLER,
+    &devices::release::CONTROLLER,
+    &devices::taint_eviction::CONTROLLER,
+    &devices::taint_rule_status::CONTROLLER,
     &endpoints::service::CONTROLLER,
     &endpoints::mirroring::CONTROLLER,
     // Before the garbage collector, which deletes what it warns of.

@@ -2,6 +2,7 @@
 
 use api_kinds::Kind;
 use api_kinds::path::{integer, text};
+use serde_json::{Value, json};
 
 use crate::{Key, View};
 
@@ -25,11 +26,11 @@ pub(super) fn resource_name(kind: &Kind) -> String {
 impl Scale {
     /// The scale of an object; `None` when it does not exist, an error when its kind has none.
     pub(super) fn read(view: &View, kind: &'static Kind, key: &Key) -> Result<Option<Self>, String> {
-        if !kind.subresources.iter().any(|subresource| subresource.name == "scale") {
+        if !kind.has_subresource("scale") {
             return Err(format!("{} does not implement the scale subresource", resource_name(kind)));
         }
         let Some(object) = view.read_object(kind, key) else { return Ok(None) };
-        let scale = api_kinds::scale::of(&object);
+        let scale = custom_scale(view, kind, &object).unwrap_or_else(|| api_kinds::scale::of(&object));
         Ok(Some(Self {
             kind,
             uid: text(&object["metadata"], "uid").to_owned(),
@@ -38,4 +39,15 @@ impl Scale {
             selector: text(&scale["status"], "selector").to_owned(),
         }))
     }
+}
+
+/// The Scale of a custom object, from the fields that its definition names.
+fn custom_scale(view: &View, kind: &Kind, object: &Value) -> Option<Value> {
+    let versions = &view.definitions.get(&resource_name(kind))?.spec.versions;
+    let paths = versions.iter().find(|version| version.name == kind.version)?.subresources.scale.as_ref()?;
+    let at = |path: &str| path.split('.').skip(1).fold(object, |value, field| &value[field]);
+    Some(json!({
+        "spec": {"replicas": at(&paths.spec_replicas_path)},
+        "status": {"replicas": at(&paths.status_replicas_path), "selector": at(&paths.label_selector_path).as_str()},
+    }))
 }

@@ -50,6 +50,8 @@ pub struct Pod {
     pub dns_name: Option<Box<(String, String)>>,
     /// Its claims for volumes and devices, if it has any.
     pub claims: Option<Box<PodClaims>>,
+    /// The name of its PodGroup.
+    pub group_name: Option<Box<str>>,
     /// Whether the condition DisruptionTarget is true.
     pub is_disruption_target: bool,
     /// Whether it is deleted without a grace period: only finalizers keep it.
@@ -140,6 +142,13 @@ struct Spec<'a> {
     containers: Vec<Container>,
     tolerations: Vec<Toleration>,
     affinity: Affinity,
+    scheduling_group: SchedulingGroup,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct SchedulingGroup {
+    pod_group_name: Option<Box<str>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -266,6 +275,7 @@ impl Pod {
             second_ip: status.pod_ips.get(1).map(|second| (*second.ip).into()).unwrap_or_default(),
             dns_name: has_dns_name.then(|| Box::new((spec.hostname, spec.subdomain))),
             claims: PodClaims::of(&meta.name, spec.volumes, spec.resource_claims, generated),
+            group_name: spec.scheduling_group.pod_group_name,
             is_disruption_target: status.conditions.iter().any(|c| c.kind == "DisruptionTarget" && c.status == "True"),
             is_force_deleted,
             restarts: status.container_statuses.iter().map(|c| c.restart_count).sum(),
@@ -280,6 +290,11 @@ impl Pod {
     /// The PersistentVolumeClaims that it mounts.
     pub fn volume_claims(&self) -> impl Iterator<Item = Key> {
         self.claims.iter().flat_map(|claims| &claims.volumes).map(|name| Key::new(&self.meta.namespace, name))
+    }
+
+    /// Its PodGroup.
+    pub fn group(&self) -> Option<Key> {
+        self.group_name.as_deref().map(|name| Key::new(&self.meta.namespace, name))
     }
 
     /// The ResourceClaims that it uses.

@@ -23,14 +23,21 @@ static COMPLETE: &[&Kind] = &[
     &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE,
     &api_kinds::networking::service_cidr::SERVICE_CIDR,
     &api_kinds::policy::POD_DISRUPTION_BUDGET,
+    &api_kinds::resource::claim::RESOURCE_CLAIM,
+    &api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE,
+    &api_kinds::resource::slice::RESOURCE_SLICE,
     &api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM,
+    &api_kinds::storage::csi_driver::CSI_DRIVER,
     &api_kinds::storage::storage_class::STORAGE_CLASS,
     &api_kinds::storage::volume::PERSISTENT_VOLUME,
+    &api_kinds::storage::volume_attachment::VOLUME_ATTACHMENT,
+    &api_kinds::storage::volume_attributes_class::VOLUME_ATTRIBUTES_CLASS,
 ];
 
 /// The kinds that are cached as types of their own.
 static TYPED: &[&Kind] = &[
     &api_kinds::pod::POD,
+    &api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION,
     &api_kinds::core::event::EVENT,
     &api_kinds::apps::replica_set::REPLICA_SET,
     &api_kinds::apps::deployment::DEPLOYMENT,
@@ -38,7 +45,7 @@ static TYPED: &[&Kind] = &[
 
 /// Whether more than the metadata of a kind is parsed.
 pub(super) fn is_parsed(kind: &Kind) -> bool {
-    TYPED.iter().chain(COMPLETE).any(|cached| std::ptr::eq(*cached, kind))
+    TYPED.iter().chain(COMPLETE).any(|cached| cached.is(kind))
 }
 
 /// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur elsewhere in it: then its

@@ -16,6 +16,8 @@ pub enum Index {
     PodsOfVolumeClaim(Key),
     /// The pods that name a ResourceClaim.
     PodsOfResourceClaim(Key),
+    /// The pods that name a PodGroup.
+    PodsOfGroup(Key),
     /// The PersistentVolumes whose `claimRef` names a claim.
     VolumesOfClaim(Key),
     /// The PersistentVolumes of a StorageClass that have no `claimRef`.
@@ -62,7 +64,7 @@ impl Indexes {
         let resources = pod.resource_claims().map(Index::PodsOfResourceClaim);
         let finished = (pod.finished() && !pod.meta.deleting).then_some(Index::FinishedPods);
         let labels = service::labels_of(pod).filter(|label| self.is_selected(label)).map(Index::PodsOfLabel);
-        volumes.chain(resources).chain(finished).chain(labels).collect()
+        volumes.chain(resources).chain(finished).chain(labels).chain(pod.group().map(Index::PodsOfGroup)).collect()
     }
 
     /// Whether a Service is listed under a label.

@@ -25,7 +25,7 @@ impl KindId {
 
 impl Ord for KindId {
     fn cmp(&self, other: &Self) -> Ordering {
-        if std::ptr::eq(self.0, other.0) {
+        if self.0.is(other.0) {
             return Ordering::Equal;
         }
         // The length decides most comparisons without a look at the text.
@@ -66,7 +66,14 @@ impl Default for Kinds {
 impl Kinds {
     pub(super) fn insert(&mut self, kind: &'static Kind) {
         self.by_prefix.insert(kind.key_prefix(), kind.stored());
-        self.by_name.entry(kind.group).or_default().insert(kind.kind, kind.stored());
+        if self.by_name(kind.group, kind.kind).is_none_or(Kind::is_custom) {
+            self.by_name.entry(kind.group).or_default().insert(kind.kind, kind.stored());
+        }
+    }
+
+    /// Forgets the keys of a custom kind. Its name stays: owners of that kind are then gone, and not unknown.
+    pub(super) fn remove(&mut self, kind: &Kind) {
+        self.by_prefix.remove(&kind.key_prefix());
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &'static Kind> {

@@ -12,6 +12,7 @@ pub use kinds::{KindId, id_of};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use serde_json::Value;
@@ -50,6 +51,8 @@ pub struct View {
     pub replica_sets: BTreeMap<Key, Arc<ReplicaSet>>,
     /// Deployments.
     pub deployments: BTreeMap<Key, Arc<Deployment>>,
+    /// CustomResourceDefinitions without their schemas, by name.
+    pub definitions: BTreeMap<String, Arc<Crd>>,
     /// The last timestamps of Events, microseconds since the Unix epoch.
     pub events: BTreeMap<Key, i64>,
     /// Complete objects of the kinds with few objects: namespaces, nodes, services, endpoint slices, leases …
@@ -78,9 +81,10 @@ impl View {
     /// The view of a snapshot.
     pub fn new(snapshot: &Snapshot, ca_pem: String) -> Self {
         let mut view = Self { revision: snapshot.revision(), snapshot: snapshot.clone(), ca_pem, ..Self::default() };
-        let mut kinds: Vec<_> = view.kinds.all().collect();
+        view.load(&CUSTOM_RESOURCE_DEFINITION);
+        let mut kinds: Vec<_> = view.kinds.all().filter(|kind| !kind.is(&CUSTOM_RESOURCE_DEFINITION)).collect();
         // Pods come last, or each Service would search them.
-        kinds.sort_by_key(|kind| std::ptr::eq(*kind, &pod::POD));
+        kinds.sort_by_key(|kind| kind.is(&pod::POD));
         for kind in kinds {
             view.load(kind);
         }
@@ -142,7 +146,7 @@ impl View {
 
     /// What is cached of an object beside its metadata.
     fn cached(&self, object_ref: &ObjectRef) -> (Option<Arc<Pod>>, Option<Arc<Value>>) {
-        if std::ptr::eq(object_ref.0.kind(), &pod::POD) {
+        if object_ref.0.kind().is(&pod::POD) {
             (self.pods.get(&object_ref.1).cloned(), None)
         } else {
             (None, self.whole.get(object_ref).cloned())
@@ -156,6 +160,31 @@ impl View {
         if !event.deleted && (is_parsed(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value)) {
             self.put(object_ref, &event.entry.value, event.revision);
         } else {
+            self.remove(&object_ref);
+            if object_ref.0.kind().is(&CUSTOM_RESOURCE_DEFINITION) {
+                self.undefine(&object_ref.1.name);
+            }
+        }
+    }
+
+    /// Whether an event may add a kind. It must be applied before the events of that kind's objects.
+    pub fn defines_kind(event: &Event) -> bool {
+        event.entry.key.starts_with(b"/registry/apiextensions.k8s.io/")
+    }
+
+    fn define(&mut self, definition: Crd) {
+        if let Some(kind) = definition.storage_kind() {
+            self.kinds.insert(kind);
+        }
+        self.definitions.insert(definition.name().to_owned(), Arc::new(definition));
+    }
+
+    /// Forgets a custom kind, and the objects that a forced deletion has left: no request reaches them.
+    fn undefine(&mut self, name: &str) {
+        let Some(kind) = self.definitions.remove(name).and_then(|definition| definition.storage_kind()) else { return };
+        self.kinds.remove(kind);
+        let cached = self.metas.range((id_of(kind), Key::default())..).map(|(object_ref, _)| object_ref);
+        for object_ref in cached.take_while(|(id, _)| *id == id_of(kind)).cloned().collect::<Vec<_>>() {
             self.remove(&object_ref);
         }
     }
@@ -183,13 +212,17 @@ impl View {
     /// Parses and caches what is needed of the kind. Returns the metadata; `None` when the bytes are not such an object.
     fn read(&mut self, object_ref: &ObjectRef, bytes: &[u8], revision: Revision) -> Option<Arc<Meta>> {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
-        if std::ptr::eq(kind, &pod::POD) {
+        if kind.is(&pod::POD) {
             return self.read_pod(key, bytes, revision);
         }
-        if std::ptr::eq(kind, &core::event::EVENT) {
+        if kind.is(&core::event::EVENT) {
             let event = EventTime::read(bytes, revision)?;
             self.events.insert(key.clone(), event.last_us);
             return Some(Arc::new(event.meta));
+        }
+        if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
+            self.define(Crd::parse(bytes)?);
+            return Meta::read_bytes(bytes, revision).map(Arc::new);
         }
         if !is_parsed(kind) {
             // Controllers need only the metadata.
@@ -197,16 +230,16 @@ impl View {
         }
         let object: Value = serde_json::from_slice(bytes).ok()?;
         let meta = Arc::new(Meta::read(&object, revision));
-        if std::ptr::eq(kind, &apps::replica_set::REPLICA_SET) {
+        if kind.is(&apps::replica_set::REPLICA_SET) {
             self.replica_sets.insert(key.clone(), Arc::new(ReplicaSet::read(object, meta.clone())));
-        } else if std::ptr::eq(kind, &apps::deployment::DEPLOYMENT) {
+        } else if kind.is(&apps::deployment::DEPLOYMENT) {
             self.deployments.insert(key.clone(), Arc::new(Deployment::read(object, meta.clone())));
         } else {
-            if std::ptr::eq(kind, &core::node::NODE) {
+            if kind.is(&core::node::NODE) {
                 self.nodes.extend(Node::parse(bytes).map(|node| (key.name.clone(), node)));
-            } else if std::ptr::eq(kind, &apps::daemon_set::DAEMON_SET) {
+            } else if kind.is(&apps::daemon_set::DAEMON_SET) {
                 self.daemons.extend(Daemon::of(&object).map(|daemon| (key.clone(), daemon)));
-            } else if std::ptr::eq(kind, &core::service::SERVICE) {
+            } else if kind.is(&core::service::SERVICE) {
                 self.index_selected_pods(&key.namespace, &object);
             }
             self.indexes.insert(indexes::of_object(kind, key, &object), key);
@@ -259,7 +292,7 @@ impl View {
             remove_from_index(&mut self.dependents, &owner.uid, object_ref);
         }
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
-        if std::ptr::eq(kind, &pod::POD) {
+        if kind.is(&pod::POD) {
             if let Some(pod) = self.pods.remove(key) {
                 self.indexes.remove(self.indexes.of_pod(&pod), key);
                 if !pod.node.is_empty() {
@@ -269,16 +302,16 @@ impl View {
                     remove_from_index(&mut self.orphan_pods, &key.namespace, key);
                 }
             }
-        } else if std::ptr::eq(kind, &core::event::EVENT) {
+        } else if kind.is(&core::event::EVENT) {
             self.events.remove(key);
-        } else if std::ptr::eq(kind, &apps::replica_set::REPLICA_SET) {
+        } else if kind.is(&apps::replica_set::REPLICA_SET) {
             self.replica_sets.remove(key);
-        } else if std::ptr::eq(kind, &apps::deployment::DEPLOYMENT) {
+        } else if kind.is(&apps::deployment::DEPLOYMENT) {
             self.deployments.remove(key);
         } else {
-            if std::ptr::eq(kind, &core::node::NODE) {
+            if kind.is(&core::node::NODE) {
                 self.nodes.remove(&key.name);
-            } else if std::ptr::eq(kind, &apps::daemon_set::DAEMON_SET) {
+            } else if kind.is(&apps::daemon_set::DAEMON_SET) {
                 self.daemons.remove(key);
             }
             if let Some(object) = self.whole.remove(object_ref) {
@@ -419,7 +452,7 @@ impl View {
     /// The pods of the controller with this UID.
     pub fn pods_of(&self, uid: &str) -> impl Iterator<Item = &Arc<Pod>> {
         self.dependents(uid)
-            .filter(|(id, _)| std::ptr::eq(id.kind(), &pod::POD))
+            .filter(|(id, _)| id.kind().is(&pod::POD))
             .filter_map(|(_, key)| self.pods.get(key))
             .filter(move |pod| pod.meta.controller().is_some_and(|owner| owner.uid == uid))
     }

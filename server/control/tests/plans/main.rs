@@ -3,6 +3,7 @@
 #![allow(missing_docs)]
 
 mod auth;
+mod autoscalers;
 mod budgets;
 mod cron_jobs;
 mod daemon_sets;

@@ -87,6 +87,11 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         }
         sync.write_status(old, None, Vec::new());
     }
+    if let Some(why) = now.refused("create") {
+        sync.plan
+            .intents
+            .insert(0, Intent::warning(&CRON_JOB, meta, "FailedCreate", format!("Error creating job: {why}")));
+    }
     sync.plan.observation = Some(now.observe(sync.reported.join("\n")));
     sync.plan
 }

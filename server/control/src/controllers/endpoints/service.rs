@@ -58,6 +58,11 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut families = backends::by_family(view, service, &pods.map(|pod| &**pod).collect::<Vec<_>>());
     let mut plan =
         Plan::report_once(now, families.iter_mut().filter_map(|family| hints::assign(view, service, family)));
+    if let Some(refusal) = &now.refusal {
+        let message =
+            format!("Error updating Endpoint Slices for Service {}/{}: {}", key.namespace, key.name, refusal.message);
+        plan.push(service.warning("FailedToUpdateEndpointSlices", message));
+    }
     slices::reconcile(view, service, &families, &mut plan);
     plan.intents.extend(families.first().and_then(|primary| subsets::reconcile(view, service, &primary.backends)));
     plan

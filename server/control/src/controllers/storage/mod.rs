@@ -1,6 +1,7 @@
 //! The controllers of PersistentVolumes and their claims. `docs/STORAGE.md` describes what users see of them.
 
 mod annotations;
+pub(super) mod attach_detach;
 pub(super) mod binder;
 pub(super) mod default_class;
 pub(super) mod ephemeral;

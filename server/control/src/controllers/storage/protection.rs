@@ -2,16 +2,20 @@
 
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
+use api_kinds::storage::volume_attributes_class::VOLUME_ATTRIBUTES_CLASS;
 use api_kinds::time;
 use serde_json::json;
 
-use crate::objects::{Object, Pod, conditions};
+use crate::objects::{Object, Pod, conditions, storage};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 pub(crate) static CLAIMS: Controller = Controller::new("pvc-protection-controller", claims_of, protect_claim);
 
 pub(crate) static VOLUMES: Controller =
     Controller::new("pv-protection-controller", |_, change| change.key_if(&PERSISTENT_VOLUME), protect_volume);
+
+pub(crate) static ATTRIBUTES_CLASSES: Controller =
+    Controller::new("vac-protection-controller", classes_of, protect_class);
 
 /// Adds the finalizer to a live object, and removes it from a deleted one that is not in use.
 fn protect(object: Object<'_>, finalizer: &str, is_used: impl FnOnce() -> bool) -> Option<Intent> {
@@ -25,6 +29,19 @@ fn protect(object: Object<'_>, finalizer: &str, is_used: impl FnOnce() -> bool) 
 fn protect_volume(view: &View, key: &Key, _now: &Now) -> Plan {
     let Some(volume) = view.object(&PERSISTENT_VOLUME, key) else { return Plan::default() };
     Plan::of(protect(volume, "kubernetes.io/pv-protection", || volume.status()["phase"] == "Bound"))
+}
+
+fn classes_of(_: &View, change: &Change) -> Vec<Key> {
+    if change.is(&PERSISTENT_VOLUME) || change.is(&PERSISTENT_VOLUME_CLAIM) {
+        return change.both_objects().flat_map(storage::attributes_classes).map(|name| Key::new("", name)).collect();
+    }
+    change.key_if(&VOLUME_ATTRIBUTES_CLASS)
+}
+
+fn protect_class(view: &View, key: &Key, _now: &Now) -> Plan {
+    let Some(class) = view.object(&VOLUME_ATTRIBUTES_CLASS, key) else { return Plan::default() };
+    let is_used = || view.count(&Index::UsersOfAttributesClass(key.name.clone())) > 0;
+    Plan::of(protect(class, "kubernetes.io/vac-protection", is_used))
 }
 
 fn claims_of(_: &View, change: &Change) -> Vec<Key> {

@@ -63,7 +63,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         forget(&set, &history, &members, &mut plan);
         replaced
     };
-    ownership::report_refusal(&STATEFUL_SET, set.workload.meta, now, &mut plan);
+    report_refusal(&set, now, &mut plan);
     status::report(&set, &history, &members, replaced, now_us, &mut plan);
     plan
 }
@@ -96,6 +96,17 @@ fn advance(view: &View, set: &Set<'_>, history: &History, members: &[Member<'_>]
         return 0;
     }
     update::replace(set, history, &wanted, now_us, plan)
+}
+
+/// Reports why the first pod or claim that the plan creates was refused the last time.
+fn report_refusal(set: &Set<'_>, now: &Now, plan: &mut Plan) {
+    let Some(why) = now.refused("create") else { return };
+    let creation = plan.intents.iter().find(|intent| matches!(intent, Intent::Create { .. }));
+    let Some(Intent::Create { target, .. }) = creation else { return };
+    let what = if target.plural == POD.plural { "Pod" } else { "Claim" };
+    let message =
+        format!("Create {what} {} in StatefulSet {} failed error: {why}", target.name, set.workload.meta.name);
+    plan.intents.insert(0, set.workload.event("Warning", "FailedCreate", message));
 }
 
 /// Plans what an ordinal needs; whether it has a pod that serves.

@@ -1,0 +1,53 @@
+//! Device taint eviction: deletes the pods whose devices have a NoExecute taint that their claims do not tolerate.
+
+use api_kinds::path::text;
+use api_kinds::pod::POD;
+use api_kinds::resource::claim::RESOURCE_CLAIM;
+use api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE;
+use api_kinds::resource::slice::RESOURCE_SLICE;
+use api_kinds::time;
+use serde_json::Value;
+
+use super::taints;
+use crate::controllers::pod_disruption;
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("device-taint-eviction-controller", wakes, reconcile);
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    let claims: Vec<&Key> = if change.is(&RESOURCE_CLAIM) {
+        vec![&change.key]
+    } else if change.is(&DEVICE_TAINT_RULE) && change.alters(|rule| &rule["spec"]) {
+        view.list(&RESOURCE_CLAIM, "").map(|(key, _)| key).collect()
+    } else if change.is(&RESOURCE_SLICE) {
+        let driver = change.both_objects().last().map(|slice| text(&slice["spec"], "driver").to_owned());
+        let tainted = driver.filter(|driver| view.count(&Index::TaintedSlices(driver.clone())) > 0);
+        tainted.into_iter().flat_map(|driver| view.keys(Index::ClaimsOfDriver(driver))).collect()
+    } else {
+        let pod = change.new_pod().filter(|pod| pod.resource_claims().next().is_some());
+        return pod.map(|pod| pod.meta.key()).into_iter().collect();
+    };
+    claims.into_iter().flat_map(|claim| taints::users(view, claim)).collect()
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(pod) = view.pods.get(key).filter(|pod| taints::is_evictable(pod)) else { return Plan::default() };
+    let claims = pod.resource_claims().filter_map(|claim| view.get(&RESOURCE_CLAIM, &claim));
+    let due_us =
+        claims.flat_map(|claim| taints::allocated(claim)).filter_map(|device| eviction_time(view, device)).min();
+    if due_us.is_none_or(|due_us| due_us > now.wall_us) {
+        return Plan { again_at_us: due_us, ..Plan::default() };
+    }
+    let message = "Device Taint manager: deleting due to NoExecute taint";
+    Plan::of([
+        pod_disruption::evict(view, pod, pod_disruption::target("DeletionByDeviceTaintManager", message), now),
+        Intent::normal(&POD, &pod.meta, "DeviceTaintManagerEviction", "Marking for deletion"),
+    ])
+}
+
+/// When the users of a device must leave. Unlike for nodes, tolerations count from the taint's `timeAdded`.
+fn eviction_time(view: &View, device: &Value) -> Option<i64> {
+    let evicting = taints::of(view, device).filter(|taint| taint["effect"] == "NoExecute");
+    let added_us = |taint: &Value| time::parse(text(taint, "timeAdded")).unwrap_or(0);
+    evicting.filter_map(|taint| Some(added_us(taint).saturating_add(taints::limit_us(device, taint)?))).min()
+}

@@ -1,0 +1,239 @@
+//! A control plane on tokio's paused clock, which moves only when every task waits: a sleep ends when all work is done.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api_kinds::path::{items, text};
+use api_kinds::registry;
+use api_rest::loopback::{Address, Caller, Verb};
+use api_rest::token::{PublicKey, TokenKeys};
+use api_rest::{Api, Config, Identity};
+use raft_state::store::{BoxFuture, Store};
+use serde_json::{Value, json};
+use server_manager::{Options, Runtime};
+use tests_solo::{Solo, TestKeyring};
+use tokio::sync::watch;
+
+struct VirtualTime;
+
+fn now_us() -> i64 {
+    thread_local!(static START: tokio::time::Instant = tokio::time::Instant::now());
+    1_800_000_000_000_000 + i64::try_from(START.with(tokio::time::Instant::elapsed).as_micros()).unwrap()
+}
+
+impl Runtime for VirtualTime {
+    fn spawn(&self, future: BoxFuture<'static, ()>) {
+        // Requests take time, so that controllers that never come to rest fail a test and do not hang it.
+        tokio::spawn(async {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+            future.await;
+        });
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(tokio::time::sleep(duration))
+    }
+
+    fn now_us(&self) -> i64 {
+        now_us()
+    }
+
+    fn now(&self) -> Instant {
+        tokio::time::Instant::now().into_std()
+    }
+}
+
+struct NoTokens;
+
+impl TokenKeys for NoTokens {
+    fn sign(&self, _key_id: &str, _message: &[u8]) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn verify(&self, _key_id: &str, _message: &[u8], _signature: &[u8]) -> bool {
+        false
+    }
+
+    fn public(&self) -> &[PublicKey] {
+        &[]
+    }
+
+    fn all_know_es256(&self) -> bool {
+        true
+    }
+}
+
+/// Objects are named `plural/name`. They live in the namespace `test`, and `widgets` are those of `example.com`.
+pub(crate) struct Cluster {
+    runtime: tokio::runtime::Runtime,
+    options: Options,
+    stop: watch::Sender<bool>,
+}
+
+fn address(path: &str) -> Address {
+    let (plural, name) = path.split_once('/').unwrap_or((path, ""));
+    let (group, plural, namespace) = match registry::KINDS.iter().find(|kind| kind.plural == plural) {
+        Some(kind) => (kind.stored().group, kind.plural, if kind.namespaced() { "test" } else { "" }),
+        None if plural == "widgets" => ("example.com", "widgets", "test"),
+        None => panic!("no resource {plural}"),
+    };
+    Address { group, plural, namespace: namespace.to_owned(), name: name.to_owned() }
+}
+
+impl Cluster {
+    pub(crate) fn new() -> Self {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let store: Arc<dyn Store> = Solo::new();
+        let config = Config::new(Arc::new(TestKeyring), Arc::new(NoTokens), String::new());
+        let options = Options {
+            api: Api::new(store.clone(), Config { now_us, ..config }),
+            store,
+            runtime: Arc::new(VirtualTime),
+            boot_id: 1,
+            ca_pem: "the authority's certificate".to_owned(),
+            metrics: Arc::default(),
+        };
+        let mut cluster = Self { runtime, options, stop: watch::Sender::new(false) };
+        cluster.fail_over();
+        cluster.create("namespaces/test", json!({}));
+        cluster
+    }
+
+    /// Replaces the manager by one that knows only what is stored.
+    pub(crate) fn fail_over(&mut self) {
+        std::mem::replace(&mut self.stop, watch::Sender::new(false)).send_replace(true);
+        self.runtime.spawn(server_manager::run(self.options.clone(), self.stop.subscribe()));
+        self.pass(1);
+    }
+
+    /// Lets seconds pass.
+    pub(crate) fn pass(&self, seconds: u64) {
+        self.runtime.block_on(async { tokio::time::sleep(Duration::from_secs(seconds)).await });
+    }
+
+    /// Sends a request, and runs the controllers until they write no more.
+    #[track_caller]
+    fn call(&self, path: &str, verb: Verb) {
+        let is_at_rest = self.runtime.block_on(async {
+            let caller = Caller {
+                identity: Identity::new("admin", vec!["system:masters".to_owned()]),
+                manager: "test".to_owned(),
+                epoch: None,
+                deadline: VirtualTime.now() + Duration::from_secs(3600),
+                trusted: false,
+            };
+            self.options.api.call(&caller, &address(path), verb).await.map_err(|status| status.message)?;
+            for _ in 0..20 {
+                let before = self.options.store.snapshot().revision();
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                if self.options.store.snapshot().revision() == before {
+                    return Ok(());
+                }
+            }
+            Err("the controllers do not come to rest".to_owned())
+        });
+        assert_eq!(is_at_rest, Ok(()), "{path}");
+    }
+
+    #[track_caller]
+    pub(crate) fn create(&self, path: &str, mut object: Value) {
+        object["metadata"]["name"] = address(path).name.into();
+        self.call(path, Verb::Create(object));
+    }
+
+    #[track_caller]
+    pub(crate) fn patch(&self, path: &str, patch: Value) {
+        self.call(path, Verb::Merge { subresource: "", patch, at: None });
+    }
+
+    #[track_caller]
+    pub(crate) fn set_status(&self, path: &str, status: Value) {
+        self.call(path, Verb::Merge { subresource: "status", patch: json!({"status": status}), at: None });
+    }
+
+    /// Deletes without a grace period.
+    #[track_caller]
+    pub(crate) fn delete(&self, path: &str) {
+        self.call(path, Verb::Delete { uid: None, at: None, grace_period_s: Some(0), propagation: None });
+    }
+
+    pub(crate) fn list(&self, plural: &str) -> Vec<Value> {
+        let Address { group, plural, namespace, .. } = address(plural);
+        let prefix = format!("/registry/{}/{plural}/{namespace}", if group.is_empty() { "core" } else { group });
+        let snapshot = self.options.store.snapshot();
+        snapshot.range(prefix.as_bytes(), None).map(|entry| serde_json::from_slice(&entry.value).unwrap()).collect()
+    }
+
+    pub(crate) fn names(&self, plural: &str) -> Vec<String> {
+        self.list(plural).iter().map(|object| text(&object["metadata"], "name").to_owned()).collect()
+    }
+
+    /// An object; null when it does not exist.
+    pub(crate) fn get(&self, path: &str) -> Value {
+        let name = address(path).name;
+        self.list(path).into_iter().find(|object| object["metadata"]["name"] == name).unwrap_or_default()
+    }
+
+    pub(crate) fn is_terminating(&self, path: &str) -> bool {
+        self.get(path)["metadata"]["deletionTimestamp"].is_string()
+    }
+
+    /// Status and reason of a condition; empty when the object lacks it.
+    pub(crate) fn condition(&self, path: &str, kind: &str) -> String {
+        let object = self.get(path);
+        let found = items(&object["status"], "conditions").iter().find(|condition| condition["type"] == kind);
+        found
+            .map(|one| format!("{} {}", text(one, "status"), text(one, "reason")).trim().to_owned())
+            .unwrap_or_default()
+    }
+
+    /// The messages of the events with a reason.
+    pub(crate) fn events(&self, reason: &str) -> Vec<String> {
+        let events = self.list("events").into_iter().filter(|event| event["reason"] == reason);
+        events.map(|event| text(&event, "message").to_owned()).collect()
+    }
+
+    /// Registers a ready node. It has no Lease, so its status stands.
+    pub(crate) fn add_node(&self, name: &str, zone: &str) {
+        let labels = json!({"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone});
+        let status =
+            json!({"capacity": {"cpu": "4", "pods": "110"}, "conditions": [{"type": "Ready", "status": "True"}]});
+        self.create(&format!("nodes/{name}"), json!({"metadata": {"labels": labels}, "status": status}));
+    }
+
+    /// Creates a pod with the label `app: web` on a node.
+    #[track_caller]
+    pub(crate) fn add_pod(&self, name: &str, node: &str, mut spec: Value) {
+        spec["nodeName"] = node.into();
+        if spec["containers"].is_null() {
+            spec["containers"] = json!([{"name": "main", "image": "web"}]);
+        }
+        self.create(&format!("pods/{name}"), json!({"metadata": {"labels": {"app": "web"}}, "spec": spec}));
+    }
+
+    /// Reports a pod ready, as its kubelet would.
+    pub(crate) fn start_pod(&self, name: &str, ip: &str) {
+        let conditions = json!([{"type": "Ready", "status": "True"}]);
+        let status = json!({"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "conditions": conditions});
+        self.set_status(&format!("pods/{name}"), status);
+    }
+
+    /// Reports the condition Ready of a node.
+    pub(crate) fn set_ready(&self, node: &str, status: &str) {
+        self.set_status(&format!("nodes/{node}"), json!({"conditions": [{"type": "Ready", "status": status}]}));
+    }
+
+    /// Declares that a node is shut down.
+    pub(crate) fn set_out_of_service(&self, node: &str) {
+        let taint = json!({"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"});
+        self.patch(&format!("nodes/{node}"), json!({"spec": {"taints": [taint]}}));
+    }
+}
+
+/// An object whose spec has these fields in addition.
+pub(crate) fn with_spec(mut object: Value, fields: Value) -> Value {
+    for (name, value) in fields.as_object().unwrap() {
+        object["spec"][name] = value.clone();
+    }
+    object
+}

@@ -1,0 +1,88 @@
+//! The EndpointSlices and Endpoints of Services with a selector.
+
+use api_kinds::path::items;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, with_spec};
+
+fn service() -> Value {
+    json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}})
+}
+
+/// Nodes `a` and `b` in two zones, and a ready pod for each entry of `nodes`.
+fn cluster_with_pods(nodes: &[&str]) -> Cluster {
+    let cluster = Cluster::new();
+    cluster.add_node("a", "east");
+    cluster.add_node("b", "west");
+    for (node, number) in nodes.iter().zip(1..) {
+        cluster.add_pod(&format!("web-{number}"), node, json!({}));
+        cluster.start_pod(&format!("web-{number}"), &format!("10.0.0.{number}"));
+    }
+    cluster
+}
+
+/// A field of each endpoint.
+fn each(cluster: &Cluster, pointer: &str) -> Vec<Value> {
+    let slices = cluster.list("endpointslices");
+    slices.iter().flat_map(|slice| items(slice, "endpoints")).filter_map(|one| one.pointer(pointer).cloned()).collect()
+}
+
+#[test]
+fn endpoints_follow_labels_selectors_and_readiness() {
+    let mut cluster = cluster_with_pods(&["a", "b"]);
+    cluster.create("services/web", service());
+    cluster.create("services/twin", service());
+    cluster.delete("services/twin");
+    cluster.set_ready("b", "Unknown");
+    assert_eq!(each(&cluster, "/conditions/ready"), [true, false]);
+    assert_eq!(cluster.get("endpoints/web")["subsets"][0]["notReadyAddresses"][0]["ip"], "10.0.0.2");
+    cluster.fail_over();
+    cluster.patch("pods/web-1", json!({"metadata": {"labels": {"app": "canary"}}}));
+    assert_eq!(each(&cluster, "/addresses/0"), ["10.0.0.2"]);
+    cluster.patch("services/web", json!({"spec": {"selector": {"app": "canary"}}}));
+    assert_eq!(each(&cluster, "/addresses/0"), ["10.0.0.1"]);
+    cluster.delete("services/web");
+    assert_eq!((cluster.list("endpoints").len(), cluster.list("endpointslices").len()), (0, 0));
+}
+
+#[test]
+fn named_port_may_differ_from_pod_to_pod() {
+    let cluster = cluster_with_pods(&[]);
+    cluster.create("services/web", with_spec(service(), json!({"ports": [{"port": 80, "targetPort": "http"}]})));
+    for port in [81, 82] {
+        let container = json!({"name": "main", "image": "web", "ports": [{"name": "http", "containerPort": port}]});
+        cluster.add_pod(&format!("web-{port}"), "a", json!({"containers": [container]}));
+        cluster.start_pod(&format!("web-{port}"), &format!("10.0.0.{port}"));
+    }
+    let target = |slice: &Value| {
+        format!("{}:{}", slice["endpoints"][0]["addresses"][0].as_str().unwrap(), slice["ports"][0]["port"])
+    };
+    let mut targets: Vec<String> = cluster.list("endpointslices").iter().map(target).collect();
+    targets.sort();
+    assert_eq!(targets, ["10.0.0.81:81", "10.0.0.82:82"]);
+}
+
+#[test]
+fn change_of_one_pod_rewrites_one_slice() {
+    let cluster = cluster_with_pods(&["a"; 102]);
+    cluster.create("services/web", service());
+    let before = cluster.list("endpointslices");
+    cluster.delete("pods/web-1");
+    let unchanged = cluster.list("endpointslices").iter().filter(|slice| before.contains(slice)).count();
+    assert_eq!((before.len(), unchanged, each(&cluster, "/addresses/0").len()), (2, 1, 101));
+}
+
+#[test]
+fn hints_follow_traffic_distribution_or_topology_mode() {
+    const ZONES: &str = "/hints/forZones/0/name";
+    let cluster = cluster_with_pods(&["a", "a", "a", "b"]);
+    cluster.create("services/web", with_spec(service(), json!({"trafficDistribution": "PreferSameNode"})));
+    assert_eq!(each(&cluster, ZONES), ["east", "east", "east", "west"]);
+    assert_eq!(each(&cluster, "/hints/forNodes/0/name"), ["a", "a", "a", "b"]);
+    cluster
+        .patch("services/web", json!({"metadata": {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}}));
+    assert_eq!(each(&cluster, ZONES), ["east", "east", "west", "west"]);
+    // Three endpoints cannot serve two equal zones evenly.
+    cluster.delete("pods/web-1");
+    assert_eq!((each(&cluster, ZONES).len(), cluster.events("TopologyAwareHintsDisabled").len()), (0, 1));
+}

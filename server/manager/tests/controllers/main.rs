@@ -1,0 +1,9 @@
+//! The manager over the real API and a store of one process, in virtual time. The tests play users, kubelets and drivers.
+
+mod attachments;
+mod cluster;
+mod devices;
+mod endpoints;
+mod nodes;
+mod volumes;
+mod workloads;

@@ -1,0 +1,76 @@
+//! Nodes that fail, and their pods.
+
+use api_kinds::path::items;
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+
+/// The nodes with a NoExecute taint.
+fn evicting(cluster: &Cluster) -> Vec<Value> {
+    let evicts = |node: &&Value| items(&node["spec"], "taints").iter().any(|taint| taint["effect"] == "NoExecute");
+    cluster.list("nodes").iter().filter(evicts).map(|node| node["metadata"]["name"].clone()).collect()
+}
+
+/// Nodes whose first letter is their zone.
+fn cluster_of(nodes: &[&str]) -> Cluster {
+    let cluster = Cluster::new();
+    nodes.iter().for_each(|name| cluster.add_node(name, &name[..1]));
+    cluster
+}
+
+#[test]
+fn each_zone_evicts_one_node_in_ten_seconds() {
+    let cluster = cluster_of(&["a1", "a2", "a3", "b1"]);
+    ["a1", "a2", "b1"].iter().for_each(|node| cluster.set_ready(node, "Unknown"));
+    cluster.pass(8);
+    assert_eq!(evicting(&cluster), ["a1", "b1"]);
+    cluster.pass(3);
+    assert_eq!(evicting(&cluster), ["a1", "a2", "b1"]);
+    cluster.set_ready("a1", "True");
+    assert_eq!(cluster.get("nodes/a1")["spec"]["taints"], Value::Null);
+}
+
+#[test]
+fn evictions_stop_when_most_nodes_fall_silent() {
+    let cluster = cluster_of(&["a1", "a2", "a3", "a4"]);
+    ["a1", "a2", "a3"].iter().for_each(|node| cluster.set_ready(node, "Unknown"));
+    cluster.pass(120);
+    assert_eq!(evicting(&cluster), ["a1"]);
+    cluster.set_ready("a4", "Unknown");
+    assert_eq!(evicting(&cluster).len(), 0);
+}
+
+#[test]
+fn pod_of_a_dead_node_is_unready_evicted_then_removed() {
+    let cluster = cluster_of(&["a1", "a2"]);
+    cluster.add_pod("web", "a1", json!({}));
+    cluster.start_pod("web", "10.0.0.1");
+    cluster.set_ready("a1", "Unknown");
+    assert_eq!(cluster.condition("pods/web", "Ready"), "False");
+    cluster.pass(295);
+    assert!(!cluster.is_terminating("pods/web"));
+    cluster.pass(10);
+    assert!(cluster.is_terminating("pods/web"));
+    assert_eq!(cluster.condition("pods/web", "DisruptionTarget"), "True DeletionByTaintManager");
+    cluster.set_out_of_service("a1");
+    assert_eq!(cluster.get("pods/web"), Value::Null);
+}
+
+#[test]
+fn disruption_without_a_deletion_is_withdrawn() {
+    let cluster = cluster_of(&["a1"]);
+    cluster.add_pod("web", "a1", json!({}));
+    cluster.set_status("pods/web", json!({"conditions": [{"type": "DisruptionTarget", "status": "True"}]}));
+    cluster.pass(115);
+    assert_eq!(cluster.condition("pods/web", "DisruptionTarget"), "True");
+    cluster.pass(10);
+    assert_eq!(cluster.condition("pods/web", "DisruptionTarget"), "False");
+}
+
+#[test]
+fn cache_ttl_grows_with_the_cluster() {
+    let cluster = Cluster::new();
+    (1..=101).for_each(|number| cluster.add_node(&format!("n{number}"), "a"));
+    let ttl = |path| cluster.get(path)["metadata"]["annotations"]["node.alpha.kubernetes.io/ttl"].clone();
+    assert_eq!(["nodes/n100", "nodes/n101"].map(ttl), ["0", "15"]);
+}
