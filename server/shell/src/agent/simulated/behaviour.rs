@@ -13,7 +13,7 @@ pub struct Behaviour {
     #[arg(long, default_value_t = 20)]
     pub ready_delay_ms: u64,
     /// From SIGTERM to the end, milliseconds (never longer than the grace). Annotation: stop-delay-ms.
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 100)]
     pub stop_delay_ms: u64,
     /// Cores of each node.
     #[arg(long, default_value = "16")]
@@ -31,7 +31,7 @@ impl Default for Behaviour {
         Self {
             start_delay_ms: 20,
             ready_delay_ms: 20,
-            stop_delay_ms: 10,
+            stop_delay_ms: 100,
             node_cpu: "16".to_owned(),
             node_memory: "64Gi".to_owned(),
             node_pods: 110,
