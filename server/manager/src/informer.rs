@@ -83,6 +83,10 @@ impl Informer {
         };
         let count = batch.events.len();
         for event in batch.events {
+            if View::defines_kind(&event) {
+                self.view.update(&event);
+                continue;
+            }
             let before = self.pending.insert(event.entry.key.clone(), event);
             // After a deletion the key belongs to another object: the deletion must be applied too.
             if let Some(gone) = before.filter(|before| before.deleted) {
