@@ -129,6 +129,8 @@ impl<'a> Checker<'a> {
             (Type::Int64, Value::Number(number)) if number.is_i64() => Ok(()),
             (Type::Int32 | Type::IntOrString, Value::Number(number)) if fits_int32(number) => Ok(()),
             (Type::Struct(index), _) => self.structure(self.definitions.at(*index), value),
+            (Type::Either(index, _), Value::Object(_)) => self.structure(self.definitions.at(*index), value),
+            (Type::Either(_, other), _) => self.value(other, value),
             (Type::List(inner), Value::Array(items)) => self.list(inner, items),
             (Type::Map(inner), Value::Object(map)) => self.map(inner, map),
             (Type::Time, Value::String(text)) => time(text, Precision::Seconds),
@@ -224,7 +226,7 @@ fn zero(ty: &Type) -> Value {
         Type::Int32 | Type::Int64 | Type::Number | Type::IntOrString => 0.into(),
         Type::List(_) => Value::Array(Vec::new()),
         Type::Map(_) | Type::Struct(_) => Value::Object(Map::new()),
-        Type::Any | Type::Time | Type::MicroTime => Value::Null,
+        Type::Any | Type::Either(..) | Type::Time | Type::MicroTime => Value::Null,
     }
 }
 
@@ -244,7 +246,7 @@ fn go_type(ty: &Type, definitions: &Definitions) -> String {
         Type::List(inner) => format!("[]{}", go_type(inner, definitions)),
         Type::Map(inner) if **inner == Type::Quantity => "v1.ResourceList".to_owned(),
         Type::Map(inner) => format!("map[string]{}", go_type(inner, definitions)),
-        Type::Struct(index) => definitions.at(*index).go_name().to_owned(),
+        Type::Struct(index) | Type::Either(index, _) => definitions.at(*index).go_name().to_owned(),
     }
 }
 

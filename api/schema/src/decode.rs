@@ -125,8 +125,31 @@ pub fn check(
     duplicates: &[Duplicate],
     validation: FieldValidation,
 ) -> Result<Vec<String>, DecodeError> {
-    keep_managed_fields_reset(object);
+    if let Some(metadata) = object.get_mut("metadata") {
+        keep_managed_fields_reset(metadata);
+    }
     let unknown = shape(schema, object, EmptyValues::Dropped).map_err(DecodeError::Type)?;
+    report_strays(&unknown, duplicates, validation)
+}
+
+/// As [`check`], for the `metadata` of a custom object. Returns the paths of its unknown fields.
+///
+/// # Errors
+/// When a field holds something of another type.
+pub fn check_metadata(metadata: &mut Value) -> Result<Vec<String>, String> {
+    keep_managed_fields_reset(metadata);
+    shape(Schema::object_meta(), metadata, EmptyValues::Dropped)
+}
+
+/// Warnings about the unknown and duplicate fields of an object.
+///
+/// # Errors
+/// When there are some and validation is strict.
+pub fn report_strays(
+    unknown: &[String],
+    duplicates: &[Duplicate],
+    validation: FieldValidation,
+) -> Result<Vec<String>, DecodeError> {
     if validation == FieldValidation::Ignore || (unknown.is_empty() && duplicates.is_empty()) {
         return Ok(Vec::new());
     }
@@ -154,8 +177,8 @@ pub fn check(
 }
 
 /// An empty list of managedFields resets them, as a list with one empty entry does. Only the latter outlives the check.
-fn keep_managed_fields_reset(object: &mut Value) {
-    if let Some(fields) = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("managedFields"))
+fn keep_managed_fields_reset(metadata: &mut Value) {
+    if let Some(fields) = metadata.get_mut("managedFields")
         && fields.as_array().is_some_and(Vec::is_empty)
     {
         *fields = json!([{}]);

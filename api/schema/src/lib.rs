@@ -28,6 +28,9 @@ mod scalar;
 pub mod yaml;
 mod zero_values;
 
-pub use decode::{DecodeError, Decoded, FieldValidation, Format, check, decode, no_object, set_twice, unrecognized};
+pub use decode::{
+    DecodeError, Decoded, FieldValidation, Format, check, check_metadata, decode, no_object, report_strays, set_twice,
+    unrecognized,
+};
 pub use definitions::{Definition, Definitions, Field, Schema, Type};
 pub use zero_values::fill_zero_values;

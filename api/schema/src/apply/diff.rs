@@ -120,7 +120,12 @@ impl<'a> Walk<'a> {
             if level.is_unowned(name) || reset.iter().any(|path| *path == [name]) {
                 return;
             }
-            let Some(field) = definition.field(name) else { return };
+            let Some(field) = definition.field(name) else {
+                if let Some(other) = &definition.additional {
+                    self.entry(&other.granularity, name, pair, &mut diff);
+                }
+                return;
+            };
             let comes_with_owner = field.in_place
                 || (field.required && matches!(field.granularity, Granularity::Keyed { .. } | Granularity::Set));
             let implied = Implied { old: implied.old && comes_with_owner, new: implied.new && comes_with_owner };
@@ -183,14 +188,16 @@ impl<'a> Walk<'a> {
 
     fn entries(&self, inner: &'a Granularity, sides: OldAndNew<'_, Map<String, Value>>) -> Diff<'a> {
         let mut diff = Diff::default();
-        each_pair(sides, |name, pair| {
-            let below = self.value(inner, pair, Implied::default(), &[]);
-            if !below.is_empty() {
-                diff.push(Cow::Owned(path_element::of_entry(name)), below);
-            }
-        });
+        each_pair(sides, |name, pair| self.entry(inner, name, pair, &mut diff));
         diff.sort();
         diff
+    }
+
+    fn entry(&self, granularity: &'a Granularity, name: &str, pair: OldAndNew<'_, Value>, diff: &mut Diff<'a>) {
+        let below = self.value(granularity, pair, Implied::default(), &[]);
+        if !below.is_empty() {
+            diff.push(Cow::Owned(path_element::of_entry(name)), below);
+        }
     }
 
     fn items(&self, keys: &'a [Key], item: usize, old: &[Value], new: &[Value]) -> Diff<'a> {

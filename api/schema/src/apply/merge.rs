@@ -14,7 +14,7 @@ pub(super) fn merge(schema: Schema<'_>, live: &mut Value, config: &Value) {
 fn structure(definitions: &Definitions, definition: &Definition, live: &mut Value, config: &Value) {
     let (Value::Object(fields), Value::Object(wanted)) = (live, config) else { return };
     for (name, value) in wanted {
-        let granularity = definition.field(name).map_or(&Granularity::Leaf, |field| &field.granularity);
+        let granularity = definition.member(name).map_or(&Granularity::Leaf, |field| &field.granularity);
         member(definitions, granularity, fields, name, value);
     }
 }

@@ -21,7 +21,7 @@ mod writer;
 
 pub use error::{ApplyError, Conflict, gvk};
 pub use field_set::FieldSet;
-pub use scale::{show_managers, take_managers};
+pub use scale::{REPLICAS_PATH, show_managers, take_managers};
 pub use server_side::{apply, typed};
 pub use track::{managers_of_new, track_update};
 pub use writer::{Writer, default_manager, resets};

@@ -38,9 +38,10 @@ fn without(schema: Schema<'_>, mut object: Value, set: &FieldSet<'_>) -> Value {
 }
 
 fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map<String, Value>, set: &FieldSet<'_>) {
-    map.retain(|name, value| {
-        let Some(field) = definition.field(name) else { return true };
-        stays(definitions, &field.granularity, value, set.child(field.path_element()))
+    map.retain(|name, value| match (definition.field(name), &definition.additional) {
+        (Some(field), _) => stays(definitions, &field.granularity, value, set.child(field.path_element())),
+        (None, Some(other)) => stays(definitions, &other.granularity, value, set.child(&path_element::of_entry(name))),
+        (None, None) => true,
     });
 }
 

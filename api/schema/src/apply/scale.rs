@@ -11,26 +11,31 @@ use super::managers::{self, Entry};
 /// The version that a Scale's managers are of.
 const SCALE_VERSION: &str = "autoscaling/v1";
 
-/// `spec.replicas`, of a Scale and of every workload alike.
-fn replicas() -> FieldSet<'static> {
-    let mut spec = FieldSet::default();
-    spec.push(Cow::Borrowed("f:replicas"), FieldSet::leaf());
-    let mut set = FieldSet::default();
-    set.push(Cow::Borrowed("f:spec"), spec);
-    set
+/// Where the replicas of a Scale are, and those of every built-in workload.
+pub const REPLICAS_PATH: &str = ".spec.replicas";
+
+/// Names of a path that count: no object that can be read is deeper.
+const DEPTH_MAX: usize = 100;
+
+fn field_at(path: &str) -> FieldSet<'static> {
+    path.rsplit('.').filter(|name| !name.is_empty()).take(DEPTH_MAX).fold(FieldSet::leaf(), |below, name| {
+        let mut set = FieldSet::default();
+        set.push(Cow::Owned(format!("f:{name}")), below);
+        set
+    })
 }
 
-fn owns_replicas(entry: &Entry<'_>) -> bool {
-    !entry.fields.intersection(&replicas()).is_empty()
+fn owns(entry: &Entry<'_>, path: &str) -> bool {
+    !entry.fields.intersection(&field_at(path)).is_empty()
 }
 
-/// Gives a Scale the managers of its workload's replicas.
-pub fn show_managers(workload: &Value, scale: &mut Value) {
+/// Gives a Scale the managers of its workload's replicas, which are at `path`.
+pub fn show_managers(workload: &Value, path: &str, scale: &mut Value) {
     let stored = managers::of(workload);
     let mut entries = managers::read(stored).unwrap_or_default();
-    entries.retain(owns_replicas);
+    entries.retain(|entry| owns(entry, path));
     for entry in &mut entries {
-        (entry.fields, entry.api_version, entry.stored) = (replicas(), Cow::Borrowed(SCALE_VERSION), None);
+        (entry.fields, entry.api_version, entry.stored) = (field_at(REPLICAS_PATH), Cow::Borrowed(SCALE_VERSION), None);
     }
     let written = managers::write(&entries);
     managers::put(scale, managers::assemble(written, Vec::new()));
@@ -38,23 +43,23 @@ pub fn show_managers(workload: &Value, scale: &mut Value) {
 
 /// Takes the managers of a Scale that was written over into its workload, which is of `api_version`. Who no longer owns the
 /// replicas there loses them here. New owners have no time, as in Kubernetes.
-pub fn take_managers(workload: &mut Value, scale: &Value, api_version: &str) {
+pub fn take_managers(workload: &mut Value, path: &str, scale: &Value, api_version: &str) {
     let stored = managers::take(workload);
     let mut entries = managers::read(&stored).unwrap_or_default();
     let mut owners = managers::read(managers::of(scale)).unwrap_or_default();
-    owners.retain(owns_replicas);
-    for entry in entries.iter_mut().filter(|entry| owns_replicas(entry)) {
+    owners.retain(|owner| owns(owner, REPLICAS_PATH));
+    for entry in entries.iter_mut().filter(|entry| owns(entry, path)) {
         let same = |owner: &Entry<'_>| {
             (&owner.manager, owner.operation, &owner.subresource)
                 == (&entry.manager, entry.operation, &entry.subresource)
         };
         match owners.iter().position(same) {
             Some(place) => drop(owners.remove(place)),
-            None => entry.lose(&replicas()),
+            None => entry.lose(&field_at(path)),
         }
     }
     for mut owner in owners {
-        (owner.fields, owner.api_version, owner.stored) = (replicas(), Cow::Borrowed(api_version), None);
+        (owner.fields, owner.api_version, owner.stored) = (field_at(path), Cow::Borrowed(api_version), None);
         owner.time = Cow::Borrowed("");
         entries.push(owner);
     }
@@ -91,7 +96,7 @@ mod tests {
             entry("b", "Update", "", json!({"f:spec": {"f:selector": {}}})),
         ]);
         let mut scale = json!({"metadata": {}});
-        show_managers(&workload, &mut scale);
+        show_managers(&workload, REPLICAS_PATH, &mut scale);
         let mut expected = entry("a", "Apply", "", json!({"f:spec": {"f:replicas": {}}}));
         expected["apiVersion"] = "autoscaling/v1".into();
         assert_eq!(scale["metadata"]["managedFields"], json!([expected]));
@@ -103,7 +108,7 @@ mod tests {
         let (replicas, selector) = (json!({"f:spec": {"f:replicas": {}}}), json!({"f:spec": {"f:selector": {}}}));
         let check = |parent: &[Value], scale: &[Value], expected: &[Value]| {
             let mut found = workload(parent);
-            take_managers(&mut found, &workload(scale), "apps/v1");
+            take_managers(&mut found, REPLICAS_PATH, &workload(scale), "apps/v1");
             assert_eq!(found, workload(expected));
         };
         for operation in ["Apply", "Update"] {

@@ -103,7 +103,11 @@ pub fn typed(schema: Schema<'_>, config: &Value) -> Result<Value, ApplyError> {
     if let Some(finding) = typing::finding(schema, &config) {
         return Err(ApplyError::Untyped(finding));
     }
-    shape(schema, &mut config, EmptyValues::Kept).map_err(ApplyError::Inconvertible)?;
+    if schema.is_builtin() {
+        shape(schema, &mut config, EmptyValues::Kept).map_err(ApplyError::Inconvertible)?;
+    } else if let Some(metadata) = config.get_mut("metadata") {
+        shape(Schema::object_meta(), metadata, EmptyValues::Kept).map_err(ApplyError::Inconvertible)?;
+    }
     if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.shift_remove("managedFields");
     }

@@ -75,6 +75,9 @@ fn structure<'a>(definitions: &'a Definitions, definition: &'a Definition, map: 
     for (name, value) in map {
         if let Some(field) = definition.field(name) {
             set.push(Cow::Borrowed(field.path_element()), value_at(definitions, &field.granularity, value));
+        } else if let Some(other) = &definition.additional {
+            let child = FieldSet { member: true, ..value_at(definitions, &other.granularity, value) };
+            set.push(Cow::Owned(path_element::of_entry(name)), child);
         }
     }
     set.sort();
@@ -143,7 +146,7 @@ fn step<'d>(
     match granularity {
         Granularity::Struct(index) => match definitions.at(*index).field(&element[2..]) {
             Some(field) => (Some(&field.granularity), true),
-            None => (None, false),
+            None => (definitions.at(*index).additional.as_ref().map(|other| &other.granularity), false),
         },
         Granularity::Map(inner) => (Some(inner), false),
         Granularity::Keyed { item, .. } => (Some(definitions.granularity(*item)), false),

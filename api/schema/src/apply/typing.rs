@@ -44,7 +44,7 @@ impl Walk<'_> {
     fn structure(&mut self, definition: &Definition, value: &Value) {
         let Some(map) = self.map_of(value) else { return };
         for (name, value) in by_name(map) {
-            let field = definition.field(name);
+            let field = definition.member(name);
             self.below(&format!(".{name}"), |walk| match field {
                 Some(field) => walk.field(field, value),
                 None => walk.fail("field not declared in schema"),
@@ -87,6 +87,7 @@ impl Walk<'_> {
             Type::Int32 | Type::Int64 | Type::Number if !value.is_number() => {
                 self.fail(&format!("expected numeric (int or float), got {}", type_of(value)));
             }
+            Type::Struct(index) if self.definitions.at(*index).is_untyped => {}
             Type::Struct(index) => self.structure(self.definitions.at(*index), value),
             Type::List(inner) => {
                 let Value::Array(items) = value else {

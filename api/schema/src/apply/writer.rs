@@ -28,7 +28,7 @@ pub fn resets(kind: &str, subresource: &str) -> &'static [&'static [&'static str
     match (subresource, kind) {
         ("status", "Deployment") => DEPLOYMENT_STATUS_RESETS,
         ("status", "Pod") => POD_STATUS_RESETS,
-        ("status", _) => STATUS_RESETS,
+        ("status" | "approval", _) => STATUS_RESETS,
         _ => MAIN_RESETS,
     }
 }

@@ -14,6 +14,9 @@ use serde_json::Value;
 
 pub(crate) use zero_fields::ZeroFields;
 
+/// The facts about Kubernetes' own types.
+pub(crate) static TABLE: &str = include_str!("table.txt");
+
 /// A type's shape.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Type {
@@ -45,6 +48,8 @@ pub enum Type {
     Map(Box<Type>),
     /// A struct, by its place among the definitions.
     Struct(usize),
+    /// The struct at this place if the value is an object, else the other type: `items` and `additionalProperties` of a JSON Schema.
+    Either(usize, Box<Type>),
 }
 
 /// How the items of a list are told apart (`x-kubernetes-list-type`).
@@ -142,6 +147,10 @@ pub struct Definition {
     pub name: Box<str>,
     /// Fields, in the order that [`Definition::field`] searches by.
     fields: Vec<Field>,
+    /// What all other fields are, where a custom resource allows some.
+    pub additional: Option<Box<Field>>,
+    /// Whether values may be other things than objects too.
+    pub is_untyped: bool,
     /// For types that are no structs.
     pub scalar: Option<Type>,
     /// Whether values are owned whole.
@@ -230,6 +239,8 @@ impl Definition {
         Self {
             name: name.into(),
             fields,
+            additional: None,
+            is_untyped: false,
             scalar: None,
             atomic: false,
             kinds: Vec::new(),
@@ -245,6 +256,15 @@ impl Definition {
             own.len().cmp(&name.len()).then_with(|| own.cmp(name))
         });
         found.ok().map(|index| &self.fields[index])
+    }
+
+    /// The field of a name, or what undeclared fields are.
+    pub fn member(&self, name: &str) -> Option<&Field> {
+        self.field(name).or(self.additional.as_deref())
+    }
+
+    fn members_mut(&mut self) -> impl Iterator<Item = &mut Field> {
+        self.fields.iter_mut().chain(self.additional.as_deref_mut())
     }
 
     /// Says of a field how its Go struct holds it.
@@ -291,7 +311,7 @@ impl Definitions {
     pub fn builtin() -> &'static Self {
         static BUILTIN: OnceLock<Definitions> = OnceLock::new();
         BUILTIN.get_or_init(|| {
-            let mut types = table::parse(include_str!("table.txt"));
+            let mut types = table::parse(TABLE);
             table::read_go(&mut types, include_str!("../protobuf/table.txt"));
             Self::new(types)
         })
@@ -313,6 +333,12 @@ impl Definitions {
         &self.granularities[index]
     }
 
+    /// The schema of the last type. In a set that is built from the leaves up, that is the root.
+    pub fn last(&self) -> Schema<'_> {
+        let index = self.types.len() - 1;
+        Schema { definitions: self, root: &self.types[index], index }
+    }
+
     /// All definitions, by name.
     pub fn all(&self) -> &[Definition] {
         &self.types
@@ -327,7 +353,12 @@ impl Schema<'static> {
 
     /// The schema of a built-in kind.
     pub fn of(kind: &api_kinds::Kind) -> Option<Self> {
-        Self::named(kind.schema)
+        Self::named(kind.schema).filter(|_| !kind.is_custom())
+    }
+
+    /// The schema of `metadata`.
+    pub fn object_meta() -> Self {
+        Self::named("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta").expect("the table has ObjectMeta")
     }
 }
 
@@ -335,6 +366,27 @@ impl<'a> Schema<'a> {
     /// The set that the type belongs to.
     pub fn definitions(self) -> &'a Definitions {
         self.definitions
+    }
+
+    /// Whether it is one of Kubernetes' own types, whose values pass through Go structs there.
+    pub(crate) fn is_builtin(self) -> bool {
+        std::ptr::eq(self.definitions, Definitions::builtin())
+    }
+
+    /// Copies a type that does not refer to itself, with all that it refers to, into a set that is being built.
+    pub fn copy_into(self, types: &mut Vec<Definition>) -> Type {
+        let mut copy = self.root.clone();
+        for field in &mut copy.fields {
+            let mut ty = &mut field.ty;
+            while let Type::List(inner) | Type::Map(inner) = ty {
+                ty = inner;
+            }
+            if let Type::Struct(index) = *ty {
+                *ty = self.at(index).copy_into(types);
+            }
+        }
+        types.push(copy);
+        Type::Struct(types.len() - 1)
     }
 
     /// The place of the type in the set.

@@ -37,7 +37,22 @@ pub(super) fn parse(text: &str) -> Vec<Definition> {
         }
     }
     finish(&mut definitions, &mut fields);
+    for definition in &mut definitions {
+        definition.scalar = either(&definition.name, &places).or(definition.scalar.take());
+    }
     definitions
+}
+
+/// The type of `JSONSchemaPropsOrBool` and its siblings. OpenAPI, the source of the table, says nothing about them.
+fn either(name: &str, places: &BTreeMap<&str, usize>) -> Option<Type> {
+    let (package, other) = name.split_once("JSONSchemaPropsOr")?;
+    let schema = *places.get(&*format!("{package}JSONSchemaProps"))?;
+    let other = match other {
+        "Bool" => Type::Boolean,
+        "Array" => Type::List(Box::new(Type::Struct(schema))),
+        _ => Type::List(Box::new(Type::String)),
+    };
+    Some(Type::Either(schema, Box::new(other)))
 }
 
 /// Gives the collected fields to the definition that they stand under.
@@ -150,7 +165,7 @@ fn shape(text: &str, places: &BTreeMap<&str, usize>) -> Type {
 /// References to scalars become the scalars themselves, and every field gets its granularity. Returns those of the types.
 pub(super) fn resolve(definitions: &mut [Definition]) -> Vec<Granularity> {
     let scalars: Vec<Option<Type>> = definitions.iter().map(|d| d.scalar.clone()).collect();
-    for field in definitions.iter_mut().flat_map(|d| &mut d.fields) {
+    for field in definitions.iter_mut().flat_map(Definition::members_mut) {
         resolve_scalar(&mut field.ty, &scalars);
     }
     let granularities: Vec<Granularity> = definitions
@@ -163,7 +178,7 @@ pub(super) fn resolve(definitions: &mut [Definition]) -> Vec<Granularity> {
         .iter()
         .map(|d| d.fields.iter().filter_map(|f| Some((f.name().into(), f.default.clone()?))).collect())
         .collect();
-    for field in definitions.iter_mut().flat_map(|d| &mut d.fields) {
+    for field in definitions.iter_mut().flat_map(Definition::members_mut) {
         field.granularity = granularity(field, &granularities, &defaults);
     }
     granularities

@@ -13,8 +13,9 @@ const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
 const TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Time";
 const MICRO_TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime";
 
-/// Types that every document has: bodies of deletes and patches, and answers.
-const COMMON: [&str; 3] = [
+/// Types that every document has: metadata, bodies of deletes and patches, and answers.
+const COMMON: [&str; 4] = [
+    "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta",
     "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions",
     "io.k8s.apimachinery.pkg.apis.meta.v1.Patch",
     "io.k8s.apimachinery.pkg.apis.meta.v1.Status",
@@ -22,19 +23,38 @@ const COMMON: [&str; 3] = [
 
 /// The two ways to write schemas.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub enum Dialect {
+    /// Swagger 2.0
     V2,
+    /// OpenAPI 3.0
     V3,
 }
 
 impl Dialect {
-    pub(super) fn reference(self, name: &str) -> Value {
+    /// A reference to the schema of a name.
+    pub fn reference(self, name: &str) -> Value {
         let prefix = if self == Self::V3 { "#/components/schemas/" } else { "#/definitions/" };
         json!({"$ref": format!("{prefix}{name}")})
     }
 }
 
-/// The schemas of kinds, their lists and subresources, and all that they refer to, by name.
+/// The name of the schema of a kind's list.
+pub fn list_schema_name(kind: &Kind) -> String {
+    format!("{}{}", kind.schema.strip_suffix(kind.kind).unwrap_or_default(), kind.list_kind())
+}
+
+/// The properties that every resource has. `metadata` is `ObjectMeta` or `ListMeta`.
+pub fn standard_properties(metadata: &str, dialect: Dialect) -> [(&'static str, Value); 3] {
+    let reference = dialect.reference(&format!("io.k8s.apimachinery.pkg.apis.meta.v1.{metadata}"));
+    let metadata = if dialect == Dialect::V3 { json!({"allOf": [reference]}) } else { reference };
+    let string = json!({"type": "string"});
+    [("apiVersion", string.clone()), ("kind", string), ("metadata", metadata)].map(|(name, mut property)| {
+        property["description"] = descriptions::of_field("", name).into();
+        (name, property)
+    })
+}
+
+/// The built-in schemas of kinds, their lists and subresources, and all that they refer to, by name.
 pub(super) fn of_kinds(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
     let definitions = Definitions::builtin();
     let mut names = BTreeSet::new();
@@ -57,6 +77,9 @@ pub(super) fn of_kinds(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> 
 pub(super) fn subresource_schema(kind: &Kind, subresource: &api_kinds::Subresource) -> Option<&'static str> {
     if matches!(subresource.name, "log" | "exec" | "attach" | "portforward" | "proxy") {
         return None;
+    }
+    if subresource.name == "status" {
+        return Some(kind.schema);
     }
     let (group, version) = subresource.group_version.unwrap_or((kind.group, kind.version));
     let mine =
@@ -137,7 +160,12 @@ fn unions(definition: &Definition) -> Value {
 }
 
 fn property(owner: &Definition, field: &'static Field, dialect: Dialect) -> Value {
-    let shape = shape(&field.ty, dialect);
+    // Elsewhere, embedded JSON is an object.
+    let shape = match (owner.short_name(), field.name()) {
+        ("JSONSchemaProps", "default" | "example") => json!({}),
+        ("JSONSchemaProps", "enum") => json!({"type": "array", "items": {}}),
+        _ => shape(&field.ty, dialect),
+    };
     let Value::Object(mut facts) = shape else { return shape };
     let mut more = extensions(field);
     if let Some(text) = descriptions::of_field(&owner.name, field.name()) {
@@ -184,6 +212,7 @@ fn extensions(field: &Field) -> Map<String, Value> {
 fn shape(ty: &Type, dialect: Dialect) -> Value {
     match ty {
         Type::Any => json!({"type": "object"}),
+        Type::Either(..) => json!({}),
         Type::String => json!({"type": "string"}),
         Type::Bytes => json!({"type": "string", "format": "byte"}),
         Type::Boolean => json!({"type": "boolean"}),

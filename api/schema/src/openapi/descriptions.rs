@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+pub(super) static TABLE: &str = include_str!("descriptions.txt");
+
 /// Texts by type and field; the field is empty for what is said of a type as such. Lookups only.
 struct Texts(BTreeMap<(String, &'static str), &'static str>);
 
@@ -14,7 +16,7 @@ fn texts() -> &'static Texts {
     TEXTS.get_or_init(|| {
         let mut texts = BTreeMap::new();
         let mut owner = String::new();
-        for line in include_str!("descriptions.txt").lines().filter(|line| !line.starts_with('#')) {
+        for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
             match line.strip_prefix("T ") {
                 Some(rest) => {
                     let (name, text) = rest.split_once(' ').unwrap_or((rest, ""));

@@ -3,7 +3,7 @@
 use api_kinds::{Kind, Scope, Subresource};
 use serde_json::{Map, Value, json};
 
-use super::components::{Dialect, subresource_schema};
+use super::components::{Dialect, list_schema_name, subresource_schema};
 
 const LIST_PARAMETERS: [(&str, &str); 10] = [
     ("allowWatchBookmarks", "boolean"),
@@ -43,7 +43,8 @@ pub(super) enum Action {
     Patch,
     Delete,
     DeleteCollection,
-    Connect,
+    /// A stream or a proxied request, with its HTTP method.
+    Connect(&'static str),
 }
 
 impl Action {
@@ -57,7 +58,7 @@ impl Action {
             Self::Patch => "patch",
             Self::Delete => "delete",
             Self::DeleteCollection => "deletecollection",
-            Self::Connect => "connect",
+            Self::Connect(_) => "connect",
         }
     }
 
@@ -68,9 +69,8 @@ impl Action {
             Self::Post => "create",
             Self::Put => "replace",
             Self::Patch => "patch",
-            Self::Delete => "delete",
-            Self::DeleteCollection => "deleteCollection",
-            Self::Connect => "connect",
+            Self::Delete | Self::DeleteCollection => "delete",
+            Self::Connect(_) => "connect",
         }
     }
 
@@ -78,7 +78,7 @@ impl Action {
     pub(super) fn parameters(self) -> Vec<(&'static str, &'static str)> {
         let write = [("dryRun", "string"), ("fieldManager", "string"), ("fieldValidation", "string")];
         match self {
-            Self::Get | Self::Connect => Vec::new(),
+            Self::Get | Self::Connect(_) => Vec::new(),
             Self::List => LIST_PARAMETERS.to_vec(),
             Self::Post | Self::Put => write.to_vec(),
             Self::Patch => write.into_iter().chain([("force", "boolean")]).collect(),
@@ -105,7 +105,8 @@ impl Operation<'_> {
     /// HTTP method.
     pub(super) fn method(&self) -> &'static str {
         match self.action {
-            Action::Get | Action::List | Action::Connect => "get",
+            Action::Connect(method) => method,
+            Action::Get | Action::List => "get",
             Action::Post => "post",
             Action::Put => "put",
             Action::Patch => "patch",
@@ -124,7 +125,8 @@ impl Operation<'_> {
     /// The type of the answer.
     pub(super) fn answer(&self) -> Option<String> {
         match self.action {
-            Action::List => Some(format!("{}List", self.kind.schema)),
+            Action::List => Some(list_schema_name(self.kind)),
+            Action::Delete if self.kind.returns_deleted => Some(self.kind.schema.to_owned()),
             Action::Delete | Action::DeleteCollection => Some("io.k8s.apimachinery.pkg.apis.meta.v1.Status".to_owned()),
             _ => self.schema().map(str::to_owned),
         }
@@ -139,10 +141,34 @@ impl Operation<'_> {
         json!({"group": group, "version": version, "kind": kind})
     }
 
-    /// `core_v1`, `apps_v1`
+    /// `core_v1`, `rbacAuthorization_v1`
     pub(super) fn tag(&self) -> String {
-        let group = self.kind.group.split('.').next().filter(|group| !group.is_empty()).unwrap_or("core");
-        format!("{group}_{}", self.kind.version)
+        let mut words = self.kind.group.trim_end_matches(".k8s.io").split(['.', '-']);
+        let first = words.next().filter(|word| !word.is_empty()).unwrap_or("core");
+        format!("{first}{}_{}", words.map(capitalized).collect::<String>(), self.kind.version)
+    }
+
+    pub(super) fn description(&self) -> String {
+        let kind = self.kind.kind;
+        let part = self.subresource.map(|subresource| format!("{} of ", subresource.name)).unwrap_or_default();
+        let article = if kind.starts_with(['A', 'E', 'I', 'O', 'U']) { "an" } else { "a" };
+        match self.action {
+            Action::Get | Action::Put => format!("{} {part}the specified {kind}", self.action.id()),
+            Action::Post | Action::Delete => format!("{} {part}{article} {kind}", self.action.id()),
+            Action::List => format!("list or watch objects of kind {kind}"),
+            Action::Patch => format!("partially update {part}the specified {kind}"),
+            Action::DeleteCollection => format!("delete collection of {kind}"),
+            Action::Connect(method) => format!("connect {} requests to {part}{kind}", method.to_uppercase()),
+        }
+    }
+
+    /// The media types of its body. kubectl sends strategic merge patches wherever they are listed.
+    pub(super) fn consumes(&self) -> &'static [&'static str] {
+        match self.action {
+            Action::Patch if self.kind.is_custom() => &PATCH_TYPES[..3],
+            Action::Patch => &PATCH_TYPES,
+            _ => &["*/*"],
+        }
     }
 
     /// `createCoreV1NamespacedPod`
@@ -151,7 +177,12 @@ impl Operation<'_> {
         let scope = if self.kind.scope == Scope::Namespaced && !self.everywhere { "Namespaced" } else { "" };
         let subresource = self.subresource.map(|s| capitalized(s.name)).unwrap_or_default();
         let everywhere = if self.everywhere { "ForAllNamespaces" } else { "" };
-        format!("{}{tag}{scope}{}{subresource}{everywhere}", self.action.id(), self.kind.kind)
+        let manner = match self.action {
+            Action::DeleteCollection => "Collection".to_owned(),
+            Action::Connect(method) => capitalized(method),
+            _ => String::new(),
+        };
+        format!("{}{tag}{manner}{scope}{}{subresource}{everywhere}", self.action.id(), self.kind.kind)
     }
 }
 
@@ -188,8 +219,9 @@ pub(super) fn operations<'a>(kind: &'a Kind, group: &str) -> Vec<(String, Vec<Op
     for subresource in kind.subresources {
         let connects = matches!(subresource.name, "exec" | "attach" | "portforward" | "proxy");
         let actions = subresource.verbs.iter().filter_map(|verb| match *verb {
-            "get" if connects => Some(Action::Connect),
-            _ if connects => None,
+            "create" if connects => Some(Action::Connect("post")),
+            "update" if connects => Some(Action::Connect("put")),
+            method if connects => Some(Action::Connect(method)),
             "get" => Some(Action::Get),
             "create" => Some(Action::Post),
             "update" => Some(Action::Put),
@@ -233,6 +265,7 @@ fn v3_operation(operation: &Operation<'_>) -> Value {
     let mut written = Map::new();
     let mut put = |name: &str, value: Value| drop(written.insert(name.to_owned(), value));
     put("tags", json!([operation.tag()]));
+    put("description", json!(operation.description()));
     put("operationId", json!(operation.id()));
     let parameters = operation.action.parameters();
     if !parameters.is_empty() {
@@ -264,7 +297,7 @@ fn v3_body(operation: &Operation<'_>) -> Option<Value> {
     let content = match operation.action {
         Action::Patch => {
             let patch = json!({"schema": Dialect::V3.reference("io.k8s.apimachinery.pkg.apis.meta.v1.Patch")});
-            Value::Object(PATCH_TYPES.iter().map(|ty| ((*ty).to_owned(), patch.clone())).collect())
+            Value::Object(operation.consumes().iter().map(|ty| ((*ty).to_owned(), patch.clone())).collect())
         }
         Action::Post | Action::Put => json!({"*/*": {"schema": Dialect::V3.reference(operation.schema()?)}}),
         Action::Delete | Action::DeleteCollection => json!({"*/*": {"schema": Dialect::V3.reference(delete)}}),

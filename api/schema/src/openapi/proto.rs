@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::protobuf::wire::{put_bytes, put_int};
+use crate::protobuf::wire::{put_bytes, put_fixed64, put_int};
 
 /// A message: its fields by JSON name, and where members that begin with `x-` go.
 struct Message {
@@ -17,6 +17,8 @@ struct Message {
 enum Shape {
     Text,
     Flag,
+    Integer,
+    Double,
     Texts,
     /// A message.
     One(&'static Message),
@@ -30,13 +32,17 @@ enum Shape {
     TypeName,
     /// What may be anything, as YAML.
     Any,
+    /// A list of such values.
+    Anys,
     /// A list of parameters, whose messages differ by their place.
     Parameters,
     /// A list of maps from names to lists of strings.
     Requirements,
 }
 
-use Shape::{Any, Each, Entries, Flag, Inside, One, Parameters, Requirements, Text, Texts, TypeName};
+use Shape::{
+    Any, Anys, Double, Each, Entries, Flag, Inside, Integer, One, Parameters, Requirements, Text, Texts, TypeName,
+};
 
 static DOCUMENT: Message = Message {
     fields: &[
@@ -114,9 +120,23 @@ static SCHEMA: Message = Message {
     fields: &[
         ("$ref", 1, Text),
         ("format", 2, Text),
+        ("title", 3, Text),
         ("description", 4, Text),
         ("default", 5, Any),
+        ("multipleOf", 6, Double),
+        ("maximum", 7, Double),
+        ("exclusiveMaximum", 8, Flag),
+        ("minimum", 9, Double),
+        ("exclusiveMinimum", 10, Flag),
+        ("maxLength", 11, Integer),
+        ("minLength", 12, Integer),
+        ("pattern", 13, Text),
+        ("maxItems", 14, Integer),
+        ("minItems", 15, Integer),
+        ("maxProperties", 17, Integer),
+        ("minProperties", 18, Integer),
         ("required", 19, Texts),
+        ("enum", 20, Anys),
         ("additionalProperties", 21, Inside(&[1], &SCHEMA)),
         ("type", 22, TypeName),
         ("items", 23, Inside(&[1], &SCHEMA)),
@@ -155,6 +175,9 @@ fn put(number: u32, shape: &Shape, value: &Value, out: &mut Vec<u8>) {
     match shape {
         Text => put_bytes(out, number, text(value).as_bytes()),
         Flag => put_int(out, number, u64::from(value == true)),
+        Integer => put_int(out, number, value.as_u64().unwrap_or(0)),
+        Double => put_fixed64(out, number, value.as_f64().unwrap_or(0.0).to_bits()),
+        Anys => items().for_each(|item| put(number, &Any, item, out)),
         Texts => items().for_each(|item| put_bytes(out, number, text(item).as_bytes())),
         One(message) => put_bytes(out, number, &inside(&[], message, value)),
         Inside(numbers, message) => put_bytes(out, number, &inside(numbers, message, value)),
@@ -224,6 +247,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::openapi::{SwaggerFragment, swagger_json};
 
     /// Every member of the document has a place in the table: nothing is lost silently.
     fn unplaced(message: &Message, value: &Value, path: &str, found: &mut Vec<String>) {
@@ -259,7 +283,8 @@ mod tests {
     #[test]
     fn nothing_of_the_document_is_lost() {
         let mut found = Vec::new();
-        unplaced(&DOCUMENT, &super::super::v2::document(), "", &mut found);
+        let chunks = swagger_json(&[&SwaggerFragment::of_builtin(api_kinds::registry::KINDS)]);
+        unplaced(&DOCUMENT, &serde_json::from_slice(&chunks.concat()).unwrap(), "", &mut found);
         found.sort();
         found.dedup();
         assert_eq!(found, Vec::<String>::new());

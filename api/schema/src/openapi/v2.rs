@@ -1,16 +1,79 @@
 //! The Swagger document (`/openapi/v2`), for older clients.
+//!
+//! It has every kind, and with many custom ones tens of megabytes. So it is sent as a sequence of fragments, and a definition that
+//! changes costs its own fragment only.
 
-use api_kinds::registry::KINDS;
+use std::sync::OnceLock;
+
+use api_kinds::Kind;
+use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use super::components::{Dialect, of_kinds};
 use super::paths::{Action, Operation, operations, placeholders};
-use super::{VERSION, group_path};
+use super::{VERSION, group_path, proto};
 
-/// Everything that is served, as one document.
-pub(super) fn document() -> Value {
+/// Some paths and definitions of the document.
+pub struct SwaggerFragment {
+    /// Members of a JSON object, without the braces.
+    paths: Bytes,
+    definitions: Bytes,
+    protobuf: OnceLock<Bytes>,
+}
+
+impl SwaggerFragment {
+    /// Built-in kinds, with the types that custom ones refer to.
+    pub fn of_builtin(kinds: &[&Kind]) -> Self {
+        Self::new(paths(kinds), of_kinds(kinds, Dialect::V2))
+    }
+
+    /// A custom kind with its schemas.
+    pub fn of_custom(kind: &Kind, schemas: Map) -> Self {
+        Self::new(paths(&[kind]), schemas)
+    }
+
+    /// These paths and definitions.
+    pub fn new(paths: Map, definitions: Map) -> Self {
+        Self { paths: members(&paths.into()), definitions: members(&definitions.into()), protobuf: OnceLock::new() }
+    }
+
+    /// As a whole document in protobuf.
+    fn protobuf(&self) -> Bytes {
+        let encode = || {
+            let json = [&b"{\"paths\":{"[..], &self.paths, b"},\"definitions\":{", &self.definitions, b"}}"].concat();
+            Bytes::copy_from_slice(&proto::encode(&serde_json::from_slice(&json).unwrap_or_default()))
+        };
+        self.protobuf.get_or_init(encode).clone()
+    }
+}
+
+fn members(object: &Value) -> Bytes {
+    let text = object.to_string();
+    Bytes::copy_from_slice(&text.as_bytes()[1..text.len() - 1])
+}
+
+/// The chunks of the document in JSON.
+pub fn swagger_json(fragments: &[&SwaggerFragment]) -> Vec<Bytes> {
+    let joined = |part: fn(&SwaggerFragment) -> Bytes| {
+        let parts = fragments.iter().map(move |fragment| part(fragment)).filter(|part| !part.is_empty());
+        parts.flat_map(|part| [",".into(), part]).skip(1)
+    };
+    let mut chunks = vec!["{".into(), members(&head()), ",\"paths\":{".into()];
+    chunks.extend(joined(|fragment| fragment.paths.clone()));
+    chunks.push("},\"definitions\":{".into());
+    chunks.extend(joined(|fragment| fragment.definitions.clone()));
+    chunks.push("}}".into());
+    chunks
+}
+
+/// The chunks of the document in protobuf (gnostic's `openapi.v2.Document`), whose readers merge messages that follow each other.
+pub fn swagger_protobuf(fragments: &[&SwaggerFragment]) -> Vec<Bytes> {
+    std::iter::once(proto::encode(&head()).into()).chain(fragments.iter().map(|fragment| fragment.protobuf())).collect()
+}
+
+fn paths(kinds: &[&Kind]) -> Map {
     let mut paths = Map::new();
-    for kind in KINDS {
+    for kind in kinds {
         for (path, operations) in operations(kind, &group_path(kind)) {
             let mut item = Map::new();
             for operation in &operations {
@@ -22,11 +85,13 @@ pub(super) fn document() -> Value {
             paths.insert(path, Value::Object(item));
         }
     }
+    paths
+}
+
+fn head() -> Value {
     json!({
         "swagger": "2.0",
         "info": {"title": "Kubernetes", "version": VERSION},
-        "paths": paths,
-        "definitions": of_kinds(KINDS, Dialect::V2),
         "security": [{"BearerToken": []}],
         "securityDefinitions": {"BearerToken": {
             "description": "Bearer Token authentication", "in": "header", "name": "authorization", "type": "apiKey",
@@ -59,6 +124,8 @@ fn written(operation: &Operation<'_>) -> Value {
     let schema = operation.answer().map_or_else(|| json!({"type": "string"}), |schema| Dialect::V2.reference(&schema));
     json!({
         "tags": [operation.tag()],
+        "description": operation.description(),
+        "consumes": operation.consumes(),
         "operationId": operation.id(),
         "produces": ["application/json", "application/yaml"],
         "parameters": parameters,

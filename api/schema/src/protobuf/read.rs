@@ -121,6 +121,19 @@ impl Reader {
         Ok(())
     }
 
+    /// A message of two fields, of which JSON shows one. The struct is at 1, or at 2 beside a boolean.
+    fn either(&self, index: usize, other: &Type, bytes: &[u8], depth: usize) -> Result<Value, ReadError> {
+        if let Some(piece) = field(bytes, if *other == Type::Boolean { 2 } else { 1 })? {
+            return self.value(&Type::Struct(index), piece, depth);
+        }
+        let Type::List(item) = other else { return scalar::read(other, field(bytes, 1)?.unwrap_or(Piece::Varint(0))) };
+        let (mut items, mut pieces) = (Vec::new(), Pieces::of(bytes));
+        while let Some((2, piece)) = pieces.next()? {
+            self.items(item, piece, &mut items, depth)?;
+        }
+        Ok(if items.is_empty() { Value::Null } else { items.into() })
+    }
+
     /// An entry of a map.
     fn entry(&self, inner: &Type, piece: Piece<'_>, depth: usize) -> Result<(String, Value), ReadError> {
         let Piece::Bytes(bytes) = piece else { return Err(ReadError::Layout) };
@@ -162,6 +175,7 @@ impl Reader {
                 }
                 Ok(items.into())
             }
+            (Type::Either(index, other), Piece::Bytes(bytes)) => self.either(*index, other, bytes, depth),
             (Type::Any, Piece::Bytes(bytes)) => embedded(bytes),
             (Type::Struct(_) | Type::List(_) | Type::Map(_) | Type::Any, _) => Err(ReadError::Layout),
             (ty, piece) => scalar::read(ty, piece),
