@@ -1,0 +1,51 @@
+//! The compiled schema of one version of a custom resource.
+
+use std::sync::OnceLock;
+
+use api_json::Value;
+use api_kinds::Causes;
+use api_schema::{Definitions, Schema};
+
+use crate::ownership;
+use crate::structural::{Node, Place, defaulting, pruning, rules, validation};
+
+/// An `openAPIV3Schema`, ready for objects.
+pub struct CustomSchema {
+    root: Node,
+    /// Made at the first write: many custom resources are only read and watched.
+    types: OnceLock<Definitions>,
+}
+
+impl CustomSchema {
+    /// Compiles a schema. Total: a pattern or rule that does not compile refuses the values that it applies to.
+    pub fn compile(schema: &Value) -> Self {
+        Self { root: Node::root(schema), types: OnceLock::new() }
+    }
+
+    /// The types by which fields are owned and merged.
+    pub fn types(&self) -> Schema<'_> {
+        self.types.get_or_init(|| ownership::types_of(&self.root)).last()
+    }
+
+    /// Drops the fields that the schema does not know, and returns their paths. Nulls go too, unless they are allowed or have a
+    /// default.
+    ///
+    /// # Errors
+    /// When the metadata of the object, or of one that it embeds, is no `ObjectMeta`.
+    pub fn prune(&self, object: &mut Value) -> Result<Vec<String>, String> {
+        pruning::prune(&self.root, object)
+    }
+
+    /// Fills in defaults.
+    pub fn default(&self, object: &mut Value) {
+        defaulting::apply(&self.root, object);
+    }
+
+    /// Findings about an object. What is wrong with a part that is as in `old` does not count; rules that fail there add
+    /// `warnings`.
+    pub fn validate(&self, new: &Value, old: Option<&Value>, warnings: &mut Vec<String>) -> Causes {
+        let mut causes = validation::validate(&self.root, new, old, Place::Root);
+        rules::validate(&self.root, new, old, Place::Root, &mut causes, warnings);
+        causes
+    }
+}

@@ -1,0 +1,104 @@
+//! The keywords of JSON Schema that definitions may use. There is no `$ref`: no schema refers to itself.
+
+use std::collections::BTreeSet;
+
+use api_json::Value;
+use api_kinds::findings::{Findings, Shown};
+use api_kinds::path::{Path, count, has, is_true};
+
+use super::{list_types, rules, walk};
+
+const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
+const UNSUPPORTED: [&str; 6] = ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
+
+/// Keywords at the root that would tie the status to the rest, which is written apart from it.
+const NOT_BESIDE_STATUS: [&str; 10] = [
+    "allOf",
+    "anyOf",
+    "oneOf",
+    "not",
+    "enum",
+    "default",
+    "minProperties",
+    "maxProperties",
+    "x-kubernetes-embedded-resource",
+    "x-kubernetes-map-type",
+];
+
+/// Different patterns in one schema: each may take milliseconds to compile. Published definitions have some dozens.
+const PATTERNS_MAX: usize = 1000;
+
+pub(super) fn validate_root(root: &Value, has_status: bool, at: Path<'_>, findings: &mut Findings) {
+    if has_status && NOT_BESIDE_STATUS.iter().any(|keyword| has(root, keyword)) {
+        let why = "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs Example XPreserveUnknownFields XValidations] fields are allowed at the root of the schema if the status subresource is enabled";
+        findings.invalid(at, Shown::Omitted, why);
+    }
+    if is_true(root, "nullable") {
+        findings.forbidden(at.field("nullable"), "nullable cannot be true at the root");
+    }
+    for name in ["apiVersion", "kind", "metadata"] {
+        without_defaults(&root["properties"][name], name, at.field("properties").key(name), findings);
+    }
+}
+
+fn without_defaults(schema: &Value, top_level: &str, at: Path<'_>, findings: &mut Findings) {
+    if has(schema, "default") {
+        findings.forbidden(at.field("default"), &format!("must not be set in top-level {top_level}"));
+    }
+    walk::parts(schema, at, |below, at| without_defaults(below, top_level, at, findings));
+}
+
+pub(super) fn validate(root: &Value, at: Path<'_>, findings: &mut Findings) {
+    let mut patterns = BTreeSet::new();
+    node(root, at, &mut patterns, findings);
+    if patterns.len() > PATTERNS_MAX {
+        findings.forbidden(at, &format!("must not have more than {PATTERNS_MAX} different patterns"));
+    }
+}
+
+fn node<'s>(schema: &'s Value, at: Path<'_>, patterns: &mut BTreeSet<&'s str>, findings: &mut Findings) {
+    supported(schema, at, findings);
+    if let Some(pattern) =
+        schema["pattern"].as_str().filter(|pattern| patterns.insert(pattern) && patterns.len() <= PATTERNS_MAX)
+        && let Err(why) = api_cel::compile_regex(pattern)
+    {
+        findings.invalid(
+            at.field("pattern"),
+            pattern,
+            &format!("must be a valid regular expression, but isn't: {why}"),
+        );
+    }
+    walk::parts(schema, at, |below, at| node(below, at, patterns, findings));
+    walk::junctors(schema, at, |below, at| node(below, at, patterns, findings));
+    list_types::validate(schema, at, findings);
+    rules::validate_sources(schema, at, findings);
+}
+
+fn supported(schema: &Value, at: Path<'_>, findings: &mut Findings) {
+    if let Some(ty) = schema["type"].as_str() {
+        findings.one_of(at.field("type"), ty, &TYPES);
+    }
+    for keyword in UNSUPPORTED.into_iter().filter(|keyword| has(schema, keyword)) {
+        findings.forbidden(at.field(keyword), &format!("{keyword} is not supported"));
+    }
+    let is_mixed =
+        count(schema, "properties") > 0 && schema.get("additionalProperties").is_some_and(|found| *found != true);
+    for (keyword, is_wrong, why) in [
+        ("type", schema["type"] == "null", "type cannot be set to null, use nullable as an alternative"),
+        ("items", schema["items"].is_array(), "items must be a schema object and not an array"),
+        (
+            "uniqueItems",
+            is_true(schema, "uniqueItems"),
+            "uniqueItems cannot be set to true since the runtime complexity becomes quadratic",
+        ),
+        ("additionalProperties", is_mixed, "additionalProperties and properties are mutual exclusive"),
+    ] {
+        if is_wrong {
+            findings.forbidden(at.field(keyword), why);
+        }
+    }
+    let preserves = "x-kubernetes-preserve-unknown-fields";
+    if schema[preserves] == false {
+        findings.invalid(at.field(preserves), &schema[preserves], "must be true or undefined");
+    }
+}

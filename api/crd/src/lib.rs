@@ -1,0 +1,28 @@
+//! The schemas of CustomResourceDefinitions: what they may say, and what they do to custom objects.
+//!
+//! [`validate_schemas`] judges the schemas of a definition that is being written. [`CustomSchema`] is the compiled schema of one
+//! version: it prunes, defaults and validates objects, and gives `api/schema` the types that field ownership needs. [`scale`],
+//! [`Printer`] and [`openapi`] are the other views of a custom resource, and a [`CustomResource`] holds them all for one stored definition.
+//!
+//! Pure. Invariants:
+//! - Pruning and defaulting an object twice is doing it once.
+//! - An update that changes nothing is valid, whatever the schema has become, unless a transition rule forbids it (KEP-4008).
+//! - Time and memory are bounded for every schema and object; `docs/CUSTOM_RESOURCES.md` has the limits.
+
+pub mod conversion;
+mod custom_schema;
+mod definition;
+mod json_path;
+pub mod openapi;
+mod ownership;
+mod printer;
+mod resource;
+pub mod scale;
+mod structural;
+#[cfg(test)]
+mod tests;
+
+pub use custom_schema::CustomSchema;
+pub use definition::validate_schemas;
+pub use printer::Printer;
+pub use resource::{CustomResource, CustomVersion};

@@ -1,0 +1,39 @@
+//! Correlation: which item of the old list an item of the new one is. Only lists of type `map` tell.
+
+use std::collections::BTreeMap;
+
+use api_json::Value;
+use api_schema::definitions::ListKind;
+
+/// What tells an item from the others: its keys in a `map`, else the item itself. Equal ones are written alike.
+pub(super) fn identity(list: &ListKind, item: &Value) -> String {
+    let mut identity = match list {
+        ListKind::Map(keys) => keys.iter().filter_map(|key| Some((&**key, item.get(&**key)?.clone()))).collect(),
+        _ => item.clone(),
+    };
+    sort_fields(&mut identity);
+    identity.to_string()
+}
+
+fn sort_fields(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.sort_keys();
+            fields.values_mut().for_each(sort_fields);
+        }
+        Value::Array(items) => items.iter_mut().for_each(sort_fields),
+        _ => {}
+    }
+}
+
+/// The items of a list, each with the old one of the same keys.
+pub(super) fn pairs<'v>(
+    list: &ListKind,
+    new: &'v [Value],
+    old: Option<&'v Value>,
+) -> impl Iterator<Item = (&'v Value, Option<&'v Value>)> {
+    let old = old.and_then(Value::as_array).filter(|_| matches!(list, ListKind::Map(_)));
+    let old: Option<BTreeMap<String, &Value>> =
+        old.map(|old| old.iter().map(|item| (identity(list, item), item)).collect());
+    new.iter().map(move |item| (item, old.as_ref().and_then(|old| old.get(&identity(list, item)).copied())))
+}

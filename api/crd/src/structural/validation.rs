@@ -1,0 +1,178 @@
+//! Validation of a value by the keywords of its schema, with ratcheting: what an update leaves as it was is not judged (KEP-4008).
+
+use std::collections::BTreeMap;
+
+use api_json::{Map, Value};
+use api_kinds::findings::{Shown, quoted};
+use api_kinds::{Causes, Reason};
+use api_schema::definitions::ListKind;
+
+use super::node::{JsonType, Junctors, Node};
+use super::place::Place;
+use super::{correlation, embedded};
+
+/// Findings after which validation stops. Each may be as long as an `enum`.
+pub(super) const CAUSES_MAX: usize = 100;
+
+/// Values, keywords and bytes that one validation may look at: junctors multiply with the items of lists. Several times what the
+/// largest object needs without them.
+const STEPS_MAX: usize = 20_000_000;
+
+/// Findings about a value.
+pub(crate) fn validate(node: &Node, value: &Value, old: Option<&Value>, at: Place<'_>) -> Causes {
+    let mut validator = Validator { causes: Causes::new(), steps: 0 };
+    validator.value(node, value, old, at);
+    if validator.steps > STEPS_MAX {
+        let why = "Forbidden: the object is too large for the allOf, anyOf, oneOf and enum keywords of its schema";
+        return vec![at.cause(Reason::Forbidden, why.to_owned())];
+    }
+    validator.causes
+}
+
+struct Validator {
+    causes: Causes,
+    steps: usize,
+}
+
+impl Validator {
+    fn value(&mut self, node: &Node, value: &Value, old: Option<&Value>, at: Place<'_>) {
+        if self.causes.len() >= CAUSES_MAX || self.steps > STEPS_MAX || old == Some(value) {
+            return;
+        }
+        self.steps += 1 + node.allowed.len() + node.required.len();
+        let is_allowed_null = value.is_null() && node.nullable;
+        if !is_allowed_null && !node.ty.admits(value) {
+            self.causes.push(at.mistyped(JsonType::name_of(value), node.ty.name()));
+        }
+        if let Some(junctors) = node.junctors.as_ref().filter(|_| !value.is_null()) {
+            self.junctors(junctors, value, at);
+        }
+        if let Some(keywords) = &node.scalar {
+            self.steps += value.as_str().map_or(0, str::len);
+            keywords.validate(value, at, &mut self.causes);
+        }
+        self.enumeration(&node.allowed, value, at);
+        match value {
+            Value::Array(items) => self.items(node, items, old, at),
+            Value::Object(fields) => self.fields(node, fields, old, at),
+            _ => {}
+        }
+        if node.is_resource && value.is_object() && !matches!(at, Place::Root) {
+            embedded::validate(value, at, &mut self.causes);
+        }
+    }
+
+    fn enumeration(&mut self, allowed: &[Value], value: &Value, at: Place<'_>) {
+        let is_it = |known: &Value| known == value || (known.is_f64() && known.as_f64() == value.as_f64());
+        if allowed.is_empty() || allowed.iter().any(is_it) {
+            return;
+        }
+        let shown = |known: &Value| known.as_str().map_or_else(|| quoted(&known.to_string()), quoted);
+        let supported = allowed.iter().map(shown).collect::<Vec<_>>().join(", ");
+        let message = format!("Unsupported value: {}: supported values: {supported}", Shown::from(value));
+        self.causes.push(at.cause(Reason::NotSupported, message));
+    }
+
+    fn size(&mut self, node: &Node, size: usize, unit: &str, at: Place<'_>) {
+        self.steps += size;
+        if size < node.size_min as usize {
+            self.causes.push(at.breaks(&size.into(), format_args!("should have at least {} {unit}", node.size_min)));
+        }
+        if let Some(max) = node.size_max.filter(|max| size > *max as usize) {
+            let unit = if max == 1 { "item" } else { "items" };
+            self.causes.push(at.cause(Reason::TooMany, format!("Too many: {size}: must have at most {max} {unit}")));
+        }
+    }
+
+    fn items(&mut self, node: &Node, items: &[Value], old: Option<&Value>, at: Place<'_>) {
+        if let Some(below) = &node.items {
+            for (index, (item, old)) in correlation::pairs(&node.list, items, old).enumerate() {
+                self.value(below, item, old, Place::Index(&at, index));
+            }
+        }
+        self.size(node, items.len(), "items", at);
+        if node.list == ListKind::Atomic || items.len() < 2 {
+            return;
+        }
+        // A list that had duplicates before it had a type may keep them.
+        let found = duplicates(&node.list, items);
+        if !found.is_empty() && old.and_then(Value::as_array).is_none_or(|old| duplicates(&node.list, old).is_empty()) {
+            for index in found {
+                let message = format!("Duplicate value: {}", correlation::identity(&node.list, &items[index]));
+                self.causes.push(Place::Index(&at, index).cause(Reason::Duplicate, message));
+            }
+        }
+    }
+
+    fn fields(&mut self, node: &Node, fields: &Map, old: Option<&Value>, at: Place<'_>) {
+        self.size(node, fields.len(), "properties", at);
+        for (name, value) in fields {
+            let place = Place::Field(&at, name);
+            if node.is_closed && self.causes.len() < CAUSES_MAX {
+                self.causes
+                    .push(at.invalid(&name.as_str().into(), format_args!("{place} in body is a forbidden property")));
+            } else if let Some(below) = node.member(name) {
+                self.value(below, value, old.and_then(|old| old.get(name.as_str())), place);
+            }
+        }
+        for name in node.required.iter().filter(|name| !fields.contains_key(name)).take(CAUSES_MAX) {
+            self.causes.push(Place::Field(&at, name).cause(Reason::Required, "Required value".to_owned()));
+        }
+    }
+
+    /// How many of the schemas a value meets, and the findings of the one that it misses most narrowly.
+    fn alternatives(&mut self, nodes: &[Node], value: &Value, at: Place<'_>) -> (usize, Causes) {
+        let outer = std::mem::take(&mut self.causes);
+        let (mut met, mut nearest) = (0, Causes::new());
+        for node in nodes {
+            self.value(node, value, None, at);
+            let found = std::mem::take(&mut self.causes);
+            self.steps += found.iter().map(|cause| cause.message.len()).sum::<usize>();
+            if found.is_empty() {
+                met += 1;
+            } else if nearest.is_empty() || found.len() < nearest.len() {
+                nearest = found;
+            }
+        }
+        self.causes = outer;
+        (met, nearest)
+    }
+
+    fn junctors(&mut self, junctors: &Junctors, value: &Value, at: Place<'_>) {
+        const ONE_OF: &str = "must validate one and only one schema (oneOf). Found";
+        if let (0, nearest) = self.alternatives(&junctors.any_of, value, at)
+            && !nearest.is_empty()
+        {
+            self.refuse(at, "must validate at least one schema (anyOf)", nearest);
+        }
+        match self.alternatives(&junctors.one_of, value, at) {
+            (0, nearest) if !nearest.is_empty() => self.refuse(at, &format!("{ONE_OF} none valid"), nearest),
+            (met @ 2.., _) => self.refuse(at, &format!("{ONE_OF} {met} valid alternatives"), Causes::new()),
+            _ => {}
+        }
+        match self.alternatives(&junctors.all_of, value, at) {
+            (_, nearest) if nearest.is_empty() => {}
+            (0, nearest) => self.refuse(at, "must validate all the schemas (allOf). None validated", nearest),
+            (_, nearest) => self.refuse(at, "must validate all the schemas (allOf)", nearest),
+        }
+        if let (1, _) = self.alternatives(junctors.not.as_slice(), value, at) {
+            self.refuse(at, "must not validate the schema (not)", Causes::new());
+        }
+    }
+
+    fn refuse(&mut self, at: Place<'_>, why: &str, details: Causes) {
+        self.causes.push(Place::Root.invalid(&"".into(), format_args!("\"{at}\" {why}")));
+        self.causes.extend(details);
+    }
+}
+
+/// The places at which an item comes for the second time.
+fn duplicates(list: &ListKind, items: &[Value]) -> Vec<usize> {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    let is_second = |index: &usize| {
+        let count = counts.entry(correlation::identity(list, &items[*index])).or_default();
+        *count += 1;
+        *count == 2
+    };
+    (0..items.len()).filter(is_second).take(CAUSES_MAX).collect()
+}
