@@ -1,12 +1,25 @@
 //! OpenAPI documents: `/openapi/v2` and `/openapi/v3`.
+//!
+//! The hash of a document comes from the revisions of its definitions, so the index and a 304 need no schema. Documents of v3 are
+//! not kept, for clients keep them by hash.
 
-use api_schema::openapi;
+use std::convert::Infallible;
+use std::sync::LazyLock;
+
+use api_crd::CustomVersion;
+use api_kinds::Kind;
+use api_schema::openapi::{self, Dialect, SwaggerFragment, swagger_json, swagger_protobuf};
+use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, header};
+use serde_json::{Value, json};
 
-use crate::Status;
-use crate::response::typed;
+use super::catalog::{self, Group};
+use super::etag;
+use crate::request::header::text;
+use crate::response::compression::LongBody;
+use crate::{Api, Status};
 
 /// Media type of the Swagger document in protobuf. Clients ask for it with an `@`, which no media type can have.
 const SWAGGER_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
@@ -14,32 +27,96 @@ const SWAGGER_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.
 /// A document that is requested by its hash never changes.
 const FOR_EVER: &str = "public, max-age=31536000, immutable";
 
-/// The answer to a path under `/openapi`; `None` for other paths.
-pub(crate) fn serve(path: &str, query: &str, accept: &str, known: Option<&str>) -> Option<Result<Response, Status>> {
-    let rest = path.strip_prefix("/openapi/")?.trim_end_matches('/');
-    let Some(media_type) = media_type(rest, accept) else { return Some(Err(Status::not_acceptable())) };
-    let document = match rest {
-        "v3" => return Some(Ok(typed(StatusCode::OK, media_type, Bytes::from_static(openapi::v3_index()), &[]))),
-        "v2" if media_type == SWAGGER_PROTOBUF => Some(openapi::v2_protobuf()),
-        "v2" => Some(openapi::v2()),
-        other => openapi::v3(other.strip_prefix("v3/")?),
-    };
-    let Some(document) = document else { return Some(Err(Status::no_such_path())) };
-    let tag = format!("\"{}\"", document.hash);
-    let mut response = if known == Some(tag.as_str()) {
-        typed(StatusCode::NOT_MODIFIED, media_type, Bytes::new(), &[])
-    } else {
-        typed(StatusCode::OK, media_type, Bytes::from_static(&document.bytes), &[])
-    };
-    let headers = response.headers_mut();
-    if let Ok(value) = HeaderValue::from_str(&tag) {
-        headers.insert(header::ETAG, value);
+static BUILTIN_SWAGGER: LazyLock<SwaggerFragment> =
+    LazyLock::new(|| SwaggerFragment::of_builtin(&catalog::builtin_kinds().collect::<Vec<_>>()));
+
+/// Stands for what this build puts into any document: its version, its types and its kinds.
+static BUILD_HASH: LazyLock<String> = LazyLock::new(|| {
+    let kinds = catalog::builtin_kinds().map(|kind| format!("{}{:?}{:?}", kind.schema, kind.verbs, kind.subresources));
+    openapi::hash(
+        kinds.chain([openapi::tables_hash(), env!("CARGO_PKG_VERSION").to_owned()]).collect::<String>().as_bytes(),
+    )
+});
+
+/// A document that is not written yet.
+enum Document {
+    Index(String),
+    Swagger { custom: Vec<CustomVersion>, is_protobuf: bool },
+    GroupVersion { kinds: Vec<&'static Kind>, custom: Vec<CustomVersion> },
+}
+
+/// The answer to a path below `/openapi/`.
+pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMap) -> Result<Response, Status> {
+    let media_type = media_type(path, text(headers, header::ACCEPT)).ok_or_else(Status::not_acceptable)?;
+    let (hash, document) = find(&catalog::groups(api).await, path, media_type).ok_or_else(Status::no_such_path)?;
+    if etag::is_known(headers, &hash) {
+        return Ok(etag::respond(media_type, &hash, None));
     }
-    headers.insert(header::VARY, HeaderValue::from_static("Accept"));
-    if query.split('&').any(|pair| pair.strip_prefix("hash=") == Some(&*document.hash)) {
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(FOR_EVER));
+    // With many large definitions this takes seconds.
+    let chunks = tokio::task::spawn_blocking(|| document.write()).await.map_err(Status::internal)?;
+    let body = Body::from_stream(futures::stream::iter(chunks.into_iter().map(Ok::<_, Infallible>)));
+    let mut response = etag::respond(media_type, &hash, Some(body));
+    response.extensions_mut().insert(LongBody);
+    if query.split('&').any(|pair| pair.strip_prefix("hash=") == Some(&hash)) {
+        response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(FOR_EVER));
     }
-    Some(Ok(response))
+    Ok(response)
+}
+
+/// The document at a path, with its hash.
+fn find(groups: &[Group], path: &str, media_type: &str) -> Option<(String, Document)> {
+    match path {
+        "v2" => {
+            let custom: Vec<_> = catalog::versions(groups).flat_map(|(_, version)| &version.custom).cloned().collect();
+            Some((hash(media_type, &custom), Document::Swagger { custom, is_protobuf: media_type == SWAGGER_PROTOBUF }))
+        }
+        "v3" => {
+            let index = index(groups).to_string();
+            Some((openapi::hash(index.as_bytes()), Document::Index(index)))
+        }
+        _ => {
+            let path = path.strip_prefix("v3/")?;
+            let (_, version) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)?;
+            Some((
+                hash(path, &version.custom),
+                Document::GroupVersion { kinds: version.kinds.clone(), custom: version.custom.clone() },
+            ))
+        }
+    }
+}
+
+fn hash(name: &str, custom: &[CustomVersion]) -> String {
+    let definitions = custom
+        .iter()
+        .map(CustomVersion::resource)
+        .map(|resource| format!("{}@{},", resource.crd().metadata.uid, resource.revision()));
+    openapi::hash(format!("{}{name}{}", *BUILD_HASH, definitions.collect::<String>()).as_bytes())
+}
+
+fn index(groups: &[Group]) -> Value {
+    let paths = catalog::versions(groups).map(|(group, version)| {
+        let path = group.path(version);
+        let url = format!("/openapi/v3/{path}?hash={}", hash(&path, &version.custom));
+        (path, json!({"serverRelativeURL": url}))
+    });
+    json!({"paths": paths.collect::<Value>()})
+}
+
+impl Document {
+    fn write(self) -> Vec<Bytes> {
+        match self {
+            Self::Index(text) => vec![text.into()],
+            Self::Swagger { custom, is_protobuf } => {
+                let fragments: Vec<_> =
+                    [&*BUILTIN_SWAGGER].into_iter().chain(custom.iter().map(CustomVersion::swagger)).collect();
+                if is_protobuf { swagger_protobuf(&fragments) } else { swagger_json(&fragments) }
+            }
+            Self::GroupVersion { kinds, custom } => {
+                let schemas = custom.iter().flat_map(|version| version.openapi_schemas(Dialect::V3)).collect();
+                vec![openapi::v3(&kinds, schemas).to_string().into()]
+            }
+        }
+    }
 }
 
 /// The media type that a client accepts: JSON, or protobuf for the Swagger document alone.

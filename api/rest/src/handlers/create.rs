@@ -1,7 +1,7 @@
 //! POST: creates an object.
 
 use api_kinds::{Causes, meta};
-use api_schema::apply::{Writer, apply, managers_of_new, resets};
+use api_schema::apply::{Writer, apply, managers_of_new};
 use api_schema::{FieldValidation, fill_zero_values};
 use axum::response::Response;
 use http::StatusCode;
@@ -13,9 +13,9 @@ use crate::admission::{self, Request};
 use crate::request::{Context, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json, warning};
-use crate::storage::codec::{self, encode_with};
+use crate::storage::codec;
 use crate::storage::write::{WriteError, Written, metadata};
-use crate::{Api, Status, service_allocator};
+use crate::{Api, Status, custom, service_allocator};
 
 /// How many generated names are tried, as in kube-apiserver.
 const NAMES_MAX: usize = 8;
@@ -28,14 +28,11 @@ pub(crate) async fn serve(
     incoming: &RequestBody,
     form: Form,
 ) -> Result<Response, Status> {
-    let parsed = decode::object(context.kind, incoming)?;
-    let mut object = parsed.value;
-    decode::check_kind(context.kind, &object)?;
-    let mut warnings = decode::shape(context.kind, &mut object, &parsed.duplicates, context.validation)?;
+    let (object, mut warnings) = decode::sent_object(context, incoming)?;
     let mut written = run(api, context, object).await?;
     warnings.append(&mut written.warnings);
     let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok(json(code, form.one(context.kind, written.bytes, api.now_us())?, &warnings))
+    Ok(json(code, form.one(context, written.bytes, api.now_us())?, &warnings))
 }
 
 /// Creates an object that was decoded with its schema.
@@ -118,11 +115,11 @@ fn managed_fields_of_new(
     now_us: i64,
 ) -> Result<Option<Vec<u8>>, Status> {
     let kind = context.kind;
-    if matches!(kind.kind, "Event" | "Lease") {
+    if matches!(kind.builtin_name(), "Event" | "Lease") {
         return Ok(None);
     }
-    let (schema, api_version) = (decode::schema(kind)?, kind.api_version());
-    let reset = resets(kind.kind, "");
+    let (schema, api_version) = (context.object_type().schema()?, kind.api_version());
+    let reset = context.object_type().resets("");
     let writer = Writer { manager: &context.manager, api_version: &api_version, subresource: "", now_us, reset };
     let Some(config) = applied else { return Ok(managers_of_new(schema, object, &writer)) };
     // Without a live object there are no conflicts.
@@ -159,11 +156,12 @@ async fn try_create(
     mut object: Value,
     ownership: Ownership,
 ) -> Result<Written, WriteError> {
-    let kind = context.kind;
+    custom::check_creation(api, context, name).map_err(WriteError::Final)?;
+    let (kind, ty) = (context.kind, context.object_type());
     let now_us = api.now_us();
     let applied = (ownership == Ownership::Apply).then(|| object.clone());
     if applied.is_some() {
-        decode::shape(kind, &mut object, &[], FieldValidation::Ignore).map_err(WriteError::Final)?;
+        decode::shape(ty, &mut object, &[], FieldValidation::Ignore).map_err(WriteError::Final)?;
     }
     let version = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
     let versioned = version.parse::<u64>().is_ok_and(|version| version != 0);
@@ -182,17 +180,18 @@ async fn try_create(
         metadata.insert("uid".to_owned(), api.config.uid().into());
         metadata.insert("creationTimestamp".to_owned(), api_kinds::time::rfc3339(now_us).into());
     }
-    (kind.strategy.default)(&mut object);
+    ty.default(&mut object);
     // Before admission and allocation: no manager owns what they add.
     let managers = managed_fields_of_new(context, &mut object, applied.as_ref(), now_us).map_err(WriteError::Final)?;
     let request = Request::create(context, name);
     let mut warnings = admission::mutate(api, &request, &mut object).await.map_err(WriteError::Final)?;
-    (kind.strategy.default)(&mut object);
+    ty.default(&mut object);
     (kind.strategy.prepare_create)(&mut object);
     let mut causes: Causes = meta::validate(kind, &object);
     if !context.trusted {
         causes.extend((kind.strategy.validate)(&object));
         causes.extend((kind.strategy.validate_create)(&object));
+        causes.extend(ty.validate_by_schema(&object, None, &mut warnings));
     }
     if !causes.is_empty() {
         return Err(WriteError::Final(Status::invalid(kind, name, &causes)));
@@ -204,8 +203,12 @@ async fn try_create(
     warnings.extend(warning::of(context, "", &object, None));
     warnings.extend(admission::validate(api, &request, &object).await.map_err(WriteError::Final)?);
     let allocations = service_allocator::allocate(api, context, &mut object, None).await.map_err(WriteError::Final)?;
-    fill_zero_values(decode::schema(kind).map_err(WriteError::Final)?, &mut object);
-    let encoded = encode_with(kind, &object, managers.as_deref()).map_err(WriteError::Final)?;
+    if kind.is_custom() {
+        // A default of the status outlives its reset: Kubernetes fills it in at every read.
+        ty.default(&mut object);
+    }
+    fill_zero_values(ty.schema().map_err(WriteError::Final)?, &mut object);
+    let encoded = custom::encode(api, context, &object, managers.as_deref()).await.map_err(WriteError::Final)?;
     if context.dry_run {
         allocations.release(api, context).await;
         if let Some(entry) = api.store.snapshot().get(context.key(name).as_bytes()) {
@@ -214,7 +217,10 @@ async fn try_create(
         return Ok(Written { bytes: encoded.unrevised(), revision: 0, created: true, warnings });
     }
     match admission::put(api, &request, &object, Expect::Absent, &encoded).await {
-        Ok(revision) => Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings }),
+        Ok(revision) => {
+            custom::confirm_creation(api, context, name, revision).await?;
+            Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings })
+        }
         Err(failure) => {
             if !matches!(failure, WriteError::Final(_)) {
                 allocations.release(api, context).await;

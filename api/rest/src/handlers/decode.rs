@@ -6,7 +6,7 @@ use api_schema::{FieldValidation, Schema, check, no_object, parse, protobuf, unr
 use serde_json::{Map, Value};
 
 use crate::Status;
-use crate::request::RequestBody;
+use crate::request::{Context, ObjectType, RequestBody};
 
 /// The media type of objects in protobuf.
 pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
@@ -51,6 +51,7 @@ pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parse
     let mut parsed = match incoming.content_type.as_str() {
         "" | "application/json" => parse::json(&incoming.bytes).map_err(|error| refused(&error))?,
         "application/yaml" | "text/yaml" => parse::yaml(&incoming.bytes).map_err(|error| refused(&error))?,
+        _ if kind.is_custom() => return Err(Status::unsupported_media_type(&["application/json", "application/yaml"])),
         PROTOBUF => from_protobuf(incoming, Some(schema(kind)?))?,
         _ => return body(incoming),
     };
@@ -61,20 +62,29 @@ pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parse
     if parsed.value.is_object() { Ok(parsed) } else { Err(refused(&no_object(&parsed.value))) }
 }
 
-/// The schema of a kind.
+/// Decodes the body of a create or an update; returns it with warnings about dropped fields.
+pub(crate) fn sent_object(context: &Context, incoming: &RequestBody) -> Result<(Value, Vec<String>), Status> {
+    let mut parsed = object(context.kind, incoming)?;
+    check_kind(context.kind, &parsed.value)?;
+    let warnings = shape(context.object_type(), &mut parsed.value, &parsed.duplicates, context.validation)?;
+    Ok((parsed.value, warnings))
+}
+
+/// The schema of a built-in kind.
 pub(crate) fn schema(kind: &Kind) -> Result<Schema<'static>, Status> {
     Schema::of(kind).ok_or_else(|| Status::internal(format!("no schema {}", kind.schema)))
 }
 
 /// Prunes an object by its schema; returns warnings about dropped fields.
-pub(crate) fn shape(
-    kind: &'static Kind,
+pub(crate) fn shape<'a>(
+    ty: impl Into<ObjectType<'a>>,
     object: &mut Value,
     duplicates: &[parse::Duplicate],
     validation: FieldValidation,
 ) -> Result<Vec<String>, Status> {
-    check(schema(kind)?, object, duplicates, validation)
-        .map_err(|error| Status::bad_request(error.of_kind(kind.version, kind.kind)))
+    let ty = ty.into();
+    ty.prune(object, duplicates, validation)
+        .map_err(|error| Status::bad_request(error.of_kind(ty.kind.version, ty.kind.kind)))
 }
 
 /// Refuses an object of another kind than its path names.

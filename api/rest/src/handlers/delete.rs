@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, begin_deletion};
+use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::time::rfc3339;
 use api_kinds::{Cause, Kind, Reason};
 use axum::response::Response;
 use http::StatusCode;
-use raft_state::{Action, Entry, Expect};
+use raft_state::{Action, Entry, Expect, Revision};
 use serde_json::{Value, json};
 
 use super::decode;
@@ -14,10 +16,10 @@ use crate::admission::{self, Request};
 use crate::request::write_options::unknown_dry_run;
 use crate::request::{Context, Query, RequestBody};
 use crate::response::json as respond;
-use crate::storage::codec::{self, encode};
+use crate::storage::codec;
 use crate::storage::retry::{self, AnswerBasis};
 use crate::storage::write::{WriteError, metadata, propose, put};
-use crate::{Api, Status, service_allocator};
+use crate::{Api, Status, custom, service_allocator};
 
 /// `metav1.DeleteOptions`
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +35,23 @@ impl DeleteOptions {
     /// Reads the body, or the query when there is no body. Never both, as in Kubernetes.
     pub(crate) fn read(incoming: &RequestBody, query: &Query) -> Result<Self, Status> {
         Self::of(&if incoming.bytes.is_empty() { query.delete_options() } else { decode::delete_options(incoming)? })
+    }
+
+    /// The options that are set, as admission shows them.
+    fn to_json(&self) -> Value {
+        let set = |fields: &[(&str, Value)]| -> Value {
+            fields.iter().filter(|(_, value)| !value.is_null()).cloned().collect()
+        };
+        let preconditions = (self.uid.is_some() || self.resource_version.is_some())
+            .then(|| set(&[("uid", json!(self.uid)), ("resourceVersion", json!(self.resource_version))]));
+        set(&[
+            ("kind", "DeleteOptions".into()),
+            ("apiVersion", "meta.k8s.io/v1".into()),
+            ("gracePeriodSeconds", self.grace_period_s.into()),
+            ("propagationPolicy", json!(self.propagation)),
+            ("preconditions", preconditions.into()),
+            ("dryRun", self.dry_run.then(|| json!(["All"])).into()),
+        ])
     }
 
     /// Reads `metav1.DeleteOptions`.
@@ -84,8 +103,9 @@ pub(crate) async fn serve(
     incoming: &RequestBody,
 ) -> Result<Response, Status> {
     let options = DeleteOptions::read(incoming, query)?;
-    let warnings = warnings(context.kind, &options);
-    match run(api, context, name, &options).await? {
+    let (deleted, mut warnings) = run(api, context, name, &options).await?;
+    warnings.extend(self::warnings(context.kind, &options));
+    match deleted {
         Deleted::Marked(bytes) => Ok(respond(StatusCode::OK, bytes, &warnings)),
         Deleted::Gone(object) if context.kind.returns_deleted => {
             Ok(respond(StatusCode::OK, object.to_string(), &warnings))
@@ -106,12 +126,17 @@ pub(crate) async fn serve(
 /// The warning for a deletion of Jobs without a propagation policy.
 pub(super) fn warnings(kind: &Kind, options: &DeleteOptions) -> Vec<String> {
     const JOBS: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning";
-    let is_dubious = kind.kind == "Job" && kind.strategy.orphans_dependents && options.propagation.is_none();
+    let is_dubious = kind.builtin_name() == "Job" && kind.strategy.orphans_dependents && options.propagation.is_none();
     if is_dubious { vec![JOBS.to_owned()] } else { Vec::new() }
 }
 
-/// Deletes the object that a request names.
-pub(crate) async fn run(api: &Api, context: &Context, name: &str, options: &DeleteOptions) -> Result<Deleted, Status> {
+/// Deletes the object that a request names. Returns the warnings of admission too.
+pub(crate) async fn run(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    options: &DeleteOptions,
+) -> Result<(Deleted, Vec<String>), Status> {
     match (context.kind.strategy.delete_refusal)(name) {
         Some(why) => Err(Status::forbidden(context.kind, name, why)),
         None => delete(api, context, name, options).await,
@@ -124,7 +149,7 @@ pub(super) async fn delete(
     context: &Context,
     name: &str,
     options: &DeleteOptions,
-) -> Result<Deleted, Status> {
+) -> Result<(Deleted, Vec<String>), Status> {
     let context = &Context { dry_run: context.dry_run || options.dry_run, ..context.clone() };
     let deleted = retry::on_conflict(api, context, name, |entry| try_delete(api, context, name, entry, options)).await;
     deleted.map_err(|error| error.status(context.kind, name))
@@ -136,19 +161,36 @@ async fn try_delete(
     name: &str,
     entry: Arc<Entry>,
     options: &DeleteOptions,
-) -> Result<(Deleted, AnswerBasis), WriteError> {
+) -> Result<((Deleted, Vec<String>), AnswerBasis), WriteError> {
     let kind = context.kind;
-    let revision = entry.mod_revision;
+    let entry = custom::served(api, context, &entry).await.map_err(WriteError::OnSnapshot)?;
     let old = codec::decode(kind, &entry).map_err(WriteError::OnSnapshot)?;
     check_preconditions(context, name, &old, options).map_err(WriteError::OnSnapshot)?;
-    let mut marked = old.clone();
-    let shown = json!({"gracePeriodSeconds": options.grace_period_s, "propagationPolicy": options.propagation});
-    admission::review(api, &Request::delete(context, name, &old, &shown), Value::Null)
+    let sent = options.to_json();
+    let warnings = admission::review(api, &Request::delete(context, name, &old, &sent), Value::Null)
         .await
         .map_err(WriteError::OnSnapshot)?;
+    let (deleted, basis) = remove_or_mark(api, context, name, old, entry.mod_revision, options).await?;
+    Ok(((deleted, warnings), basis))
+}
+
+async fn remove_or_mark(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    mut old: Value,
+    revision: Revision,
+    options: &DeleteOptions,
+) -> Result<(Deleted, AnswerBasis), WriteError> {
+    let kind = context.kind;
+    let mut marked = old.clone();
     let grace = grace_s(context, &old, options);
     set_propagation(kind, &mut marked, options);
-    let finalizers = !has_no_finalizers(&marked);
+    let is_definition = kind.is(&CUSTOM_RESOURCE_DEFINITION);
+    if is_definition && old["metadata"]["deletionTimestamp"].is_null() {
+        begin_deletion(&mut marked, api.now_us());
+    }
+    let finalizers = !has_no_finalizers(kind, &marked);
     let lives_on = finalizers || grace > 0;
     if lives_on {
         let already = old["metadata"]["deletionTimestamp"].is_string();
@@ -158,16 +200,18 @@ async fn try_delete(
             let metadata = metadata(&mut marked);
             metadata.insert("deletionTimestamp".to_owned(), rfc3339(end_us).into());
             metadata.insert("deletionGracePeriodSeconds".to_owned(), grace.into());
-            if kind.kind == "Namespace" {
+            if kind.builtin_name() == "Namespace" {
                 marked["status"]["phase"] = "Terminating".into();
-            } else if let Some(generation) = old["metadata"]["generation"].as_i64().filter(|_| !already) {
+            } else if let Some(generation) =
+                old["metadata"]["generation"].as_i64().filter(|_| !already && !is_definition)
+            {
                 marked["metadata"]["generation"] = (generation + 1).into();
             }
         }
         if marked == old {
             return Ok((Deleted::Marked(old.to_string().into()), AnswerBasis::Snapshot));
         }
-        let encoded = encode(kind, &marked).map_err(WriteError::OnSnapshot)?;
+        let encoded = custom::encode(api, context, &marked, None).await.map_err(WriteError::OnSnapshot)?;
         if context.dry_run {
             return Ok((Deleted::Marked(encoded.at(revision)), AnswerBasis::Snapshot));
         }
@@ -177,7 +221,8 @@ async fn try_delete(
     if context.dry_run {
         return Ok((Deleted::Gone(old), AnswerBasis::Snapshot));
     }
-    propose(api, context, context.key(name), Expect::At(revision), Action::Delete).await?;
+    let revision = propose(api, context, context.key(name), Expect::At(revision), Action::Delete).await?;
+    old["metadata"]["resourceVersion"] = revision.to_string().into();
     service_allocator::release_unused(api, context, Some(&old), None).await;
     Ok((Deleted::Gone(old), AnswerBasis::Committed))
 }
@@ -248,7 +293,8 @@ fn set_propagation(kind: &Kind, object: &mut Value, options: &DeleteOptions) {
     }
 }
 
-fn has_no_finalizers(object: &Value) -> bool {
+/// Whether no finalizer keeps an object. A namespace has some in its spec too.
+pub(super) fn has_no_finalizers(kind: &Kind, object: &Value) -> bool {
     let empty = |value: &Value| value.as_array().is_none_or(Vec::is_empty);
-    empty(&object["metadata"]["finalizers"]) && empty(&object["spec"]["finalizers"])
+    empty(&object["metadata"]["finalizers"]) && (!kind.is(&NAMESPACE) || empty(&object["spec"]["finalizers"]))
 }

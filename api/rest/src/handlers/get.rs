@@ -9,7 +9,7 @@ use crate::response::table::Form;
 use crate::response::{json, typed};
 use crate::storage::cached_forms::{self, enveloped};
 use crate::storage::read;
-use crate::{Api, Status};
+use crate::{Api, Status, custom};
 
 pub(crate) async fn serve(
     api: &Api,
@@ -20,9 +20,10 @@ pub(crate) async fn serve(
 ) -> Result<Response, Status> {
     let snapshot = read::fresh(api, context, query).await?;
     let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
+    let entry = &custom::served(api, context, entry).await?;
     if format == (ResponseFormat { form: Form::Plain, encoding: Encoding::Protobuf }) {
         let body = enveloped(context.kind, entry);
         return Ok(typed(StatusCode::OK, Encoding::Protobuf.media_type(), body, &[]));
     }
-    Ok(json(StatusCode::OK, format.form.one(context.kind, cached_forms::json(context.kind, entry), api.now_us())?, &[]))
+    Ok(json(StatusCode::OK, format.form.one(context, cached_forms::json(context.kind, entry), api.now_us())?, &[]))
 }

@@ -1,32 +1,25 @@
-//! GET of a collection: the stored bytes of all objects between commas.
+//! GET of a collection: a page of the objects that the selectors match, at one revision.
 
 use std::sync::Arc;
 
-use api_schema::protobuf;
-use axum::body::Body;
+use api_crd::CustomVersion;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::{BufMut, Bytes, BytesMut};
-use futures::stream;
-use http::StatusCode;
 use raft_state::store::{ReadError, ReadLevel};
 use raft_state::{Entry, Snapshot};
 use serde_json::{Value, json};
 
 use crate::request::{Context, Query, list_options};
-use crate::response::compression::LongBody;
-use crate::response::negotiation::{Encoding, ResponseFormat};
-use crate::response::table::{Form, partial, row, table};
-use crate::response::{json as respond, typed};
-use crate::storage::cached_forms::{json as json_of, message};
-use crate::storage::codec::decode;
+use crate::response::list::respond;
+use crate::response::negotiation::ResponseFormat;
+use crate::response::table::Form;
 use crate::storage::read;
 use crate::storage::selection_predicate::SelectionPredicate;
-use crate::{Api, Status};
+use crate::{Api, Status, custom};
 
-/// Approximate size of the chunks of a body.
-const CHUNK_BYTES: usize = 256 * 1024;
+/// Custom objects that are converted before selectors look at them: kubectl's page.
+const CONVERTED_AT_ONCE: usize = 500;
 
 /// The revision of a continue token that goes on at the newest revision.
 const NEWEST: u64 = 0;
@@ -75,45 +68,7 @@ pub(crate) async fn serve(
         return Err(Status::no_such_form("PartialObjectMetadata", "a list", context.kind, "List"));
     }
     let page = page(api, context, query, &filter).await?;
-    match (format.form, format.encoding) {
-        (Form::Plain, Encoding::Protobuf) => Ok(in_protobuf(context, page).await),
-        (Form::Plain, _) => Ok(plain(context, page)),
-        (form, _) => shaped(api, context, page, form),
-    }
-}
-
-/// Objects encoded between two yields to other tasks: the first list of many objects encodes all of them.
-const ENCODED_AT_ONCE: usize = 64;
-
-async fn in_protobuf(context: &Context, page: Page) -> Response {
-    let kind = context.kind;
-    let head = protobuf::list_head(&list_metadata(&page));
-    let mut messages = Vec::with_capacity(page.entries.len());
-    for some in page.entries.chunks(ENCODED_AT_ONCE) {
-        messages.extend(some.iter().map(|entry| message(kind, entry)));
-        tokio::task::yield_now().await;
-    }
-    let length: usize =
-        head.len() + messages.iter().map(|m| protobuf::list_item(m.len()).len() + m.len()).sum::<usize>();
-    let mut first = protobuf::envelope(&kind.api_version(), &kind.list_kind(), length);
-    first.extend_from_slice(&head);
-    let chunks = stream::unfold((messages.into_iter(), Some(first)), |(mut messages, head)| async move {
-        let mut chunk = BytesMut::from(&head.unwrap_or_default()[..]);
-        while chunk.len() < CHUNK_BYTES {
-            let Some(message) = messages.next() else { break };
-            chunk.put_slice(&protobuf::list_item(message.len()));
-            chunk.put_slice(&message);
-        }
-        let piece = (!chunk.is_empty()).then(|| Ok::<Bytes, std::convert::Infallible>(chunk.freeze()))?;
-        Some((piece, (messages, None)))
-    });
-    let response = typed(StatusCode::OK, Encoding::Protobuf.media_type(), Body::from_stream(chunks), &[]);
-    if length > CHUNK_BYTES { long(response) } else { response }
-}
-
-fn long(mut response: Response) -> Response {
-    response.extensions_mut().insert(LongBody);
-    response
+    Ok(respond(context, format, list_metadata(&page), page.entries, api.now_us()).await)
 }
 
 /// Reads a page.
@@ -135,15 +90,14 @@ pub(crate) async fn page(
     let prefix = context.prefix();
     let after = resumed.as_ref().map(|token| token.after.as_bytes());
     let limit = if query.limit == 0 { usize::MAX } else { query.limit };
-    let mut entries = Vec::new();
-    let mut more = false;
-    for entry in snapshot.range(prefix.as_bytes(), after).filter(|entry| filter.selects(context.kind, entry)) {
-        if entries.len() == limit {
-            more = true;
-            break;
-        }
-        entries.push(entry.clone());
-    }
+    // One more than the page tells whether there is a next one.
+    let (stored, wanted) = (snapshot.range(prefix.as_bytes(), after), limit.saturating_add(1));
+    let mut entries = match context.custom() {
+        Some(version) => Box::pin(select_custom(api, version, stored, filter, wanted)).await?,
+        None => stored.filter(|entry| filter.selects(context.kind, entry)).take(wanted).cloned().collect(),
+    };
+    let more = entries.len() > limit;
+    entries.truncate(limit);
     let last = entries.last().map(|entry| String::from_utf8_lossy(&entry.key).into_owned()).filter(|_| more);
     let remaining = last
         .as_ref()
@@ -151,6 +105,26 @@ pub(crate) async fn page(
         .map(|last| snapshot.range(prefix.as_bytes(), Some(last.as_bytes())).count());
     let next = last.map(|after| ContinueToken { revision: snapshot.revision(), after }.encode());
     Ok(Page { entries, revision: snapshot.revision(), next, remaining })
+}
+
+/// At least `wanted` custom objects, if there are as many. Selectors see them as they are served.
+async fn select_custom<'s>(
+    api: &Api,
+    version: &CustomVersion,
+    mut stored: Box<dyn Iterator<Item = &'s Arc<Entry>> + Send + 's>,
+    filter: &SelectionPredicate,
+    wanted: usize,
+) -> Result<Vec<Arc<Entry>>, Status> {
+    let mut selected = Vec::new();
+    while selected.len() < wanted {
+        let mut batch: Vec<Arc<Entry>> = stored.by_ref().take(CONVERTED_AT_ONCE).cloned().collect();
+        if batch.is_empty() {
+            break;
+        }
+        custom::serve_all(api, version, batch.iter_mut().collect()).await?;
+        selected.extend(batch.into_iter().filter(|entry| filter.selects(version.kind(), entry)));
+    }
+    Ok(selected)
 }
 
 /// Whether a list is of exactly the revision that it names. The first page of a list is by default, so that all pages are of one
@@ -179,75 +153,6 @@ fn list_metadata(page: &Page) -> Value {
         metadata["remainingItemCount"] = remaining.into();
     }
     metadata
-}
-
-fn plain(context: &Context, page: Page) -> Response {
-    let kind = context.kind;
-    let head = format!(
-        "{{\"kind\":\"{}\",\"apiVersion\":\"{}\",\"metadata\":{},\"items\":[",
-        kind.list_kind(),
-        kind.api_version(),
-        list_metadata(&page)
-    );
-    let objects: Vec<Bytes> = page.entries.iter().map(|entry| json_of(kind, entry)).collect();
-    let total: usize = head.len() + 3 + objects.iter().map(|object| object.len() + 1).sum::<usize>();
-    if total <= CHUNK_BYTES {
-        let mut body = BytesMut::with_capacity(total);
-        body.put_slice(head.as_bytes());
-        join(&mut body, &objects, true);
-        body.put_slice(b"]}\n");
-        return respond(StatusCode::OK, body.freeze(), &[]);
-    }
-    // Chunks are made as the client reads them: a long list is never in memory twice.
-    let chunks = stream::unfold((objects.into_iter(), Some(head), true), |(mut objects, head, first)| async move {
-        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES + 4096);
-        if let Some(head) = head {
-            chunk.put_slice(head.as_bytes());
-        } else if objects.len() == 0 {
-            return None;
-        }
-        let mut first = first;
-        while chunk.len() < CHUNK_BYTES {
-            let Some(object) = objects.next() else { break };
-            join(&mut chunk, std::slice::from_ref(&object), first);
-            first = false;
-        }
-        if objects.len() == 0 {
-            chunk.put_slice(b"]}\n");
-        }
-        Some((Ok::<Bytes, std::convert::Infallible>(chunk.freeze()), (objects, None, first)))
-    });
-    long(respond(StatusCode::OK, Body::from_stream(chunks), &[]))
-}
-
-fn join(into: &mut BytesMut, objects: &[Bytes], mut first: bool) {
-    for object in objects {
-        if !first {
-            into.put_u8(b',');
-        }
-        first = false;
-        into.put_slice(object);
-    }
-}
-
-fn shaped(api: &Api, context: &Context, page: Page, form: Form) -> Result<Response, Status> {
-    let now_us = api.now_us();
-    let metadata = list_metadata(&page);
-    let mut items = Vec::with_capacity(page.entries.len());
-    for entry in &page.entries {
-        let object = decode(context.kind, entry)?;
-        items.push(match form {
-            Form::Table { include } => row(context.kind, object, include, now_us),
-            _ => partial(object),
-        });
-    }
-    let body = match form {
-        Form::Table { .. } => table(context.kind, items, metadata, true),
-        _ => {
-            json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": metadata, "items": items})
-        }
-    };
-    Ok(respond(StatusCode::OK, body.to_string(), &[]))
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! PATCH: JSON patch, merge patch, strategic merge patch, server-side apply.
 
-use api_kinds::{Cause, Kind, Reason};
-use api_schema::apply::{ApplyError, Writer, apply, resets, typed};
+use api_kinds::{Cause, Reason};
+use api_schema::apply::{ApplyError, Writer, apply, typed};
 use api_schema::go::text_of;
 use api_schema::patch::{PatchError, json as json_patch, merge, strategic};
-use api_schema::{DecodeError, FieldValidation, Schema, check, parse, set_twice};
+use api_schema::{DecodeError, FieldValidation, Schema, parse, set_twice};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::Refusal;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::create;
 use super::decode;
 use super::update::{self, Change};
-use crate::request::{Context, Query, RequestBody};
+use crate::request::{Context, ObjectType, Query, RequestBody};
 use crate::response::json;
 use crate::response::table::Form;
 use crate::storage::write::{WriteError, Written, metadata};
@@ -53,7 +53,7 @@ pub(crate) async fn serve(
     incoming: &RequestBody,
     form: Form,
 ) -> Result<Response, Status> {
-    let (patch, mut warnings) = read(context.kind, context, query, incoming)?;
+    let (patch, mut warnings) = read(context.object_type(), context, query, incoming)?;
     let mut attempt = 0;
     let mut written = loop {
         attempt += 1;
@@ -71,7 +71,7 @@ pub(crate) async fn serve(
     };
     warnings.append(&mut written.warnings);
     let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok(json(code, form.one(context.kind, written.bytes, api.now_us())?, &warnings))
+    Ok(json(code, form.one(context, written.bytes, api.now_us())?, &warnings))
 }
 
 /// Creates the object that a configuration describes.
@@ -84,20 +84,20 @@ async fn create(api: &Api, context: &Context, name: &str, config: &Value) -> Res
         return Err(Status::conflict(context.kind, name, &why));
     }
     // A resourceVersion is compared with an existing object only.
-    let mut config = relevant_part(config, "");
+    let mut config = relevant_part(context.object_type(), config, "");
     metadata(&mut config).shift_remove("resourceVersion");
     create::run_applied(api, context, config).await
 }
 
 /// Decodes the patch of a request for an object of a kind, with warnings.
 pub(crate) fn read(
-    kind: &Kind,
+    ty: ObjectType<'_>,
     context: &Context,
     query: &Query,
     incoming: &RequestBody,
 ) -> Result<(Patch, Vec<String>), Status> {
     if incoming.content_type.starts_with("application/apply-patch") {
-        return read_configuration(kind, context, query, incoming);
+        return read_configuration(ty, context, query, incoming);
     }
     if query.force {
         return Err(invalid_option(Reason::Forbidden, "force", "Forbidden: may not be specified for non-apply patch"));
@@ -106,6 +106,11 @@ pub(crate) fn read(
     let patch = match incoming.content_type.as_str() {
         "application/json-patch+json" => Patch::Json(parsed.value),
         "application/merge-patch+json" => Patch::Merge(parsed.value),
+        _ if context.kind.is_custom() => {
+            let accepted: Vec<&str> =
+                PATCHES.into_iter().filter(|media_type| !media_type.contains("strategic")).collect();
+            return Err(Status::unsupported_media_type(&accepted));
+        }
         "application/strategic-merge-patch+json" => Patch::Strategic(parsed.value),
         _ => return Err(Status::unsupported_media_type(&PATCHES)),
     };
@@ -113,7 +118,7 @@ pub(crate) fn read(
 }
 
 fn read_configuration(
-    kind: &Kind,
+    ty: ObjectType<'_>,
     context: &Context,
     query: &Query,
     incoming: &RequestBody,
@@ -130,9 +135,9 @@ fn read_configuration(
         let gvk = api_schema::apply::gvk(&config);
         return Err(Status::unknown(format!("invalid object type: {gvk}")));
     }
-    decode::check_kind(kind, &config)?;
+    decode::check_kind(ty.kind, &config)?;
     let warnings = duplicates(context, &parsed.duplicates)?;
-    let config = typed(decode::schema(kind)?, &config).map_err(|error| apply_error(&config, &error))?;
+    let config = typed(ty.schema()?, &config).map_err(|error| apply_error(&config, &error))?;
     Ok((Patch::Apply { config, force: query.force }, warnings))
 }
 
@@ -177,11 +182,11 @@ async fn try_run(
         api_version: &api_version,
         subresource,
         now_us: api.now_us(),
-        reset: resets(context.kind.kind, subresource),
+        reset: context.object_type().resets(subresource),
     };
     let dropped = parking_lot::Mutex::new(Vec::new());
     let make = |old: &Value| {
-        let (new, warnings) = patch.apply_to(context.kind, context.validation, old, &writer)?;
+        let (new, warnings) = patch.apply_to(context.object_type(), context.validation, old, &writer)?;
         update::check_name_and_namespace(context, name, &new)?;
         *dropped.lock() = warnings;
         Ok(new)
@@ -197,23 +202,23 @@ impl Patch {
     /// The patched object, and warnings about dropped fields. Only a server-side apply writes managedFields.
     pub(crate) fn apply_to(
         &self,
-        kind: &'static Kind,
+        ty: ObjectType<'_>,
         validation: FieldValidation,
         old: &Value,
         writer: &Writer<'_>,
     ) -> Result<(Value, Vec<String>), Status> {
-        let schema = decode::schema(kind)?;
+        let schema = ty.schema()?;
         if let Self::Apply { config, force } = self {
-            let config = relevant_part(config, writer.subresource);
+            let config = relevant_part(ty, config, writer.subresource);
             let mut new =
                 apply(schema, Some(old), &config, writer, *force).map_err(|error| apply_error(&config, &error))?;
             // After the apply: an empty value is owned, although it is not stored.
-            decode::shape(kind, &mut new, &[], FieldValidation::Ignore)?;
+            decode::shape(ty, &mut new, &[], FieldValidation::Ignore)?;
             return Ok((new, Vec::new()));
         }
         let mut new = old.clone();
         self.patch_value(schema, &mut new)?;
-        let warnings = check(schema, &mut new, &[], validation).map_err(|error| {
+        let warnings = ty.prune(&mut new, &[], validation).map_err(|error| {
             let mut patched = old.clone();
             match (self, self.patch_value(schema, &mut patched)) {
                 (Self::Strategic(patch), _) => invalid_result(&text_of(patch), &error),
@@ -224,7 +229,7 @@ impl Patch {
         Ok((new, warnings))
     }
 
-    fn patch_value(&self, schema: Schema<'static>, target: &mut Value) -> Result<(), Status> {
+    fn patch_value(&self, schema: Schema<'_>, target: &mut Value) -> Result<(), Status> {
         match self {
             Self::Json(patch) => json_patch::apply(target, patch),
             Self::Merge(patch) => merge::apply(target, patch),
@@ -258,7 +263,7 @@ fn apply_error(config: &Value, error: &ApplyError) -> Status {
 }
 
 /// The part of a configuration that the resource may write: everything but status, or the subresource's own part.
-fn relevant_part(config: &Value, subresource: &str) -> Value {
+fn relevant_part(ty: ObjectType<'_>, config: &Value, subresource: &str) -> Value {
     let mut config = config.clone();
     let Value::Object(parts) = &mut config else { return config };
     let keep = |part: Option<&mut Value>, names: &[&str]| {
@@ -267,6 +272,7 @@ fn relevant_part(config: &Value, subresource: &str) -> Value {
         }
     };
     match subresource {
+        "" if ty.has_plain_status() => {}
         "" => drop(parts.shift_remove("status")),
         "status" => parts.retain(|part, _| matches!(part.as_str(), "apiVersion" | "kind" | "metadata" | "status")),
         "ephemeralcontainers" => {

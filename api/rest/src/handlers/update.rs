@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use api_kinds::registry::partial_update;
-use api_kinds::{Causes, meta};
-use api_schema::apply::{Writer, resets, track_update};
+use api_kinds::{Causes, Kind, meta};
+use api_schema::apply::{Writer, track_update};
 use api_schema::{Schema, fill_zero_values};
 use axum::response::Response;
 use http::StatusCode;
@@ -12,15 +12,16 @@ use raft_state::{Action, Entry, Expect, Refusal};
 use serde_json::{Map, Value};
 
 use super::decode;
+use super::delete::has_no_finalizers;
 use crate::admission::{self, Request};
 use crate::request::{Context, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json, warning};
 use crate::storage::cached_forms;
-use crate::storage::codec::{self, encode};
+use crate::storage::codec::{self, EncodedObject};
 use crate::storage::retry::{self, AnswerBasis};
 use crate::storage::write::{WriteError, Written, metadata, propose};
-use crate::{Api, Status, service_allocator};
+use crate::{Api, Status, custom, service_allocator};
 
 /// An update, as a function from the old object to the new one.
 pub(crate) struct Change<'a> {
@@ -42,14 +43,11 @@ pub(crate) async fn serve(
     incoming: &RequestBody,
     form: Form,
 ) -> Result<Response, Status> {
-    let parsed = decode::object(context.kind, incoming)?;
-    let mut object = parsed.value;
-    decode::check_kind(context.kind, &object)?;
-    let mut warnings = decode::shape(context.kind, &mut object, &parsed.duplicates, context.validation)?;
+    let (object, mut warnings) = decode::sent_object(context, incoming)?;
     let mut written = replace(api, context, name, "", object).await?;
     warnings.append(&mut written.warnings);
     let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok(json(code, form.one(context.kind, written.bytes, api.now_us())?, &warnings))
+    Ok(json(code, form.one(context, written.bytes, api.now_us())?, &warnings))
 }
 
 /// Replaces an object, or one of its subresources, by a whole new one.
@@ -105,8 +103,9 @@ async fn try_update(
     entry: Arc<Entry>,
     change: &Change<'_>,
 ) -> Result<(Written, AnswerBasis), WriteError> {
-    let kind = context.kind;
-    let old = codec::decode(kind, &entry).map_err(WriteError::OnSnapshot)?;
+    let (kind, ty) = (context.kind, context.object_type());
+    let served = custom::served(api, context, &entry).await.map_err(WriteError::OnSnapshot)?;
+    let old = codec::decode(kind, &served).map_err(WriteError::OnSnapshot)?;
     let mut new = (change.make)(&old).map_err(WriteError::OnSnapshot)?;
     check_preconditions(context, name, &old, &new, change.is_patch).map_err(WriteError::OnSnapshot)?;
     let patched_uid =
@@ -117,26 +116,27 @@ async fn try_update(
         new["metadata"]["uid"] = uid.into();
     }
     let strategy = &kind.strategy;
-    (strategy.default)(&mut new);
+    ty.default(&mut new);
     let request = Request::update(context, name, change.subresource, &old);
     let mut warnings = admission::mutate(api, &request, &mut new).await.map_err(WriteError::OnSnapshot)?;
     if change.subresource != "status" {
-        (strategy.default)(&mut new);
+        ty.default(&mut new);
     }
     match change.subresource {
         "" | "scale" => (strategy.prepare_update)(&mut new, &old),
         "status" => (strategy.prepare_status)(&mut new, &old),
         other => partial_update(other).iter().for_each(|rules| (rules.prepare)(&mut new, &old)),
     }
-    let schema = decode::schema(kind).map_err(WriteError::OnSnapshot)?;
+    let schema = ty.schema().map_err(WriteError::OnSnapshot)?;
     // Before validation, which need not see the managedFields that clients send.
-    match kind.kind {
+    match kind.builtin_name() {
         _ if change.tracked => {}
         // These change often, and nobody applies them.
         "Event" | "Lease" => drop(metadata(&mut new).shift_remove("managedFields")),
         _ => track_managed_fields(api, context, schema, change.subresource, &old, &mut new),
     }
-    let causes = validate(context, change.subresource, &new, &old);
+    let mut causes = validate(context, change.subresource, &new, &old);
+    causes.extend(ty.validate_by_schema(&new, Some(&old), &mut warnings));
     if !causes.is_empty() {
         return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &causes)));
     }
@@ -147,16 +147,17 @@ async fn try_update(
         _ => service_allocator::Allocations::default(),
     };
     fill_zero_values(schema, &mut new);
-    let encoded = encode(kind, &new).map_err(WriteError::OnSnapshot)?;
+    let encoded = custom::encode(api, context, &new, None).await.map_err(WriteError::OnSnapshot)?;
     // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
-    let unchanged = entry.same_as(&encoded.json) || differs_only_in_version(&new, &old);
+    let unchanged =
+        entry.same_as(&encoded.json) || (differs_only_in_version(&new, &old) && !is_outdated(kind, &entry, &encoded));
     if unchanged || context.dry_run {
         allocations.release(api, context).await;
-        let bytes = if unchanged { cached_forms::json(kind, &entry) } else { encoded.at(entry.mod_revision) };
+        let bytes = if unchanged { cached_forms::json(kind, &served) } else { encoded.at(entry.mod_revision) };
         return Ok((Written { bytes, revision: entry.mod_revision, created: false, warnings }, AnswerBasis::Snapshot));
     }
     let expect = Expect::At(entry.mod_revision);
-    let outcome = if completes_deletion(&new) {
+    let outcome = if completes_deletion(kind, &new) {
         propose(api, context, context.key(name), expect, Action::Delete).await
     } else {
         admission::put(api, &request, &new, expect, &encoded).await
@@ -179,7 +180,7 @@ async fn try_update(
 fn track_managed_fields(
     api: &Api,
     context: &Context,
-    schema: Schema<'static>,
+    schema: Schema<'_>,
     subresource: &str,
     old: &Value,
     new: &mut Value,
@@ -190,7 +191,7 @@ fn track_managed_fields(
         api_version: &api_version,
         subresource,
         now_us: api.now_us(),
-        reset: resets(context.kind.kind, subresource),
+        reset: context.object_type().resets(subresource),
     };
     track_update(schema, Some(old), new, &writer);
 }
@@ -212,6 +213,12 @@ fn validate(context: &Context, subresource: &str, new: &Value, old: &Value) -> C
     causes
 }
 
+/// Whether a custom object is stored in an earlier version or by an earlier schema. An update that changes nothing migrates it.
+fn is_outdated(kind: &Kind, entry: &Entry, encoded: &EncodedObject) -> bool {
+    let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).ok();
+    kind.is_custom() && parsed(&entry.value) != parsed(&encoded.stored_at(entry.mod_revision))
+}
+
 /// Whether two objects are equal but for their resourceVersion. Kind and apiVersion may be missing.
 fn differs_only_in_version(new: &Value, old: &Value) -> bool {
     let same = |new: &Value, old: &Value, but: &[&str]| {
@@ -225,11 +232,10 @@ fn differs_only_in_version(new: &Value, old: &Value) -> bool {
 }
 
 /// Whether an object is being deleted and this update removes its last finalizer: then it is deleted.
-fn completes_deletion(object: &Value) -> bool {
+fn completes_deletion(kind: &Kind, object: &Value) -> bool {
     let metadata = &object["metadata"];
     metadata["deletionTimestamp"].is_string()
-        && metadata["finalizers"].as_array().is_none_or(Vec::is_empty)
-        && object["spec"]["finalizers"].as_array().is_none_or(Vec::is_empty)
+        && has_no_finalizers(kind, object)
         && metadata["deletionGracePeriodSeconds"].as_i64().unwrap_or(0) == 0
 }
 

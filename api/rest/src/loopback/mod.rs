@@ -16,7 +16,7 @@ use crate::handlers::patch::{self, Patch};
 use crate::handlers::update::{self, Change};
 use crate::handlers::{create, decode};
 use crate::request::Context;
-use crate::{Api, Identity, Status, StatusReason, subresources};
+use crate::{Api, Identity, Status, StatusReason, custom, subresources};
 
 /// The caller of a request in process.
 #[derive(Clone, Debug)]
@@ -96,11 +96,11 @@ impl Api {
         let name = &address.name;
         match verb {
             Verb::Create(mut object) => {
-                decode::shape(context.kind, &mut object, &[], FieldValidation::Ignore)?;
+                decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
                 create::run(self, &context, object).await.map(|written| written.revision)
             }
             Verb::Update(mut object) => {
-                decode::shape(context.kind, &mut object, &[], FieldValidation::Ignore)?;
+                decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
                 let make = |_: &Value| Ok(object.clone());
                 let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
                 update::run(self, &context, name, change).await.map(|written| written.revision)
@@ -109,7 +109,10 @@ impl Api {
                 if let Some(at) = at {
                     patch["metadata"]["resourceVersion"] = at.to_string().into();
                 }
-                let written = patch::run(self, &context, name, subresource, &Patch::Merge(patch)).await?;
+                let written = match subresource {
+                    "scale" => Box::pin(subresources::patch_scale(self, &context, name, Patch::Merge(patch))).await?,
+                    _ => patch::run(self, &context, name, subresource, &Patch::Merge(patch)).await?,
+                };
                 Ok(written.revision)
             }
             Verb::Delete { uid, at, grace_period_s, propagation } => {
@@ -171,10 +174,20 @@ impl Api {
     }
 
     fn context(&self, caller: &Caller, address: &Address) -> Result<Context, Status> {
-        let kind = registry::by_plural(address.group, address.plural).ok_or_else(Status::no_such_path)?;
+        let (kind, custom) = match registry::by_plural(address.group, address.plural) {
+            Some(kind) => (kind, None),
+            None => {
+                let snapshot = self.store.snapshot();
+                let version = custom::by_plural(&snapshot, address.group, address.plural)
+                    .ok_or_else(Status::no_such_path)?
+                    .storage();
+                (version.kind(), Some(version))
+            }
+        };
         Ok(Context {
             identity: caller.identity.clone(),
             kind,
+            custom,
             namespace: address.namespace.clone(),
             deadline: caller.deadline,
             dry_run: false,

@@ -2,10 +2,12 @@
 
 use std::time::Instant;
 
+use api_crd::CustomVersion;
 use api_kinds::Kind;
 use api_schema::FieldValidation;
 use raft_state::Epoch;
 
+use super::object_type::ObjectType;
 use crate::Identity;
 
 /// One request, whether it came over HTTP or from a controller.
@@ -13,6 +15,8 @@ use crate::Identity;
 pub(crate) struct Context {
     pub(crate) identity: Identity,
     pub(crate) kind: &'static Kind,
+    /// Set with a custom kind. Read it by [`Context::custom`].
+    pub(crate) custom: Option<CustomVersion>,
     /// Empty for cluster-wide kinds, and for lists over all namespaces.
     pub(crate) namespace: String,
     pub(crate) deadline: Instant,
@@ -26,6 +30,16 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// The version of a custom kind. A context that was copied for another kind has none.
+    pub(crate) fn custom(&self) -> Option<&CustomVersion> {
+        self.custom.as_ref().filter(|version| version.kind().is(self.kind))
+    }
+
+    /// The kind with its schema.
+    pub(crate) fn object_type(&self) -> ObjectType<'_> {
+        self.custom().map_or_else(|| self.kind.into(), ObjectType::from)
+    }
+
     /// The key of an object of this request.
     pub(crate) fn key(&self, name: &str) -> String {
         self.kind.key(&self.namespace, name)

@@ -101,7 +101,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// The kind that it names.
+    /// The built-in kind that it names.
     pub(crate) fn kind(&self) -> Option<&'static Kind> {
         registry::by_resource(self.group, self.version, self.plural)
     }

@@ -5,10 +5,12 @@ mod context;
 pub(crate) mod header;
 pub(crate) mod info;
 pub(crate) mod list_options;
+mod object_type;
 pub(crate) mod query;
 pub(crate) mod write_options;
 
 pub(crate) use body::RequestBody;
 pub(crate) use context::Context;
 pub(crate) use info::Resource;
+pub(crate) use object_type::ObjectType;
 pub(crate) use query::Query;

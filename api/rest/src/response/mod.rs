@@ -1,6 +1,7 @@
 //! Responses: the form and encoding that the client accepts, compression, and warnings.
 
 pub(crate) mod compression;
+pub(crate) mod list;
 pub(crate) mod negotiation;
 pub(crate) mod table;
 pub(crate) mod warning;

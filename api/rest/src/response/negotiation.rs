@@ -1,5 +1,6 @@
 //! Content negotiation: the form and encoding of a response, by the Accept header.
 
+use api_kinds::Kind;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, header};
@@ -7,7 +8,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 use serde_json::Value;
 
-use super::table::{Form, IncludeObject};
+use super::table::{Form, IncludeObject, TableOptions};
 use crate::Status;
 use crate::request::Query;
 
@@ -58,6 +59,22 @@ impl ResponseFormat {
     /// Reads an Accept header as Kubernetes does: clauses by quality, then those without wildcards first; of the first
     /// clause that can be served the first encoding.
     pub(crate) fn of(accept: &str, query: &Query, watches: bool) -> Result<Self, Status> {
+        Self::best(accept, query, watches, |_| true)
+    }
+
+    /// As [`ResponseFormat::of`], for the objects of a kind. Of custom ones only the metadata has a form in protobuf.
+    pub(crate) fn of_kind(kind: &Kind, accept: &str, query: &Query, watches: bool) -> Result<Self, Status> {
+        Self::best(accept, query, watches, |format| {
+            !kind.is_custom() || format != Self { form: Form::Plain, encoding: Encoding::Protobuf }
+        })
+    }
+
+    /// Refuses a client that accepts a review only as a Table or as metadata.
+    pub(crate) fn check_plain(accept: &str) -> Result<(), Status> {
+        Self::best(accept, &Query::default(), false, |format| format.form == Form::Plain).map(drop)
+    }
+
+    fn best(accept: &str, query: &Query, watches: bool, is_served: impl Fn(Self) -> bool) -> Result<Self, Status> {
         if accept.trim().is_empty() {
             return Ok(Self { form: Form::Plain, encoding: Encoding::Json });
         }
@@ -66,7 +83,7 @@ impl ResponseFormat {
             let encoding = ENCODINGS.into_iter().find(|encoding| {
                 let named = main == "application" && (sub == encoding.subtype() || sub == "*");
                 (named || (main, sub) == ("*", "*"))
-                    && form(&clause, *encoding, query).is_some()
+                    && form(&clause, *encoding, query).is_some_and(|form| is_served(Self { form, encoding: *encoding }))
                     && (!watches || *encoding != Encoding::Yaml)
             })?;
             Some(Self { form: form(&clause, encoding, query)?, encoding })
@@ -104,9 +121,11 @@ fn form(clause: &Clause<'_>, encoding: Encoding, query: &Query) -> Option<Form> 
         return None;
     }
     let Some(kind) = value("as") else { return Some(Form::Plain) };
-    if value("g") != Some("meta.k8s.io") || value("v") != Some("v1") {
-        return None;
-    }
+    let api_version = match (value("g")?, value("v")?, kind) {
+        ("meta.k8s.io", "v1", _) => "meta.k8s.io/v1",
+        ("meta.k8s.io", "v1beta1", "Table") => "meta.k8s.io/v1beta1",
+        _ => return None,
+    };
     match kind {
         "Table" if encoding != Encoding::Protobuf => {
             let include = match query.include_object.as_deref() {
@@ -114,7 +133,7 @@ fn form(clause: &Clause<'_>, encoding: Encoding, query: &Query) -> Option<Form> 
                 Some("Object") => IncludeObject::Object,
                 _ => IncludeObject::Metadata,
             };
-            Some(Form::Table { include })
+            Some(Form::Table(TableOptions { api_version, include }))
         }
         "PartialObjectMetadata" => Some(Form::Metadata),
         "PartialObjectMetadataList" => Some(Form::MetadataList),
@@ -158,7 +177,7 @@ mod tests {
                 ResponseFormat::of(accept, &Query::default(), false).ok().map(|format| (format.form, format.encoding));
             assert_eq!(found, expected, "{accept}");
         };
-        let table = Form::Table { include: IncludeObject::Metadata };
+        let table = Form::Table(TableOptions { api_version: "meta.k8s.io/v1", include: IncludeObject::Metadata });
         check("", Some((Form::Plain, Encoding::Json)));
         check("application/json", Some((Form::Plain, Encoding::Json)));
         check("application/yaml", Some((Form::Plain, Encoding::Yaml)));
@@ -166,10 +185,7 @@ mod tests {
             "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json",
             Some((table, Encoding::Json)),
         );
-        check(
-            "application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json",
-            Some((Form::Plain, Encoding::Json)),
-        );
+        check("application/json;as=Table;v=v2;g=meta.k8s.io,application/json", Some((Form::Plain, Encoding::Json)));
         check("application/vnd.kubernetes.protobuf,application/json", Some((Form::Plain, Encoding::Protobuf)));
         check("application/vnd.kubernetes.protobuf;stream=watch", Some((Form::Plain, Encoding::Protobuf)));
         check(

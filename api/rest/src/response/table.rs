@@ -1,11 +1,12 @@
 //! Forms of a response: objects, their metadata alone, or a Table.
 
+use api_crd::CustomVersion;
 use api_kinds::{Column, Kind};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use crate::Status;
-use crate::request::Query;
+use crate::request::{Context, Query};
 
 /// The form of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,11 +17,17 @@ pub(crate) enum Form {
     Metadata,
     /// PartialObjectMetadataList, of a list.
     MetadataList,
-    /// meta.k8s.io/v1 Table.
-    Table {
-        /// The part of its object that each row has.
-        include: IncludeObject,
-    },
+    /// A Table.
+    Table(TableOptions),
+}
+
+/// The Table that a client asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TableOptions {
+    /// `meta.k8s.io/v1` or `meta.k8s.io/v1beta1`, which differ in nothing else.
+    pub(crate) api_version: &'static str,
+    /// The part of its object that each row has.
+    pub(crate) include: IncludeObject,
 }
 
 /// `includeObject`
@@ -45,18 +52,19 @@ impl Form {
     }
 
     /// One object in this form.
-    pub(crate) fn one(self, kind: &'static Kind, bytes: Bytes, now_us: i64) -> Result<Bytes, Status> {
+    pub(crate) fn one(self, context: &Context, bytes: Bytes, now_us: i64) -> Result<Bytes, Status> {
         if self == Self::Plain {
             return Ok(bytes);
         }
         let object: Value = serde_json::from_slice(&bytes).map_err(Status::internal)?;
         let value = match self {
-            Self::Table { include } => {
+            Self::Table(options) => {
                 let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
-                table(kind, vec![row(kind, object, include, now_us)], metadata, true)
+                let printer = TablePrinter::of(context);
+                printer.table(options, vec![printer.row(options, object, now_us)], metadata, true)
             }
             Self::MetadataList => {
-                return Err(Status::no_such_form("PartialObjectMetadataList", "not a list", kind, ""));
+                return Err(Status::no_such_form("PartialObjectMetadataList", "not a list", context.kind, ""));
             }
             Self::Metadata | Self::Plain => partial(object),
         };
@@ -64,30 +72,53 @@ impl Form {
     }
 }
 
-/// A Table of rows. `columns` says whether definitions are sent (in a watch, only with the first event).
-pub(crate) fn table(kind: &Kind, rows: Vec<Value>, metadata: Value, columns: bool) -> Value {
-    let definition = |column: &Column| {
-        json!({
-            "name": column.name, "type": column.kind, "format": column.format, "priority": column.priority,
-            "description": format!("{} of the {}", column.name, kind.singular),
-        })
-    };
-    let definitions: Value = if columns { kind.table_columns().map(definition).collect() } else { Value::Null };
-    json!({
-        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata,
-        "columnDefinitions": definitions, "rows": rows,
-    })
+/// Makes the Tables of a kind.
+pub(crate) struct TablePrinter {
+    kind: &'static Kind,
+    custom: Option<CustomVersion>,
 }
 
-/// One row.
-pub(crate) fn row(kind: &Kind, object: Value, include: IncludeObject, now_us: i64) -> Value {
-    let cells = kind.table_cells(&object, now_us);
-    let carried = match include {
-        IncludeObject::None => Value::Null,
-        IncludeObject::Metadata => partial(object),
-        IncludeObject::Object => object,
-    };
-    json!({"cells": cells, "object": carried})
+impl TablePrinter {
+    pub(crate) fn of(context: &Context) -> Self {
+        Self { kind: context.kind, custom: context.custom().cloned() }
+    }
+
+    /// A Table of rows. `columns` says whether definitions are sent (in a watch, only with the first event).
+    pub(crate) fn table(&self, options: TableOptions, rows: Vec<Value>, metadata: Value, columns: bool) -> Value {
+        json!({
+            "kind": "Table", "apiVersion": options.api_version, "metadata": metadata,
+            "columnDefinitions": columns.then(|| self.definitions()), "rows": rows,
+        })
+    }
+
+    fn definitions(&self) -> Value {
+        let definition = |column: &Column| {
+            json!({
+                "name": column.name, "type": column.kind, "format": column.format, "priority": column.priority,
+                "description": format!("{} of the {}", column.name, self.kind.singular),
+            })
+        };
+        match &self.custom {
+            Some(version) => version.printer().definitions(),
+            None => self.kind.table_columns().map(definition).collect(),
+        }
+    }
+
+    /// One row.
+    pub(crate) fn row(&self, options: TableOptions, object: Value, now_us: i64) -> Value {
+        let cells = match &self.custom {
+            Some(version) => version.printer().cells(&object, now_us),
+            None => self.kind.table_cells(&object, now_us),
+        };
+        let carried = match options.include {
+            IncludeObject::None => Value::Null,
+            IncludeObject::Metadata => {
+                json!({"kind": "PartialObjectMetadata", "apiVersion": options.api_version, "metadata": object["metadata"]})
+            }
+            IncludeObject::Object => object,
+        };
+        json!({"cells": cells, "object": carried})
+    }
 }
 
 /// Only the metadata of an object.

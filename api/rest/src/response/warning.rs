@@ -41,8 +41,9 @@ pub(crate) fn write(headers: &mut HeaderMap, warnings: &[String]) {
 }
 
 /// Puts the warning that every client of a kind gets (a deprecation) before all others.
-pub(crate) fn about_kind(mut answer: Response, warning: Option<&str>) -> Response {
-    if let Some(first) = warning.and_then(value) {
+pub(crate) fn about_kind(mut answer: Response, context: &Context) -> Response {
+    let custom = context.custom().and_then(api_crd::CustomVersion::deprecation_warning);
+    if let Some(first) = custom.as_deref().or(context.kind.warning).and_then(value) {
         let others: Vec<HeaderValue> = answer.headers().get_all(header::WARNING).iter().cloned().collect();
         answer.headers_mut().insert(header::WARNING, first);
         for other in others {

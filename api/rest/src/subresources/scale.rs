@@ -1,6 +1,6 @@
 //! `/scale`: the replicas of a workload as an autoscaling/v1 Scale, which is read, replaced and patched like an object of its own.
 
-use api_kinds::scale::{self, SCALE};
+use api_kinds::scale::SCALE;
 use api_schema::apply::{Writer, show_managers, take_managers, track_update};
 use axum::response::Response;
 use http::{Method, StatusCode};
@@ -11,8 +11,9 @@ use crate::handlers::patch::{self, Patch};
 use crate::handlers::update::{self, Change};
 use crate::request::{Context, Query, RequestBody};
 use crate::response::json;
+use crate::storage::write::Written;
 use crate::storage::{codec, read};
-use crate::{Api, Status};
+use crate::{Api, Status, custom};
 
 /// An update of a Scale.
 enum ScaleChange {
@@ -39,31 +40,41 @@ pub(super) async fn serve(
             (ScaleChange::Replace(sent), warnings)
         }
         Method::PATCH => {
-            let (patch, warnings) = patch::read(&SCALE, context, query, body)?;
+            let (patch, warnings) = patch::read((&SCALE).into(), context, query, body)?;
             (ScaleChange::Patch(patch), warnings)
         }
         _ => return Err(Status::method_not_allowed()),
     };
+    let written = write(api, context, name, &change).await?;
+    warnings.extend(written.warnings);
+    let object: Value = serde_json::from_slice(&written.bytes).map_err(Status::internal)?;
+    Ok(json(StatusCode::OK, context.object_type().scale_of(&object).to_string(), &warnings))
+}
+
+/// Patches the Scale of a workload, for a controller.
+pub(crate) async fn patch_scale(api: &Api, context: &Context, name: &str, patch: Patch) -> Result<Written, Status> {
+    write(api, context, name, &ScaleChange::Patch(patch)).await
+}
+
+async fn write(api: &Api, context: &Context, name: &str, change: &ScaleChange) -> Result<Written, Status> {
     let dropped = parking_lot::Mutex::new(Vec::new());
     let make = |old: &Value| {
-        let (new, warnings) = scaled(api, context, name, old, &change)?;
+        let (new, warnings) = scaled(api, context, name, old, change)?;
         *dropped.lock() = warnings;
         Ok(new)
     };
-    let written =
+    let mut written =
         update::run(api, context, name, Change { subresource: "scale", make: &make, tracked: true, is_patch: false })
             .await?;
-    warnings.extend(dropped.into_inner());
-    warnings.extend(written.warnings);
-    let object: Value = serde_json::from_slice(&written.bytes).map_err(Status::internal)?;
-    Ok(json(StatusCode::OK, scale::of(&object).to_string(), &warnings))
+    written.warnings.splice(0..0, dropped.into_inner());
+    Ok(written)
 }
 
 async fn read(api: &Api, context: &Context, name: &str, query: &Query) -> Result<Response, Status> {
     let snapshot = read::fresh(api, context, query).await?;
     let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
-    let object = codec::decode(context.kind, entry)?;
-    Ok(json(StatusCode::OK, scale::of(&object).to_string(), &[]))
+    let object = codec::decode(context.kind, &*custom::served(api, context, entry).await?)?;
+    Ok(json(StatusCode::OK, context.object_type().scale_of(&object).to_string(), &[]))
 }
 
 /// The workload with an updated Scale, and warnings about dropped fields.
@@ -77,11 +88,12 @@ fn scaled(
     let api_version = SCALE.api_version();
     let (manager, now_us) = (&context.manager, api.now_us());
     let writer = Writer { manager, api_version: &api_version, subresource: "scale", now_us, reset: &[] };
-    let mut before = scale::of(old);
-    show_managers(old, &mut before);
+    let ty = context.object_type();
+    let mut before = ty.scale_of(old);
+    show_managers(old, ty.replicas_path(), &mut before);
     let (mut after, warnings) = match change {
         ScaleChange::Replace(sent) => (sent.clone(), Vec::new()),
-        ScaleChange::Patch(patch) => patch.apply_to(&SCALE, context.validation, &before, &writer)?,
+        ScaleChange::Patch(patch) => patch.apply_to((&SCALE).into(), context.validation, &before, &writer)?,
     };
     update::check_name_and_namespace(context, name, &after)?;
     if !matches!(change, ScaleChange::Patch(Patch::Apply { .. })) {
@@ -92,10 +104,10 @@ fn scaled(
         return Err(Status::invalid(&SCALE, name, &causes));
     }
     let mut new = old.clone();
-    scale::set(&mut new, &after).map_err(Status::bad_request)?;
+    ty.set_scale(&mut new, &after).map_err(Status::bad_request)?;
     for field in ["uid", "resourceVersion"] {
         new["metadata"][field] = after["metadata"][field].clone();
     }
-    take_managers(&mut new, &after, &context.kind.api_version());
+    take_managers(&mut new, ty.replicas_path(), &after, &context.kind.api_version());
     Ok((new, warnings))
 }

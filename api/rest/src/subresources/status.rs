@@ -25,11 +25,9 @@ pub(super) async fn serve(
         }
         Method::PATCH => patch::serve(api, context, name, subresource, query, body, Form::Plain).await,
         Method::PUT => {
-            let parsed = decode::object(context.kind, body)?;
-            let mut object = parsed.value;
-            decode::check_kind(context.kind, &object)?;
-            let warnings = decode::shape(context.kind, &mut object, &parsed.duplicates, context.validation)?;
+            let (object, mut warnings) = decode::sent_object(context, body)?;
             let written = update::replace(api, context, name, subresource, object).await?;
+            warnings.extend(written.warnings);
             Ok(json(StatusCode::OK, written.bytes, &warnings))
         }
         _ => Err(Status::method_not_allowed()),

@@ -1,0 +1,43 @@
+//! Conversion of custom objects between versions.
+
+use std::time::Duration;
+
+use api_crd::{CustomVersion, conversion};
+use api_kinds::Kind;
+use api_kinds::path::set;
+use api_schema::apply::gvk;
+use serde_json::Value;
+
+use crate::outbound::Endpoint;
+use crate::{Api, Status};
+
+/// The time that a conversion webhook has, as in kube-apiserver.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Brings objects of any version to one, with one call of the webhook if there is one. Converted objects are pruned.
+pub(crate) async fn convert(api: &Api, to: &CustomVersion, objects: &mut [Value]) -> Result<(), Status> {
+    let mut foreign: Vec<&mut Value> = objects.iter_mut().filter(|object| !to.is_version_of(object)).collect();
+    if !foreign.is_empty()
+        && let Some(webhook) = to.resource().webhook()
+    {
+        let sent: Vec<Value> = foreign.iter().map(|object| Value::clone(object)).collect();
+        let failed = |why| Status::unknown(format!("conversion webhook for {} {why}", gvk(&sent[0])));
+        let converted = Box::pin(call(api, webhook, to.kind(), &sent)).await.map_err(failed)?;
+        foreign.iter_mut().zip(converted).for_each(|(object, converted)| **object = converted);
+    }
+    for object in foreign {
+        set(object, "apiVersion", to.kind().api_version().into());
+        to.schema().prune(object).map_err(Status::internal)?;
+    }
+    Ok(())
+}
+
+async fn call(api: &Api, webhook: &Value, to: &Kind, objects: &[Value]) -> Result<Vec<Value>, String> {
+    let endpoint =
+        Endpoint::from_client_config(&webhook["clientConfig"]).map_err(|error| format!("failed: {error}"))?;
+    let endpoint = endpoint.with_query(&format!("timeout={}s", TIMEOUT.as_secs()));
+    let review = conversion::review(webhook, &api.config.uid(), to, objects);
+    let answer = endpoint.post_json(api, review.to_string().into_bytes(), TIMEOUT).await;
+    let answer = answer.map_err(|error| format!("failed: Post \"{endpoint}\": {error}"))?;
+    conversion::converted(&review, &serde_json::from_slice(&answer).map_err(|error| format!("failed: {error}"))?, to)
+}

@@ -1,0 +1,104 @@
+//! The cursor of a watch on custom objects.
+//!
+//! It converts events, and ends when the spec of the definition changes or the definition goes, as in Kubernetes: the client
+//! resumes under the new one, or learns that the kind is gone.
+
+use std::sync::Arc;
+
+use api_crd::{CustomResource, CustomVersion};
+use raft_state::Revision;
+use raft_state::store::{BoxFuture, Cursor, EventBatch, WatchError};
+
+use super::definitions;
+use super::reading::serve_all;
+use crate::Api;
+
+struct CustomCursor {
+    api: Arc<Api>,
+    version: CustomVersion,
+    objects: Box<dyn Cursor>,
+    definition: Box<dyn Cursor>,
+    /// The revision at which the definition was seen to be outdated. The events before it are still sent.
+    outdated_at: Option<Revision>,
+    progress: Revision,
+    /// Kept here while a webhook works, because a caller may drop the future of `next`.
+    converting: Option<BoxFuture<'static, Result<EventBatch, WatchError>>>,
+}
+
+/// The events of the objects under a prefix after a revision.
+pub(crate) fn cursor(
+    api: &Arc<Api>,
+    version: CustomVersion,
+    prefix: &str,
+    after: Revision,
+) -> Result<Box<dyn Cursor>, WatchError> {
+    let objects = api.store.watch(prefix.as_bytes(), after)?;
+    let key = definitions::key(version.kind().group, version.kind().plural);
+    let definition = api.store.watch(key.as_bytes(), api.store.snapshot().revision())?;
+    let mut cursor = CustomCursor {
+        api: api.clone(),
+        version,
+        objects,
+        definition,
+        outdated_at: None,
+        progress: after,
+        converting: None,
+    };
+    cursor.check_definition();
+    Ok(Box::new(cursor))
+}
+
+impl Cursor for CustomCursor {
+    fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>> {
+        Box::pin(async move {
+            loop {
+                if let Some(converting) = &mut self.converting {
+                    let batch = converting.await;
+                    self.converting = None;
+                    return batch;
+                }
+                let batch = self.next_stored(max).await?;
+                self.progress = batch.progress;
+                self.converting = Some(Box::pin(converted(self.api.clone(), self.version.clone(), batch)));
+            }
+        })
+    }
+}
+
+impl CustomCursor {
+    async fn next_stored(&mut self, max: usize) -> Result<EventBatch, WatchError> {
+        while self.outdated_at.is_none_or(|revision| self.progress < revision) {
+            tokio::select! {
+                biased;
+                changes = self.definition.next(max), if self.outdated_at.is_none() => {
+                    // An error says nothing about the objects: their watch can be resumed.
+                    if !changes.map_err(|error| WatchError::Stopping(error.to_string()))?.events.is_empty() {
+                        self.check_definition();
+                    }
+                }
+                batch = self.objects.next(max) => return batch,
+            }
+        }
+        Err(WatchError::Stopping("the custom resource definition has changed".to_owned()))
+    }
+
+    fn check_definition(&mut self) {
+        let (snapshot, kind) = (self.api.store.snapshot(), self.version.kind());
+        let identity =
+            |resource: &CustomResource| (resource.crd().metadata.uid.clone(), resource.crd().metadata.generation);
+        let current = definitions::by_plural(&snapshot, kind.group, kind.plural);
+        if current.is_none_or(|current| identity(current) != identity(self.version.resource())) {
+            self.outdated_at = Some(snapshot.revision());
+        }
+    }
+}
+
+async fn converted(api: Arc<Api>, version: CustomVersion, mut batch: EventBatch) -> Result<EventBatch, WatchError> {
+    let entries =
+        batch.events.iter_mut().flat_map(|event| event.previous.iter_mut().chain([&mut event.entry])).collect();
+    if let Err(status) = serve_all(&api, &version, entries).await {
+        tracing::warn!(message = status.message, "a watch ends");
+        return Err(WatchError::Stopping(status.message));
+    }
+    Ok(batch)
+}

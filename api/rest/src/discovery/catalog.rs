@@ -1,0 +1,134 @@
+//! The groups, versions and kinds that are served at one revision.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use api_crd::CustomVersion;
+use api_kinds::registry::KINDS;
+use api_kinds::{Kind, Scope, version};
+use raft_state::store::ReadLevel;
+
+use crate::{Api, custom};
+
+/// Virtual kinds that only take POST, answered by [`crate::handlers::review`]: group, version, plural, kind, and whether they are
+/// namespaced.
+pub(crate) const REVIEWS: [(&str, &str, &str, &str, bool); 6] = [
+    ("authentication.k8s.io", "v1", "selfsubjectreviews", "SelfSubjectReview", false),
+    ("authentication.k8s.io", "v1", "tokenreviews", "TokenReview", false),
+    ("authorization.k8s.io", "v1", "localsubjectaccessreviews", "LocalSubjectAccessReview", true),
+    ("authorization.k8s.io", "v1", "selfsubjectaccessreviews", "SelfSubjectAccessReview", false),
+    ("authorization.k8s.io", "v1", "selfsubjectrulesreviews", "SelfSubjectRulesReview", false),
+    ("authorization.k8s.io", "v1", "subjectaccessreviews", "SubjectAccessReview", false),
+];
+
+/// How long a document waits for a quorum. Every kubectl command begins with discovery, so it is answered without one too.
+const QUORUM_PATIENCE: Duration = Duration::from_millis(250);
+
+/// `groupPriorityMinimum` of the first built-in group, as in Kubernetes. The others follow in the order of the registry.
+const BUILTIN_PRIORITY: i64 = 18_000;
+
+/// The same, of groups that have custom resources only.
+const CUSTOM_PRIORITY: i64 = 1000;
+
+/// An API group.
+pub(super) struct Group {
+    pub(super) name: String,
+    priority: i64,
+    /// The preferred one first.
+    pub(super) versions: Vec<GroupVersion>,
+}
+
+/// A version of a group.
+#[derive(Default)]
+pub(super) struct GroupVersion {
+    pub(super) name: String,
+    /// Built-in and custom ones.
+    pub(super) kinds: Vec<&'static Kind>,
+    pub(super) custom: Vec<CustomVersion>,
+}
+
+impl Group {
+    /// `v1`, `apps/v1`
+    pub(super) fn api_version(&self, version: &GroupVersion) -> String {
+        if self.name.is_empty() { version.name.clone() } else { format!("{}/{}", self.name, version.name) }
+    }
+
+    /// `api/v1`, `apis/apps/v1`
+    pub(super) fn path(&self, version: &GroupVersion) -> String {
+        format!("{}/{}", if self.name.is_empty() { "api" } else { "apis" }, self.api_version(version))
+    }
+}
+
+/// The kinds of the registry, and the reviews.
+pub(super) fn builtin_kinds() -> impl Iterator<Item = &'static Kind> {
+    static REVIEW_KINDS: LazyLock<[Kind; REVIEWS.len()]> = LazyLock::new(|| {
+        REVIEWS.map(|(group, version, plural, kind, is_namespaced)| Kind {
+            group,
+            version,
+            plural,
+            kind,
+            singular: plural.trim_end_matches('s'),
+            scope: if is_namespaced { Scope::Namespaced } else { Scope::Cluster },
+            schema: format!("io.k8s.api.{}.{version}.{kind}", group.trim_end_matches(".k8s.io")).leak(),
+            verbs: &["create"],
+            ..Kind::BASE
+        })
+    });
+    KINDS.iter().copied().chain(REVIEW_KINDS.iter())
+}
+
+/// Whether a group has built-in kinds.
+pub(crate) fn is_builtin_group(group: &str) -> bool {
+    builtin_kinds().any(|kind| kind.group == group)
+}
+
+/// All groups, in the order in which clients resolve ambiguous names. Nothing is kept: the work is a pointer for each kind.
+pub(super) async fn groups(api: &Api) -> Vec<Group> {
+    let newest = api.store.read(ReadLevel::Linearizable, Instant::now() + QUORUM_PATIENCE).await;
+    let snapshot = newest.unwrap_or_else(|_| api.store.snapshot());
+    let mut builder = Builder::default();
+    for (kind, place) in builtin_kinds().zip(0..) {
+        builder.version(kind.group, kind.version, BUILTIN_PRIORITY - place).kinds.push(kind);
+    }
+    for custom in custom::all(&snapshot).iter().flat_map(|resource| resource.served()) {
+        let version = builder.version(custom.kind().group, custom.kind().version, CUSTOM_PRIORITY);
+        version.kinds.push(custom.kind());
+        version.custom.push(custom);
+    }
+    builder.sorted()
+}
+
+/// Each version with its group.
+pub(super) fn versions(groups: &[Group]) -> impl Iterator<Item = (&Group, &GroupVersion)> {
+    groups.iter().flat_map(|group| group.versions.iter().map(move |version| (group, version)))
+}
+
+#[derive(Default)]
+struct Builder(BTreeMap<String, Group>);
+
+impl Builder {
+    fn version(&mut self, group: &str, name: &str, priority: i64) -> &mut GroupVersion {
+        let group = self.0.entry(group.to_owned()).or_insert_with(|| Group {
+            name: group.to_owned(),
+            priority,
+            versions: Vec::new(),
+        });
+        group.priority = group.priority.max(priority);
+        let place = group.versions.iter().position(|known| known.name == name).unwrap_or_else(|| {
+            group.versions.push(GroupVersion { name: name.to_owned(), ..GroupVersion::default() });
+            group.versions.len() - 1
+        });
+        &mut group.versions[place]
+    }
+
+    fn sorted(self) -> Vec<Group> {
+        let mut groups: Vec<Group> = self.0.into_values().collect();
+        groups.sort_by_key(|group| Reverse(group.priority));
+        for group in &mut groups {
+            group.versions.sort_by_cached_key(|known| version::priority(&known.name));
+        }
+        groups
+    }
+}

@@ -1,0 +1,74 @@
+//! Discovery with one document for each group and version.
+
+use api_kinds::Kind;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ring::digest::{SHA256, digest};
+use serde_json::{Value, json};
+
+use super::catalog::{self, Group, GroupVersion};
+
+/// The document at `apis`, `apis/apps`, `apis/apps/v1` and the like.
+pub(super) fn document(groups: &[Group], path: &str) -> Option<Value> {
+    let mut named = groups.iter().filter(|group| !group.name.is_empty());
+    if path == "api" {
+        return Some(json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}));
+    }
+    if path == "apis" {
+        return Some(
+            json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": named.map(group).collect::<Value>()}),
+        );
+    }
+    if let Some(mut found) = named.find(|group| path.strip_prefix("apis/") == Some(&group.name)).map(group) {
+        found["kind"] = "APIGroup".into();
+        found["apiVersion"] = "v1".into();
+        return Some(found);
+    }
+    let (group, version) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)?;
+    Some(
+        json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group.api_version(version), "resources": resources(version)}),
+    )
+}
+
+fn group(group: &Group) -> Value {
+    let version = |version: &GroupVersion| json!({"groupVersion": group.api_version(version), "version": version.name});
+    let versions: Value = group.versions.iter().map(version).collect();
+    json!({"name": group.name, "preferredVersion": versions[0], "versions": versions})
+}
+
+fn resources(version: &GroupVersion) -> Vec<Value> {
+    let mut resources = Vec::new();
+    for kind in &version.kinds {
+        let custom = version.custom.iter().find(|custom| custom.kind().is(kind));
+        resources.push(resource(kind, custom.map_or(kind.stored(), |custom| custom.resource().storage().kind())));
+        for sub in kind.subresources {
+            let mut found = json!({
+                "name": format!("{}/{}", kind.plural, sub.name), "singularName": "", "namespaced": kind.namespaced(),
+                "kind": sub.kind, "verbs": sub.verbs,
+            });
+            if let Some((group, version)) = sub.group_version {
+                found["group"] = group.into();
+                found["version"] = version.into();
+            }
+            resources.push(found);
+        }
+    }
+    resources
+}
+
+fn resource(kind: &Kind, stored: &Kind) -> Value {
+    let mut found = json!({
+        "name": kind.plural, "singularName": kind.singular, "namespaced": kind.namespaced(), "kind": kind.kind, "verbs": kind.verbs,
+    });
+    if !kind.short_names.is_empty() {
+        found["shortNames"] = json!(kind.short_names);
+    }
+    if !kind.categories.is_empty() {
+        found["categories"] = json!(kind.categories);
+    }
+    if kind.verbs.contains(&"watch") {
+        let digest = digest(&SHA256, format!("{}/{}/{}", stored.group, stored.version, stored.kind).as_bytes());
+        found["storageVersionHash"] = STANDARD.encode(&digest.as_ref()[..8]).into();
+    }
+    found
+}

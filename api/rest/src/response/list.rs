@@ -1,0 +1,141 @@
+//! The body of a list, in every form and encoding. Chunks are made as the client reads them, so a list of any length holds a pointer
+//! for each object, and one chunk.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use api_schema::protobuf;
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use http::StatusCode;
+use raft_state::Entry;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::compression::LongBody;
+use super::negotiation::{Encoding, ResponseFormat};
+use super::table::{Form, TablePrinter, partial};
+use super::writer::typed;
+use crate::request::Context;
+use crate::storage::{cached_forms, codec};
+
+/// Approximate size of the chunks of a body.
+const CHUNK_BYTES: usize = 256 * 1024;
+
+/// Objects measured between two yields to other tasks: the first list in protobuf encodes all of them.
+const MEASURED_AT_ONCE: usize = 64;
+
+type EncodeItem = Box<dyn Fn(&Entry) -> Bytes + Send + Sync>;
+
+/// The chunks of a body.
+struct Chunks {
+    /// What stands before the first item; `None` after the first chunk.
+    head: Option<Vec<u8>>,
+    entries: std::vec::IntoIter<Arc<Entry>>,
+    encode: EncodeItem,
+    encoding: Encoding,
+}
+
+/// The response with a list of objects.
+pub(crate) async fn respond(
+    context: &Context,
+    format: ResponseFormat,
+    metadata: Value,
+    entries: Vec<Arc<Entry>>,
+    now_us: i64,
+) -> Response {
+    let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, now_us));
+    let (head, encoding) = match format.encoding {
+        Encoding::Protobuf => (protobuf_head(&empty, &entries, &encode).await, Encoding::Protobuf),
+        _ => (empty.to_string().trim_end_matches("]}").into(), Encoding::Json),
+    };
+    let mut chunks = Chunks { head: Some(head), entries: entries.into_iter(), encode, encoding };
+    let first = chunks.next().unwrap_or_default();
+    if chunks.entries.len() == 0 {
+        return typed(StatusCode::OK, encoding.media_type(), first, &[]);
+    }
+    let body = stream::iter(std::iter::once(first).chain(chunks)).map(Ok::<_, Infallible>);
+    let mut response = typed(StatusCode::OK, encoding.media_type(), Body::from_stream(body), &[]);
+    response.extensions_mut().insert(LongBody);
+    response
+}
+
+/// The list without objects, whose place is its last field.
+fn empty_list(context: &Context, form: Form, metadata: Value) -> Value {
+    let (kind, api_version) = match form {
+        Form::Table(options) => return TablePrinter::of(context).table(options, Vec::new(), metadata, true),
+        Form::Plain => (context.kind.list_kind(), context.kind.api_version()),
+        Form::Metadata | Form::MetadataList => ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned()),
+    };
+    json!({"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": []})
+}
+
+fn item_encoder(context: &Context, format: ResponseFormat, now_us: i64) -> EncodeItem {
+    let (kind, printer) = (context.kind, TablePrinter::of(context));
+    Box::new(move |entry| match (format.form, format.encoding) {
+        (Form::Plain, Encoding::Protobuf) => cached_forms::message(kind, entry),
+        (Form::Plain, _) => cached_forms::json(kind, entry),
+        (Form::Table(options), _) => {
+            printer.row(options, codec::decode(kind, entry).unwrap_or_default(), now_us).to_string().into()
+        }
+        (_, Encoding::Protobuf) => protobuf::partial_message(&metadata_only(&cached_forms::json(kind, entry))).into(),
+        _ => partial(metadata_only(&cached_forms::json(kind, entry))).to_string().into(),
+    })
+}
+
+fn metadata_only(json: &[u8]) -> Value {
+    #[derive(Default, Deserialize)]
+    struct Head {
+        metadata: Value,
+    }
+    json!({"metadata": serde_json::from_slice::<Head>(json).unwrap_or_default().metadata})
+}
+
+/// The envelope, which says the length of all that follows, and the metadata.
+async fn protobuf_head(list: &Value, entries: &[Arc<Entry>], encode: &EncodeItem) -> Vec<u8> {
+    let metadata = protobuf::list_head(&list["metadata"]);
+    let mut length = metadata.len();
+    for some in entries.chunks(MEASURED_AT_ONCE) {
+        length += some
+            .iter()
+            .map(|entry| encode(entry).len())
+            .map(|item| protobuf::list_item(item).len() + item)
+            .sum::<usize>();
+        tokio::task::yield_now().await;
+    }
+    let text = |field| api_kinds::path::text(list, field);
+    [protobuf::envelope(text("apiVersion"), text("kind"), length), metadata].concat()
+}
+
+impl Iterator for Chunks {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        let mut is_first = self.head.is_some();
+        let mut chunk = self.head.take().or_else(|| (self.entries.len() > 0).then(Vec::new))?;
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        while bytes < CHUNK_BYTES
+            && let Some(entry) = self.entries.next()
+        {
+            let item = (self.encode)(&entry);
+            // Room for a tag and a length, or for a comma and the end.
+            bytes += item.len() + 5;
+            items.push(item);
+        }
+        chunk.reserve_exact(bytes);
+        for item in items {
+            if self.encoding == Encoding::Protobuf {
+                chunk.extend(protobuf::list_item(item.len()));
+            } else if !std::mem::take(&mut is_first) {
+                chunk.push(b',');
+            }
+            chunk.extend_from_slice(&item);
+        }
+        if self.entries.len() == 0 && self.encoding == Encoding::Json {
+            chunk.extend_from_slice(b"]}\n");
+        }
+        Some(chunk.into())
+    }
+}

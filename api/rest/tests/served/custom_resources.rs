@@ -1,0 +1,251 @@
+//! Custom resources. No controller runs here, so the tests establish their definitions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use axum::Router;
+use bytes::Bytes;
+use http::Method;
+use raft_state::store::Store;
+use serde_json::{Value, json};
+use tests_solo::{FollowerStore, Solo};
+
+use crate::server::{Answer, Server};
+
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/services.example.com";
+const V1: &str = "/apis/example.com/v1/namespaces/default/services";
+const V2: &str = "/apis/example.com/v2/namespaces/default/services";
+const MERGE: &str = "application/merge-patch+json";
+
+/// Named like a built-in kind, whose rules must not apply.
+const DEFINITION: &str = "
+metadata: {name: services.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: services, kind: Service, shortNames: [sv]}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    deprecated: true
+    subresources: {status: {}, scale: {specReplicasPath: .spec.size, statusReplicasPath: .status.size}}
+    selectableFields: [{jsonPath: .spec.color}]
+    additionalPrinterColumns: [{name: Size, type: integer, jsonPath: .spec.size}]
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec: {type: object, properties: {size: {type: integer, default: 1, maximum: 9}, color: {type: string}}}
+          status: {type: object, x-kubernetes-preserve-unknown-fields: true}
+  - name: v2
+    served: true
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+";
+
+async fn establish(server: Server) -> Server {
+    let crd = server.send(Method::POST, CRDS, &[("content-type", "application/yaml")], DEFINITION).await.ok();
+    assert_eq!(server.get(V1).await.code, 404);
+    let status =
+        json!({"acceptedNames": crd["spec"]["names"], "conditions": [{"type": "Established", "status": "True"}]});
+    server.patch(&format!("{CRD}/status"), MERGE, &json!({"status": status})).await.ok();
+    server
+}
+
+async fn change_definition(server: &Server, changes: &[(&str, Value)]) {
+    let patch = changes.iter().map(|(path, value)| json!({"op": "add", "path": path, "value": value})).collect();
+    server.patch(CRD, "application/json-patch+json", &patch).await.ok();
+}
+
+async fn create(server: &Server, path: &str, name: &str, spec: Value) -> Answer {
+    server.post(path, &json!({"metadata": {"name": name}, "spec": spec})).await
+}
+
+fn stored(server: &Server, name: &str) -> Option<Value> {
+    let key = format!("/registry/example.com/services/default/{name}");
+    serde_json::from_slice(&server.store.snapshot().get(key.as_bytes())?.value).ok()
+}
+
+#[tokio::test]
+async fn objects_are_pruned_defaulted_and_validated() {
+    let server = establish(Server::new().await).await;
+    let created = create(&server, V1, "a", json!({"stray": 1})).await;
+    assert_eq!(created.ok()["spec"], json!({"size": 1}));
+    assert_eq!(
+        created.headers.get_all("warning").iter().collect::<Vec<_>>(),
+        [
+            r#"299 - "example.com/v1 Service is deprecated; use example.com/v2 Service""#,
+            r#"299 - "unknown field \"spec.stray\"""#
+        ]
+    );
+    assert_eq!(
+        create(&server, V1, "b", json!({"size": 10})).await.refusal().2,
+        r#"Service.example.com "b" is invalid: spec.size: Invalid value: 10: spec.size in body should be less than or equal to 9"#
+    );
+    let a = format!("{V1}/a");
+    assert_eq!(server.patch(&a, "application/strategic-merge-patch+json", &json!({})).await.code, 415);
+    assert_eq!(server.patch(&a, MERGE, &json!({"metadata": 1})).await.code, 422);
+    assert_eq!(server.patch(&a, MERGE, &json!({})).await.ok(), created.ok());
+    assert_eq!(server.get("/apis/com/v1/namespaces/default/services.example").await.code, 404);
+}
+
+#[tokio::test]
+async fn status_and_scale_write_and_own_their_parts() {
+    let server = establish(Server::new().await).await;
+    let config =
+        json!({"apiVersion": "example.com/v1", "kind": "Service", "metadata": {"name": "a"}, "spec": {"size": 2}});
+    let apply =
+        async || server.patch(&format!("{V1}/a?fieldManager=me"), "application/apply-patch+yaml", &config).await;
+    apply().await.ok();
+    let both = json!({"spec": {"size": 7}, "status": {"size": 1}});
+    let object = server.patch(&format!("{V1}/a/status"), MERGE, &both).await.ok();
+    assert_eq!(json!([object["spec"]["size"], object["metadata"]["generation"]]), json!([2, 1]));
+    let scale = async |replicas: i64| {
+        server.patch(&format!("{V1}/a/scale"), MERGE, &json!({"spec": {"replicas": replicas}})).await
+    };
+    let scaled = scale(3).await.ok();
+    assert_eq!(json!([scaled["spec"], scaled["status"]]), json!([{"replicas": 3}, {"replicas": 1}]));
+    assert_eq!(scale(10).await.code, 422);
+    assert!(apply().await.refusal().2.ends_with("with subresource \"scale\" using example.com/v1: .spec.size"));
+}
+
+#[tokio::test]
+async fn long_lists_come_in_every_form() {
+    let server = establish(Server::new().await).await;
+    for size in 0..5 {
+        let metadata = json!({"name": format!("s{size}"), "annotations": {"long": "x".repeat(150_000)}});
+        server
+            .post(
+                V1,
+                &json!({"metadata": metadata, "spec": {"size": size, "color": if size == 3 { "red" } else { "" }}}),
+            )
+            .await
+            .ok();
+    }
+    let list = async |accept| server.send(Method::GET, V1, &[("accept", accept)], "").await;
+    assert_eq!(
+        list("application/json;as=Table;g=meta.k8s.io;v=v1beta1").await.ok()["rows"][4]["cells"],
+        json!(["s4", 4])
+    );
+    assert_eq!(
+        list("application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1").await.ok()["items"][4]["metadata"]["name"],
+        "s4"
+    );
+    assert_eq!(list("application/vnd.kubernetes.protobuf,application/json").await.ok()["items"][4]["spec"]["size"], 4);
+    assert_eq!(list("application/vnd.kubernetes.protobuf").await.code, 406);
+    assert_eq!(
+        server.get(&format!("{V1}?fieldSelector=spec.color%3Dred")).await.ok()["items"][0]["metadata"]["name"],
+        "s3"
+    );
+    assert_eq!(server.get(&format!("{V2}?limit=2")).await.ok()["metadata"]["remainingItemCount"], 3);
+}
+
+#[tokio::test]
+async fn a_changed_schema_ends_watches_and_applies_to_reads() {
+    let server = establish(Server::new().await).await;
+    let mut watch = server.watch(&format!("{V1}?watch=true")).await;
+    server.patch(CRD, MERGE, &json!({"metadata": {"labels": {"ends": "nothing"}}})).await.ok();
+    create(&server, V1, "a", json!({})).await.ok();
+    assert_eq!(watch.names(1).await, ["ADDED a"]);
+    create(&server, V1, "b", json!({})).await.ok();
+    change_definition(
+        &server,
+        &[("/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/color/default", "red".into())],
+    )
+    .await;
+    assert_eq!(watch.names(1).await, ["ADDED b"]);
+    assert_eq!(watch.next().await, None);
+    assert_eq!(server.get(&format!("{V1}/a")).await.ok()["spec"]["color"], "red");
+    assert_eq!(stored(&server, "a").unwrap()["spec"], json!({"size": 1}));
+}
+
+/// Renames `size` to `count` and back, tries to add a finalizer, and renames the object `bad`.
+fn convert(body: &[u8]) -> String {
+    let mut review: Value = serde_json::from_slice(body).unwrap();
+    let request = review["request"].take();
+    let (from, to) =
+        if request["desiredAPIVersion"] == "example.com/v2" { ("size", "count") } else { ("count", "size") };
+    let objects = request["objects"].as_array().unwrap().iter().cloned().map(|mut object| {
+        object["apiVersion"] = request["desiredAPIVersion"].clone();
+        object["spec"] = json!({to: object["spec"][from]});
+        object["metadata"]["finalizers"] = json!(["example.com/ignored"]);
+        object["metadata"]["name"] = object["metadata"]["name"].as_str().unwrap().replace("bad", "worse").into();
+        object
+    });
+    review["response"] =
+        json!({"uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": objects.collect::<Value>()});
+    review.to_string()
+}
+
+#[tokio::test]
+async fn a_webhook_converts_between_versions() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let webhook = Router::new().fallback(async |body: Bytes| {
+        CALLS.fetch_add(1, Ordering::Relaxed);
+        convert(&body)
+    });
+    let first = Server::new().await;
+    let server = establish(
+        first
+            .member(first.store.clone(), |config| config.dialer = Arc::new(api_rest::outbound::InProcess(webhook)))
+            .await,
+    )
+    .await;
+    let webhook = json!({"clientConfig": {"url": "https://127.0.0.1/convert"}, "conversionReviewVersions": ["v1"]});
+    change_definition(&server, &[("/spec/conversion", json!({"strategy": "Webhook", "webhook": webhook}))]).await;
+    for name in ["a", "b"] {
+        create(&server, V1, name, json!({"size": 2})).await.ok();
+    }
+    assert_eq!(server.get(V2).await.ok()["items"][1]["spec"], json!({"count": 2}));
+    let mut watch = server.watch(&format!("{V2}?watch=true")).await;
+    assert_eq!(watch.names(2).await, ["ADDED a", "ADDED b"]);
+    assert_eq!(CALLS.load(Ordering::Relaxed), 1, "objects are converted together, and once");
+
+    let created = create(&server, V2, "c", json!({"count": 3})).await.ok();
+    assert_eq!(watch.next().await.unwrap()["object"], created);
+    assert!(created["metadata"]["finalizers"].is_null());
+    assert_eq!(stored(&server, "c").unwrap()["spec"], json!({"size": 3}));
+    assert!(create(&server, V2, "bad", json!({})).await.refusal().2.ends_with("must have the same name: bad != worse"));
+
+    change_definition(
+        &server,
+        &[("/spec/versions/0/storage", false.into()), ("/spec/versions/1/storage", true.into())],
+    )
+    .await;
+    server.patch(&format!("{V1}/a"), MERGE, &json!({})).await.ok();
+    assert_eq!(stored(&server, "a").unwrap()["spec"], json!({"count": 2}), "an empty patch migrates");
+}
+
+#[tokio::test]
+async fn a_member_that_lags_finds_a_new_kind() {
+    let store = Solo::new();
+    let follower = FollowerStore::of(store.clone());
+    let server = Server::over(follower.clone(), store.clone()).await;
+    let before = store.snapshot();
+    let server = establish(server).await;
+    follower.lag_at(before);
+    assert_eq!(server.get(V1).await.ok()["kind"], "ServiceList");
+}
+
+#[tokio::test]
+async fn documents_follow_the_definition_to_its_deletion() {
+    let server = establish(Server::new().await).await;
+    assert_eq!(server.get("/apis/example.com").await.ok()["preferredVersion"]["version"], "v2");
+    assert_eq!(server.get("/apis/example.com/v1").await.ok()["resources"][0]["shortNames"], json!(["sv"]));
+    let url =
+        async || server.get("/openapi/v3").await.ok()["paths"]["apis/example.com/v1"]["serverRelativeURL"].clone();
+    let first = url().await;
+    let size = |schemas: &Value| schemas["com.example.v1.Service"]["properties"]["spec"]["properties"]["size"].clone();
+    assert_eq!(size(&server.get(first.as_str().unwrap()).await.ok()["components"]["schemas"])["default"], 1);
+    assert_eq!(size(&server.get("/openapi/v2").await.ok()["definitions"]), json!({"type": "integer", "maximum": 9}));
+    change_definition(&server, &[("/spec/versions/1/served", false.into())]).await;
+    assert_ne!(url().await, first);
+    assert_eq!(server.get(V2).await.code, 404);
+
+    server.delete(CRD, &json!({})).await.ok();
+    assert_eq!(create(&server, V1, "late", json!({})).await.code, 403);
+    server.patch(CRD, MERGE, &json!({"metadata": {"finalizers": null}})).await.ok();
+    assert_eq!(url().await, Value::Null);
+    assert_eq!(server.get("/apis/example.com").await.code, 404);
+}
