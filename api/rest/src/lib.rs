@@ -16,6 +16,7 @@ mod authentication;
 mod authorization;
 pub mod bootstrap;
 mod config;
+mod custom;
 mod dialer;
 mod discovery;
 mod flow_control;

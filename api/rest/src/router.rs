@@ -10,14 +10,13 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 
 use crate::access::filters::{self, Confirmed};
-use crate::discovery::{openapi, openid};
 use crate::handlers::{review, watch_websocket};
 use crate::request::header::text;
 use crate::request::query::query_of;
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
 use crate::response::negotiation::{self, Encoding, ResponseFormat};
 use crate::response::{compression, warning};
-use crate::{Api, Identity, Status, discovery, handlers, healthz, subresources};
+use crate::{Api, Identity, Status, custom, discovery, handlers, healthz, subresources};
 
 impl Api {
     /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are anonymous.
@@ -32,7 +31,8 @@ async fn counted(State(api): State<Arc<Api>>, request: Request) -> Response {
         Ok(path) => path.into_owned(),
         Err(refusal) => return refusal.into_response(),
     };
-    let counted = api.metrics.begin(request.method(), &path, query_of(&request));
+    let custom_kind = |resource: &Resource<'_>| Some(custom::by_resource(&api.store.snapshot(), resource)?.kind());
+    let counted = api.metrics.begin(request.method(), &path, query_of(&request), &custom_kind);
     let response = serve(api.clone(), &path, request).await;
     counted.end(&response);
     response
@@ -61,22 +61,24 @@ async fn dispatch(
 ) -> Result<Response, Status> {
     let mut query = Query::parse(query_of(&request))?;
     query.is_confirmed = request.extensions().get::<Confirmed>().is_some();
-    if request.method() == Method::GET
-        && let Some(answer) = document(&api, path, accept, &request)
-    {
-        return answer;
-    }
-    let Some(resource) = Resource::parse(path).filter(|resource| discovery::knows(resource.group)) else {
-        return Ok((StatusCode::NOT_FOUND, "404 page not found\n").into_response());
+    let Some(resource) = Resource::parse(path) else {
+        return Box::pin(document(&api, path, request)).await;
     };
     if review::serves(&resource) {
         if request.method() != Method::POST {
             return Err(Status::method_not_allowed());
         }
+        ResponseFormat::check_plain(accept)?;
         let body = RequestBody::read(request).await?;
         return review::answer(&api, &identity, &resource, &body).await;
     }
-    let kind = resource.kind().ok_or_else(Status::no_such_path)?;
+    let Some((kind, custom)) = custom::resolve(&api, &resource).await? else {
+        return if discovery::is_builtin_group(resource.group) {
+            Err(Status::no_such_path())
+        } else {
+            Ok(no_such_page())
+        };
+    };
     if !resource.namespace.is_empty() && !kind.namespaced() {
         return Err(Status::no_such_path());
     }
@@ -84,13 +86,14 @@ async fn dispatch(
     if resource.subresource.is_empty() && !kind.verbs.contains(&verb) {
         return Err(Status::method_not_allowed());
     }
-    let format = ResponseFormat::of(accept, &query, verb == "watch")?;
+    let format = ResponseFormat::of_kind(kind, accept, &query, verb == "watch")?;
     let form = format.form;
     form.check(&query)?;
     check_address(&resource, kind, verb)?;
     write_options::check(verb, &query)?;
     let user_agent = text(request.headers(), header::USER_AGENT);
     let mut context = context(&api, identity, kind, resource.namespace, &query, user_agent);
+    context.custom = custom;
     // A delete may bring `dryRun` in its body, and reads it itself.
     context.dry_run &= !verb.starts_with("delete");
     let name = resource.name.to_owned();
@@ -101,11 +104,11 @@ async fn dispatch(
         return subresources::serve(&api, context, &method, &name, &subresource, &query, &body).await;
     }
     let answer = match verb {
-        _ if kind.builtin_name() == "ComponentStatus" => handlers::component_status::serve(&api, &name, form),
+        _ if kind.builtin_name() == "ComponentStatus" => handlers::component_status::serve(&api, &context, &name, form),
         "get" => handlers::get::serve(&api, &context, &name, &query, format).await,
         "list" => handlers::list::serve(&api, &context, &query, format).await,
         "watch" if watch_websocket::is_requested(&request) => {
-            watch_websocket::serve(api, context, &name, &query, format, request).await
+            watch_websocket::serve(api, context.clone(), &name, &query, format, request).await
         }
         "watch" => handlers::watch::serve(&api, &context, &name, &query, format).await,
         "create" => handlers::create::serve(&api, &context, &RequestBody::read(request).await?, form).await,
@@ -116,7 +119,7 @@ async fn dispatch(
         "delete" => handlers::delete::serve(&api, &context, &name, &query, &RequestBody::read(request).await?).await,
         _ => handlers::delete_collection::serve(&api, &context, &query, &RequestBody::read(request).await?).await,
     };
-    answer.map(|answer| warning::about_kind(answer, kind.warning))
+    answer.map(|answer| warning::about_kind(answer, &context))
 }
 
 /// Refuses names that no object can have, and writes without a namespace: a script whose variable is empty means no object.
@@ -145,6 +148,7 @@ fn context(
     Context {
         identity,
         kind,
+        custom: None,
         namespace: namespace.to_owned(),
         deadline: Instant::now() + timeout,
         dry_run: query.dry_run(),
@@ -156,15 +160,17 @@ fn context(
 }
 
 /// Documents about the API itself.
-fn document(api: &Api, path: &str, accept: &str, request: &Request) -> Option<Result<Response, Status>> {
-    if let Some(found) = discovery::serve(path, accept) {
-        return Some(Ok(found));
+async fn document(api: &Api, path: &str, request: Request) -> Result<Response, Status> {
+    if request.method() != Method::GET {
+        return Ok(no_such_page());
     }
-    if let Some(found) = openid::serve(api, path) {
-        return Some(Ok(found));
-    }
-    let known = request.headers().get(header::IF_NONE_MATCH).and_then(|v| v.to_str().ok());
-    openapi::serve(path, query_of(request), accept, known)
+    let found = discovery::serve(api, path, query_of(&request), request.headers());
+    Ok(found.await?.unwrap_or_else(no_such_page))
+}
+
+/// The answer to a path outside of all groups.
+fn no_such_page() -> Response {
+    (StatusCode::NOT_FOUND, "404 page not found\n").into_response()
 }
 
 fn verb(method: &Method, resource: &Resource<'_>, query: &Query) -> Result<&'static str, Status> {

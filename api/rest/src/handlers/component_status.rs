@@ -1,29 +1,30 @@
 //! ComponentStatus, which `kubectl get cs` shows. The three components are parts of the leader, and healthy while there is one.
 
-use api_kinds::core::component_status::COMPONENT_STATUS;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::request::Context;
 use crate::response::json as respond;
-use crate::response::table::{Form, row, table};
+use crate::response::table::{Form, TablePrinter};
 use crate::{Api, Status};
 
 const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
 /// One component, or all for an empty name.
-pub(crate) fn serve(api: &Api, name: &str, form: Form) -> Result<Response, Status> {
-    let (kind, now_us, is_healthy) = (&COMPONENT_STATUS, api.now_us(), api.store.status().borrow().ready);
+pub(crate) fn serve(api: &Api, context: &Context, name: &str, form: Form) -> Result<Response, Status> {
+    let (kind, now_us, is_healthy) = (context.kind, api.now_us(), api.store.status().borrow().ready);
     let all = COMPONENTS.map(|name| component(name, is_healthy));
     let list = match (name, form) {
-        ("", Form::Table { include }) => {
-            table(kind, all.map(|one| row(kind, one, include, now_us)).into(), json!({}), true)
+        ("", Form::Table(options)) => {
+            let printer = TablePrinter::of(context);
+            printer.table(options, all.map(|one| printer.row(options, one, now_us)).into(), json!({}), true)
         }
         ("", _) => json!({"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": all}),
         _ => {
             let one =
                 all.iter().find(|one| one["metadata"]["name"] == name).ok_or_else(|| Status::not_found(kind, name))?;
-            return Ok(respond(StatusCode::OK, form.one(kind, one.to_string().into(), now_us)?, &[]));
+            return Ok(respond(StatusCode::OK, form.one(context, one.to_string().into(), now_us)?, &[]));
         }
     };
     Ok(respond(StatusCode::OK, list.to_string(), &[]))

@@ -19,13 +19,13 @@ use tokio::time::Instant;
 use crate::metrics::watches::OpenWatch;
 use crate::request::{Context, Query, list_options};
 use crate::response::negotiation::{Encoding, ResponseFormat};
-use crate::response::table::{Form, partial, row, table};
+use crate::response::table::{Form, TablePrinter, partial};
 use crate::response::typed;
 use crate::storage::cached_forms::{enveloped, json as json_of};
 use crate::storage::codec::decode;
 use crate::storage::read::{fresh, revision};
 use crate::storage::selection_predicate::SelectionPredicate;
-use crate::{Api, Status};
+use crate::{Api, Status, custom};
 
 /// Interval of bookmarks, as in kube-apiserver.
 const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
@@ -47,6 +47,7 @@ pub(super) struct Watcher {
     end: Instant,
     /// Every event up to this revision was encoded.
     progress: u64,
+    printer: TablePrinter,
     columns_sent: bool,
     now_us: fn() -> i64,
     open_watch: OpenWatch,
@@ -61,7 +62,7 @@ pub(super) enum WatchStart {
 }
 
 pub(crate) async fn serve(
-    api: &Api,
+    api: &Arc<Api>,
     context: &Context,
     name: &str,
     query: &Query,
@@ -79,7 +80,7 @@ pub(crate) async fn serve(
 
 /// Starts a watch.
 pub(super) async fn begin(
-    api: &Api,
+    api: &Arc<Api>,
     context: &Context,
     name: &str,
     query: &Query,
@@ -92,9 +93,10 @@ pub(super) async fn begin(
     }
     list_options::check(query, true)?;
     let (start, initial) = beginning(api, context, query, &filter).await?;
-    let cursor = match filter.indexed(context.kind) {
-        Some(term) => api.watch_index.watch(&api.store, context.kind, context.prefix(), term, start),
-        None => api.store.watch(context.prefix().as_bytes(), start),
+    let cursor = match (context.custom(), filter.indexed(context.kind)) {
+        (Some(version), _) => custom::cursor(api, version.clone(), &context.prefix(), start),
+        (None, Some(term)) => api.watch_index.watch(&api.store, context.kind, context.prefix(), term, start),
+        (None, None) => api.store.watch(context.prefix().as_bytes(), start),
     };
     let cursor = match cursor {
         Ok(cursor) => cursor,
@@ -115,6 +117,7 @@ pub(super) async fn begin(
         next_bookmark: now + BOOKMARK_EVERY,
         end: now + lifetime,
         progress: start,
+        printer: TablePrinter::of(context),
         columns_sent: false,
         now_us: api.config.now_us,
         open_watch: api.metrics.watches.open(context.kind.group, context.kind.plural, start),
@@ -147,7 +150,11 @@ async fn beginning(
     let mut initial: Vec<Arc<Entry>> = Vec::new();
     if with_state {
         let prefix = context.prefix();
-        initial.extend(snapshot.range(prefix.as_bytes(), None).filter(|e| filter.selects(context.kind, e)).cloned());
+        initial.extend(snapshot.range(prefix.as_bytes(), None).cloned());
+        if let Some(version) = context.custom() {
+            Box::pin(custom::serve_all(api, version, initial.iter_mut().collect())).await?;
+        }
+        initial.retain(|entry| filter.selects(context.kind, entry));
     }
     Ok((snapshot.revision(), initial))
 }
@@ -293,11 +300,11 @@ impl Watcher {
 
     fn shape(&mut self, object: Value, form: Form) -> Value {
         match form {
-            Form::Table { include } => {
+            Form::Table(options) => {
                 let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
-                let row = row(self.kind, object, include, (self.now_us)());
+                let row = self.printer.row(options, object, (self.now_us)());
                 let columns = !std::mem::replace(&mut self.columns_sent, true);
-                table(self.kind, vec![row], metadata, columns)
+                self.printer.table(options, vec![row], metadata, columns)
             }
             _ => partial(object),
         }
@@ -309,7 +316,7 @@ impl Watcher {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
         let object = match self.format.form {
-            Form::Table { .. } => table(self.kind, Vec::new(), metadata, false),
+            Form::Table(options) => self.printer.table(options, Vec::new(), metadata, false),
             Form::Metadata | Form::MetadataList => {
                 json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": metadata})
             }

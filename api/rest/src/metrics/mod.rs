@@ -147,14 +147,23 @@ impl Metrics {
     }
 
     /// Counts a request as in flight.
-    pub(crate) fn begin(&self, method: &Method, path: &str, query: &str) -> InFlightRequest<'_> {
-        let labels = request_labels(method, path, query);
+    pub(crate) fn begin(
+        &self,
+        method: &Method,
+        path: &str,
+        query: &str,
+        custom_kind: CustomKind<'_>,
+    ) -> InFlightRequest<'_> {
+        let labels = request_labels(method, path, query, custom_kind);
         let request_kind = if matches!(labels.verb, "GET" | "LIST" | "WATCH") { "readOnly" } else { "mutating" };
         let in_flight = self.in_flight.get_or_create_owned(&InFlightLabels { request_kind });
         in_flight.inc();
         InFlightRequest { metrics: self, labels, in_flight, begun: Instant::now() }
     }
 }
+
+/// Looks up the custom kind that a path names.
+type CustomKind<'a> = &'a dyn Fn(&Resource<'_>) -> Option<&'static api_kinds::Kind>;
 
 /// A request in flight; dropped without [`InFlightRequest::end`] when the client has gone.
 pub(crate) struct InFlightRequest<'a> {
@@ -189,10 +198,10 @@ impl Drop for InFlightRequest<'_> {
     }
 }
 
-/// Labels of a request. All values come from the registry of kinds, so that clients cannot create new time series.
-fn request_labels(method: &Method, path: &str, query: &str) -> RequestLabels {
+/// Labels of a request. All values come from the kinds that are served, so that clients cannot create new time series.
+fn request_labels(method: &Method, path: &str, query: &str, custom_kind: CustomKind<'_>) -> RequestLabels {
     let resource = Resource::parse(path);
-    let kind = resource.and_then(|resource| resource.kind());
+    let kind = resource.and_then(|resource| resource.kind().or_else(|| custom_kind(&resource)));
     let (Some(resource), Some(kind)) = (resource, kind) else {
         let verb = plain_verb(method);
         return RequestLabels { verb, group: "", version: "", resource: "", subresource: "", scope: "" };
@@ -237,7 +246,7 @@ mod tests {
     fn requests_are_labelled_by_what_they_ask_for() {
         let check = |method: Method, uri: &str, expected: [&str; 4]| {
             let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
-            let asked = request_labels(&method, path, query);
+            let asked = request_labels(&method, path, query, &|_| None);
             assert_eq!([asked.verb, asked.resource, asked.subresource, asked.scope], expected, "{uri}");
         };
         check(Method::GET, "/api/v1/pods", ["LIST", "pods", "", "cluster"]);

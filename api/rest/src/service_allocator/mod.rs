@@ -24,7 +24,7 @@ pub(crate) async fn allocate(
     old: Option<&Value>,
 ) -> Result<Allocations, Status> {
     let mut allocations = Allocations::default();
-    if context.kind.kind != "Service" {
+    if context.kind.builtin_name() != "Service" {
         return Ok(allocations);
     }
     match allocate_all(api, context, object, old, &mut allocations).await {
@@ -59,7 +59,7 @@ async fn allocate_all(
 
 /// Gives back what the old form of a Service had and the new one does not need.
 pub(crate) async fn release_unused(api: &Api, context: &Context, old: Option<&Value>, new: Option<&Value>) {
-    if context.kind.kind != "Service" || context.dry_run {
+    if context.kind.builtin_name() != "Service" || context.dry_run {
         return;
     }
     let (had, has) = (old.map(keys_of).unwrap_or_default(), new.map(keys_of).unwrap_or_default());

@@ -1,6 +1,7 @@
 //! Cached forms of a stored object: what selectors read of it, its protobuf message, and both in other versions of its kind. Each
 //! is made once, when it is first needed, and kept beside the stored bytes.
 
+use std::any::Any;
 use std::sync::OnceLock;
 
 use api_kinds::Kind;
@@ -17,6 +18,8 @@ use super::partial_decoder::decode_without_lists;
 struct CachedForms {
     /// For the kind that the object is stored as.
     own: OnceLock<VersionForms>,
+    /// See [`derived`].
+    derived: OnceLock<Box<dyn Any + Send + Sync>>,
     /// For other versions of the kind.
     others: OnceLock<Box<OtherVersion>>,
     /// Decoded, once admission has looked it up: namespaces, service accounts, classes.
@@ -104,6 +107,11 @@ pub(crate) fn decoded(entry: &Entry) -> &Value {
         .forms(|_| CachedForms::default())
         .decoded
         .get_or_init(|| Box::new(serde_json::from_slice(&entry.value).unwrap_or_default()))
+}
+
+/// What a layer above derives from a stored object, made once. There is room for one type: `None` when another one has it.
+pub(crate) fn derived<T: Any + Send + Sync>(entry: &Entry, make: impl FnOnce() -> T) -> Option<&T> {
+    entry.forms(|_| CachedForms::default()).derived.get_or_init(|| Box::new(make())).downcast_ref()
 }
 
 /// An object in JSON: the stored bytes, unless the kind is stored as another version.

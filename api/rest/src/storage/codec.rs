@@ -32,11 +32,20 @@ pub(crate) fn encode_with(kind: &Kind, object: &Value, managers: Option<&[u8]>) 
     (conversion.to_storage)(&mut stored);
     normalize(conversion.storage, &mut stored)?;
     let stored = serialize(conversion.storage, &stored, managers)?;
-    Ok(EncodedObject { served: Some(Box::new(serialize(kind, object, managers)?)), ..stored })
+    Ok(stored.served_as(serialize(kind, object, managers)?))
 }
 
-/// `kind`, `apiVersion` and `metadata` come first.
 fn serialize(kind: &Kind, object: &Value, managers: Option<&[u8]>) -> Result<EncodedObject, Status> {
+    let encoded = serialize_unlimited(kind, object, managers)?;
+    if encoded.json.len() > OBJECT_BYTES_MAX { Err(Status::too_large(OBJECT_BYTES_MAX)) } else { Ok(encoded) }
+}
+
+/// Serialises an object of any size. `kind`, `apiVersion` and `metadata` come first.
+pub(crate) fn serialize_unlimited(
+    kind: &Kind,
+    object: &Value,
+    managers: Option<&[u8]>,
+) -> Result<EncodedObject, Status> {
     let metadata = object["metadata"].as_object().ok_or_else(|| Status::internal("an object without metadata"))?;
     let mut out = Vec::with_capacity(4096);
     let slash = if kind.group.is_empty() { "" } else { "/" };
@@ -59,9 +68,6 @@ fn serialize(kind: &Kind, object: &Value, managers: Option<&[u8]>) -> Result<Enc
         }
     }
     out.push(b'}');
-    if out.len() > OBJECT_BYTES_MAX {
-        return Err(Status::too_large(OBJECT_BYTES_MAX));
-    }
     Ok(EncodedObject { json: out.into(), splice_at, served: None })
 }
 
@@ -75,6 +81,11 @@ fn write_field(name: &str, value: &Value, out: &mut Vec<u8>) {
 }
 
 impl EncodedObject {
+    /// The same stored object, for which clients get another version.
+    pub(crate) fn served_as(self, served: Self) -> Self {
+        Self { served: Some(Box::new(served)), ..self }
+    }
+
     /// The response to a dry run, which has no revision.
     pub(crate) fn unrevised(&self) -> Bytes {
         self.served.as_ref().map_or(&self.json, |served| &served.json).clone()
@@ -91,9 +102,11 @@ impl EncodedObject {
 
     /// The object with its revision, for the client.
     pub(crate) fn at(&self, revision: u64) -> Bytes {
-        if let Some(served) = &self.served {
-            return served.at(revision);
-        }
+        self.served.as_deref().unwrap_or(self).stored_at(revision)
+    }
+
+    /// The object with its revision, as the store will hold it.
+    pub(crate) fn stored_at(&self, revision: u64) -> Bytes {
         let at = self.splice_at as usize;
         let mut out = Vec::with_capacity(self.json.len() + 40);
         out.extend_from_slice(&self.json[..at]);

@@ -7,6 +7,7 @@ use api_kinds::selector::{FieldTerm, Selector};
 use raft_state::Entry;
 
 use super::cached_forms::forms_of;
+use super::partial_decoder::decode_without_lists;
 use crate::Status;
 
 /// The selectors of a list or watch.
@@ -34,9 +35,10 @@ impl SelectionPredicate {
             let everywhere = kind.namespaced() || kind.selectable.is_empty();
             let known = term.field == "metadata.name"
                 || (term.field == "metadata.namespace" && everywhere)
-                || kind.selectable.iter().any(|(name, _)| *name == term.field);
+                || kind.selectable.iter().any(|(name, _)| *name == term.field)
+                || kind.custom.is_some_and(|names| names.selectable.contains(&&*term.field));
             if !known {
-                let message = if kind.selectable.is_empty() {
+                let message = if kind.selectable.is_empty() && !kind.is_custom() {
                     let only = "only \"metadata.name\", \"metadata.namespace\"";
                     format!("{:?} is not a known field selector: {only}", term.field)
                 } else {
@@ -83,6 +85,7 @@ impl SelectionPredicate {
         let field = |term: &FieldTerm| match term.field.as_str() {
             "metadata.name" => address(kind, &entry.key).1 == term.value,
             "metadata.namespace" => address(kind, &entry.key).0 == term.value,
+            field if kind.is_custom() => custom_field(entry, field) == term.value,
             field => {
                 let index = kind.selectable.iter().position(|(name, _)| *name == field);
                 index.is_some_and(|i| *forms().fields[i] == *term.value)
@@ -90,6 +93,15 @@ impl SelectionPredicate {
         };
         self.fields.iter().all(|term| field(term) == term.equal)
             && self.labels.matches(|key| forms().labels.iter().find(|(k, _)| **k == *key).map(|(_, v)| &**v))
+    }
+}
+
+/// A selectable field of a custom object. Not cached, for a definition may change its selectable fields.
+fn custom_field(entry: &Entry, path: &str) -> String {
+    let object = decode_without_lists(&entry.value).unwrap_or_default();
+    match path.split('.').fold(&object, |value, name| &value[name]) {
+        value if value.is_null() => String::new(),
+        value => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
     }
 }
 

@@ -10,6 +10,7 @@ mod token;
 pub(crate) use binding::bind;
 pub(crate) use eviction::evict;
 pub(crate) use finalize::finalize;
+pub(crate) use scale::patch_scale;
 
 use axum::response::Response;
 use http::Method;

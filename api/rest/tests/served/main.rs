@@ -4,6 +4,7 @@ mod access;
 mod addresses;
 mod bootstrap;
 mod contention;
+mod custom_resources;
 mod deletes;
 mod documents;
 mod ephemeral;
