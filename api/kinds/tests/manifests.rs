@@ -132,3 +132,49 @@ fn a_deployment_comes_back_as_from_any_cluster() {
         })
     );
 }
+
+#[test]
+fn what_extends_a_cluster() {
+    check(include_str!("manifests/extensions.yaml"));
+}
+
+/// Changes that both refuse, but under another path: kube-apiserver 1.34 swaps or doubles a name, or is more or less exact.
+const OTHER_PATH: &[&str] = &[
+    "/clientConfig/service/name",
+    "/clientConfig/service/namespace",
+    "/tolerations/0/key",
+    "/tolerations/0/operator",
+    "/tolerations/0/effect",
+    "/topologyKeys",
+    "/topologyKeys/0",
+    "/devices/requests",
+    "/firstAvailable",
+    "/matchAttribute",
+    "/spec/devices",
+];
+
+/// `tests/golden/record_mutations.py` has recorded the answers, from a kube-apiserver 1.34.
+#[test]
+fn spoilt_manifests_are_refused_for_the_same_fields() {
+    let manifests = documents(include_str!("manifests/extensions.yaml"));
+    let mut differences = Vec::new();
+    for line in include_str!("mutations.jsonl").lines() {
+        let (kind, pointer, value, expected): (String, String, Value, Vec<String>) =
+            serde_json::from_str(line).unwrap();
+        let mut manifest = manifests.iter().find(|manifest| manifest["kind"] == kind).unwrap().clone();
+        let (parent, name) = pointer.rsplit_once('/').unwrap();
+        match value {
+            Value::Null => drop(api_kinds::path::remove(manifest.pointer_mut(parent).unwrap(), name)),
+            value => *manifest.pointer_mut(&pointer).unwrap() = value,
+        }
+        let kind = registry::by_kind(manifest["apiVersion"].as_str().unwrap(), &kind).unwrap();
+        let object = create(kind, &manifest);
+        let causes = [(kind.strategy.validate)(&object), (kind.strategy.validate_create)(&object)].concat();
+        let fields: std::collections::BTreeSet<String> = causes.into_iter().map(|cause| cause.field).collect();
+        let is_excused = fields.len() == expected.len() && OTHER_PATH.iter().any(|end| pointer.ends_with(end));
+        if !fields.iter().eq(&expected) && !is_excused {
+            differences.push(format!("{} {pointer}: {fields:?}, not {expected:?}", kind.kind));
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}

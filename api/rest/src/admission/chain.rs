@@ -8,8 +8,10 @@ use raft_state::{Entry, Snapshot};
 use serde_json::Value;
 
 use super::request::Request;
+use crate::authorization::Attributes;
+use crate::authorization::chain::authorize;
 use crate::storage::{cached_forms, codec};
-use crate::{Api, Status};
+use crate::{Api, Status, audit};
 
 pub(super) async fn mutate(
     api: &Api,
@@ -43,6 +45,7 @@ async fn run(
         // The snapshot may be old, and miss a namespace that was just created on another member.
         (verdict, outcome) = run_on(current_snapshot(api, request).await?, request, phase);
     }
+    outcome.annotations.iter().for_each(|(key, value)| audit::annotate(key, value));
     verdict.map_err(|refusal| request.refused(refusal))?;
     for permission in outcome.permissions {
         if !Box::pin(is_granted(api, request, &permission)).await {
@@ -75,8 +78,16 @@ pub(super) async fn current_snapshot(api: &Api, request: &Request<'_>) -> Result
     read.map_err(|error| Status::reading(&error, None))
 }
 
-async fn is_granted(_api: &Api, request: &Request<'_>, _permission: &Permission) -> bool {
-    request.context.identity.groups.iter().any(|group| group == "system:masters")
+async fn is_granted(api: &Api, request: &Request<'_>, permission: &Permission) -> bool {
+    let (context, Permission { verb, resource, namespace, names, .. }) = (request.context, permission);
+    for name in names {
+        let attributes =
+            Attributes { plural: resource, ..Attributes::of_kind(verb, context.kind, "", namespace, name) };
+        if authorize(api, &context.identity, attributes, context.deadline).await.allowed {
+            return true;
+        }
+    }
+    false
 }
 
 struct StoredObjects(Snapshot);

@@ -14,10 +14,7 @@ pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
     }
     let identity = &request.context.identity;
     match (request.context.kind.builtin_name(), request.old) {
-        ("CertificateSigningRequest", None) => signing_request::set_requester(
-            object,
-            &serde_json::json!({"username": identity.user, "groups": identity.groups}),
-        ),
+        ("CertificateSigningRequest", None) => signing_request::set_requester(object, &identity.user_info()),
         ("CertificateSigningRequest", Some(old)) => signing_request::set_condition_times(object, old, api.now_us()),
         ("DeviceTaintRule", old) => device_taint_rule::set_time_added(object, old, api.now_us()),
         ("ResourceSlice", _) => slice::set_time_added(object, api.now_us()),

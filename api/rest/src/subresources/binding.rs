@@ -1,6 +1,6 @@
 //! `pods/binding`: sets the node of a pod, once.
 
-use api_kinds::path::{entries, text};
+use api_kinds::path::{count, entries, remove, text};
 use axum::response::Response;
 use http::{Method, StatusCode};
 use planted_bugs::planted;
@@ -73,12 +73,15 @@ async fn carry_out(api: &Api, context: &Context, name: &str, mut binding: Value)
             }
             _ => {}
         }
+        if count(&old["spec"], "schedulingGates") > 0 {
+            return refuse(&format!("pod {name} has non-empty .spec.schedulingGates"));
+        }
         let mut new = old.clone();
         new["spec"]["nodeName"] = node.into();
         for field in ["labels", "annotations"] {
             entries(&binding["metadata"], field).for_each(|(key, value)| new["metadata"][field][key] = value.clone());
         }
-        api_kinds::path::remove(&mut new["status"], "nominatedNodeName");
+        remove(&mut new["status"], "nominatedNodeName");
         let conditions = new["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let mut conditions: Vec<Value> = conditions.into_iter().filter(|c| c["type"] != "PodScheduled").collect();
         conditions

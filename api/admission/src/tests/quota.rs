@@ -1,0 +1,82 @@
+//! Usage, scopes and charges of quotas.
+
+use api_json::{Value, json};
+
+use super::{kind, pod};
+use crate::Refusal;
+use crate::quota::{Resources, Write, charge, usage};
+
+fn cpu(amount: &str) -> Value {
+    json!({"resources": {"requests": {"cpu": amount}}})
+}
+
+fn used(spec: &Value, plural: &str, object: &Value, name: &str) -> String {
+    let hard = Resources::of(&[(name, "9")].into_iter().collect());
+    usage(&json!({"spec": spec}), &hard, kind(plural), object, 0).get(name).unwrap_or_default().to_string()
+}
+
+#[test]
+fn objects_use_resources_by_their_kind() {
+    let sidecar = json!({"restartPolicy": "Always", "resources": {"requests": {"cpu": "1"}}});
+    let finished = json!({"status": {"phase": "Failed"}});
+    let claim = json!({"spec": {"storageClassName": "a", "resources": {"requests": {"storage": "1Gi"}}}});
+    let options = json!([{"deviceClassName": "a", "count": 2}, {"deviceClassName": "a", "count": 3}]);
+    for (plural, object, name, expected) in [
+        ("pods", pod(json!({"overhead": {"cpu": "100m"}}), cpu("1")), "requests.cpu", "1100m"),
+        ("pods", pod(json!({"initContainers": [sidecar, cpu("3")]}), cpu("1")), "cpu", "4"),
+        ("pods", pod(json!({"initContainers": [cpu("3"), sidecar]}), cpu("1")), "cpu", "3"),
+        ("pods", pod(cpu("5"), cpu("1")), "cpu", "5"),
+        ("pods", pod(json!({}), json!({"resources": {"requests": {"a.io/gpu": "2"}}})), "requests.a.io/gpu", "2"),
+        ("pods", finished.clone(), "pods", "0"),
+        ("pods", finished, "count/pods", "1"),
+        ("pods", json!({"metadata": {"deletionTimestamp": "1969-01-01T00:00:00Z"}}), "pods", "0"),
+        ("services", json!({"spec": {"type": "LoadBalancer", "ports": [{}, {}]}}), "services.nodeports", "2"),
+        ("persistentvolumeclaims", claim.clone(), "a.storageclass.storage.k8s.io/requests.storage", "1Gi"),
+        ("persistentvolumeclaims", claim, "b.storageclass.storage.k8s.io/requests.storage", "0"),
+        (
+            "resourceclaims",
+            json!({"spec": {"devices": {"requests": [{"firstAvailable": options}]}}}),
+            "a.deviceclass.resource.k8s.io/devices",
+            "3",
+        ),
+        ("secrets", json!({}), "secrets", "1"),
+        ("jobs", json!({}), "count/jobs.batch", "1"),
+        ("jobs", json!({}), "count/jobs", "0"),
+    ] {
+        assert_eq!(used(&json!({}), plural, &object, name), expected, "{name} of {object}");
+    }
+}
+
+#[test]
+fn scopes_narrow_a_quota() {
+    let pod = pod(json!({"priorityClassName": "high"}), cpu("1"));
+    let class = |operator| json!({"scopeSelector": {"matchExpressions": [{"scopeName": "PriorityClass", "operator": operator, "values": ["high"]}]}});
+    for (spec, expected) in [
+        (json!({"scopes": ["NotBestEffort", "NotTerminating"]}), "1"),
+        (json!({"scopes": ["NotBestEffort", "Terminating"]}), "0"),
+        (json!({"scopes": ["CrossNamespacePodAffinity"]}), "0"),
+        (class("In"), "1"),
+        (class("NotIn"), "0"),
+    ] {
+        assert_eq!(used(&spec, "pods", &pod, "pods"), expected, "{spec}");
+    }
+}
+
+#[test]
+fn a_write_is_charged_what_it_adds() {
+    let quota = json!({"metadata": {"name": "q"}, "status": {"hard": {"cpu": "4"}, "used": {"cpu": "3"}}});
+    for (old, new, expected) in [
+        (None, cpu("1"), r#"{"cpu":"4"}"#),
+        (None, cpu("2"), "exceeded quota: q, requested: cpu=2, used: cpu=3, limited: cpu=4"),
+        (None, json!({}), "failed quota: q: must specify cpu for: c"),
+        (Some(cpu("2")), cpu("3"), r#"{"cpu":"4"}"#),
+        (Some(cpu("2")), cpu("1"), ""),
+    ] {
+        let (old, new) = (old.map(|old| pod(json!({}), old)), &pod(json!({}), new));
+        let outcome = match charge(&quota, &Write { kind: kind("pods"), subresource: "", new, old: old.as_ref() }, 0) {
+            Err(Refusal::Forbidden(message)) => message,
+            other => other.unwrap().map(|used| used.to_json().to_string()).unwrap_or_default(),
+        };
+        assert_eq!(outcome, expected);
+    }
+}
