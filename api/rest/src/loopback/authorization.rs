@@ -1,0 +1,37 @@
+//! Access reviews in process, for controllers that act on behalf of a user.
+
+use api_kinds::path::text;
+use serde_json::Value;
+
+use super::{Address, Caller};
+use crate::authorization::{self, Attributes};
+use crate::{Api, Identity, Status};
+
+impl Api {
+    /// Checks that a user, given as a `UserInfo`, may create one of these subresources of a resource.
+    ///
+    /// # Errors
+    /// 403 when the user may create none of them.
+    pub async fn authorize_creation(
+        &self,
+        caller: &Caller,
+        user: &Value,
+        address: &Address,
+        subresources: &[&str],
+    ) -> Result<(), Status> {
+        let identity = Identity::described_by(text(user, "username"), user);
+        let (group, plural, namespace) = (address.group, address.plural, &address.namespace);
+        for subresource in subresources {
+            let attributes =
+                Attributes { verb: "create", group, plural, subresource, namespace, ..Attributes::default() };
+            if authorization::chain::authorize(self, &identity, attributes, caller.deadline).await.allowed {
+                return Ok(());
+            }
+        }
+        Err(Status::not_authorized(format!(
+            "User {:?} cannot create {plural}/{}",
+            identity.user,
+            subresources.join(" or ")
+        )))
+    }
+}

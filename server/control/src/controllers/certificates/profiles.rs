@@ -1,0 +1,56 @@
+//! What each of the cluster's signers accepts.
+
+use api_kinds::certificates::signer::{CLIENT, KUBELET_SERVING};
+use api_kinds::certificates::x509::{AlternativeName, CertificateRequest};
+use api_kinds::path::{items, text};
+use serde_json::Value;
+
+/// Masters trust the same authority on their peer port, and know each other by names with these beginnings.
+const RESERVED: [&str; 2] = ["trireme:", "trireme-peer"];
+
+/// The PKCS#10 request of an object, or why its signer refuses it.
+pub(super) fn accepted(object: &Value) -> Result<CertificateRequest, String> {
+    let request = CertificateRequest::of(object).map_err(|error| error.to_string())?;
+    let signer = text(&object["spec"], "signerName");
+    check_usages(items(&object["spec"], "usages"), if signer == KUBELET_SERVING { "server" } else { "client" })?;
+    check_reserved_names(&request)?;
+    if signer != CLIENT {
+        check_kubelet(&request, signer == KUBELET_SERVING)?;
+    }
+    Ok(request)
+}
+
+fn check_usages(usages: &[Value], side: &str) -> Result<(), String> {
+    let (usages, purpose) = (usages.iter().filter_map(Value::as_str), format!("{side} auth"));
+    match usages.clone().find(|usage| !["digital signature", "key encipherment", &purpose].contains(usage)) {
+        Some(other) => Err(format!("invalid usage for {side} certificate: {other}")),
+        None if usages.clone().any(|usage| usage == purpose) => Ok(()),
+        None => Err(format!("missing required usage for {side} certificate: {purpose}")),
+    }
+}
+
+fn check_reserved_names(request: &CertificateRequest) -> Result<(), String> {
+    let hosts = request.alternative_names.iter().filter_map(|name| match name {
+        AlternativeName::Dns(host) => Some(host),
+        _ => None,
+    });
+    let mut names = request.organizations.iter().chain([&request.common_name]).chain(hosts);
+    match names.find(|name| RESERVED.iter().any(|prefix| name.to_lowercase().starts_with(prefix))) {
+        Some(name) => Err(format!("the name {name} is reserved for masters")),
+        None => Ok(()),
+    }
+}
+
+fn check_kubelet(request: &CertificateRequest, is_serving: bool) -> Result<(), &'static str> {
+    let is_address = |name: &AlternativeName| matches!(name, AlternativeName::Dns(_) | AlternativeName::Ip(_));
+    match &request.alternative_names[..] {
+        _ if request.organizations != ["system:nodes"] => Err("subject organization is not system:nodes"),
+        _ if !request.common_name.starts_with("system:node:") => {
+            Err("subject common name does not begin with system:node:")
+        }
+        [] if is_serving => Err("DNS or IP subjectAltName is required"),
+        [_, ..] if !is_serving => Err("subjectAltNames are not allowed"),
+        names if !names.iter().all(is_address) => Err("Email and URI subjectAltNames are not allowed"),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,36 @@
+//! Signs approved requests for the three signers of `kubernetes.io`, with the cluster's authority.
+
+use api_kinds::certificates::signer::{CLIENT, KUBELET_CLIENT, KUBELET_SERVING};
+use api_kinds::certificates::signing_request::is;
+use api_kinds::path::text;
+
+use super::{profiles, request};
+use crate::{Controller, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("certificatesigningrequest-signing-controller", request::wakes, |view, key, now| {
+        Plan::of(signing(view, key, now))
+    });
+
+/// A year: the default of kube-controller-manager's `--cluster-signing-duration`.
+const DURATION_MAX_S: i64 = 365 * 24 * 3600;
+/// Certificates are valid from a little earlier, for clocks that are behind.
+const BACKDATE_S: i64 = 5 * 60;
+/// Below this duration the backdating comes on top: it would take more than a hundredth.
+const SHORT_S: i64 = 8 * 3600;
+
+fn signing(view: &View, key: &Key, now: &Now) -> Option<Intent> {
+    let object = request::open(view, key).filter(|one| is(one.json, "Approved"))?;
+    if !matches!(text(object.spec(), "signerName"), CLIENT | KUBELET_CLIENT | KUBELET_SERVING) {
+        return None;
+    }
+    if let Err(why) = profiles::accepted(object.json) {
+        return Some(object.set_status(request::with_condition(object, "Failed", "SignerValidationFailure", &why)));
+    }
+    let duration_s =
+        object.spec()["expirationSeconds"].as_i64().map_or(DURATION_MAX_S, |asked| asked.min(DURATION_MAX_S));
+    let start_s = now.wall_us / 1_000_000 - BACKDATE_S;
+    let validity_s = start_s..start_s + duration_s + if duration_s < SHORT_S { BACKDATE_S } else { 0 };
+    let target = Target::of(object.kind, "", &key.name);
+    Some(Intent::IssueCertificate { target, at: object.meta.revision, request: object.json.clone(), validity_s })
+}

@@ -1,0 +1,111 @@
+//! The ResourceQuota controller: puts a quota in force (`status.hard`), and counts what its namespace uses (`status.used`).
+//!
+//! Admission adds to the usage in the very command that writes an object. A count is written over the revision of the quota that
+//! it was made at, so it never overlooks an object that was charged.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_admission::quota::{Resources, abandoned_at_us, counts, depends_on_content, usage};
+use api_kinds::Kind;
+use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
+use api_kinds::core::resource_quota::RESOURCE_QUOTA;
+use api_kinds::path::{entries, text};
+use api_kinds::quantity::Quantity;
+use raft_state::{Entry, Revision};
+use serde_json::{Value, json};
+
+use crate::intent::merge_patch;
+use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+
+pub(super) static CONTROLLER: Controller = Controller::new("resourcequota-controller", wakes, reconcile);
+
+/// The pause after a count, for each object in it: a namespace of 10,000 pods is counted twice a second at most.
+const PAUSE_PER_OBJECT_US: i64 = 50;
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    let defines_kind = change.is(&CUSTOM_RESOURCE_DEFINITION);
+    if !change.kind.namespaced() && !defines_kind {
+        return Vec::new();
+    }
+    let is_affected = |name: &str| if defines_kind { name.starts_with("count/") } else { counts(change.kind, name) };
+    let quotas = view.list(&RESOURCE_QUOTA, &change.key.namespace);
+    let affected = quotas.filter(|(_, quota)| entries(&quota["spec"], "hard").any(|(name, _)| is_affected(name)));
+    affected.map(|(key, _)| key.clone()).chain(change.key_if(&RESOURCE_QUOTA)).collect()
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    // From the state and not from the cache: the quota and the objects must be of one revision.
+    let Some(quota) = view.read_object(&RESOURCE_QUOTA, key) else { return Plan::default() };
+    let last = now.recall::<Count>().filter(|last| last.quota["spec"] == quota["spec"]);
+    if let Some(pause_us) = last.map(|last| last.pause_until_us - now.steady_us).filter(|left| *left > 0) {
+        return Plan { again_at_us: Some(now.wall_us + pause_us), memory: now.memory.clone(), ..Plan::default() };
+    }
+    let count = Count::of(view, quota, last, now);
+    let mut plan = Plan { again_at_us: count.changes_at_us, ..Plan::of(count.status_update(key)) };
+    plan.remember(count);
+    plan
+}
+
+/// One count of a namespace for a quota.
+#[derive(Default)]
+struct Count {
+    quota: Value,
+    hard: Resources,
+    used: Resources,
+    /// The usage of each object by its revision, so that the next count parses only what has changed.
+    known: BTreeMap<Revision, Arc<Resources>>,
+    /// When the first deleted pod stops counting, by the wall clock.
+    changes_at_us: Option<i64>,
+    /// By the steady clock.
+    pause_until_us: i64,
+}
+
+impl Count {
+    fn of(view: &View, quota: Value, last: Option<&Self>, now: &Now) -> Self {
+        let (namespace, hard) =
+            (text(&quota["metadata"], "namespace").to_owned(), Resources::of(&quota["spec"]["hard"]));
+        let mut count = Self { quota, hard, pause_until_us: now.steady_us, ..Self::default() };
+        for kind in view.kinds() {
+            let counted = count.hard.iter().filter(|(name, _)| counts(kind, name));
+            let nothing: Resources = counted.map(|(name, _)| (name, Quantity::default())).collect();
+            if !nothing.is_empty() {
+                count.used.add(&nothing);
+                view.entries(kind, &namespace).for_each(|(_, entry)| count.add(kind, &entry, last, now));
+            }
+        }
+        count
+    }
+
+    fn add(&mut self, kind: &Kind, entry: &Entry, last: Option<&Self>, now: &Now) {
+        self.pause_until_us += PAUSE_PER_OBJECT_US;
+        if !depends_on_content(kind) {
+            return self.used.add(&usage(&self.quota, &self.hard, kind, &Value::Null, now.wall_us));
+        }
+        let mut ends_at_us = None;
+        let own = last.and_then(|last| last.known.get(&entry.mod_revision).cloned()).unwrap_or_else(|| {
+            let object: Value = serde_json::from_slice(&entry.value).unwrap_or_default();
+            ends_at_us = abandoned_at_us(&object).filter(|at| *at > now.wall_us);
+            Arc::new(usage(&self.quota, &self.hard, kind, &object, now.wall_us))
+        });
+        self.used.add(&own);
+        match ends_at_us {
+            Some(at) => self.changes_at_us = Some(self.changes_at_us.map_or(at, |other| other.min(at))),
+            None => drop(self.known.insert(entry.mod_revision, own)),
+        }
+    }
+
+    fn status_update(&self, key: &Key) -> Option<Intent> {
+        let status = &self.quota["status"];
+        if Resources::of(&status["hard"]) == self.hard && Resources::of(&status["used"]) == self.used {
+            return None;
+        }
+        let patch = merge_patch(status, &json!({"hard": self.hard.to_json(), "used": self.used.to_json()}))?;
+        let at = text(&self.quota["metadata"], "resourceVersion").parse().ok();
+        Some(Intent::PatchStatus {
+            target: Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name),
+            at,
+            patch: json!({"status": patch}),
+        })
+    }
+}

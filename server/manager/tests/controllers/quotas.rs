@@ -1,0 +1,39 @@
+//! The ResourceQuota controller.
+
+use serde_json::json;
+
+use crate::cluster::Cluster;
+
+const QUOTA: &str = "resourcequotas/few";
+
+#[test]
+fn usage_follows_pods_the_spec_and_a_new_leader() {
+    let mut cluster = Cluster::new();
+    cluster.add_node("n", "z");
+    cluster.add_pod("before", "n", json!({}));
+    cluster.create(QUOTA, json!({"spec": {"hard": {"pods": "5", "count/pods": "5"}}}));
+    cluster.add_pod("after", "n", json!({}));
+    assert_eq!(cluster.get(QUOTA)["status"]["used"], json!({"pods": "2", "count/pods": "2"}));
+    cluster.set_status("pods/before", json!({"phase": "Succeeded"}));
+    assert_eq!(cluster.get(QUOTA)["status"]["used"], json!({"pods": "1", "count/pods": "2"}));
+    cluster.fail_over();
+    cluster.delete("pods/after");
+    cluster.patch(QUOTA, json!({"spec": {"hard": {"count/pods": null, "secrets": "1"}}}));
+    let status = json!({"hard": {"pods": "5", "secrets": "1"}, "used": {"pods": "0", "secrets": "0"}});
+    assert_eq!(cluster.get(QUOTA)["status"], status);
+    cluster.set_status(QUOTA, json!({"used": {"pods": "3"}}));
+    assert_eq!(cluster.get(QUOTA)["status"], status);
+}
+
+#[test]
+fn a_controller_gets_as_many_pods_as_fit() {
+    let cluster = Cluster::new();
+    cluster.create(QUOTA, json!({"spec": {"hard": {"pods": "2"}}}));
+    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    cluster.create("replicationcontrollers/web", json!({"spec": {"replicas": 5, "template": template}}));
+    cluster.pass(10);
+    assert_eq!(cluster.names("pods").len(), 2);
+    cluster.patch(QUOTA, json!({"spec": {"hard": {"pods": "4"}}}));
+    cluster.pass(60);
+    assert_eq!(cluster.names("pods").len(), 4);
+}
