@@ -207,6 +207,9 @@ cmd_chaos() { ## chaos [--minutes M] [--masters 3|5] [--seed S] [--workload W] [
   target/release/chaos "$@"
 }
 
+cmd_conformance() { ## conformance [api|workloads|nodes|network|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
+  tests/conformance/run.sh "$@"; }
+
 cmd_image() { ## image [TAG]: the container image (trireme:dev), from scratch: no registry is asked
   has docker || apt docker.io docker-compose
   docker info >/dev/null 2>&1 || die "no docker engine answers: start it (systemctl start docker, or as root: dockerd &)"

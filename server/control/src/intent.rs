@@ -187,6 +187,26 @@ pub enum Intent {
         /// RFC 7386.
         patch: Value,
     },
+    /// Fail unless a user may create one of these subresources: the first step of an [`Intent::InOrder`].
+    AuthorizeCreation {
+        /// A `UserInfo`.
+        user: Value,
+        /// The resource.
+        target: Target,
+        /// As `nodeclient`.
+        subresources: &'static [&'static str],
+    },
+    /// Sign a CertificateSigningRequest with the cluster's authority, and write the certificate into its status.
+    IssueCertificate {
+        /// The request.
+        target: Target,
+        /// The revision that the decision was made on.
+        at: Revision,
+        /// The request at that revision.
+        request: Value,
+        /// Seconds since the epoch.
+        validity_s: std::ops::Range<i64>,
+    },
     /// Send these one after the other, up to the first that fails.
     InOrder(Vec<Intent>),
     /// Read from an aggregated API. The next reconciliation finds the result in [`Now::answers`].

@@ -153,6 +153,14 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         Intent::PatchSubresource { target, subresource, at, patch } => {
             api.call(caller, &address(target), Verb::Merge { subresource, patch, at }).await
         }
+        Intent::AuthorizeCreation { user, target, subresources } => {
+            api.authorize_creation(caller, &user, &address(target), subresources).await.map(|()| 0)
+        }
+        Intent::IssueCertificate { target, at, request, validity_s } => {
+            let certificate = executor.runtime.sign(&request, validity_s).map_err(Status::internal)?;
+            let patch = serde_json::json!({"status": {"certificate": certificate}});
+            api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at: Some(at) }).await
+        }
         Intent::InOrder(_) | Intent::Get { .. } => Err(Status::internal("a sequence of requests holds writes only")),
         Intent::IssueToken { target, at, mut patch, account, uid } => {
             patch["data"]["token"] = api.token_for_secret(&target.namespace, &target.name, &account, &uid).into();

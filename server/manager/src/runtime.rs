@@ -1,10 +1,12 @@
-//! The environment of the manager, tasks and clocks, as a trait: the simulator provides its own.
+//! The environment of the manager, tasks, clocks and keys, as a trait: the simulator provides its own.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use raft_state::store::BoxFuture;
+use serde_json::Value;
 
-/// Tasks and clocks.
+/// Tasks, clocks and keys.
 pub trait Runtime: Send + Sync + 'static {
     /// Spawns a task.
     fn spawn(&self, future: BoxFuture<'static, ()>);
@@ -17,4 +19,9 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// The steady clock, for deadlines and timers.
     fn now(&self) -> Instant;
+
+    /// The `status.certificate` for a CertificateSigningRequest, valid between two times in seconds since the Unix epoch.
+    fn sign(&self, _request: &Value, _validity_s: Range<i64>) -> Result<String, String> {
+        Err("there is no certificate authority".to_owned())
+    }
 }

@@ -71,6 +71,8 @@ impl Store for FollowerStore {
             for command in &commands {
                 self.compete(command).await;
             }
+            // A member has applied its own proposal, and all before it, when it learns the outcome.
+            *self.outdated.lock().expect("no panic") = None;
             self.store.propose(commands, deadline).await
         })
     }

@@ -1,5 +1,6 @@
 //! Loopback client: the API in process, for the leader's controllers and scheduler. The same handlers as over HTTP.
 
+mod authorization;
 mod event_recorder;
 
 pub use event_recorder::EventReport;

@@ -14,6 +14,7 @@ mod health;
 mod impersonation;
 mod lagging;
 mod protobuf;
+mod quotas;
 mod reads;
 mod recorded;
 mod refusals;

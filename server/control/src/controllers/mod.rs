@@ -4,6 +4,7 @@ mod apps;
 mod auth;
 mod autoscaling;
 mod batch;
+mod certificates;
 mod devices;
 mod disruption;
 mod endpoints;
@@ -13,6 +14,7 @@ mod nodes;
 mod ownership;
 mod pod_disruption;
 mod pod_group;
+mod quota;
 mod scale;
 mod storage;
 
@@ -42,6 +44,11 @@ pub static ALL: &[&Controller] = &[
     &auth::bootstrap_signer::CONTROLLER,
     &auth::token_cleaner::CONTROLLER,
     &auth::flow_schema::CONTROLLER,
+    &quota::CONTROLLER,
+    &certificates::approver::CONTROLLER,
+    &certificates::signer::CONTROLLER,
+    &certificates::cleaner::SIGNING_REQUESTS,
+    &certificates::cleaner::POD_REQUESTS,
     &nodes::lifecycle::CONTROLLER,
     &nodes::lifecycle::POD_READINESS,
     &nodes::zones::CONTROLLER,

@@ -13,6 +13,8 @@ static COMPLETE: &[&Kind] = &[
     &api_kinds::autoscaling::HORIZONTAL_POD_AUTOSCALER,
     &api_kinds::batch::cron_job::CRON_JOB,
     &api_kinds::batch::job::JOB,
+    &api_kinds::certificates::pod_request::POD_CERTIFICATE_REQUEST,
+    &api_kinds::certificates::signing_request::CERTIFICATE_SIGNING_REQUEST,
     &api_kinds::core::endpoints::ENDPOINTS,
     &api_kinds::core::lease::LEASE,
     &api_kinds::core::namespace::NAMESPACE,

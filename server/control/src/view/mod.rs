@@ -114,6 +114,11 @@ impl View {
         self.kinds.by_name(group, name)
     }
 
+    /// All kinds, custom ones too, in the form in which they are stored.
+    pub fn kinds(&self) -> impl Iterator<Item = &'static Kind> {
+        self.kinds.all()
+    }
+
     /// The kind of an owner reference; `None` when it is unknown.
     pub fn kind_of(&self, owner: &Owner) -> Option<&'static Kind> {
         self.kind(owner.api_version.split_once('/').map_or("", |(group, _)| group), &owner.kind)

@@ -1,9 +1,11 @@
 //! The manager over the real API and a store of one process, in virtual time. The tests play users, kubelets and drivers.
 
 mod attachments;
+mod certificates;
 mod cluster;
 mod devices;
 mod endpoints;
 mod nodes;
+mod quotas;
 mod volumes;
 mod workloads;

@@ -109,6 +109,7 @@ pub async fn run(args: Args) -> Result<()> {
         backups: None,
         tracing: None,
         issuer: api_rest::token::Issuer::default(),
+        admission: api_rest::AdmissionChain::default(),
     };
     let mut master = tokio::spawn(master::start(options, stop.clone()));
     let tls = tls::anonymous_client(&ca_pem)?;

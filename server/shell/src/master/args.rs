@@ -7,7 +7,7 @@ use raft_node::{FEATURE_LEVEL, Limits, Scrub};
 use raft_state::store::Member;
 
 use super::first_member::FirstMember;
-use super::token_issuer;
+use super::{admission, token_issuer};
 use crate::{backups, join, traces};
 
 /// `trireme server`
@@ -90,6 +90,8 @@ pub struct Args {
     pub(super) access: crate::config::access::AccessArgs,
     #[command(flatten)]
     pub(super) issuer: token_issuer::Args,
+    #[command(flatten)]
+    pub(super) admission: admission::Args,
 }
 
 impl Args {

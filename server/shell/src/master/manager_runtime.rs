@@ -1,12 +1,21 @@
 //! The manager's runtime: tasks and timers of tokio, and the machine's clocks.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use raft_state::store::BoxFuture;
+use serde_json::Value;
 use server_manager::Runtime;
 
+use crate::pki::request_signer::RequestSigner;
+
 /// Runs the manager in this process. The simulator has a runtime of its own.
-pub struct TokioRuntime;
+pub struct TokioRuntime {
+    /// `None` on a master without the authority's key.
+    pub signer: Option<RequestSigner>,
+}
 
 impl Runtime for TokioRuntime {
     fn spawn(&self, future: BoxFuture<'static, ()>) {
@@ -23,5 +32,10 @@ impl Runtime for TokioRuntime {
 
     fn now(&self) -> Instant {
         Instant::now()
+    }
+
+    fn sign(&self, request: &Value, validity_s: Range<i64>) -> Result<String, String> {
+        let signer = self.signer.as_ref().ok_or("this master cannot sign certificates: its --tls-dir has no ca.key")?;
+        signer.sign(request, validity_s).map(|pem| STANDARD.encode(pem)).map_err(|error| format!("{error:#}"))
     }
 }

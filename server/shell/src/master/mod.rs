@@ -1,5 +1,6 @@
 //! A master: the store, its APIs, and the manager while it leads.
 
+mod admission;
 mod args;
 mod exit;
 mod first_member;
@@ -79,6 +80,8 @@ pub struct Options {
     pub tracing: Option<traces::TraceSampler>,
     /// The issuer of ServiceAccount tokens.
     pub issuer: Issuer,
+    /// The admission plugins that are enabled.
+    pub admission: api_rest::AdmissionChain,
 }
 
 /// Runs `trireme server`.
@@ -104,6 +107,7 @@ pub async fn run(args: Args) -> Result<()> {
     let backups = errors.collect(args.backups.plan()).flatten();
     let tracing = errors.collect(args.traces.begin(&args.name)).flatten();
     let issuer = errors.collect(args.issuer.issuer()).unwrap_or_default();
+    let admission = errors.collect(args.admission.chain()).unwrap_or_default();
     errors.into_result()?;
     let (Some(identity), Some(credentials), Some(authority), Some(keyring)) =
         (identity, credentials, authority, keyring)
@@ -163,6 +167,7 @@ pub async fn run(args: Args) -> Result<()> {
         backups,
         tracing,
         issuer,
+        admission,
     };
     start(options, shutdown::on_signal()?).await
 }
@@ -184,6 +189,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         backups,
         tracing,
         issuer,
+        admission,
     } = options;
     std::fs::create_dir_all(&node.data_dir).with_context(|| format!("making {}", node.data_dir.display()))?;
     let (data_dir, name) = (node.data_dir.clone(), node.name.clone());
@@ -199,6 +205,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         access: access.options,
         keyring,
         issuer,
+        admission,
         authority,
         credentials: &credentials,
         certificates: certificates.clone(),

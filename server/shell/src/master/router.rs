@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Result;
-use api_rest::Api;
 use api_rest::access::AccessOptions;
 use api_rest::token::Issuer;
+use api_rest::{AdmissionChain, Api};
 use axum::Router;
 use axum::middleware::{from_fn, from_fn_with_state};
 use raft_node::{Feature, Node};
@@ -21,6 +21,7 @@ use crate::pki::CertificateAuthority;
 use crate::pki::certificates::ActiveCertificates;
 use crate::pki::credentials::MasterCredentials;
 use crate::pki::keyring::Keyring;
+use crate::pki::request_signer::RequestSigner;
 use crate::pki::token_keys::DerivedTokenKeys;
 
 /// What a master serves.
@@ -40,6 +41,7 @@ pub(super) struct Parts<'a> {
     pub(super) access: AccessOptions,
     pub(super) keyring: Arc<Keyring>,
     pub(super) issuer: Issuer,
+    pub(super) admission: AdmissionChain,
     pub(super) authority: Option<CertificateAuthority>,
     pub(super) credentials: &'a MasterCredentials,
     pub(super) certificates: Arc<ActiveCertificates>,
@@ -58,11 +60,12 @@ pub(super) struct ApiPort {
 
 /// Builds the router.
 pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<ApiPort> {
-    let Parts { name, data_dir, access, keyring, issuer, authority, credentials, certificates } = parts;
+    let Parts { name, data_dir, access, keyring, issuer, admission, authority, credentials, certificates } = parts;
     let store: Arc<dyn Store> = node.clone();
     let source = BackupSource { cluster: node.cluster_id().to_owned(), member: name, keyring: keyring.clone() };
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
     let ca_pem = credentials.ca_pem.clone();
+    let signer = authority.as_ref().map(RequestSigner::of).transpose()?;
     let for_joiners = grpc::JoinCredentials { ca_pem: ca_pem.clone(), authority, secrets_key: keyring.text() };
     let grpc = grpc::router(&grpc::Options {
         node: node.clone(),
@@ -78,10 +81,19 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             let all_know_es256 = Box::new(move || members.levels().allow(Feature::SharedTokens));
             let tokens = Arc::new(DerivedTokenKeys::from_keyring(&keyring, all_know_es256)?);
             let access = AccessOptions { stores_defaults: true, ..access };
+            let members = node.clone();
+            let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
             Some(Api::new(
                 store.clone(),
-                api_rest::Config { issuer, access, dialer: Arc::new(dialer.clone()), ..config },
+                api_rest::Config {
+                    issuer,
+                    admission,
+                    all_know_atomic_writes,
+                    access,
+                    dialer: Arc::new(dialer.clone()),
+                    ..config
+                },
             ))
         }
         Mode::StoreOnly => None,
@@ -105,7 +117,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
     let router = router.merge(ui::router()).layer(from_fn_with_state(api.clone(), api_rest::identified));
     let router = router.merge(tunnels.router()).merge(grpc::objects_router(api.clone())).merge(api.clone().router());
-    let (runtime, boot_id) = (Arc::new(TokioRuntime), node.boot_id());
+    let (runtime, boot_id) = (Arc::new(TokioRuntime { signer }), node.boot_id());
     let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })
 }

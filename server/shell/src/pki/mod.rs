@@ -8,6 +8,7 @@ pub mod credentials;
 pub mod keyring;
 mod p256;
 pub mod reload;
+pub mod request_signer;
 pub mod tls;
 pub mod token_keys;
 
