@@ -1,0 +1,64 @@
+//! The scheduler's configuration, with the endpoints of its extenders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_rest::outbound::{ClientCertificate, Endpoint};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use serde_json::{Value, json};
+use server_scheduler::{Config, Extender};
+
+/// A `KubeSchedulerConfiguration`, ready for use.
+#[derive(Clone, Default)]
+pub struct SchedulerOptions {
+    pub(crate) config: Arc<Config>,
+    /// For each extender, by verb.
+    endpoints: Arc<[BTreeMap<String, Endpoint>]>,
+}
+
+impl SchedulerOptions {
+    /// Checks a configuration, and reads the certificates that it names.
+    ///
+    /// # Errors
+    /// What is wrong, with the path of the field.
+    pub fn new(document: &Value) -> Result<Self, String> {
+        let config = Config::parse(document)?;
+        let numbered = config.extenders.iter().enumerate();
+        let endpoints = numbered.map(|(at, one)| endpoints(one).map_err(|error| format!("extenders[{at}]: {error}")));
+        Ok(Self { endpoints: endpoints.collect::<Result<_, _>>()?, config: Arc::new(config) })
+    }
+
+    pub(crate) fn endpoint(&self, extender: usize, verb: &str) -> &Endpoint {
+        &self.endpoints[extender][verb]
+    }
+}
+
+fn endpoints(extender: &Extender) -> Result<BTreeMap<String, Endpoint>, String> {
+    let tls = &extender.tls_config;
+    let authorities = pem(&tls.ca_data, &tls.ca_file)?;
+    if !tls.server_name.is_empty() { return Err("tlsConfig.serverName: Forbidden: the certificate must name the host of urlPrefix".to_owned()); }
+    let certificate = match (pem(&tls.cert_data, &tls.cert_file)?, pem(&tls.key_data, &tls.key_file)?) {
+        (Some(chain), Some(key)) => ClientCertificate::Pem { chain, key },
+        (None, None) => ClientCertificate::None,
+        _ => return Err("tlsConfig: a certificate and its key must both be given".to_owned()),
+    };
+    let endpoint = |verb: &String| {
+        let url = format!("{}/{verb}", extender.url_prefix.trim_end_matches('/'));
+        let config = json!({"url": url, "insecureSkipTLSVerify": tls.insecure || extender.enable_https});
+let mut endpoint = Endpoint::from_client_config(&config).map_err(|error| format!("urlPrefix: {error}"))?;
+        if let Some(bundle) = &authorities { endpoint = endpoint.with_ca_bundle(bundle.clone()); }
+        Ok((verb.clone(), endpoint.with_certificate(certificate.clone())))
+    };
+    [&extender.filter_verb, &extender.prioritize_verb, &extender.preempt_verb, &extender.bind_verb].into_iter().map(endpoint).collect()
+}
+
+fn pem(data: &str, file: &str) -> Result<Option<Bytes>, String> {
+    let bytes = match (data, file) {
+        ("", "") => return Ok(None),
+        ("", _) => std::fs::read(file).map_err(|error| format!("tlsConfig: {file}: {error}"))?,
+        _ => STANDARD.decode(data).map_err(|error| format!("tlsConfig: {error}"))?,
+    };
+    Ok(Some(bytes.into()))
+}

@@ -1,0 +1,195 @@
+//! Sends the scheduler's bindings, evictions, conditions and events to the API.
+
+use std::sync::Arc;
+
+use api_kinds::path::{items, text};
+use api_rest::loopback::{Address, EventReport, Verb};
+use api_rest::{Status, StatusReason};
+use futures::future::{join, join_all};
+use raft_state::Revision;
+use serde_json::{Value, json};
+use server_scheduler::{Action, Binding, Consultation, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes};
+use tokio::sync::mpsc;
+
+use super::extenders;
+use crate::completion::Completion;
+use crate::executor::{Executor, epoch_end};
+use crate::options::Options;
+
+const COMPONENT: &str = "default-scheduler";
+/// How often a condition is written again after a conflict, as client-go's default retry.
+const CONFLICTS_MAX: usize = 5;
+
+/// What the scheduler's tasks share.
+pub(super) struct Dispatcher {
+    pub(super) options: Options,
+    pub(super) executor: Arc<Executor>,
+    pub(super) completions: mpsc::UnboundedSender<Completion>,
+}
+
+impl Dispatcher {
+    /// Binds pods and reports failures, all at once so that they share log entries.
+    pub(super) async fn settle(self: Arc<Self>, bindings: Vec<Binding>, failures: Vec<Failure>) {
+        let binding = join_all(bindings.iter().map(|binding| self.bind(binding)));
+        join(binding, join_all(failures.iter().map(|failure| self.fail(failure)))).await;
+        self.complete(Completion::PodsSettled(bindings.len() + failures.len()));
+    }
+
+    async fn bind(&self, Binding { pod, node, extender }: &Binding) {
+        let start = self.executor.runtime.now();
+        let result = if let Some(position) = extender {
+            Box::pin(extenders::bind(&self.options, *position, pod, node)).await
+        } else {
+            let verb = Verb::Bind { uid: pod.uid.to_string(), node: node.to_string() };
+            let result = self.call(Resource::Pod, &key_of(pod), verb).await;
+            result.map(drop).map_err(|status| format!("running Bind plugin \"DefaultBinder\": {}", status.message))
+        };
+        self.executor.metrics.bound(self.executor.runtime.now().duration_since(start), result.is_ok());
+        match result {
+            Ok(()) => self.report(pod, "Normal", "Scheduled", format!("Successfully assigned {} to {node}", key_of(pod))).await,
+            Err(message) => self.complete(Completion::Scheduler(Outcome::Failed(pod.clone(), message))),
+        }
+    }
+
+    /// The nomination is written before the evictions: a new leader must know whom the room is for.
+    async fn fail(&self, failure: &Failure) {
+        let Failure { pod, message, nominated, .. } = failure;
+        let reason = if failure.is_error { "SchedulerError" } else { "Unschedulable" };
+        let patch = |stored: &Value| {
+            let conditions = self.with_condition(stored, "PodScheduled", "False", reason, message);
+            let is_pending = is_pod(stored, pod) && text(&stored["spec"], "nodeName").is_empty();
+            is_pending.then(|| json!({"conditions": conditions, "nominatedNodeName": nominated}))
+        };
+        drop(self.patch_status(Resource::Pod, &key_of(pod), patch).await);
+        let evictions = join_all(failure.victims.iter().map(|victim| self.evict(victim, failure))).await;
+        let (_, unreleased) = self.send(&failure.releases).await;
+        let mut errors = evictions.into_iter().filter_map(Result::err).chain(unreleased);
+        if errors.any(|status| status.reason != StatusReason::NotFound) {
+            self.complete(Completion::Scheduler(Outcome::NotEvicted(pod.clone())));
+        }
+        self.report(pod, "Warning", "FailedScheduling", message.clone()).await;
+    }
+
+    async fn evict(&self, victim: &Pod, Failure { pod, nominated, .. }: &Failure) -> Result<(), Status> {
+        let message = format!("{}: preempting to accommodate a higher priority pod", pod.scheduler_name());
+        let patch = |stored: &Value| {
+            let conditions = self.with_condition(stored, "DisruptionTarget", "True", "PreemptionByScheduler", &message);
+            is_pod(stored, victim).then(|| json!({"conditions": conditions}))
+        };
+        self.patch_status(Resource::Pod, &key_of(victim), patch).await?;
+        let verb = Verb::Delete { uid: Some(victim.uid.to_string()), at: None, grace_period_s: None, propagation: None };
+        self.call(Resource::Pod, &key_of(victim), verb).await?;
+        let message = format!("Preempted by pod {} on node {}", pod.uid, nominated.as_deref().unwrap_or_default());
+        self.report(victim, "Normal", "Preempted", message).await;
+        Ok(())
+    }
+
+    pub(super) async fn write(self: Arc<Self>, Writes { id, requests }: Writes) {
+        let (revision, error) = self.send(&requests).await;
+        let error = error.map(|status| match status.reason {
+            StatusReason::Conflict | StatusReason::AlreadyExists => WriteError::Conflict,
+            _ => WriteError::Refused(status.message),
+        });
+        self.complete(Completion::Scheduler(Outcome::Written { id, revision, error }));
+    }
+
+    pub(super) async fn consult(self: Arc<Self>, consultation: Consultation) {
+        let advice = extenders::consult(&self.options, consultation).await;
+        self.complete(Completion::Scheduler(Outcome::Advised(advice)));
+    }
+
+    /// Once true, the condition stays so.
+    pub(super) async fn mark_gang(self: Arc<Self>, GangStatus { key, obstacle }: GangStatus) {
+        const TYPE: &str = "PodGroupInitiallyScheduled";
+        let (status, reason) = if obstacle.is_some() { ("False", "Unschedulable") } else { ("True", "Scheduled") };
+        let patch = |stored: &Value| {
+            let is_final = items(&stored["status"], "conditions").iter().any(|one| one["type"] == TYPE && one["status"] == "True");
+            let conditions = self.with_condition(stored, TYPE, status, reason, obstacle.as_deref().unwrap_or_default());
+            (!is_final).then(|| json!({"conditions": conditions}))
+        };
+        drop(self.patch_status(Resource::PodGroup, &key, patch).await);
+    }
+
+    /// Sends requests up to the first error. Returns the highest revision too.
+    async fn send(&self, requests: &[Request]) -> (Revision, Option<Status>) {
+        let mut revision = 0;
+        for Request { resource, key, action } in requests {
+            let verb = match action.clone() {
+                Action::Create(object) => Verb::Create(object),
+                Action::Patch(subresource, patch) => Verb::Merge { subresource, patch, at: None },
+            };
+            match self.call(*resource, key, verb).await {
+                Ok(written) => revision = revision.max(written),
+                Err(status) => return (revision, Some(status)),
+            }
+        }
+        (revision, None)
+    }
+
+    /// Merges into the status what `fields` makes of the stored object, if anything.
+    async fn patch_status(&self, resource: Resource, key: &str, fields: impl Fn(&Value) -> Option<Value>) -> Result<(), Status> {
+        let mut retries = 0..CONFLICTS_MAX;
+        while let Some(stored) = extenders::read(&self.options, resource, key) && let Some(status) = fields(&stored) {
+            let patch = json!({"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "status": status});
+            match self.call(resource, key, Verb::Merge { subresource: "status", patch, at: None }).await {
+                Err(status) if status.reason == StatusReason::Conflict && retries.next().is_some() => {}
+                result => return result.map(drop),
+            }
+        }
+        Ok(())
+    }
+
+    /// The object's conditions with one set. Its time stays while its status does.
+    fn with_condition(&self, object: &Value, kind: &str, status: &str, reason: &str, message: &str) -> Vec<Value> {
+        let (old, mut all): (Vec<_>, Vec<_>) = items(&object["status"], "conditions").iter().cloned().partition(|one| one["type"] == kind);
+        let since = old.iter().find(|old| old["status"] == status).and_then(|old| old["lastTransitionTime"].as_str());
+        let now = api_kinds::time::rfc3339(self.executor.runtime.now_us());
+        all.push(json!({
+            "type": kind, "status": status, "reason": reason, "message": message,
+            "lastTransitionTime": since.unwrap_or(&now), "observedGeneration": object["metadata"]["generation"],
+        }));
+        all
+    }
+
+    /// Sends a request. An error is logged, and ends the epoch if it is of that sort.
+    async fn call(&self, resource: Resource, key: &str, verb: Verb) -> Result<Revision, Status> {
+        let ((group, plural), (namespace, name)) = (resource.names(), key.split_once('/').unwrap_or(("", key)));
+        let address = Address { group, plural, namespace: namespace.to_owned(), name: name.to_owned() };
+        Box::pin(self.executor.api.call(&self.executor.caller(COMPONENT), &address, verb)).await.inspect_err(|status| {
+            tracing::debug!(plural, key, message = status.message, "a request of the scheduler failed");
+            if let Some(reason) = epoch_end(status) {
+                self.complete(Completion::EpochEnded(reason));
+            }
+        })
+    }
+
+    async fn report(&self, pod: &Pod, severity: &str, reason: &str, message: String) {
+        let event = EventReport {
+            kind: "Pod".to_owned(),
+            api_version: "v1".to_owned(),
+            namespace: pod.namespace().to_owned(),
+            name: pod.name.to_string(),
+            uid: pod.uid.to_string(),
+            severity: severity.to_owned(),
+            reason: reason.to_owned(),
+            message,
+            component: pod.scheduler_name().to_owned(),
+        };
+        if let Err(status) = Box::pin(self.executor.api.report(&self.executor.caller(COMPONENT), &event)).await {
+            tracing::debug!(message = status.message, "an event was not recorded");
+        }
+    }
+
+    /// Nobody listens once the epoch has ended.
+    fn complete(&self, completion: Completion) {
+        drop(self.completions.send(completion));
+    }
+}
+
+fn key_of(pod: &Pod) -> String {
+    format!("{}/{}", pod.namespace(), pod.name)
+}
+
+fn is_pod(stored: &Value, pod: &Pod) -> bool {
+    text(&stored["metadata"], "uid") == pod.uid
+}

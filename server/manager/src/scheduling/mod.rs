@@ -1,0 +1,70 @@
+//! Runs the scheduler within an epoch, and carries out its decisions.
+
+mod dispatcher;
+mod extenders;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use server_scheduler::{Decisions, Scheduler};
+use tokio::sync::mpsc;
+
+use self::dispatcher::Dispatcher;
+use crate::completion::Completion;
+use crate::executor::Executor;
+use crate::options::Options;
+
+/// The most pods tried in one run: their bindings share log entries.
+const PODS_MAX: usize = 512;
+/// The longest run: between two runs the control loop applies events and runs the controllers.
+const RUN_MAX: Duration = Duration::from_millis(20);
+/// The most pods with requests in flight, their events included: each holds some memory.
+const IN_FLIGHT_MAX: usize = 2048;
+
+/// The scheduler of an epoch.
+pub(crate) struct Scheduling {
+    pub(crate) scheduler: Scheduler,
+    dispatcher: Arc<Dispatcher>,
+    in_flight: usize,
+}
+
+impl Scheduling {
+    pub(crate) fn new(scheduler: Scheduler, options: &Options, executor: &Arc<Executor>, completions: &mpsc::UnboundedSender<Completion>) -> Self {
+        let dispatcher = Dispatcher { options: options.clone(), executor: executor.clone(), completions: completions.clone() };
+        Self { scheduler, dispatcher: Arc::new(dispatcher), in_flight: 0 }
+    }
+
+    /// Runs the scheduler, and spawns the tasks that carry out its decisions.
+    pub(crate) fn run(&mut self) {
+        if self.in_flight >= IN_FLIGHT_MAX {
+            return;
+        }
+        let Executor { runtime, metrics, .. } = &*self.dispatcher.executor;
+        let (start, now, mut turns) = (runtime.now(), self.dispatcher.executor.moment(), 0..PODS_MAX);
+        let may_go_on = || turns.next().is_some_and(|turn| turn == 0 || runtime.now() < start + RUN_MAX);
+        let Decisions { bindings, failures, writes, consultation, gangs } = self.scheduler.schedule(now.steady_us, now.wall_us, may_go_on);
+        let dispatcher = || self.dispatcher.clone();
+        if !(bindings.is_empty() && failures.is_empty()) {
+            let unschedulable = failures.iter().filter(|failure| !failure.is_error).count();
+            let victims = failures.iter().map(|failure| failure.victims.len()).sum();
+            metrics.scheduled(runtime.now().duration_since(start), unschedulable, victims);
+            self.in_flight += bindings.len() + failures.len();
+            runtime.spawn(Box::pin(dispatcher().settle(bindings, failures)));
+        }
+        writes.into_iter().for_each(|writes| runtime.spawn(Box::pin(dispatcher().write(writes))));
+        gangs.into_iter().for_each(|status| runtime.spawn(Box::pin(dispatcher().mark_gang(status))));
+        if let Some(consultation) = consultation {
+            runtime.spawn(Box::pin(dispatcher().consult(consultation)));
+        }
+    }
+
+    /// Notes that the requests for so many pods are answered.
+    pub(crate) fn settled(&mut self, pods: usize) {
+        self.in_flight -= pods;
+    }
+
+    /// When [`Scheduling::run`] has work without an event or a completion, by the steady clock.
+    pub(crate) fn next_wake(&self) -> Option<i64> {
+        self.scheduler.next_wake().filter(|_| self.in_flight < IN_FLIGHT_MAX)
+    }
+}

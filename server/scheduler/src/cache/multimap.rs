@@ -1,0 +1,31 @@
+//! An ordered map to sets, for indexes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A map whose keys go with their last value.
+pub struct MultiMap<K, V>(BTreeMap<K, BTreeSet<V>>);
+
+impl<K, V> Default for MultiMap<K, V> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K: Ord, V: Ord> MultiMap<K, V> {
+    /// Adds a pair, or removes it.
+    pub fn set(&mut self, key: K, value: V, is_present: bool) {
+        if is_present {
+            self.0.entry(key).or_default().insert(value);
+        } else if self.0.get_mut(&key).is_some_and(|values| values.remove(&value) && values.is_empty()) {
+            self.0.remove(&key);
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &BTreeSet<V>)> {
+        self.0.iter()
+    }
+
+    pub fn get<'a>(&'a self, key: &K) -> impl ExactSizeIterator<Item = &'a V> + use<'a, K, V> {
+        self.0.get(key).map(BTreeSet::iter).unwrap_or_default()
+    }
+}

@@ -1,0 +1,41 @@
+//! A node with its pods.
+
+use std::sync::Arc;
+
+use crate::model::{Node, Pod, Resources};
+
+/// The position of a node in the cache. Plugins keep arrays by it.
+pub type NodeIndex = usize;
+
+/// A node with the pods that are bound to it or assumed on it.
+#[derive(Clone, Default)]
+pub struct NodeInfo {
+    pub index: NodeIndex,
+    /// Only its name while the node does not exist.
+    pub node: Arc<Node>,
+    /// Pods can name a node before it exists, and after.
+    pub exists: bool,
+    pub pods: Vec<Arc<Pod>>,
+    /// Pods for which victims make room here.
+    pub nominees: Vec<Arc<Pod>>,
+    pub requested: Resources,
+    pub nominally_requested: Resources,
+}
+
+impl NodeInfo {
+    pub fn add(&mut self, pod: Arc<Pod>) {
+        self.requested.add(&pod.class.request);
+        self.nominally_requested.add(&pod.class.nominal_request);
+        self.pods.push(pod);
+    }
+
+    /// The sums are made anew: one that has saturated cannot be subtracted from.
+    pub fn remove(&mut self, pod: &Arc<Pod>) {
+        self.pods.retain(|other| !Arc::ptr_eq(other, pod));
+        (self.requested, self.nominally_requested) = Default::default();
+        for other in &self.pods {
+            self.requested.add(&other.class.request);
+            self.nominally_requested.add(&other.class.nominal_request);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! `KubeSchedulerConfiguration`: profiles, extenders and backoff.
+
+mod extender;
+mod profile;
+
+pub use extender::{Extender, ExtenderTls};
+
+use std::collections::BTreeSet;
+
+use api_json::{Value, json};
+use serde::Deserialize;
+
+use crate::framework::{Profile, arguments, within};
+use crate::model::{Pod, PodClass};
+
+const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
+const KIND: &str = "KubeSchedulerConfiguration";
+
+/// Fields about kube-scheduler's own process and connection. They are accepted, and mean nothing inside a master.
+const IGNORED: [&str; 6] = [
+    "parallelism",
+    "leaderElection",
+    "clientConnection",
+    "enableProfiling",
+    "enableContentionProfiling",
+    "delayCacheUntilActive",
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Document {
+    api_version: String,
+    kind: String,
+    percentage_of_nodes_to_score: i64,
+    pod_initial_backoff_seconds: Option<i64>,
+    pod_max_backoff_seconds: Option<i64>,
+    profiles: Vec<Value>,
+    extenders: Vec<Value>,
+}
+
+/// The scheduler's configuration.
+pub struct Config {
+    pub(crate) profiles: Vec<Profile>,
+    /// In the order in which they are called.
+    pub extenders: Vec<Extender>,
+    /// The first and the longest backoff, seconds.
+    pub(crate) backoff_s: (i64, i64),
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self::parse(&json!({"apiVersion": API_VERSION, "kind": KIND})).expect("the defaults are valid")
+    }
+}
+
+impl Config {
+    /// Reads a `KubeSchedulerConfiguration`.
+    ///
+    /// # Errors
+    /// The first field that is unknown or invalid, with its path.
+    pub fn parse(document: &Value) -> Result<Self, String> {
+        let mut document: Document = arguments(&without(document, &IGNORED))?;
+        if document.api_version != API_VERSION || document.kind != KIND {
+            return Err(format!("expected apiVersion {API_VERSION} and kind {KIND}"));
+        }
+        let first =
+            within("podInitialBackoffSeconds", document.pod_initial_backoff_seconds.unwrap_or(1), 1..=i32::MAX.into())?;
+        let longest =
+            within("podMaxBackoffSeconds", document.pod_max_backoff_seconds.unwrap_or(10), first..=i32::MAX.into())?;
+        let percentage = within("percentageOfNodesToScore", document.percentage_of_nodes_to_score, 0..=100)?;
+        let extenders = each("extenders", &document.extenders, Extender::parse)?;
+        if extenders.iter().filter(|extender| !extender.bind_verb.is_empty()).count() > 1 {
+            return Err("extenders: Invalid value: only one extender can implement bind".to_owned());
+        }
+        if document.profiles.is_empty() {
+            document.profiles.push(json!({}));
+        }
+        let profiles = each("profiles", &document.profiles, |json| profile::parse(json, percentage, &extenders))?;
+        unique("profiles.schedulerName", profiles.iter().map(|profile| &profile.name))?;
+        Ok(Self { profiles, extenders, backoff_s: (first, longest) })
+    }
+
+    pub(crate) fn profile(&self, class: &PodClass) -> Option<&Profile> {
+        self.profiles.iter().find(|profile| profile.name == class.scheduler_name)
+    }
+
+    /// The positions of the extenders that are interested in a pod and have a verb.
+    pub(crate) fn extenders_for(&self, pod: &Pod, has_verb: fn(&Extender) -> bool) -> Vec<usize> {
+        let is_asked = |extender: &Extender| has_verb(extender) && extender.is_interested(&pod.class);
+        (0..self.extenders.len()).filter(|position| is_asked(&self.extenders[*position])).collect()
+    }
+}
+
+fn each<T>(field: &str, list: &[Value], parse: impl Fn(&Value) -> Result<T, String>) -> Result<Vec<T>, String> {
+    list.iter().enumerate().map(|(at, item)| parse(item).map_err(|error| format!("{field}[{at}]: {error}"))).collect()
+}
+
+fn unique<'a>(field: &str, mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    names.find(|name| !seen.insert(*name)).map_or(Ok(()), |name| Err(format!("{field}: Duplicate value: {name:?}")))
+}
+
+/// An object without some fields, and without those that are null.
+fn without(object: &Value, fields: &[&str]) -> Value {
+    let mut kept = object.as_object().cloned().unwrap_or_default();
+    kept.retain(|field, value| !value.is_null() && !fields.contains(&field.as_str()));
+    kept.into()
+}

@@ -1,0 +1,139 @@
+//! What the scheduler asks the manager to do, and what the manager reports back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_json::Text;
+
+use crate::framework::{Preemption, Request};
+use crate::model::Pod;
+
+/// The decisions of one [`crate::Scheduler::schedule`].
+#[derive(Debug, Default)]
+pub struct Decisions {
+    /// Pods to bind. A failure is reported as [`Outcome::Failed`].
+    pub bindings: Vec<Binding>,
+    /// Pods without a node, as far as there is news about them.
+    pub failures: Vec<Failure>,
+    /// Writes that must precede a binding, each answered by [`Outcome::Written`].
+    pub writes: Vec<Writes>,
+    /// A question to extenders. No pod is scheduled until [`Outcome::Advised`].
+    pub consultation: Option<Consultation>,
+    /// Conditions for PodGroups.
+    pub gangs: Vec<GangStatus>,
+}
+
+/// A pod to bind.
+#[derive(Debug)]
+pub struct Binding {
+    /// The pod.
+    pub pod: Arc<Pod>,
+    /// The node's name.
+    pub node: Text,
+    /// The position of the extender that binds it.
+    pub extender: Option<usize>,
+}
+
+/// A pod that got no node.
+#[derive(Debug)]
+pub struct Failure {
+    /// The pod.
+    pub pod: Arc<Pod>,
+    /// Whether the reason of its condition is `SchedulerError` rather than `Unschedulable`.
+    pub is_error: bool,
+    /// For the condition and for `FailedScheduling`.
+    pub message: String,
+    /// `status.nominatedNodeName`
+    pub nominated: Option<Text>,
+    /// Pods to evict. A failure is reported as [`Outcome::NotEvicted`].
+    pub victims: Vec<Arc<Pod>>,
+    /// Writes that free its claims.
+    pub releases: Vec<Request>,
+}
+
+impl Failure {
+    pub(crate) fn new(pod: &Arc<Pod>, message: String) -> Self {
+        Self { pod: pod.clone(), is_error: false, message, nominated: None, victims: Vec::new(), releases: Vec::new() }
+    }
+}
+
+/// Writes for the volumes and devices of a pod.
+#[derive(Debug)]
+pub struct Writes {
+    /// Identifies the attempt.
+    pub id: u64,
+    /// To be sent in order, up to the first error.
+    pub requests: Vec<Request>,
+}
+
+/// The condition `PodGroupInitiallyScheduled`.
+#[derive(Debug)]
+pub struct GangStatus {
+    /// `namespace/name`
+    pub key: String,
+    /// Why the gang is not scheduled; `None` when it is.
+    pub obstacle: Option<String>,
+}
+
+/// A question to extenders.
+#[derive(Debug)]
+pub struct Consultation {
+    /// The pod.
+    pub pod: Arc<Pod>,
+    /// Their positions in the configuration.
+    pub extenders: Vec<usize>,
+    /// What they are to judge.
+    pub question: Question,
+}
+
+/// What extenders judge.
+#[derive(Debug)]
+pub enum Question {
+    /// Feasible nodes.
+    Nodes(Vec<Text>),
+    /// The candidates of a preemption.
+    Preemptions(Vec<Preemption>),
+}
+
+/// The answer of extenders.
+#[derive(Debug)]
+pub enum Advice {
+    /// To [`Question::Nodes`].
+    Nodes {
+        /// The nodes that passed, with the weighted sum of their scores.
+        scores: BTreeMap<Text, i64>,
+        /// The others, with the reasons.
+        rejected: BTreeMap<Text, String>,
+    },
+    /// To [`Question::Preemptions`]: the UIDs of the victims on each node that remains.
+    Victims(BTreeMap<Text, Vec<Text>>),
+}
+
+/// Why a write failed.
+#[derive(Debug)]
+pub enum WriteError {
+    /// The object has changed since the scheduler saw it.
+    Conflict,
+    /// Any other error, with its message.
+    Refused(String),
+}
+
+/// What came of a decision.
+#[derive(Debug)]
+pub enum Outcome {
+    /// A binding failed, with this message.
+    Failed(Arc<Pod>, String),
+    /// A victim of this pod could not be evicted.
+    NotEvicted(Arc<Pod>),
+    /// [`Writes`] were sent.
+    Written {
+        /// [`Writes::id`]
+        id: u64,
+        /// The highest revision of those that succeeded.
+        revision: raft_state::Revision,
+        /// The first error.
+        error: Option<WriteError>,
+    },
+    /// The extenders answered, or one that must not be ignored failed.
+    Advised(Result<Advice, String>),
+}

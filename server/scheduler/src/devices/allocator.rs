@@ -1,0 +1,184 @@
+//! The search for devices on one node: depth first over requests, alternatives and devices, with backtracking.
+
+use api_json::Value;
+use api_kinds::path::{has, integer, items, text};
+use api_kinds::quantity::Quantity;
+
+use super::demand::{Alternative, Demand};
+use super::inventory::{Device, Inventory};
+use crate::cache::Objects;
+use crate::model::Node;
+
+/// The most devices that one search tries. It stands in for kube-scheduler's `filterTimeout`, and needs no clock.
+const STEPS_MAX: usize = 20_000;
+/// The most results that the API takes for one claim.
+const RESULTS_MAX: usize = 32;
+
+/// The claims of a pod with their allocations.
+pub struct Solution {
+    pub claims: Vec<Value>,
+    /// The sum of the ranks of the chosen alternatives.
+    pub compromise: usize,
+}
+
+/// Allocates all claims on a node, or says why not.
+pub fn allocate(demands: &[Demand], node: &Node, objects: &Objects) -> Result<Solution, String> {
+    let inventory = Inventory::of(node, objects);
+    let mut requests = Vec::new();
+    for demand in demands {
+        for alternatives in &demand.requests {
+            let offers = alternatives.iter().map(|alternative| Offer::new(demand, alternative, &inventory));
+            requests.push(offers.collect::<Result<Vec<_>, _>>()?);
+        }
+    }
+    let mut search = Search { inventory: &inventory, chosen: Vec::new(), steps: 0, compromise: 0 };
+    if !search.satisfy(&requests) {
+        let reason = if search.steps > STEPS_MAX {
+            "timed out trying to allocate devices"
+        } else {
+            "cannot allocate all claims"
+        };
+        return Err(reason.to_owned());
+    }
+    let allocated = |demand| super::allocation::allocated(demand, &search.chosen_for(demand).collect::<Vec<_>>(), node);
+    Ok(Solution { claims: demands.iter().map(allocated).collect(), compromise: search.compromise })
+}
+
+/// A device for a request.
+pub(super) struct Choice<'a> {
+    demand: &'a Demand,
+    pub request: &'a Alternative,
+    pub device: &'a Device<'a>,
+    pub consumed: super::capacity::Amounts<'a>,
+}
+
+/// The devices that suit an alternative, and how many it needs.
+struct Offer<'a> {
+    choices: Vec<Choice<'a>>,
+    needed: usize,
+    rank: usize,
+}
+
+impl<'a> Offer<'a> {
+    fn new(demand: &'a Demand, request: &'a Alternative, inventory: &'a Inventory<'a>) -> Result<Self, String> {
+        let mut choices = Vec::new();
+        for device in inventory.devices.iter().filter(|device| device.is_reachable) {
+            if let Some(consumed) = super::capacity::consumed(&request.json, device.json)
+                && is_selected(request, device)?
+            {
+                choices.push(Choice { demand, request, device, consumed });
+            }
+        }
+        let needed = match text(&request.json, "allocationMode") {
+            "All" if inventory.is_incomplete => usize::MAX,
+            "All" => choices.len(),
+            _ => integer(&request.json, "count") as usize,
+        };
+        choices.retain(|Choice { device, .. }| {
+            let is_shared = device.is_shareable() && device.allocations.iter().all(|result| has(result, "shareID"));
+            (device.allocations.is_empty() || is_shared || request.is_administrative())
+                && device.taints.iter().all(|taint| request.tolerations.iter().any(|own| own.tolerates(taint)))
+        });
+        Ok(Self { choices, needed: needed.max(1), rank: request.rank })
+    }
+}
+
+fn is_selected(request: &Alternative, device: &Device<'_>) -> Result<bool, String> {
+    let mut verdicts = request.selectors.iter().map(|selector| selector.matches(device.driver, device.json));
+    let verdict = verdicts.find(|verdict| !matches!(verdict, Ok(true))).unwrap_or(Ok(true));
+    verdict.map_err(|error| format!("request {}: CEL runtime error: {error}", request.name))
+}
+
+struct Search<'a> {
+    inventory: &'a Inventory<'a>,
+    chosen: Vec<&'a Choice<'a>>,
+    steps: usize,
+    compromise: usize,
+}
+
+impl<'a> Search<'a> {
+    fn satisfy(&mut self, requests: &'a [Vec<Offer<'a>>]) -> bool {
+        let Some((offers, later)) = requests.split_first() else { return true };
+        let taken = offers.iter().find(|offer| self.pick(&offer.choices, offer.needed, later));
+        self.compromise += taken.map_or(0, |offer| offer.rank);
+        taken.is_some()
+    }
+
+    /// Picks so many choices, in their order, such that the later requests can be satisfied too.
+    fn pick(&mut self, mut choices: &'a [Choice<'a>], needed: usize, later: &'a [Vec<Offer<'a>>]) -> bool {
+        if needed == 0 {
+            return self.satisfy(later);
+        }
+        while choices.len() >= needed
+            && self.steps <= STEPS_MAX
+            && let Some(choice) = choices.split_off_first()
+        {
+            self.steps += 1;
+            if self.is_available(choice) && self.meets_constraints(choice) {
+                self.chosen.push(choice);
+                if self.pick(choices, needed - 1, later) {
+                    return true;
+                }
+                self.chosen.pop();
+            }
+        }
+        false
+    }
+
+    fn chosen_for(&self, demand: &Demand) -> impl Iterator<Item = &'a Choice<'a>> {
+        self.chosen.iter().copied().filter(move |other| std::ptr::eq(other.demand, demand))
+    }
+
+    fn users(&self, device: &Device<'a>) -> impl Iterator<Item = &'a Choice<'a>> {
+        self.chosen
+            .iter()
+            .copied()
+            .filter(move |other| std::ptr::eq(other.device, device) && !other.request.is_administrative())
+    }
+
+    fn is_in_use(&self, device: &Device<'a>) -> bool {
+        !device.allocations.is_empty() || self.users(device).next().is_some()
+    }
+
+    fn is_available(&self, choice: &Choice<'a>) -> bool {
+        let device = choice.device;
+        if choice.request.is_administrative() {
+            !self.chosen_for(choice.demand).any(|other| std::ptr::eq(other.device, device))
+        } else if self.is_in_use(device) {
+            device.is_shareable() && self.has_capacity(choice)
+        } else {
+            self.has_counters(device)
+        }
+    }
+
+    fn has_capacity(&self, Choice { device, consumed, .. }: &Choice<'a>) -> bool {
+        consumed.iter().all(|(name, amount)| {
+            let allocated =
+                device.allocations.iter().filter_map(|result| Quantity::of_json(&result["consumedCapacity"][*name]));
+            let used: Quantity = allocated.chain(self.users(device).map(|other| other.consumed[name])).sum();
+            Some(used.plus(*amount)) <= Quantity::of_json(&device.json["capacity"][*name]["value"])
+        })
+    }
+
+    fn has_counters(&self, device: &'a Device<'a>) -> bool {
+        device.consumption().all(|(counter, amount)| {
+            let others =
+                self.inventory.devices.iter().filter(|other| self.is_in_use(other)).flat_map(Device::consumption);
+            let used: Quantity = others.filter(|(other, _)| *other == counter).map(|(_, amount)| amount).sum();
+            self.inventory.counters.get(&counter).is_some_and(|total| used.plus(amount) <= *total)
+        })
+    }
+
+    fn meets_constraints(&self, choice: &Choice<'a>) -> bool {
+        let holds = |constraint: &Value| {
+            let must_match = has(constraint, "matchAttribute");
+            let name = text(constraint, if must_match { "matchAttribute" } else { "distinctAttribute" });
+            let own = choice.device.attribute(name);
+            let mut others = self.chosen_for(choice.demand).filter(|other| other.request.is_named_by(constraint));
+            own.is_some() && others.all(|other| (other.device.attribute(name) == own) == must_match)
+        };
+        let constraints = items(&choice.demand.claim["spec"]["devices"], "constraints").iter();
+        self.chosen_for(choice.demand).count() < RESULTS_MAX
+            && constraints.filter(|constraint| choice.request.is_named_by(constraint)).all(holds)
+    }
+}

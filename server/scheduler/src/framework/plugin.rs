@@ -1,0 +1,179 @@
+//! The interface of plugins. A [`Plugin`] lives as long as its profile; it prepares a [`Check`] for each class of pods.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::{Text, Value};
+use serde::de::DeserializeOwned;
+
+use super::{Cycle, Diagnosis, Request, Reservation};
+use crate::cache::{Cluster, NodeIndex, NodeInfo, Resource};
+use crate::model::{Node, Pod, PodClass};
+
+/// A row of the registry.
+pub struct Registration {
+    /// As in kube-scheduler.
+    pub name: &'static str,
+    /// The extension points at which a configuration may name it.
+    pub points: &'static [&'static str],
+    /// The default weight of its score.
+    pub weight: i64,
+    /// Makes it from the `args` of its `pluginConfig`.
+    pub build: fn(&Value) -> Result<Box<dyn Plugin>, String>,
+}
+
+/// A check; `None` when the plugin has nothing to say about the pod; or why no node can take it.
+pub type Prepared = Result<Option<Box<dyn Check>>, String>;
+
+/// A configured plugin.
+pub trait Plugin: Send + Sync {
+    /// PreEnqueue: whether the pod waits without an attempt and without an event.
+    fn holds_back(&self, _pod: &Pod, _cluster: &Cluster) -> bool {
+        false
+    }
+
+    /// PreFilter and PreScore.
+    fn prepare(&self, _pod: &Arc<Pod>, _cluster: &Cluster) -> Prepared {
+        Ok(None)
+    }
+
+    /// PostFilter: what would let a pod fit that fits nowhere.
+    fn remedy(&self, _pod: &Pod, _cycle: &mut Cycle, _diagnosis: &Diagnosis, _cluster: &Cluster) -> Option<Remedy> {
+        None
+    }
+
+    /// The queueing hint: whether an event may help pods that this plugin has rejected. A new node needs no hint.
+    fn may_help(&self, _class: &PodClass, _event: ClusterEvent<'_>) -> bool {
+        false
+    }
+}
+
+/// What the results of [`Check::filter`] depend on, and so how long they hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// The class, the node and its pods.
+    Node,
+    /// The class, and pods on other nodes too.
+    Topology,
+    /// The very pod, or its claims: the check serves one attempt.
+    Pod,
+}
+
+/// The state of a plugin for one class of pods.
+pub trait Check: Send {
+    fn scope(&self) -> Scope {
+        Scope::Node
+    }
+
+    /// The only nodes that are worth filtering, by name.
+    fn only_nodes(&self) -> Option<BTreeSet<&str>> {
+        None
+    }
+
+    /// Filter. During preemption the node has other pods than the cluster says.
+    fn filter(&self, _info: &NodeInfo, _cluster: &Cluster) -> Result<(), Rejection> {
+        Ok(())
+    }
+
+    /// The reasons of a rejection for `FailedScheduling`.
+    fn explain(&self, rejection: Rejection, _info: &NodeInfo, _cluster: &Cluster) -> Vec<String> {
+        vec![rejection.reason.to_owned()]
+    }
+
+    /// A score up to [`super::score::MAX`] that depends on nothing but the node and its pods.
+    fn score(&self, _info: &NodeInfo, _cluster: &Cluster) -> i64 {
+        0
+    }
+
+    /// Scores that are normalised over the feasible nodes, in their order; none when all are equal.
+    fn rank(&self, _nodes: &[NodeIndex], _cluster: &Cluster) -> Vec<i64> {
+        Vec::new()
+    }
+
+    /// AddPod (1) and RemovePod (-1).
+    fn count(&mut self, _pod: &Pod, _node: NodeIndex, _delta: i64, _cluster: &Cluster) {}
+
+    /// Reserve: what the pod takes beside the node, which has passed the filter.
+    fn reserve(&self, _info: &NodeInfo, _cluster: &Cluster) -> Vec<Reservation> {
+        Vec::new()
+    }
+}
+
+/// Why a node cannot take a pod.
+#[derive(Clone, Copy)]
+pub struct Rejection {
+    /// In kube-scheduler's words.
+    pub reason: &'static str,
+    /// Whether evicting pods from the node could help.
+    pub is_resolvable: bool,
+}
+
+impl Rejection {
+    pub const fn resolvable(reason: &'static str) -> Self {
+        Self { reason, is_resolvable: true }
+    }
+
+    pub const fn unresolvable(reason: &'static str) -> Self {
+        Self { reason, is_resolvable: false }
+    }
+
+    pub fn unless(self, passes: bool) -> Result<(), Self> {
+        if passes { Ok(()) } else { Err(self) }
+    }
+}
+
+/// The result of PostFilter.
+pub enum Remedy {
+    /// Any of these makes room.
+    Preempt(Vec<Preemption>),
+    /// The victims of an earlier preemption are still leaving.
+    Wait,
+    /// These writes free what the pod is tied to.
+    Release(Vec<Request>),
+    /// There is none, for this reason.
+    Impossible(String),
+}
+
+/// A node, and the pods to evict from it.
+#[derive(Clone, Debug)]
+pub struct Preemption {
+    /// The node's name.
+    pub node: Text,
+    /// The pods.
+    pub victims: Vec<Arc<Pod>>,
+    /// How many of them a disruption budget protects.
+    pub violations: usize,
+}
+
+/// A change that may help unschedulable pods.
+#[derive(Clone, Copy)]
+pub enum ClusterEvent<'a> {
+    NodeAdded,
+    NodeChanged(&'a Node),
+    NodeRemoved,
+    /// A pod came to a node, or has new labels there.
+    PodPlaced(&'a PodClass),
+    /// A pod left a node, or was resized, relabelled or marked for deletion.
+    PodLeft(&'a PodClass),
+    /// Another object changed; with its key.
+    Object(Resource, &'a str),
+}
+
+/// Decodes a part of the configuration.
+pub fn arguments<T: DeserializeOwned>(args: &Value) -> Result<T, String> {
+    T::deserialize(args).map_err(|error| error.to_string())
+}
+
+/// Checks a number of the configuration.
+pub fn within(field: &str, value: i64, range: RangeInclusive<i64>) -> Result<i64, String> {
+    let error = || format!("{field}: Invalid value: {value}: not in valid range [{}, {}]", range.start(), range.end());
+    range.contains(&value).then_some(value).ok_or_else(error)
+}
+
+/// Reads a duration of the configuration, as `1m30s`.
+pub fn duration(field: &str, text: &str) -> Result<Duration, String> {
+    let parsed = text.parse::<jiff::SignedDuration>().and_then(Duration::try_from);
+    parsed.map_err(|_| format!("{field}: Invalid value: {text:?}: must be a duration such as 30s"))
+}

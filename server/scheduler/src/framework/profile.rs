@@ -1,0 +1,72 @@
+//! A profile: the plugins that schedule the pods with one `schedulerName`.
+
+use super::{ClusterEvent, Plugin};
+use crate::cache::Cluster;
+use crate::model::{Pod, PodClass};
+
+/// Up to so many feasible nodes are always compared, as in kube-scheduler.
+const SAMPLE_MIN: usize = 100;
+
+/// A profile.
+pub struct Profile {
+    pub name: String,
+    pub plugins: Vec<Enabled>,
+    /// `percentageOfNodesToScore`; 0 adapts it to the size of the cluster.
+    pub percentage: usize,
+}
+
+/// A plugin with the extension points at which it runs.
+pub struct Enabled {
+    pub name: &'static str,
+    pub plugin: Box<dyn Plugin>,
+    pub gates: bool,
+    pub filters: bool,
+    pub remedies: bool,
+    /// 0 when it does not score.
+    pub weight: i64,
+}
+
+/// Plugins, by their positions in a profile.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PluginSet(u64);
+
+impl PluginSet {
+    pub const ALL: Self = Self(u64::MAX);
+
+    pub fn with(self, position: usize) -> Self {
+        Self(self.0 | 1 << position)
+    }
+}
+
+impl Profile {
+    pub fn has(&self, name: &str) -> bool {
+        self.plugins.iter().any(|enabled| enabled.name == name)
+    }
+
+    pub fn set_of(&self, name: &str) -> PluginSet {
+        self.first(|enabled| enabled.name == name).unwrap_or_default()
+    }
+
+    /// The plugin that keeps a pod from being tried.
+    pub fn holding_back(&self, pod: &Pod, cluster: &Cluster) -> Option<PluginSet> {
+        self.first(|enabled| enabled.gates && enabled.plugin.holds_back(pod, cluster))
+    }
+
+    fn first(&self, is_meant: impl Fn(&Enabled) -> bool) -> Option<PluginSet> {
+        self.plugins.iter().position(is_meant).map(|position| PluginSet::default().with(position))
+    }
+
+    /// At how many feasible nodes the search stops: half of a small cluster, a tenth of 5,000 nodes, a twentieth at least.
+    pub fn sample_size(&self, nodes: usize) -> usize {
+        let percentage =
+            if self.percentage > 0 { self.percentage } else { 50_usize.saturating_sub(nodes / 125).max(5) };
+        (nodes * percentage / 100).max(SAMPLE_MIN)
+    }
+
+    /// Whether an event may help pods that these plugins have rejected.
+    pub fn may_help(&self, rejecting: PluginSet, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        let mut plugins =
+            self.plugins.iter().enumerate().filter(|(position, _)| rejecting.with(*position) == rejecting);
+        matches!(event, ClusterEvent::NodeAdded) || plugins.any(|(_, enabled)| enabled.plugin.may_help(class, event))
+    }
+}

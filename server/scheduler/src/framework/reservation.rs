@@ -1,0 +1,57 @@
+//! Reserve and PreBind: the volumes and devices that a pod takes, and the writes that make them its own.
+
+use std::time::Duration;
+
+use api_json::Value;
+
+use crate::cache::{Objects, Resource, key_of};
+
+/// PreBind: the next step, from the stored objects and the wall clock in microseconds.
+pub type PreBind = Box<dyn FnMut(&Objects, i64) -> Step + Send>;
+
+/// An object that an assumed pod takes.
+pub struct Reservation {
+    pub plugin: &'static str,
+    pub resource: Resource,
+    /// The object as later pods must see it.
+    pub assumed: Value,
+    pub timeout: Duration,
+    pub pre_bind: PreBind,
+}
+
+/// What stands between a reservation and the pod's binding.
+pub enum Step {
+    Write(Request),
+    /// A controller or a driver has to act.
+    Wait,
+    Done,
+    Failed(String),
+}
+
+/// A write to the API.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The resource.
+    pub resource: Resource,
+    /// `name` or `namespace/name`
+    pub key: String,
+    /// What to do.
+    pub action: Action,
+}
+
+/// The verb and the body of a [`Request`].
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Create the object.
+    Create(Value),
+    /// A JSON merge patch of the object (`""`) or of a subresource.
+    Patch(&'static str, Value),
+}
+
+impl Request {
+    /// A patch that conflicts unless the object is still as given.
+    pub(crate) fn patch(resource: Resource, object: &Value, subresource: &'static str, mut patch: Value) -> Self {
+        patch["metadata"]["resourceVersion"] = object["metadata"]["resourceVersion"].clone();
+        Self { resource, key: key_of(&object["metadata"]), action: Action::Patch(subresource, patch) }
+    }
+}

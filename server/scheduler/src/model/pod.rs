@@ -1,0 +1,68 @@
+//! A pod: its class, and the little that is its own.
+
+use std::sync::Arc;
+
+use api_json::{Text, Value};
+use api_kinds::path::{has, items, text};
+use bytes::Bytes;
+use raft_state::Revision;
+
+use super::PodClass;
+
+/// The storage key of a pod.
+pub type PodKey = Bytes;
+
+/// A pod that waits for a node or occupies one.
+#[derive(Clone, Debug)]
+pub struct Pod {
+    /// The storage key.
+    pub key: PodKey,
+    /// `metadata.name`
+    pub name: Text,
+    /// `metadata.uid`
+    pub uid: Text,
+    pub(crate) class: Arc<PodClass>,
+    /// Empty while it is not bound.
+    pub(crate) node_name: Text,
+    pub(crate) nominated_node_name: Option<Text>,
+    pub(crate) is_deleting: bool,
+    /// The revision of its creation: the same order for every leader.
+    pub(crate) created: Revision,
+}
+
+/// A volume that is a PersistentVolumeClaim.
+pub(crate) struct VolumeClaim {
+    pub name: String,
+    /// `namespace/name`
+    pub key: String,
+    pub is_ephemeral: bool,
+}
+
+impl Pod {
+    /// `metadata.namespace`
+    pub fn namespace(&self) -> &str {
+        &self.class.namespace
+    }
+
+    /// `spec.schedulerName`: the profile.
+    pub fn scheduler_name(&self) -> &str {
+        &self.class.scheduler_name
+    }
+
+    pub(crate) fn volume_claims(&self) -> impl Iterator<Item = VolumeClaim> {
+        self.class.volumes.iter().filter_map(|volume| {
+            let is_ephemeral = has(volume, "ephemeral");
+            let name = if is_ephemeral {
+                format!("{}-{}", self.name, text(volume, "name"))
+            } else {
+                volume["persistentVolumeClaim"]["claimName"].as_str()?.to_owned()
+            };
+            Some(VolumeClaim { key: self.class.key_of(&name), name, is_ephemeral })
+        })
+    }
+
+    /// Whether an object was made for this pod, and not for an earlier one of its name.
+    pub(crate) fn owns(&self, object: &Value) -> bool {
+        items(&object["metadata"], "ownerReferences").iter().any(|owner| text(owner, "uid") == self.uid)
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads stored pods with little work: one pass finds the fields that matter as raw JSON, and their hash finds the class.
+//! Only the first pod of a class is decoded. A field that a plugin reads must be listed here.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use api_json::RawValue;
+use memchr::memmem::Finder;
+use raft_state::Entry;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use super::{ClassId, Pod, PodClass};
+
+type Raw<'a> = Option<&'a RawValue>;
+
+/// Declares a part of a pod: the `raw` and `nested` fields make the class, the `own` strings do not.
+macro_rules! part {
+    ($name:ident { raw: [$($raw:ident),*] $(, own: [$($own:ident),*])? $(, nested: {$($field:ident: $type:ty),*})? }) => {
+        #[derive(Default, Deserialize, Serialize)]
+        #[serde(default, rename_all = "camelCase", bound(deserialize = "'de: 'a"))]
+        struct $name<'a> {
+            $(#[serde(skip_serializing_if = "Option::is_none")] $raw: Raw<'a>,)*
+            $($(#[serde(skip_serializing)] $own: Raw<'a>,)*)?
+            $($($field: $type,)*)?
+        }
+    };
+}
+
+part!(PodJson { raw: [], nested: {metadata: Metadata<'a>, spec: Spec<'a>, status: Status<'a>} });
+part!(Metadata { raw: [namespace, labels, owner_references], own: [name, uid, deletion_timestamp] });
+part!(Spec {
+    raw: [
+        scheduler_name, scheduling_gates, scheduling_group, priority, preemption_policy, overhead, resources, node_selector,
+        tolerations, affinity, topology_spread_constraints, resource_claims, host_network, host_users
+    ],
+    own: [node_name],
+    nested: {containers: Vec<Container<'a>>, init_containers: Vec<Container<'a>>, volumes: Vec<Volume<'a>>}
+});
+part!(Container { raw: [name, image, resources, ports, restart_policy, restart_policy_rules] });
+part!(Volume {
+    raw: [name, persistent_volume_claim, ephemeral, gce_persistent_disk, aws_elastic_block_store, iscsi, rbd]
+});
+part!(Status {
+    raw: [resource_claim_statuses],
+    own: [phase, nominated_node_name],
+    nested: {
+        conditions: Vec<Condition<'a>>,
+        container_statuses: Vec<ContainerStatus<'a>>,
+        init_container_statuses: Vec<ContainerStatus<'a>>
+    }
+});
+part!(Condition { raw: [reason] });
+part!(ContainerStatus { raw: [name, resources, allocated_resources] });
+
+/// A string that needs no escapes, as names and phases; empty when it is absent.
+fn word(raw: Raw<'_>) -> &str {
+    raw.map_or("", |raw| raw.get().trim_matches('"'))
+}
+
+impl PodJson<'_> {
+    /// Drops the items that differ among the pods of a template and do not matter, as the token's volume with its random name.
+    fn drop_irrelevant(&mut self) {
+        self.spec.volumes.retain(|volume| {
+            let disk = volume.gce_persistent_disk.or(volume.aws_elastic_block_store).or(volume.iscsi).or(volume.rbd);
+            volume.persistent_volume_claim.or(volume.ephemeral).or(disk).is_some()
+        });
+        self.status.conditions.retain(|condition| word(condition.reason) == "Infeasible");
+        for statuses in [&mut self.status.container_statuses, &mut self.status.init_container_statuses] {
+            statuses.retain(|status| status.resources.or(status.allocated_resources).is_some());
+        }
+    }
+}
+
+/// Reads pods, and interns their classes.
+pub struct PodReader {
+    seed: u64,
+    /// A pod with none of these in its bytes waits for another scheduler.
+    marks: Vec<Finder<'static>>,
+    classes: HashMap<ClassId, Weak<PodClass>>,
+    /// The number of classes at which those without pods are dropped.
+    sweep_at: usize,
+    buffer: Vec<u8>,
+}
+
+impl PodReader {
+    pub fn new<'a>(scheduler_names: impl Iterator<Item = &'a str>, seed: u64) -> Self {
+        let marks = scheduler_names.chain(["nodeName"]).map(|word| Finder::new(&format!("\"{word}\"")).into_owned());
+        Self { seed, marks: marks.collect(), classes: HashMap::new(), sweep_at: 0, buffer: Vec::new() }
+    }
+
+    /// `None` for a pod that is plainly of no concern: it has finished, or waits for another scheduler.
+    pub fn read(&mut self, entry: &Entry) -> Option<Pod> {
+        self.marks.iter().find_map(|mark| mark.find(&entry.value))?;
+        let mut json: PodJson<'_> = api_json::from_slice(&entry.value).ok()?;
+        if matches!(word(json.status.phase), "Succeeded" | "Failed") {
+            return None;
+        }
+        json.drop_irrelevant();
+        let nominated = word(json.status.nominated_node_name);
+        Some(Pod {
+            key: entry.key.clone(),
+            name: word(json.metadata.name).into(),
+            uid: word(json.metadata.uid).into(),
+            class: self.class_of(&json)?,
+            node_name: word(json.spec.node_name).into(),
+            nominated_node_name: (!nominated.is_empty()).then(|| nominated.into()),
+            is_deleting: json.metadata.deletion_timestamp.is_some(),
+            created: entry.create_revision,
+        })
+    }
+
+    fn class_of(&mut self, json: &PodJson<'_>) -> Option<Arc<PodClass>> {
+        self.buffer.clear();
+        api_json::to_writer(&mut self.buffer, json).ok()?;
+        let id = xxh3_128_with_seed(&self.buffer, self.seed);
+        if let Some(known) = self.classes.get(&id).and_then(Weak::upgrade) {
+            return Some(known);
+        }
+        if self.classes.len() >= self.sweep_at {
+            self.classes.retain(|_, class| class.strong_count() > 0);
+            self.sweep_at = 2 * self.classes.len();
+        }
+        let class = Arc::new(PodClass::of(id, &api_json::from_slice(&self.buffer).ok()?));
+        self.classes.insert(id, Arc::downgrade(&class));
+        Some(class)
+    }
+}

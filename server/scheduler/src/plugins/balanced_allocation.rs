@@ -1,0 +1,55 @@
+//! NodeResourcesBalancedAllocation: prefers the node whose resources the pod leaves more evenly used than they were.
+
+use std::sync::Arc;
+
+use api_json::Value;
+use serde::Deserialize;
+
+use crate::cache::{Cluster, NodeInfo};
+use crate::framework::score::ResourceWeight;
+use crate::framework::{arguments, Check, Plugin, Prepared, Registration, score};
+use crate::model::Pod;
+
+pub const PLUGIN: Registration =
+    Registration { name: "NodeResourcesBalancedAllocation", points: &["preScore", "score"], weight: 1, build };
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Args {
+    resources: Vec<ResourceWeight>,
+}
+
+fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
+    Ok(Box::new(BalancedAllocation(ResourceWeight::completed(arguments::<Args>(args)?.resources)?)))
+}
+
+struct BalancedAllocation(Vec<ResourceWeight>);
+
+impl Plugin for BalancedAllocation {
+    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+        let amounts = self.0.iter().map(|resource| (resource.name.clone(), pod.class.request.get(&resource.name)));
+        let amounts: Vec<_> = amounts.filter(|(name, amount)| *amount > 0 || !name.contains('/')).collect();
+        Ok(if amounts.iter().all(|(_, amount)| *amount == 0) { None } else { Some(Box::new(Amounts(amounts))) })
+    }
+}
+
+struct Amounts(Vec<(String, i64)>);
+
+impl Amounts {
+    /// The standard deviation of the resources' utilisation, with so many more pods.
+    fn deviation(&self, info: &NodeInfo, pods: i64) -> i64 {
+        let (mut count, mut sum, mut squares) = (0, 0, 0);
+        for (name, amount) in &self.0 {
+            let allocatable = info.node.allocatable.get(name);
+            let used = score::share(info.requested.get(name).saturating_add(pods * amount), allocatable);
+            (count, sum, squares) = (count + i64::from(allocatable > 0), sum + used, squares + used * used);
+        }
+        (((count * squares - sum * sum) as f64).sqrt() / count.max(1) as f64) as i64
+    }
+}
+
+impl Check for Amounts {
+    fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
+        score::MAX * 3 / 4 + (self.deviation(info, 0) - self.deviation(info, 1)) / 2
+    }
+}

@@ -1,0 +1,148 @@
+//! DefaultPreemption: evicts pods of lower priority, so that a node can take a pod that fits nowhere.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_json::Value;
+use api_kinds::path::{has, integer};
+use api_kinds::selector::Selector;
+use serde::Deserialize;
+
+use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, Resource, key_of};
+use crate::framework::{Cycle, Diagnosis, Plugin, Preemption, Registration, Remedy, Trial, arguments, within};
+use crate::model::Pod;
+
+pub const PLUGIN: Registration = Registration {
+    name: "DefaultPreemption",
+    points: &["preEnqueue", "postFilter", "podGroupPostFilter"],
+    weight: 0,
+    build,
+};
+
+const NO_VICTIMS: &str = "No preemption victims found for incoming pod";
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Args {
+    min_candidate_nodes_percentage: Option<i64>,
+    min_candidate_nodes_absolute: Option<usize>,
+}
+
+fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
+    let args: Args = arguments(args)?;
+    let percentage = within("minCandidateNodesPercentage", args.min_candidate_nodes_percentage.unwrap_or(10), 0..=100)?;
+    let absolute = args.min_candidate_nodes_absolute.unwrap_or(100);
+    Ok(Box::new(DefaultPreemption { percentage: percentage as usize, absolute }))
+}
+
+/// The search stops at the larger of these numbers of candidates, if one of them violates no budget.
+struct DefaultPreemption {
+    percentage: usize,
+    absolute: usize,
+}
+
+impl Plugin for DefaultPreemption {
+    fn remedy(&self, pod: &Pod, cycle: &mut Cycle, diagnosis: &Diagnosis, cluster: &Cluster) -> Option<Remedy> {
+        if pod.class.never_preempts {
+            return Some(Remedy::Impossible("not eligible due to preemptionPolicy=Never.".to_owned()));
+        }
+        let nodes = &diagnosis.resolvable;
+        let is_leaving = |other: &Arc<Pod>| other.is_deleting && other.class.priority < pod.class.priority;
+        if cluster.nomination(pod).is_some_and(|info| nodes.contains(&info.index) && info.pods.iter().any(is_leaving)) {
+            return Some(Remedy::Wait);
+        }
+        Some(self.search(pod, cycle, nodes, cluster).map_or_else(
+            |mut obstacles| {
+                obstacles.add("Preemption is not helpful for scheduling", cluster.order().len() - nodes.len());
+                Remedy::Impossible(obstacles.message(cluster.order().len()))
+            },
+            Remedy::Preempt,
+        ))
+    }
+}
+
+impl DefaultPreemption {
+    fn search(
+        &self,
+        pod: &Pod,
+        cycle: &mut Cycle,
+        nodes: &[NodeIndex],
+        cluster: &Cluster,
+    ) -> Result<Vec<Preemption>, Diagnosis> {
+        let (mut found, mut obstacles) = (Vec::new(), Diagnosis::default());
+        if !cluster.placements.has_priority_below(pod.class.priority) {
+            obstacles.add(NO_VICTIMS, nodes.len());
+            return Err(obstacles);
+        }
+        let enough = (nodes.len() * self.percentage / 100).max(self.absolute);
+        let (before, after) = nodes.split_at(cluster.draw(pod, nodes.len()));
+        for node in after.iter().chain(before) {
+            match select_victims(pod, cycle, cluster.node(*node), cluster) {
+                Ok(preemption) => found.push(preemption),
+                Err(reasons) => reasons.into_iter().for_each(|reason| obstacles.add(reason, 1)),
+            }
+            if found.len() >= enough && found.iter().any(|preemption| preemption.violations == 0) {
+                break;
+            }
+        }
+        if found.is_empty() { Err(obstacles) } else { Ok(found) }
+    }
+}
+
+/// Takes all pods of lower priority off the node, then lets back those that can stay: the protected first, then by importance.
+fn select_victims(pod: &Pod, cycle: &mut Cycle, info: &NodeInfo, cluster: &Cluster) -> Result<Preemption, Vec<String>> {
+    let is_peer = |other: &Pod| pod.class.group.is_some() && other.class.group == pod.class.group;
+    let mut lower: Vec<_> =
+        info.pods.iter().filter(|other| other.class.priority < pod.class.priority && !is_peer(other)).collect();
+    if lower.is_empty() {
+        return Err(vec![NO_VICTIMS.to_owned()]);
+    }
+    let mut trial = Trial::new(cycle, info, cluster);
+    lower.iter().for_each(|other| trial.remove(other));
+    if let Some(reasons) = trial.obstacles(pod) {
+        return Err(reasons);
+    }
+    lower.sort_by_key(|other| (other.is_deleting, super::priority_sort::rank(other)));
+    let mut allowances = BTreeMap::new();
+    let mut lower: Vec<_> =
+        lower.into_iter().map(|other| (other, exceeds_budget(other, &mut allowances, &cluster.objects))).collect();
+    lower.sort_by_key(|(_, is_protected)| !is_protected);
+    let mut preemption = Preemption { node: info.node.name.clone(), victims: Vec::new(), violations: 0 };
+    for (other, is_protected) in lower {
+        trial.add(other);
+        if trial.obstacles(pod).is_some() {
+            trial.remove(other);
+            preemption.victims.push(other.clone());
+            preemption.violations += usize::from(is_protected);
+        }
+    }
+    Ok(preemption)
+}
+
+/// Charges a pod to the disruption budgets that select it. Returns whether one of them is overdrawn.
+fn exceeds_budget(pod: &Pod, allowances: &mut BTreeMap<String, i64>, objects: &Objects) -> bool {
+    let mut exceeds = false;
+    for budget in objects.in_namespace(Resource::DisruptionBudget, pod.namespace()) {
+        let (selector, status) = (Selector::from_object(&budget["spec"]["selector"]), &budget["status"]);
+        let is_charged = pod.is_deleting || has(&status["disruptedPods"], &pod.name);
+        if !is_charged && !selector.is_empty() && selector.matches_json(&pod.class.labels) {
+            let left = allowances.entry(key_of(&budget["metadata"])).or_insert(integer(status, "disruptionsAllowed"));
+            *left -= 1;
+            exceeds |= *left < 0;
+        }
+    }
+    exceeds
+}
+
+/// The candidate that does the least harm: by violated budgets, the highest priority of a victim, the sum of priorities, the
+/// number of victims, and their youth.
+pub fn least_harmful(candidates: Vec<Preemption>) -> Option<Preemption> {
+    candidates.into_iter().filter(|candidate| !candidate.victims.is_empty()).min_by_key(|candidate| {
+        let priorities = candidate.victims.iter().map(|victim| victim.class.priority);
+        // The offset makes each term positive, so that a victim of negative priority counts too.
+        let sum: i64 = priorities.clone().map(|priority| priority - i64::from(i32::MIN)).sum();
+        let foremost = candidate.victims.iter().map(|victim| super::priority_sort::rank(victim)).min();
+        (candidate.violations, priorities.max(), sum, candidate.victims.len(), Reverse(foremost))
+    })
+}

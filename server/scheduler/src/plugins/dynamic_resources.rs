@@ -1,0 +1,187 @@
+//! DynamicResources: a node must reach the devices of the pod's allocated claims, and have devices for the others.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::Value;
+use api_kinds::path::has;
+use serde::Deserialize;
+
+use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, Resource, key_of};
+use crate::devices::allocator::{Solution, allocate};
+use crate::devices::demand::Demand;
+use crate::devices::{extended, pre_bind};
+use crate::framework::{
+    Check, ClusterEvent, Cycle, Diagnosis, Plugin, Prepared, Registration, Rejection, Remedy, Reservation, Scope,
+    arguments, duration, score,
+};
+use crate::model::{Node, NodeSelector, Pod, PodClass};
+
+pub const PLUGIN: Registration = Registration {
+    name: "DynamicResources",
+    points: &["preEnqueue", "preFilter", "filter", "postFilter", "score", "reserve", "preBind", "podGroupPostFilter"],
+    weight: 2,
+    build,
+};
+
+/// The most consumers that the API takes for one claim.
+const CONSUMERS_MAX: usize = 256;
+const UNAVAILABLE: &str = "resourceclaim not available on the node";
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Args {
+    /// Checked only: the search is bounded by steps.
+    filter_timeout: Option<String>,
+    binding_timeout: Option<String>,
+}
+
+fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
+    let args: Args = arguments(args)?;
+    duration("filterTimeout", args.filter_timeout.as_deref().unwrap_or("10s"))?;
+    Ok(Box::new(DynamicResources {
+        timeout: duration("bindingTimeout", args.binding_timeout.as_deref().unwrap_or("10m"))?,
+    }))
+}
+
+struct DynamicResources {
+    timeout: Duration,
+}
+
+/// The claims that a pod names or that were made for it, each once; or why one cannot be used.
+fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<Vec<&'a Value>, String> {
+    let mut claims = BTreeMap::new();
+    for entry in &pod.class.device_claims {
+        let is_generated = !has(entry, "resourceClaimName");
+        let status = pod.class.generated_claims.iter().find(|status| status["name"] == entry["name"]);
+        let source = if is_generated { status.ok_or("ResourceClaim not created yet")? } else { entry };
+        let Some(name) = source["resourceClaimName"].as_str() else { continue };
+        let claim = objects.get(Resource::ResourceClaim, &pod.class.key_of(name));
+        let claim =
+            claim.filter(|claim| !has(&claim["metadata"], "deletionTimestamp") && (!is_generated || pod.owns(claim)));
+        claims.insert(name, claim.ok_or_else(|| format!("could not find ResourceClaim {name:?}"))?);
+    }
+    Ok(claims.into_values().collect())
+}
+
+/// The claim for extended resources that an earlier attempt has left.
+fn extended_claim<'a>(pod: &Pod, objects: &'a Objects) -> Option<&'a Value> {
+    objects.get(Resource::ResourceClaim, &pod.class.key_of(&extended::claim_name(pod))).filter(|claim| pod.owns(claim))
+}
+
+fn is_usable_on(claim: &Value, node: &Node) -> bool {
+    NodeSelector::of(&claim["status"]["allocation"]["nodeSelector"]).matches(node) && !pre_bind::has_failed(claim)
+}
+
+impl Plugin for DynamicResources {
+    fn holds_back(&self, pod: &Pod, cluster: &Cluster) -> bool {
+        claims_of(pod, &cluster.objects).is_err()
+    }
+
+    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+        let objects = &cluster.objects;
+        let claims = claims_of(pod, objects)?;
+        if claims.is_empty()
+            && pod.class.request.extended.keys().all(|name| extended::device_class(name, objects).is_none())
+        {
+            return Ok(None);
+        }
+        let mut check = Claims { pod: pod.clone(), timeout: self.timeout, allocated: Vec::new(), demands: Vec::new() };
+        claims.into_iter().try_for_each(|claim| check.add(claim, objects))?;
+        Ok(Some(Box::new(check)))
+    }
+
+    /// A claim that ties the pod to nodes where it does not fit is allocated anew, before any pod is preempted.
+    fn remedy(&self, pod: &Pod, _: &mut Cycle, diagnosis: &Diagnosis, cluster: &Cluster) -> Option<Remedy> {
+        diagnosis.nodes_by_reason.get(UNAVAILABLE)?;
+        let objects = &cluster.objects;
+        let claims = claims_of(pod, objects).ok()?.into_iter().chain(extended_claim(pod, objects));
+        let mut binding = claims.filter(|claim| {
+            let is_stored = objects.stored(Resource::ResourceClaim, &key_of(&claim["metadata"])) == Some(claim);
+            is_stored && cluster.order().iter().any(|node| !is_usable_on(claim, &cluster.node(*node).node))
+        });
+        binding.find_map(|claim| pre_bind::deallocate(claim, pod)).map(|request| Remedy::Release(vec![request]))
+    }
+
+    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+        use Resource::{DeviceClass, DeviceTaintRule, ResourceClaim, ResourceSlice};
+        matches!(
+            event,
+            ClusterEvent::NodeChanged(_)
+                | ClusterEvent::Object(ResourceClaim | ResourceSlice | DeviceClass | DeviceTaintRule, _)
+        )
+    }
+}
+
+#[derive(Clone)]
+struct Claims {
+    pod: Arc<Pod>,
+    timeout: Duration,
+    allocated: Vec<Value>,
+    demands: Vec<Demand>,
+}
+
+impl Claims {
+    fn add(&mut self, claim: &Value, objects: &Objects) -> Result<(), String> {
+        if !has(&claim["status"], "allocation") {
+            self.demands.push(Demand::of(claim, objects)?);
+        } else if pre_bind::consumers(claim).len() < CONSUMERS_MAX || pre_bind::is_reserved_for(claim, &self.pod) {
+            self.allocated.push(claim.clone());
+        } else {
+            return Err("resourceclaim in use".to_owned());
+        }
+        Ok(())
+    }
+
+    /// All claims with their devices on a node, the one for extended resources included.
+    fn solve(&self, node: &Node, objects: &Objects) -> Result<Solution, String> {
+        let mut all = std::borrow::Cow::Borrowed(self);
+        if let Some(needed) = extended::claim_for(&self.pod, node, objects) {
+            let claim = extended_claim(&self.pod, objects).unwrap_or(&needed.claim);
+            if claim["spec"] != needed.claim["spec"] {
+                return Err("cannot schedule extended resource claim".to_owned());
+            }
+            all.to_mut().add(claim, objects)?;
+        }
+        if !all.allocated.iter().all(|claim| is_usable_on(claim, node)) {
+            return Err(UNAVAILABLE.to_owned());
+        }
+        let mut solution = allocate(&all.demands, node, objects)?;
+        solution.claims.extend_from_slice(&all.allocated);
+        Ok(solution)
+    }
+}
+
+impl Check for Claims {
+    fn scope(&self) -> Scope {
+        Scope::Pod
+    }
+
+    fn filter(&self, info: &NodeInfo, cluster: &Cluster) -> Result<(), Rejection> {
+        Rejection::unresolvable(UNAVAILABLE).unless(self.solve(&info.node, &cluster.objects).is_ok())
+    }
+
+    fn explain(&self, _: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
+        self.solve(&info.node, &cluster.objects).err().into_iter().collect()
+    }
+
+    fn rank(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
+        if self.demands.iter().flat_map(|demand| &demand.requests).all(|alternatives| alternatives.len() == 1) {
+            return Vec::new();
+        }
+        let solutions = nodes.iter().map(|node| self.solve(&cluster.node(*node).node, &cluster.objects));
+        let compromises = score::normalized(solutions.map(|found| found.map_or(0, |found| found.compromise as i64)));
+        compromises.into_iter().map(|share| score::MAX - share).collect()
+    }
+
+    fn reserve(&self, info: &NodeInfo, cluster: &Cluster) -> Vec<Reservation> {
+        let mut extended = extended::claim_for(&self.pod, &info.node, &cluster.objects);
+        let claims = self.solve(&info.node, &cluster.objects).into_iter().flat_map(|solution| solution.claims);
+        let reserve = |claim: Value| {
+            let own = extended.take_if(|made| made.claim["metadata"]["name"] == claim["metadata"]["name"]);
+            pre_bind::reserve(claim, &self.pod, own.map(|made| made.pod_status), self.timeout)
+        };
+        claims.map(reserve).collect()
+    }
+}

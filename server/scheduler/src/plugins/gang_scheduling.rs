@@ -1,0 +1,64 @@
+//! GangScheduling: the pods of a PodGroup get nodes only if `minCount` of them do (KEP-4671). `scheduler/gang.rs` places them.
+
+use std::sync::Arc;
+
+use api_json::Value;
+use api_kinds::path::has;
+
+use crate::cache::{Cluster, Resource};
+use crate::framework::{ClusterEvent, Plugin, Registration};
+use crate::model::{Pod, PodClass};
+
+pub const PLUGIN: Registration = Registration {
+    name: "GangScheduling",
+    points: &["preEnqueue", "permit"],
+    weight: 0,
+    build: |_| Ok(Box::new(GangScheduling)),
+};
+
+struct GangScheduling;
+
+impl Plugin for GangScheduling {
+    fn holds_back(&self, pod: &Pod, cluster: &Cluster) -> bool {
+        pod.class.group.is_some() && group_of(pod, cluster).is_none()
+    }
+
+    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        matches!(event, ClusterEvent::Object(Resource::PodGroup, key) if class.group.as_deref() == Some(key))
+    }
+}
+
+pub(super) fn group_of<'a>(pod: &Pod, cluster: &'a Cluster) -> Option<&'a Value> {
+    cluster.objects.get(Resource::PodGroup, pod.class.group.as_ref()?)
+}
+
+/// The pods of a pod's group that have nodes and are not being deleted.
+pub(super) fn placed_members<'a>(pod: &'a Pod, cluster: &'a Cluster) -> impl Iterator<Item = &'a Arc<Pod>> {
+    let keys = pod.class.group.iter().flat_map(|group| cluster.placements.by_group.get(group));
+    keys.filter_map(|key| Some(cluster.pod(key)?.0)).filter(|member| !member.is_deleting)
+}
+
+/// A gang that has too few pods on nodes.
+pub struct Gang {
+    /// `namespace/name`
+    pub key: String,
+    pub min_count: usize,
+    /// How many more must be placed at once.
+    pub missing: usize,
+}
+
+/// The pod's gang; `None` when the pod may be scheduled alone.
+pub fn incomplete_gang(pod: &Pod, cluster: &Cluster) -> Option<Gang> {
+    let min_count = group_of(pod, cluster)?["spec"]["schedulingPolicy"]["gang"]["minCount"].as_u64()? as usize;
+    let missing = min_count - placed_members(pod, cluster).take(min_count).count();
+    (missing > 0).then_some(Gang { key: pod.class.group.clone()?, min_count, missing })
+}
+
+/// The pods that go with a victim of preemption: itself, or its whole group if that has the disruption mode `all`.
+pub fn disrupted_with(victim: &Arc<Pod>, cluster: &Cluster) -> Vec<Arc<Pod>> {
+    if group_of(victim, cluster).is_some_and(|group| has(&group["spec"]["disruptionMode"], "all")) {
+        placed_members(victim, cluster).cloned().collect()
+    } else {
+        vec![victim.clone()]
+    }
+}

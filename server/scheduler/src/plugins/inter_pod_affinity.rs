@@ -1,0 +1,195 @@
+//! InterPodAffinity: pods that want to be near other pods or apart from them. The terms of placed pods count too.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_json::{Text, Value};
+use api_kinds::selector::Selector;
+use serde::Deserialize;
+
+use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Resource};
+use crate::framework::{
+    Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope, arguments, score, within,
+};
+use crate::model::{Pod, PodClass, PodTerm};
+
+pub const PLUGIN: Registration =
+    Registration { name: "InterPodAffinity", points: &["preFilter", "filter", "preScore", "score"], weight: 2, build };
+
+const NOT_NEAR: Rejection = Rejection::unresolvable("node(s) didn't match pod affinity rules");
+const NOT_APART: Rejection = Rejection::resolvable("node(s) didn't match pod anti-affinity rules");
+const UNWANTED: Rejection = Rejection::resolvable("node(s) didn't satisfy existing pods anti-affinity rules");
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Args {
+    hard_pod_affinity_weight: Option<i64>,
+    ignore_preferred_terms_of_existing_pods: bool,
+}
+
+fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
+    let args: Args = arguments(args)?;
+    Ok(Box::new(InterPodAffinity {
+        hard_weight: within("hardPodAffinityWeight", args.hard_pod_affinity_weight.unwrap_or(1), 0..=100)?,
+        ignores_placed_preferences: args.ignore_preferred_terms_of_existing_pods,
+    }))
+}
+
+#[derive(Clone, Copy)]
+struct InterPodAffinity {
+    /// What the required affinity of a placed pod adds to the score.
+    hard_weight: i64,
+    ignores_placed_preferences: bool,
+}
+
+impl Plugin for InterPodAffinity {
+    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+        let mut check = Neighbours {
+            plugin: *self,
+            class: pod.class.clone(),
+            wants_itself: pod.class.affinity.iter().all(|term| selects(term, &pod.class, cluster)),
+            tallies: Default::default(),
+        };
+        for term in &pod.class.affinity {
+            check.tally(Relation::Wanted, &term.topology_key, cluster);
+        }
+        let selected = pod.class.pod_terms().flat_map(|term| cluster.placements.matching(&term.selector));
+        let related = selected.chain(cluster.placements.with_pod_terms());
+        for placed in related.map(|placed| (placed.class.id, placed)).collect::<BTreeMap<_, _>>().into_values() {
+            for (relation, key, weight) in check.relations(&placed.class, cluster) {
+                let tally = check.tally(relation, &key, cluster);
+                placed.nodes.iter().for_each(|(node, count)| tally.add(*node, weight * count.all));
+            }
+        }
+        Ok(Some(Box::new(check)))
+    }
+
+    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        let concerns = |a: &PodClass, b: &PodClass| a.pod_terms().any(|term| term.selector.matches_json(&b.labels));
+        match event {
+            ClusterEvent::PodPlaced(other) => !class.affinity.is_empty() && concerns(class, other),
+            ClusterEvent::PodLeft(other) => concerns(class, other) || concerns(other, class),
+            ClusterEvent::Object(resource, _) => resource == Resource::Namespace,
+            ClusterEvent::NodeAdded | ClusterEvent::NodeChanged(_) | ClusterEvent::NodeRemoved => true,
+        }
+    }
+}
+
+fn selects(term: &PodTerm, class: &PodClass, cluster: &Cluster) -> bool {
+    let selects_namespace = |selector: &Selector| {
+        let namespace = cluster.objects.get(Resource::Namespace, &class.namespace).unwrap_or_default();
+        selector.matches_json(&namespace["metadata"]["labels"])
+    };
+    term.selector.matches_json(&class.labels)
+        && (term.namespaces.contains(&class.namespace)
+            || term.namespace_selector.as_ref().is_some_and(selects_namespace))
+}
+
+/// What a placed pod is to the pod that is scheduled.
+#[derive(Clone, Copy)]
+enum Relation {
+    /// It matches all terms of the pod's affinity.
+    Wanted,
+    /// It matches a term of the pod's anti-affinity.
+    Avoided,
+    /// Its own anti-affinity matches the pod.
+    Avoiding,
+    /// A preference of either matches the other.
+    Weighted,
+}
+
+/// Sums by the domains of one topology key.
+struct Tally {
+    key: Text,
+    domains: Arc<Domains>,
+    sums: Vec<i64>,
+    total: i64,
+}
+
+impl Tally {
+    fn add(&mut self, node: NodeIndex, amount: i64) {
+        if let Some(domain) = self.domains.of(node) {
+            self.sums[domain] += amount;
+            self.total += amount;
+        }
+    }
+
+    fn around(&self, node: NodeIndex) -> Option<i64> {
+        self.domains.of(node).map(|domain| self.sums[domain])
+    }
+}
+
+struct Neighbours {
+    plugin: InterPodAffinity,
+    class: Arc<PodClass>,
+    /// Whether the pod matches its own affinity: then the first of its kind may go anywhere.
+    wants_itself: bool,
+    /// By [`Relation`].
+    tallies: [Vec<Tally>; 4],
+}
+
+impl Neighbours {
+    /// What each pod of another class adds, and under which topology key.
+    fn relations(&self, other: &PodClass, cluster: &Cluster) -> Vec<(Relation, Text, i64)> {
+        let own = &*self.class;
+        let mut found = Vec::new();
+        let mut relate = |relation, term: &PodTerm, target, weight| {
+            if weight != 0 && selects(term, target, cluster) {
+                found.push((relation, term.topology_key.clone(), weight));
+            }
+        };
+        if own.affinity.iter().all(|term| selects(term, other, cluster)) {
+            own.affinity.iter().for_each(|term| relate(Relation::Wanted, term, other, 1));
+        }
+        own.anti_affinity.iter().for_each(|term| relate(Relation::Avoided, term, other, 1));
+        other.anti_affinity.iter().for_each(|term| relate(Relation::Avoiding, term, own, 1));
+        own.preferences.iter().for_each(|(weight, term)| relate(Relation::Weighted, term, other, *weight));
+        if !(self.plugin.ignores_placed_preferences && own.preferences.is_empty()) {
+            other.preferences.iter().for_each(|(weight, term)| relate(Relation::Weighted, term, own, *weight));
+            other.affinity.iter().for_each(|term| relate(Relation::Weighted, term, own, self.plugin.hard_weight));
+        }
+        found
+    }
+
+    fn tally(&mut self, relation: Relation, key: &Text, cluster: &Cluster) -> &mut Tally {
+        let tallies = &mut self.tallies[relation as usize];
+        let position = tallies.iter().position(|tally| tally.key == *key).unwrap_or_else(|| {
+            let domains = cluster.domains(key);
+            tallies.push(Tally { key: key.clone(), sums: vec![0; domains.count], domains, total: 0 });
+            tallies.len() - 1
+        });
+        &mut tallies[position]
+    }
+}
+
+impl Check for Neighbours {
+    fn scope(&self) -> Scope {
+        Scope::Topology
+    }
+
+    fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
+        let [wanted, avoided, avoiding, _] = &self.tallies;
+        let is_first = self.wants_itself && wanted.iter().all(|tally| tally.total == 0);
+        let is_clear = |tally: &Tally| tally.around(info.index).is_none_or(|pods| pods == 0);
+        NOT_NEAR
+            .unless(wanted.iter().all(|tally| tally.around(info.index).is_some_and(|pods| pods > 0 || is_first)))?;
+        NOT_APART.unless(avoided.iter().all(is_clear))?;
+        UNWANTED.unless(avoiding.iter().all(is_clear))
+    }
+
+    fn rank(&self, nodes: &[NodeIndex], _: &Cluster) -> Vec<i64> {
+        let weighted = &self.tallies[Relation::Weighted as usize];
+        if weighted.is_empty() {
+            return Vec::new();
+        }
+        let sums = nodes.iter().map(|node| weighted.iter().filter_map(|tally| tally.around(*node)).sum::<i64>());
+        let least = sums.clone().min().unwrap_or(0);
+        score::normalized(sums.map(|sum| sum - least))
+    }
+
+    fn count(&mut self, pod: &Pod, node: NodeIndex, delta: i64, cluster: &Cluster) {
+        for (relation, key, weight) in self.relations(&pod.class, cluster) {
+            self.tally(relation, &key, cluster).add(node, weight * delta);
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! NodeDeclaredFeatures: a pod that needs a feature of the kubelet goes to a node that declares it (KEP-5328).
+
+use std::sync::Arc;
+
+use api_json::Text;
+
+use crate::cache::{Cluster, NodeInfo};
+use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection};
+use crate::model::{Pod, PodClass};
+
+pub const PLUGIN: Registration = Registration {
+    name: "NodeDeclaredFeatures",
+    points: &["preFilter", "filter"],
+    weight: 0,
+    build: |_| Ok(Box::new(NodeDeclaredFeatures)),
+};
+
+struct NodeDeclaredFeatures;
+
+impl Plugin for NodeDeclaredFeatures {
+    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+        let features = [
+            (
+                "RestartAllContainersOnContainerExits",
+                pod.class.containers.iter().any(|container| container.restarts_all),
+            ),
+            ("UserNamespacesHostNetworkSupport", pod.class.is_user_namespace_on_host_network),
+        ];
+        let needed: Vec<Text> =
+            features.into_iter().filter(|(_, is_needed)| *is_needed).map(|(name, _)| name.into()).collect();
+        Ok(if needed.is_empty() { None } else { Some(Box::new(Needed(needed))) })
+    }
+
+    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+        matches!(event, ClusterEvent::NodeChanged(node) if !node.declared_features.is_empty())
+    }
+}
+
+struct Needed(Vec<Text>);
+
+impl Check for Needed {
+    fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
+        let has_all = self.0.iter().all(|feature| info.node.declared_features.contains(feature));
+        Rejection::unresolvable("node(s) didn't match Pod's required features").unless(has_all)
+    }
+}

@@ -1,0 +1,146 @@
+//! NodeResourcesFit: a node must have what a pod requests. The score spreads pods, packs them, or follows a shape.
+
+use std::sync::Arc;
+
+use api_json::Value;
+use serde::Deserialize;
+
+use crate::cache::{Cluster, NodeInfo, Resource};
+use crate::devices::extended;
+use crate::framework::score::{ResourceWeight, Shape};
+use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, arguments};
+use crate::model::{Pod, PodClass};
+
+pub const PLUGIN: Registration =
+    Registration { name: "NodeResourcesFit", points: &["preFilter", "filter", "preScore", "score"], weight: 1, build };
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Args {
+    ignored_resources: Vec<String>,
+    ignored_resource_groups: Vec<String>,
+    scoring_strategy: Strategy,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Strategy {
+    r#type: StrategyType,
+    resources: Vec<ResourceWeight>,
+    requested_to_capacity_ratio: Ratio,
+}
+
+#[derive(Default, Deserialize)]
+enum StrategyType {
+    #[default]
+    LeastAllocated,
+    MostAllocated,
+    RequestedToCapacityRatio,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Ratio {
+    shape: Option<Shape>,
+}
+
+fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
+    let Args { ignored_resources: ignored, ignored_resource_groups: ignored_groups, scoring_strategy } =
+        arguments(args)?;
+    let shape = match scoring_strategy.r#type {
+        StrategyType::LeastAllocated => Some(Shape::least_allocated()),
+        StrategyType::MostAllocated => Some(Shape::most_allocated()),
+        StrategyType::RequestedToCapacityRatio => scoring_strategy.requested_to_capacity_ratio.shape,
+    };
+    let shape = shape.ok_or("scoringStrategy.requestedToCapacityRatio.shape: Required value")?;
+    let scored = ResourceWeight::completed(scoring_strategy.resources)?;
+    Ok(Box::new(NodeResourcesFit { ignored, ignored_groups, scored, shape }))
+}
+
+struct NodeResourcesFit {
+    ignored: Vec<String>,
+    ignored_groups: Vec<String>,
+    scored: Vec<ResourceWeight>,
+    shape: Shape,
+}
+
+impl NodeResourcesFit {
+    fn ignores(&self, name: &str) -> bool {
+        let Some((group, _)) = name.split_once('/') else { return false };
+        self.ignored.iter().any(|ignored| ignored == name) || self.ignored_groups.iter().any(|ignored| ignored == group)
+    }
+}
+
+impl Plugin for NodeResourcesFit {
+    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+        let class = pod.class.clone();
+        let needs = class.request.iter().filter(|(name, _)| !self.ignores(name)).map(|(name, amount)| {
+            let has_device_class = extended::device_class(name, &cluster.objects).is_some();
+            Need { name: name.to_owned(), amount, has_device_class }
+        });
+        // An extended resource says nothing about a node to a pod that does not use it.
+        let scored = self.scored.iter().filter(|one| !one.name.contains('/') || class.request.get(&one.name) > 0);
+        let (needs, scored) = (needs.collect(), scored.cloned().collect());
+        Ok(Some(Box::new(Needs { class, needs, scored, shape: self.shape.clone() })))
+    }
+
+    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+        use ClusterEvent::{NodeChanged, Object, PodLeft};
+        matches!(event, NodeChanged(_) | PodLeft(_) | Object(Resource::DeviceClass, _))
+    }
+}
+
+struct Need {
+    name: String,
+    amount: i64,
+    /// Whether DynamicResources provides it on nodes that do not advertise it.
+    has_device_class: bool,
+}
+
+struct Needs {
+    class: Arc<PodClass>,
+    needs: Vec<Need>,
+    scored: Vec<ResourceWeight>,
+    shape: Shape,
+}
+
+impl Needs {
+    fn unmet(&self, info: &NodeInfo) -> impl Iterator<Item = &Need> {
+        self.needs.iter().filter(|need| {
+            let allocatable = info.node.allocatable.get(&need.name);
+            let is_delegated = need.has_device_class && allocatable == 0;
+            !is_delegated && need.amount > allocatable.saturating_sub(info.requested.get(&need.name))
+        })
+    }
+}
+
+impl Check for Needs {
+    fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
+        if self.unmet(info).next().is_none() {
+            return Ok(());
+        }
+        let is_resolvable = self.unmet(info).all(|need| need.amount <= info.node.allocatable.get(&need.name));
+        Err(Rejection { reason: "Insufficient", is_resolvable })
+    }
+
+    fn explain(&self, rejection: Rejection, info: &NodeInfo, _: &Cluster) -> Vec<String> {
+        let reason = |need: &Need| match &*need.name {
+            "pods" => "Too many pods".to_owned(),
+            name => format!("{} {name}", rejection.reason),
+        };
+        self.unmet(info).map(reason).collect()
+    }
+
+    fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
+        let (mut sum, mut weights) = (0, 0);
+        for ResourceWeight { name, weight } in &self.scored {
+            let allocatable = info.node.allocatable.get(name);
+            if allocatable > 0 {
+                let used = info.nominally_requested.get(name).saturating_add(self.class.nominal_request.get(name));
+                sum += weight * self.shape.score(used, allocatable);
+                weights += weight;
+            }
+        }
+        sum / weights.max(1)
+    }
+}

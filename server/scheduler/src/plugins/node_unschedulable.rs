@@ -1,0 +1,34 @@
+//! NodeUnschedulable: a cordoned node takes only pods that tolerate it.
+
+use std::sync::Arc;
+
+use crate::cache::{Cluster, NodeInfo};
+use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection};
+use crate::model::{Pod, PodClass, Taint};
+
+pub const PLUGIN: Registration = Registration {
+    name: "NodeUnschedulable",
+    points: &["preFilter", "filter"],
+    weight: 0,
+    build: |_| Ok(Box::new(NodeUnschedulable)),
+};
+
+struct NodeUnschedulable;
+
+impl Plugin for NodeUnschedulable {
+    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+        let cordon =
+            Taint { key: "node.kubernetes.io/unschedulable".into(), value: "".into(), effect: "NoSchedule".into() };
+        Ok(if pod.class.tolerates(&cordon) { None } else { Some(Box::new(Self)) })
+    }
+
+    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+        matches!(event, ClusterEvent::NodeChanged(node) if !node.is_cordoned)
+    }
+}
+
+impl Check for NodeUnschedulable {
+    fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
+        Rejection::unresolvable("node(s) were unschedulable").unless(!info.node.is_cordoned)
+    }
+}

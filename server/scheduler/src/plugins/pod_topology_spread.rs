@@ -1,0 +1,242 @@
+//! PodTopologySpread: keeps the numbers of matching pods even among topology domains (KEP-895).
+//!
+//! A pod without constraints gets the profile's, for the pods of its controller and its Services.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_json::{Text, Value, json};
+use api_kinds::path::{entries, has, integer, text};
+use api_kinds::selector::Selector;
+use serde::Deserialize;
+
+use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Objects, Resource};
+use crate::framework::{
+    Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope, arguments, score, within,
+};
+use crate::model::{Pod, PodClass, SpreadConstraint};
+
+pub const PLUGIN: Registration =
+    Registration { name: "PodTopologySpread", points: &["preFilter", "filter", "preScore", "score"], weight: 2, build };
+
+const SKEWED: Rejection = Rejection::resolvable("node(s) didn't match pod topology spread constraints");
+const UNLABELLED: Rejection =
+    Rejection::unresolvable("node(s) didn't match pod topology spread constraints (missing required label)");
+
+/// kube-scheduler's default constraints: topology key and `maxSkew`.
+const SYSTEM_DEFAULTS: [(&str, i64); 2] = [("kubernetes.io/hostname", 3), ("topology.kubernetes.io/zone", 5)];
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Args {
+    default_constraints: Vec<Value>,
+    defaulting_type: Defaulting,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+enum Defaulting {
+    #[default]
+    System,
+    List,
+}
+
+fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
+    let Args { default_constraints: mut listed, defaulting_type } = arguments(args)?;
+    let is_system = defaulting_type == Defaulting::System;
+    for constraint in &listed {
+        within("defaultConstraints.maxSkew", integer(constraint, "maxSkew"), 1..=i32::MAX.into())?;
+        let has_action = matches!(text(constraint, "whenUnsatisfiable"), "DoNotSchedule" | "ScheduleAnyway");
+        if is_system {
+            return Err("defaultingType: Invalid value: \"System\": when .defaultConstraints are not empty".to_owned());
+        } else if !has_action || text(constraint, "topologyKey").is_empty() || has(constraint, "labelSelector") {
+            return Err("defaultConstraints: each needs topologyKey and whenUnsatisfiable, and no selector".to_owned());
+        }
+    }
+    if is_system {
+        let soft = |(key, skew)| json!({"topologyKey": key, "maxSkew": skew, "whenUnsatisfiable": "ScheduleAnyway"});
+        listed.extend(SYSTEM_DEFAULTS.map(soft));
+    }
+    let defaults = listed.iter().map(|json| SpreadConstraint::of(json, &Value::Null)).collect();
+    Ok(Box::new(PodTopologySpread { defaults, is_system }))
+}
+
+struct PodTopologySpread {
+    defaults: Vec<SpreadConstraint>,
+    is_system: bool,
+}
+
+impl PodTopologySpread {
+    fn constraints(&self, class: &PodClass, objects: &Objects) -> Vec<SpreadConstraint> {
+        if !class.spread.is_empty() {
+            return class.spread.clone();
+        }
+        let selector = default_selector(class, objects);
+        let defaults = self.defaults.iter().filter(|_| !selector.is_empty());
+        defaults.map(|default| SpreadConstraint { selector: selector.clone(), ..default.clone() }).collect()
+    }
+}
+
+/// Selects the pods that have the same controller and are behind the same Services.
+fn default_selector(class: &PodClass, objects: &Objects) -> Selector {
+    let of_owner = class.owner.as_ref().and_then(|(kind, name)| {
+        let selector = |resource| Some(&objects.get(resource, &class.key_of(name))?["spec"]["selector"]);
+        match &**kind {
+            "ReplicaSet" => selector(Resource::ReplicaSet).map(Selector::from_object),
+            "StatefulSet" => selector(Resource::StatefulSet).map(Selector::from_object),
+            "ReplicationController" => selector(Resource::ReplicationController).map(Selector::from_map),
+            _ => None,
+        }
+    });
+    let services = objects.in_namespace(Resource::Service, &class.namespace).map(|service| &service["spec"]);
+    let services = services.filter(|spec| entries(spec, "selector").all(|(key, value)| class.labels[key] == *value));
+    Selector(services.map(|spec| Selector::from_map(&spec["selector"])).chain(of_owner).flat_map(|one| one.0).collect())
+}
+
+impl Plugin for PodTopologySpread {
+    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+        let class = &pod.class;
+        let constraints = self.constraints(class, &cluster.objects);
+        if constraints.is_empty() {
+            return Ok(None);
+        }
+        // The system's defaults also serve clusters without zones.
+        let needs_all_keys = !(class.spread.is_empty() && self.is_system);
+        let tallies = |is_hard: bool| {
+            let chosen = || constraints.iter().filter(move |constraint| constraint.is_hard == is_hard);
+            let keys: Vec<_> =
+                chosen().filter(|_| needs_all_keys).map(|one| cluster.domains(&one.topology_key)).collect();
+            chosen().map(|constraint| Tally::new(constraint, &keys, class, cluster)).collect()
+        };
+        let namespace = class.namespace.clone();
+        Ok(Some(Box::new(Spread { namespace, hard: tallies(true), soft: tallies(false), needs_all_keys })))
+    }
+
+    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        match event {
+            ClusterEvent::PodPlaced(other) | ClusterEvent::PodLeft(other) => {
+                let selects = |constraint: &SpreadConstraint| constraint.selector.matches_json(&other.labels);
+                other.namespace == class.namespace && (class.spread.is_empty() || class.spread.iter().any(selects))
+            }
+            ClusterEvent::Object(..) => false,
+            ClusterEvent::NodeAdded | ClusterEvent::NodeChanged(_) | ClusterEvent::NodeRemoved => true,
+        }
+    }
+}
+
+/// The pods that one constraint selects, by domain.
+struct Tally {
+    constraint: SpreadConstraint,
+    domains: Arc<Domains>,
+    /// Whether the pods of a node count.
+    is_eligible: Vec<bool>,
+    pods: Vec<i64>,
+    /// How many eligible domains have each number of pods: the first key is the minimum.
+    histogram: BTreeMap<i64, i64>,
+    has_enough_domains: bool,
+    /// The minimum that the skew is measured from.
+    floor: i64,
+    selects_itself: bool,
+}
+
+impl Tally {
+    fn new(constraint: &SpreadConstraint, needed_keys: &[Arc<Domains>], class: &PodClass, cluster: &Cluster) -> Self {
+        let domains = cluster.domains(&constraint.topology_key);
+        let is_eligible = |index| {
+            let node = &cluster.node(index).node;
+            needed_keys.iter().all(|key| key.of(index).is_some())
+                && (!constraint.honors_affinity || class.admits(node))
+                && (!constraint.honors_taints || class.tolerates_node(node))
+        };
+        let is_eligible: Vec<bool> = (0..cluster.slots()).map(is_eligible).collect();
+        let eligible_domains = count_domains(&domains, (0..cluster.slots()).filter(|node| is_eligible[*node]));
+        let mut tally = Self {
+            constraint: constraint.clone(),
+            pods: vec![0; domains.count],
+            domains,
+            is_eligible,
+            histogram: BTreeMap::from([(0, eligible_domains)]),
+            has_enough_domains: eligible_domains >= constraint.min_domains,
+            floor: 0,
+            selects_itself: constraint.selector.matches_json(&class.labels),
+        };
+        for placed in cluster.placements.matching(&constraint.selector) {
+            if placed.class.namespace == class.namespace {
+                placed.nodes.iter().for_each(|(node, count)| tally.add(*node, count.staying));
+            }
+        }
+        tally
+    }
+
+    fn add(&mut self, node: NodeIndex, delta: i64) {
+        // As in kube-scheduler, an empty selector counts no pods.
+        let counts = self.is_eligible[node] && !self.constraint.selector.is_empty();
+        let Some(domain) = self.domains.of(node).filter(|_| counts) else { return };
+        let before = self.pods[domain];
+        self.pods[domain] += delta;
+        *self.histogram.entry(before + delta).or_default() += 1;
+        if *self.histogram.entry(before).and_modify(|domains| *domains -= 1).or_default() == 0 {
+            self.histogram.remove(&before);
+        }
+        self.floor = self.histogram.keys().next().copied().filter(|_| self.has_enough_domains).unwrap_or(0);
+    }
+}
+
+fn count_domains(domains: &Domains, nodes: impl Iterator<Item = NodeIndex>) -> i64 {
+    let mut seen = vec![false; domains.count];
+    nodes.filter_map(|node| domains.of(node)).filter(|domain| !std::mem::replace(&mut seen[*domain], true)).count()
+        as i64
+}
+
+struct Spread {
+    namespace: Text,
+    hard: Vec<Tally>,
+    soft: Vec<Tally>,
+    /// Whether a node that lacks a topology key gets the worst score.
+    needs_all_keys: bool,
+}
+
+impl Check for Spread {
+    fn scope(&self) -> Scope {
+        if self.hard.is_empty() { Scope::Node } else { Scope::Topology }
+    }
+
+    fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
+        self.hard.iter().try_for_each(|tally| {
+            let pods = tally.pods[tally.domains.of(info.index).ok_or(UNLABELLED)?];
+            SKEWED.unless(pods + i64::from(tally.selects_itself) - tally.floor <= tally.constraint.max_skew)
+        })
+    }
+
+    fn rank(&self, nodes: &[NodeIndex], _: &Cluster) -> Vec<i64> {
+        if self.soft.is_empty() {
+            return Vec::new();
+        }
+        let mut crowding = vec![Some(0.0); nodes.len()];
+        for tally in &self.soft {
+            // Among many domains each has few pods, so a pod weighs more.
+            let weight = ((count_domains(&tally.domains, nodes.iter().copied()) + 2) as f64).ln();
+            let slack = (tally.constraint.max_skew - 1) as f64;
+            for (sum, node) in crowding.iter_mut().zip(nodes) {
+                *sum = match tally.domains.of(*node) {
+                    Some(domain) => sum.map(|sum| sum + tally.pods[domain] as f64 * weight + slack),
+                    None => sum.filter(|_| !self.needs_all_keys),
+                };
+            }
+        }
+        let bounds = |(least, most): (f64, f64), sum: &f64| (least.min(*sum), most.max(*sum));
+        let (least, most) = crowding.iter().flatten().fold((f64::MAX, 1.0), bounds);
+        let scale = score::MAX as f64 / most;
+        crowding.iter().map(|sum| sum.map_or(0, |sum| score::MAX - ((sum - least) * scale) as i64)).collect()
+    }
+
+    fn count(&mut self, pod: &Pod, node: NodeIndex, delta: i64, _: &Cluster) {
+        if pod.is_deleting || pod.class.namespace != self.namespace {
+            return;
+        }
+        for tally in self.hard.iter_mut().chain(&mut self.soft) {
+            if tally.constraint.selector.matches_json(&pod.class.labels) {
+                tally.add(node, delta);
+            }
+        }
+    }
+}

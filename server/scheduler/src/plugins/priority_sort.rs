@@ -1,0 +1,21 @@
+//! PrioritySort: the order of the queue.
+
+use std::cmp::Reverse;
+
+use crate::framework::{Plugin, Registration};
+use crate::model::Pod;
+
+pub const PLUGIN: Registration =
+    Registration { name: "PrioritySort", points: &["queueSort"], weight: 0, build: |_| Ok(Box::new(PrioritySort)) };
+
+struct PrioritySort;
+
+impl Plugin for PrioritySort {}
+
+/// The lower goes first.
+pub type Rank = (Reverse<i64>, raft_state::Revision);
+
+/// By priority, then by age.
+pub fn rank(pod: &Pod) -> Rank {
+    (Reverse(pod.class.priority), pod.created)
+}

@@ -1,0 +1,68 @@
+//! TopologyPlacementGenerator: all pods of a PodGroup with a topology constraint go to one domain (KEP-5732).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_json::Text;
+
+use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo};
+use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
+use crate::model::{Pod, PodClass};
+
+pub const PLUGIN: Registration = Registration {
+    name: "TopologyPlacementGenerator",
+    points: &["placementGenerate", "filter"],
+    weight: 0,
+    build: |_| Ok(Box::new(TopologyPlacementGenerator)),
+};
+
+struct TopologyPlacementGenerator;
+
+fn topology_key(pod: &Pod, cluster: &Cluster) -> Option<Text> {
+    let constraints = &super::gang_scheduling::group_of(pod, cluster)?["spec"]["schedulingConstraints"];
+    constraints["topology"][0]["key"].as_str().map(Text::from)
+}
+
+/// The nodes of each domain that the pod's gang could take; `None` without a constraint.
+pub fn placements(pod: &Pod, cluster: &Cluster) -> Option<Vec<Vec<NodeIndex>>> {
+    let key = topology_key(pod, cluster)?;
+    let mut domains = BTreeMap::<&str, Vec<_>>::new();
+    for node in cluster.order() {
+        if let Some(domain) = cluster.node(*node).node.label(&key) {
+            domains.entry(domain).or_default().push(*node);
+        }
+    }
+    Some(domains.into_values().collect())
+}
+
+impl Plugin for TopologyPlacementGenerator {
+    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+        let Some(key) = topology_key(pod, cluster) else { return Ok(None) };
+        let domains = cluster.domains(&key);
+        let chosen = super::gang_scheduling::placed_members(pod, cluster)
+            .find_map(|member| domains.of(cluster.pod(&member.key)?.1.index));
+        Ok(Some(Box::new(SameDomain { domains, chosen })))
+    }
+
+    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        matches!(event, ClusterEvent::NodeChanged(_))
+            || matches!(event, ClusterEvent::PodLeft(other) if other.group == class.group)
+    }
+}
+
+struct SameDomain {
+    domains: Arc<Domains>,
+    /// The domain of the members that have nodes.
+    chosen: Option<usize>,
+}
+
+impl Check for SameDomain {
+    fn scope(&self) -> Scope {
+        Scope::Pod
+    }
+
+    fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
+        let is_within = self.domains.of(info.index).is_some_and(|own| self.chosen.is_none_or(|chosen| chosen == own));
+        Rejection::unresolvable("node(s) didn't match the pod group's topology constraint").unless(is_within)
+    }
+}

@@ -1,0 +1,227 @@
+//! VolumeBinding: a node must reach the pod's bound volumes. For claims that wait for their first consumer it must have a
+//! matching volume, or a provisioner with room.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::Value;
+use api_kinds::path::{has, is_true, items, text};
+use api_kinds::quantity::Quantity;
+use api_kinds::selector::Selector;
+use serde::Deserialize;
+
+use super::{claims_of, is_about_own_claim, pre_bind};
+use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, key_of, storage_class_of};
+use crate::framework::score::Shape;
+use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Reservation, Scope, arguments};
+use crate::model::{Node, NodeSelector, Pod, PodClass, strings};
+
+pub const PLUGIN: Registration = Registration {
+    name: "VolumeBinding",
+    points: &["preFilter", "filter", "preScore", "score", "reserve", "preBind"],
+    weight: 1,
+    build,
+};
+
+const UNREACHABLE: Rejection = Rejection::unresolvable("node(s) didn't match PersistentVolume's node affinity");
+const NO_VOLUME: Rejection = Rejection::unresolvable("node(s) didn't find available persistent volumes to bind");
+const NO_SPACE: Rejection = Rejection::unresolvable("node(s) did not have enough free storage");
+const GONE: Rejection =
+    Rejection::unresolvable("node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)");
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct Args {
+    bind_timeout_seconds: Option<u32>,
+    shape: Option<Shape>,
+}
+
+fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
+    let args: Args = arguments(args)?;
+    let timeout = Duration::from_secs(args.bind_timeout_seconds.unwrap_or(600).into());
+    Ok(Box::new(VolumeBinding { timeout, shape: args.shape.unwrap_or_else(Shape::least_allocated) }))
+}
+
+#[derive(Clone)]
+struct VolumeBinding {
+    timeout: Duration,
+    shape: Shape,
+}
+
+impl Plugin for VolumeBinding {
+    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+        let objects = &cluster.objects;
+        let (mut bound, mut delayed) = (Vec::new(), Vec::new());
+        for claim in claims_of(pod, objects)?.into_values() {
+            let (name, volume) = (text(&claim["metadata"], "name"), text(&claim["spec"], "volumeName"));
+            let class = objects.get(Resource::StorageClass, storage_class_of(claim)).unwrap_or_default();
+            if claim["status"]["phase"] == "Lost" {
+                return Err(format!(
+                    "persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"
+                ));
+            } else if pre_bind::is_bound(claim) {
+                bound.push(objects.volume_of(claim).map(pre_bind::reach));
+            } else if volume.is_empty() && class["volumeBindingMode"] == "WaitForFirstConsumer" {
+                delayed.push(DelayedClaim::new(claim, class, objects));
+            } else {
+                return Err("pod has unbound immediate PersistentVolumeClaims".to_owned());
+            }
+        }
+        if bound.is_empty() && delayed.is_empty() {
+            return Ok(None);
+        }
+        delayed.sort_by_key(|claim| claim.bytes);
+        Ok(Some(Box::new(Claims { plugin: self.clone(), bound, delayed })))
+    }
+
+    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        use Resource::{CsiDriver, StorageCapacity, StorageClass, Volume};
+        match event {
+            ClusterEvent::NodeChanged(_) => true,
+            ClusterEvent::Object(Volume | StorageClass | StorageCapacity | CsiDriver, _) => true,
+            _ => is_about_own_claim(class, event),
+        }
+    }
+}
+
+fn bytes(quantity: &Value) -> i64 {
+    Quantity::of_json(quantity).unwrap_or_default().value()
+}
+
+/// A volume that suits a claim.
+struct Candidate {
+    volume: Value,
+    reach: NodeSelector,
+    bytes: i64,
+}
+
+/// A claim that waits for its first consumer.
+struct DelayedClaim {
+    claim: Value,
+    class: Value,
+    bytes: i64,
+    /// The smallest first.
+    candidates: Vec<Candidate>,
+    /// Whether a volume is reserved for it: then no other will do.
+    is_prebound: bool,
+    /// Where the driver has room for it, and how much; `None` when the driver does not report capacity.
+    capacities: Option<Vec<(Selector, i64)>>,
+}
+
+impl DelayedClaim {
+    fn new(claim: &Value, class: &Value, objects: &Objects) -> Self {
+        let size = bytes(&claim["spec"]["resources"]["requests"]["storage"]);
+        let suitable = |index, accepts: fn(&Value, &Value) -> bool| -> Vec<Candidate> {
+            let volumes =
+                objects.by(Resource::Volume, index).filter(|one| is_compatible(one, claim) && accepts(one, claim));
+            let candidates = volumes.map(|volume| Candidate {
+                volume: volume.clone(),
+                reach: pre_bind::reach(volume),
+                bytes: bytes(&volume["spec"]["capacity"]["storage"]),
+            });
+            candidates.filter(|candidate| candidate.bytes >= size).collect()
+        };
+        let mut candidates = suitable(Index::Claim(key_of(&claim["metadata"])), pre_bind::is_reserved_for);
+        let is_prebound = !candidates.is_empty();
+        if !is_prebound && pre_bind::selected_node(claim).is_none() {
+            candidates = suitable(Index::Unclaimed(storage_class_of(claim).into()), is_available);
+        }
+        candidates.sort_by_key(|candidate| candidate.bytes);
+        let capacities = capacities(class, size, objects);
+        Self { claim: claim.clone(), class: class.clone(), bytes: size, candidates, is_prebound, capacities }
+    }
+
+    /// Whether a volume can be provisioned for a node, and how much room the driver reports there.
+    fn provision(&self, node: &Node) -> Result<Option<i64>, Rejection> {
+        let holds = |expression: &Value| {
+            strings(expression, "values").any(|value| node.label(text(expression, "key")) == Some(value))
+        };
+        let topologies = items(&self.class, "allowedTopologies");
+        let is_allowed = topologies.is_empty()
+            || topologies.iter().any(|term| items(term, "matchLabelExpressions").iter().all(holds));
+        NO_VOLUME
+            .unless(is_allowed && !self.is_prebound && self.class["provisioner"] != "kubernetes.io/no-provisioner")?;
+        NO_VOLUME.unless(pre_bind::selected_node(&self.claim).is_none_or(|selected| selected == node.name))?;
+        let Some(capacities) = &self.capacities else { return Ok(None) };
+        let reachable = capacities.iter().filter(|(topology, _)| topology.matches_json(&node.labels));
+        reachable.map(|(_, room)| Some(*room)).max().ok_or(NO_SPACE)
+    }
+}
+
+fn is_compatible(volume: &Value, claim: &Value) -> bool {
+    let (offered, wanted) = (&volume["spec"], &claim["spec"]);
+    !has(&volume["metadata"], "deletionTimestamp")
+        && (offered["volumeMode"] == "Block") == (wanted["volumeMode"] == "Block")
+        && text(offered, "volumeAttributesClassName") == text(wanted, "volumeAttributesClassName")
+}
+
+fn is_available(volume: &Value, claim: &Value) -> bool {
+    let selector = &claim["spec"]["selector"];
+    volume["status"]["phase"] == "Available"
+        && (selector.is_null() || Selector::from_object(selector).matches_json(&volume["metadata"]["labels"]))
+        && items(&claim["spec"], "accessModes").iter().all(|mode| items(&volume["spec"], "accessModes").contains(mode))
+}
+
+fn capacities(class: &Value, size: i64, objects: &Objects) -> Option<Vec<(Selector, i64)>> {
+    let driver = objects.get(Resource::CsiDriver, text(class, "provisioner"))?;
+    let sufficient = objects.all(Resource::StorageCapacity).filter(|report| {
+        let largest = report.get("maximumVolumeSize").unwrap_or(&report["capacity"]);
+        report["storageClassName"] == class["metadata"]["name"] && bytes(largest) >= size
+    });
+    let rooms = sufficient.map(|report| (Selector::from_object(&report["nodeTopology"]), bytes(&report["capacity"])));
+    is_true(&driver["spec"], "storageCapacity").then(|| rooms.collect())
+}
+
+/// How a claim is served on a node.
+struct Supply<'a> {
+    claim: &'a DelayedClaim,
+    /// `None` when one is to be provisioned.
+    volume: Option<&'a Value>,
+    capacity: Option<i64>,
+}
+
+struct Claims {
+    plugin: VolumeBinding,
+    /// Where each bound volume can be reached; `None` when it does not exist.
+    bound: Vec<Option<NodeSelector>>,
+    delayed: Vec<DelayedClaim>,
+}
+
+impl Claims {
+    fn supplies(&self, node: &Node) -> Result<Vec<Supply<'_>>, Rejection> {
+        let mut supplies: Vec<Supply<'_>> = Vec::new();
+        for claim in &self.delayed {
+            let is_free = |volume| supplies.iter().all(|supply| supply.volume != Some(volume));
+            let supply = match claim.candidates.iter().find(|one| one.reach.matches(node) && is_free(&one.volume)) {
+                Some(found) => Supply { claim, volume: Some(&found.volume), capacity: Some(found.bytes) },
+                None => Supply { claim, volume: None, capacity: claim.provision(node)? },
+            };
+            supplies.push(supply);
+        }
+        Ok(supplies)
+    }
+}
+
+impl Check for Claims {
+    fn scope(&self) -> Scope {
+        Scope::Pod
+    }
+
+    fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
+        for reach in &self.bound {
+            UNREACHABLE.unless(reach.as_ref().ok_or(GONE)?.matches(&info.node))?;
+        }
+        self.supplies(&info.node).map(drop)
+    }
+
+    fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
+        let supplies = self.supplies(&info.node).unwrap_or_default();
+        let scores = supplies.iter().filter_map(|one| Some(self.plugin.shape.score(one.claim.bytes, one.capacity?)));
+        scores.sum::<i64>() / supplies.len().max(1) as i64
+    }
+
+    fn reserve(&self, info: &NodeInfo, _: &Cluster) -> Vec<Reservation> {
+        let supplies = self.supplies(&info.node).unwrap_or_default().into_iter();
+        supplies.map(|one| pre_bind::reserve(&one.claim.claim, one.volume, &info.node, self.plugin.timeout)).collect()
+    }
+}

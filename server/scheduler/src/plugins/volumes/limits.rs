@@ -1,0 +1,106 @@
+//! NodeVolumeLimits: a node attaches no more volumes of a CSI driver than its CSINode allows.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api_json::{Text, Value};
+use api_kinds::path::{is_true, items, text};
+
+use super::is_about_own_claim;
+use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, storage_class_of};
+use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
+use crate::model::{Pod, PodClass};
+
+pub const PLUGIN: Registration = Registration {
+    name: "NodeVolumeLimits",
+    points: &["preFilter", "filter"],
+    weight: 0,
+    build: |_| Ok(Box::new(NodeVolumeLimits)),
+};
+
+struct NodeVolumeLimits;
+
+const NO_DRIVER: Rejection = Rejection::unresolvable("CSI driver is not installed on the node");
+
+impl Plugin for NodeVolumeLimits {
+    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+        let volumes: BTreeSet<_> = csi_volumes(pod, &cluster.objects).collect();
+        Ok(if volumes.is_empty() { None } else { Some(Box::new(Attachments(volumes))) })
+    }
+
+    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        match event {
+            ClusterEvent::PodLeft(other) => !other.volumes.is_empty(),
+            ClusterEvent::Object(Resource::CsiNode | Resource::CsiDriver | Resource::VolumeAttachment, _) => true,
+            _ => is_about_own_claim(class, event),
+        }
+    }
+}
+
+/// Driver and handle. A volume that is yet to be provisioned goes by the key of its claim.
+type CsiVolume = (Text, Text);
+
+fn identify(volume: &Value) -> Option<CsiVolume> {
+    let csi = volume["spec"].get("csi")?;
+    Some((text(csi, "driver").into(), text(csi, "volumeHandle").into()))
+}
+
+fn csi_volumes(pod: &Pod, objects: &Objects) -> impl Iterator<Item = CsiVolume> {
+    pod.volume_claims().filter_map(|mounted| {
+        let claim = objects.get(Resource::VolumeClaim, &mounted.key)?;
+        if let Some(volume) = objects.volume_of(claim) {
+            return identify(volume);
+        }
+        let class = objects.get(Resource::StorageClass, storage_class_of(claim))?;
+        Some((text(class, "provisioner").into(), mounted.key.into()))
+    })
+}
+
+/// The volumes of a node's pods, and those that are still attached without a pod.
+fn attached(info: &NodeInfo, objects: &Objects) -> BTreeSet<CsiVolume> {
+    let attachments = objects.by(Resource::VolumeAttachment, Index::Node(info.node.name.clone()));
+    let names = attachments.map(|attachment| text(&attachment["spec"]["source"], "persistentVolumeName"));
+    let lingering = names.filter_map(|name| identify(objects.get(Resource::Volume, name)?));
+    info.pods.iter().flat_map(|pod| csi_volumes(pod, objects)).chain(lingering).collect()
+}
+
+fn installed<'a>(driver: &str, info: &NodeInfo, objects: &'a Objects) -> Option<&'a Value> {
+    items(&objects.get(Resource::CsiNode, &info.node.name)?["spec"], "drivers").iter().find(|own| own["name"] == driver)
+}
+
+struct Attachments(BTreeSet<CsiVolume>);
+
+impl Attachments {
+    fn missing_driver(&self, info: &NodeInfo, objects: &Objects) -> Option<&Text> {
+        self.0.iter().map(|(driver, _)| driver).find(|driver| {
+            let spec = &objects.get(Resource::CsiDriver, driver).unwrap_or_default()["spec"];
+            is_true(spec, "preventPodSchedulingIfMissing") && installed(driver, info, objects).is_none()
+        })
+    }
+}
+
+impl Check for Attachments {
+    fn scope(&self) -> Scope {
+        Scope::Pod
+    }
+
+    fn filter(&self, info: &NodeInfo, cluster: &Cluster) -> Result<(), Rejection> {
+        let objects = &cluster.objects;
+        NO_DRIVER.unless(self.missing_driver(info, objects).is_none())?;
+        let limit = |driver: &str| installed(driver, info, objects)?["allocatable"]["count"].as_u64();
+        if self.0.iter().all(|(driver, _)| limit(driver).is_none()) {
+            return Ok(());
+        }
+        let attached = attached(info, objects);
+        let has_room = self.0.difference(&attached).all(|(driver, _)| {
+            let count = attached.union(&self.0).filter(|(other, _)| other == driver).count();
+            limit(driver).is_none_or(|limit| count as u64 <= limit)
+        });
+        Rejection::resolvable("node(s) exceed max volume count").unless(has_room)
+    }
+
+    fn explain(&self, rejection: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
+        let driver = self.missing_driver(info, &cluster.objects).map(|driver| format!("{driver} "));
+        vec![driver.unwrap_or_default() + rejection.reason]
+    }
+}

@@ -1,0 +1,45 @@
+//! The plugins for volumes.
+
+pub mod binding;
+pub mod limits;
+mod pre_bind;
+pub mod restrictions;
+pub mod zone;
+
+use std::collections::BTreeMap;
+
+use api_json::Value;
+use api_kinds::path::has;
+
+use crate::cache::{Objects, Resource};
+use crate::framework::ClusterEvent;
+use crate::model::{Pod, PodClass};
+
+/// The PersistentVolumeClaims of a pod by their keys, or why one cannot be used.
+fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<BTreeMap<String, &'a Value>, String> {
+    let claims = pod.volume_claims().map(|volume| {
+        let (name, key) = (volume.name, volume.key);
+        match (objects.get(Resource::VolumeClaim, &key), volume.is_ephemeral) {
+            (None, true) => {
+                Err(format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}"))
+            }
+            (None, false) => Err(format!("persistentvolumeclaim {name:?} not found")),
+            (Some(claim), _) if has(&claim["metadata"], "deletionTimestamp") => {
+                Err(format!("persistentvolumeclaim {name:?} is being deleted"))
+            }
+            (Some(claim), true) if !pod.owns(claim) => {
+                Err(format!("PVC {key} was not created for pod {} (pod is not owner)", pod.class.key_of(&pod.name)))
+            }
+            (Some(claim), _) => Ok((key, claim)),
+        }
+    });
+    claims.collect()
+}
+
+/// Whether an event may be about a claim of the class's pods.
+fn is_about_own_claim(class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    let ClusterEvent::Object(Resource::VolumeClaim, key) = event else { return false };
+    let (namespace, name) = key.split_once('/').unwrap_or_default();
+    let names_it = |volume: &Value| has(volume, "ephemeral") || volume["persistentVolumeClaim"]["claimName"] == name;
+    namespace == class.namespace && class.volumes.iter().any(names_it)
+}

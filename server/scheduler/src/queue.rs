@@ -1,0 +1,218 @@
+//! The scheduling queue. As in kube-scheduler a pod is active, in backoff after a failure, or unschedulable until an event
+//! could help. Unschedulable pods are kept by class, so that an event is judged once for all of them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use crate::cache::MultiMap;
+use crate::framework::PluginSet;
+use crate::model::{ClassId, Pod, PodClass, PodKey};
+use crate::plugins;
+
+const SECOND_US: i64 = 1_000_000;
+/// An unschedulable pod is tried again after this time even without an event, as in kube-scheduler.
+const UNSCHEDULABLE_LIMIT_US: i64 = 300 * SECOND_US;
+/// So many failures have no backoff when an event helps: a new pod often waits a moment for its claim or for its victims.
+const PROMPT_RETRIES: u32 = 2;
+
+/// A pod in the queue.
+pub struct QueuedPod {
+    pub pod: Arc<Pod>,
+    /// The pods whose eviction was ordered for it.
+    pub victims: Vec<Arc<Pod>>,
+    /// The hash of its last reported failure, and the time.
+    pub reported: Option<(u64, i64)>,
+    pub failures: u32,
+    retry_at_us: i64,
+    state: State,
+}
+
+impl QueuedPod {
+    pub fn is_in_flight(&self) -> bool {
+        self.state == State::InFlight
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Active,
+    Backoff {
+        until_us: i64,
+    },
+    Unschedulable {
+        until_us: i64,
+        rejecting: PluginSet,
+    },
+    /// These plugins hold it back.
+    Gated(PluginSet),
+    /// It is being scheduled, or its binding is not confirmed yet.
+    InFlight,
+}
+
+/// The number of pods in each part of the scheduling queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PodQueueDepths {
+    /// Scheduled next.
+    pub active: usize,
+    /// In backoff after a failure.
+    pub backoff: usize,
+    /// Unschedulable until an event could help.
+    pub unschedulable: usize,
+    /// Held back by a gate, a missing claim or an incomplete gang.
+    pub gated: usize,
+    /// Assigned to a node; the binding is not confirmed yet.
+    pub in_flight: usize,
+}
+
+/// The pods that wait for a node.
+#[derive(Default)]
+pub struct Queue {
+    backoff_s: (i64, i64),
+    pods: HashMap<PodKey, QueuedPod>,
+    active: BTreeSet<(plugins::priority_sort::Rank, PodKey)>,
+    timers: BTreeSet<(i64, PodKey)>,
+    unschedulable: MultiMap<(ClassId, PluginSet), PodKey>,
+    by_group: MultiMap<String, PodKey>,
+    depths: PodQueueDepths,
+}
+
+impl Queue {
+    pub fn new(backoff_s: (i64, i64)) -> Self {
+        Self { backoff_s, ..Self::default() }
+    }
+
+    /// Adds or updates a pod. With another class, an unschedulable pod is tried again.
+    pub fn put(&mut self, pod: Arc<Pod>) {
+        let queued = match self.take(&pod.key) {
+            Some(known) if known.pod.class.id == pod.class.id || known.state == State::InFlight => {
+                QueuedPod { pod, ..known }
+            }
+            Some(known) => QueuedPod { pod, state: State::Active, ..known },
+            None => QueuedPod {
+                pod,
+                victims: Vec::new(),
+                reported: None,
+                failures: 0,
+                retry_at_us: 0,
+                state: State::Active,
+            },
+        };
+        self.index(&queued.pod, queued.state, true);
+        self.pods.insert(queued.pod.key.clone(), queued);
+    }
+
+    pub fn take(&mut self, key: &PodKey) -> Option<QueuedPod> {
+        let queued = self.pods.remove(key)?;
+        self.index(&queued.pod, queued.state, false);
+        Some(queued)
+    }
+
+    /// The entry of this very pod, not of a later one with its name.
+    pub fn entry(&mut self, pod: &Pod) -> Option<&mut QueuedPod> {
+        self.pods.get_mut(&pod.key).filter(|queued| queued.pod.uid == pod.uid)
+    }
+
+    /// The queued pods of a PodGroup.
+    pub fn members(&self, group: &String) -> impl ExactSizeIterator<Item = &Arc<Pod>> {
+        self.by_group.get(group).map(|key| &self.pods[key].pod)
+    }
+
+    pub fn depths(&self) -> PodQueueDepths {
+        self.depths
+    }
+
+    /// Takes the next active pod, which is in flight then.
+    pub fn pop(&mut self) -> Option<Arc<Pod>> {
+        let pod = self.pods[&self.active.first()?.1].pod.clone();
+        self.begin(&pod);
+        Some(pod)
+    }
+
+    /// Puts a pod in flight, wherever it waits.
+    pub fn begin(&mut self, pod: &Pod) {
+        self.transition(&pod.key, |_| State::InFlight);
+    }
+
+    /// Lets a pod wait for a hint of these plugins, without counting a failure.
+    pub fn hold(&mut self, pod: &Pod, holding: PluginSet) {
+        self.transition(&pod.key, |_| State::Gated(holding));
+    }
+
+    /// Counts a failure. The pod waits for a hint of the rejecting plugins; without any, for its backoff.
+    pub fn fail(&mut self, pod: &Pod, rejecting: Option<PluginSet>, now_us: i64) {
+        let (first_s, longest_s) = self.backoff_s;
+        self.transition(&pod.key, |queued| {
+            let until_us =
+                now_us + first_s.saturating_mul(2_i64.saturating_pow(queued.failures)).min(longest_s) * SECOND_US;
+            queued.retry_at_us = if queued.failures < PROMPT_RETRIES { now_us } else { until_us };
+            queued.failures += 1;
+            match rejecting {
+                Some(rejecting) => State::Unschedulable { until_us: now_us + UNSCHEDULABLE_LIMIT_US, rejecting },
+                None => State::Backoff { until_us },
+            }
+        });
+    }
+
+    /// Tries unschedulable pods again, after what is left of their backoff.
+    pub fn wake(&mut self, is_helped: impl Fn(&PodClass, PluginSet) -> bool) {
+        let helped = self.unschedulable.iter().filter(|((_, rejecting), keys)| {
+            keys.first().is_some_and(|key| is_helped(&self.pods[key].pod.class, *rejecting))
+        });
+        for key in helped.flat_map(|(_, keys)| keys).cloned().collect::<Vec<_>>() {
+            self.transition(&key, |queued| State::Backoff { until_us: queued.retry_at_us });
+        }
+    }
+
+    /// Activates the pods whose time has come.
+    pub fn advance(&mut self, now_us: i64) {
+        while let Some((_, key)) = self.timers.first().filter(|(until_us, _)| *until_us <= now_us).cloned() {
+            self.transition(&key, |_| State::Active);
+        }
+    }
+
+    /// When a pod will be active; 0 when one is.
+    pub fn next_wake(&self) -> Option<i64> {
+        if self.active.is_empty() { self.timers.first().map(|(until_us, _)| *until_us) } else { Some(0) }
+    }
+
+    fn transition(&mut self, key: &PodKey, next: impl FnOnce(&mut QueuedPod) -> State) {
+        let Some(queued) = self.pods.get_mut(key) else { return };
+        let (pod, before, after) = (queued.pod.clone(), queued.state, next(queued));
+        queued.state = after;
+        self.index(&pod, before, false);
+        self.index(&pod, after, true);
+    }
+
+    /// Adds a pod to the indexes of a state, or removes it.
+    fn index(&mut self, pod: &Pod, state: State, is_present: bool) {
+        fn set<T: Ord>(set: &mut BTreeSet<T>, item: T, is_present: bool) {
+            let changed = if is_present { set.insert(item) } else { set.remove(&item) };
+            assert!(changed, "the queue's indexes disagree with a pod's state");
+        }
+        let key = || pod.key.clone();
+        if let Some(group) = &pod.class.group {
+            self.by_group.set(group.clone(), key(), is_present);
+        }
+        let depth = match state {
+            State::InFlight => &mut self.depths.in_flight,
+            State::Active => {
+                set(&mut self.active, (plugins::priority_sort::rank(pod), key()), is_present);
+                &mut self.depths.active
+            }
+            State::Backoff { until_us } => {
+                set(&mut self.timers, (until_us, key()), is_present);
+                &mut self.depths.backoff
+            }
+            State::Unschedulable { until_us, rejecting } => {
+                set(&mut self.timers, (until_us, key()), is_present);
+                self.unschedulable.set((pod.class.id, rejecting), key(), is_present);
+                &mut self.depths.unschedulable
+            }
+            State::Gated(holding) => {
+                self.unschedulable.set((pod.class.id, holding), key(), is_present);
+                &mut self.depths.gated
+            }
+        };
+        *depth = if is_present { *depth + 1 } else { *depth - 1 };
+    }
+}

@@ -1,0 +1,117 @@
+//! Applies the store's events to the cache and the queue, and wakes the unschedulable pods that they may help.
+
+use std::sync::Arc;
+
+use api_json::Value;
+use planted_bugs::planted;
+
+use super::Scheduler;
+use crate::cache::Resource;
+use crate::framework::ClusterEvent;
+use crate::model::{Node, Pod, PodKey};
+
+impl Scheduler {
+    /// Applies an event. The scheduler must see those of all objects: by them it knows that its own writes have arrived.
+    pub fn on_event(&mut self, event: &raft_state::Event) {
+        self.revision = self.revision.max(event.revision);
+        self.apply(&event.entry, event.deleted);
+    }
+
+    pub(super) fn apply(&mut self, entry: &raft_state::Entry, is_deleted: bool) {
+        let Some((resource, key)) = Resource::locate(&entry.key) else { return };
+        let live = (!is_deleted).then_some(entry);
+        match resource {
+            Resource::Pod => match live.and_then(|entry| self.reader.read(entry)) {
+                Some(pod) if pod.node_name.is_empty() => self.put_pending(pod),
+                Some(pod) if planted!(BindingTwice) && planted_bugs::one_in(8) => {
+                    self.remove_pod(&pod.key);
+                    self.put_pending(pod);
+                }
+                Some(pod) => self.put_bound(pod),
+                None => self.remove_pod(&entry.key),
+            },
+            Resource::Node => self.put_node(key, live.and_then(|entry| api_json::from_slice(&entry.value).ok())),
+            _ => {
+                self.cluster.objects.put(resource, key, live.map(|entry| entry.value.clone()));
+                // Prepared classes have read these.
+                if matches!(
+                    resource,
+                    Resource::Namespace | Resource::Service | Resource::DeviceClass | Resource::PodGroup
+                ) {
+                    self.cluster.break_journal();
+                }
+                self.hint(ClusterEvent::Object(resource, key));
+            }
+        }
+    }
+
+    pub(super) fn hint(&mut self, event: ClusterEvent<'_>) {
+        let config = &self.config;
+        self.queue
+            .wake(|class, rejecting| config.profile(class).is_some_and(|own| own.may_help(rejecting, class, event)));
+    }
+
+    fn put_node(&mut self, name: &str, object: Option<Value>) {
+        let is_new = self.cluster.find(name).is_none();
+        let node = object.map(|object| Arc::new(Node::of(&object)));
+        if self.cluster.put_node(name, node.clone()) {
+            self.hint(match &node {
+                None => ClusterEvent::NodeRemoved,
+                Some(_) if is_new => ClusterEvent::NodeAdded,
+                Some(node) => ClusterEvent::NodeChanged(node),
+            });
+        }
+    }
+
+    fn put_pending(&mut self, pod: Pod) {
+        if pod.is_deleting || self.config.profile(&pod.class).is_none() {
+            return self.remove_pod(&pod.key);
+        }
+        let pod = Arc::new(pod);
+        // The nomination of an earlier leader or of an autoscaler holds until this scheduler has an opinion.
+        if self.queue.entry(&pod).is_none_or(|queued| queued.failures == 0) && self.cluster.pod(&pod.key).is_none() {
+            self.nominate(&pod, pod.nominated_node_name.as_deref());
+        }
+        self.queue.put(pod);
+    }
+
+    fn put_bound(&mut self, pod: Pod) {
+        let was_queued = self.dequeue(&pod.key);
+        let known = self.cluster.pod(&pod.key).filter(|(_, info)| info.node.name == pod.node_name);
+        let known = known.filter(|(known, _)| known.is_deleting == pod.is_deleting).map(|(known, _)| &known.class);
+        // The kubelet's first report of a pod's resources changes its class, and nothing that other pods depend on.
+        let is_same = known.is_some_and(|known| {
+            known.id == pod.class.id || (known.request == pod.class.request && known.labels == pod.class.labels)
+        });
+        let class = pod.class.clone();
+        if !is_same {
+            self.unplace(&pod.key);
+            let node = self.cluster.slot(&pod.node_name);
+            self.cluster.place(&Arc::new(pod), node);
+        }
+        if was_queued || !is_same {
+            self.hint(ClusterEvent::PodPlaced(&class));
+        }
+    }
+
+    fn remove_pod(&mut self, key: &PodKey) {
+        self.dequeue(key);
+        self.unplace(key);
+    }
+
+    fn dequeue(&mut self, key: &PodKey) -> bool {
+        self.queue.take(key).inspect(|queued| self.nominate(&queued.pod, None)).is_some()
+    }
+
+    pub(super) fn unplace(&mut self, key: &PodKey) {
+        if let Some(pod) = self.cluster.unplace(key) {
+            self.hint(ClusterEvent::PodLeft(&pod.class));
+        }
+    }
+
+    pub(super) fn nominate(&mut self, pod: &Arc<Pod>, node: Option<&str>) {
+        if self.cluster.nominate(pod, node) {
+            self.hint(ClusterEvent::PodLeft(&pod.class));
+        }
+    }
+}

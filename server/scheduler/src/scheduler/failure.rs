@@ -1,0 +1,104 @@
+//! What happens to a pod that got no node: PostFilter, the nomination, and the report.
+
+use std::sync::Arc;
+
+use super::Scheduler;
+use crate::decisions::Failure;
+use crate::framework::{Cycle, Diagnosis, PluginSet, Preemption, Profile, Remedy};
+use crate::model::Pod;
+use crate::plugins::gang_scheduling;
+
+/// An unchanged failure is reported again after this time. Each report is a write, and there may be thousands of such pods.
+const REPORT_INTERVAL_US: i64 = 60_000_000;
+
+impl Scheduler {
+    pub(super) fn reject(&mut self, pod: &Arc<Pod>, profile: &Profile, cycle: &mut Cycle, diagnosis: &Diagnosis) {
+        let nodes = self.cluster.order().len();
+        if nodes == 0 {
+            return self
+                .park(Failure::new(pod, "no nodes available to schedule pods".to_owned()), Some(diagnosis.plugins));
+        }
+        let mut failure = Failure::new(pod, diagnosis.message(nodes));
+        match self.remedy(pod, profile, cycle, diagnosis) {
+            None => {}
+            Some(Remedy::Impossible(why)) => failure.message += &format!(" preemption: {why}"),
+            Some(Remedy::Wait) => {
+                failure.message += " preemption: not eligible due to a terminating pod on the nominated node.";
+                failure.nominated = self.cluster.nomination(pod).map(|info| info.node.name.clone());
+            }
+            Some(Remedy::Release(requests)) => {
+                failure.message += " deallocation of ResourceClaim completed";
+                failure.releases = requests;
+            }
+            Some(Remedy::Preempt(candidates)) => {
+                return self.consult_about_victims(failure, candidates, diagnosis.plugins);
+            }
+        }
+        self.park(failure, Some(diagnosis.plugins));
+    }
+
+    pub(super) fn remedy(
+        &mut self,
+        pod: &Pod,
+        profile: &Profile,
+        cycle: &mut Cycle,
+        diagnosis: &Diagnosis,
+    ) -> Option<Remedy> {
+        // Until the cache shows the evictions, a second search could choose further victims.
+        let is_untouched = |victim: &Arc<Pod>| {
+            self.cluster.pod(&victim.key).is_some_and(|(known, _)| known.uid == victim.uid && !known.is_deleting)
+        };
+        if self.queue.entry(pod)?.victims.iter().any(is_untouched) {
+            return Some(Remedy::Wait);
+        }
+        let mut plugins = profile.plugins.iter().filter(|enabled| enabled.remedies);
+        plugins.find_map(|enabled| enabled.plugin.remedy(pod, cycle, diagnosis, &self.cluster))
+    }
+
+    /// Adds a preemption to a failure. Nominees of lower priority lose the node.
+    pub(super) fn preempt(&mut self, failure: &mut Failure, Preemption { node, victims, .. }: Preemption) {
+        let nominees = self.cluster.find(&node).map(|index| self.cluster.node(index).nominees.clone());
+        for nominee in nominees.iter().flatten().filter(|other| other.class.priority < failure.pod.class.priority) {
+            self.nominate(nominee, None);
+        }
+        let staying = victims.iter().filter(|victim| !victim.is_deleting);
+        failure.victims = staying.flat_map(|victim| gang_scheduling::disrupted_with(victim, &self.cluster)).collect();
+        failure.victims.sort_by(|a, b| a.key.cmp(&b.key));
+        failure.victims.dedup_by(|a, b| a.key == b.key);
+        failure.nominated = Some(node);
+        if let Some(queued) = self.queue.entry(&failure.pod).filter(|_| !failure.victims.is_empty()) {
+            queued.victims.clone_from(&failure.victims);
+        }
+    }
+
+    pub(super) fn retry_preemption(&mut self, pod: &Pod) {
+        let Some(queued) = self.queue.entry(pod) else { return };
+        queued.victims.clear();
+        if !queued.is_in_flight() {
+            self.queue.fail(pod, None, self.now_us);
+        }
+    }
+
+    /// Ends an attempt after an error, unless the pod is bound or gone by now.
+    pub(super) fn abort(&mut self, pod: &Arc<Pod>, message: String) {
+        if self.queue.entry(pod).is_some() {
+            self.unplace(&pod.key);
+            self.park(Failure { is_error: true, ..Failure::new(pod, message) }, None);
+        }
+    }
+
+    /// Lets a pod wait for a hint of the rejecting plugins, or for its backoff; reports the failure if it is news.
+    pub(super) fn park(&mut self, failure: Failure, rejecting: Option<PluginSet>) {
+        self.nominate(&failure.pod, failure.nominated.as_deref());
+        self.cluster.retries += 1;
+        self.queue.fail(&failure.pod, rejecting, self.now_us);
+        let Some(queued) = self.queue.entry(&failure.pod) else { return };
+        let hash = xxhash_rust::xxh3::xxh3_64(format!("{}{:?}", failure.message, failure.nominated).as_bytes());
+        let is_known =
+            queued.reported.is_some_and(|(last, at_us)| last == hash && self.now_us < at_us + REPORT_INTERVAL_US);
+        if !(is_known && failure.victims.is_empty() && failure.releases.is_empty()) {
+            queued.reported = Some((hash, self.now_us));
+            self.decisions.failures.push(failure);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Places a gang in one step: its pods are assumed one after the other, and all are retracted if too few fit. No node is held
+//! while a gang waits, so two gangs cannot block each other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Scheduler;
+use super::binder::Assumption;
+use crate::cache::{NodeIndex, NodeInfo};
+use crate::config::Extender;
+use crate::decisions::{Failure, GangStatus};
+use crate::framework::{Cycle, PluginSet, Preemption, Profile, Remedy};
+use crate::model::Pod;
+use crate::plugins;
+use crate::plugins::gang_scheduling::Gang;
+use crate::plugins::{gang_scheduling, topology_placement};
+
+impl Scheduler {
+    pub(super) fn attempt_gang(&mut self, pod: &Arc<Pod>, gang: &Gang, profile: &Profile) {
+        let Some(members) = self.quorum(pod, gang, profile) else {
+            return self.queue.hold(pod, profile.set_of(gang_scheduling::PLUGIN.name));
+        };
+        members.iter().for_each(|member| self.queue.begin(member));
+        let has_filter = |extender: &Extender| !extender.filter_verb.is_empty();
+        if members.iter().any(|member| !self.config.extenders_for(member, has_filter).is_empty()) {
+            return self.reject_gang(
+                gang,
+                &members,
+                "an extender cannot filter nodes for the pods of a gang",
+                Vec::new(),
+            );
+        }
+        let domain = self.best_domain(gang, &members, profile);
+        let (assumed, left) = self.assume_all(&members, domain.as_deref(), profile);
+        if assumed.len() >= gang.missing {
+            assumed.into_iter().for_each(|assumption| self.commit(assumption));
+            left.iter().for_each(|member| self.queue.fail(member, None, self.now_us));
+            return self.decisions.gangs.push(GangStatus { key: gang.key.clone(), obstacle: None });
+        }
+        let diagnosis = self.with_cycle(&left[0], profile, |this, cycle| cycle.diagnose(&left[0], &this.cluster));
+        let why = diagnosis.message(self.cluster.order().len());
+        let message = format!("pod group is unschedulable, minCount ({}) cannot be satisfied: {why}", gang.min_count);
+        let mut plan = self.make_room(&left, gang.missing - assumed.len(), profile);
+        if !plan.is_empty() {
+            let in_place = |one: &Assumption| Preemption { node: one.node.clone(), victims: Vec::new(), violations: 0 };
+            plan.extend(assumed.iter().map(|one| (one.pod.clone(), in_place(one))));
+        }
+        assumed.iter().for_each(|assumption| self.retract(assumption));
+        self.reject_gang(gang, &members, &message, plan);
+    }
+
+    /// The members that can be tried, in the queue's order; `None` when they are too few.
+    fn quorum(&self, pod: &Pod, gang: &Gang, profile: &Profile) -> Option<Vec<Arc<Pod>>> {
+        let queued = Some(self.queue.members(&gang.key)).filter(|queued| queued.len() >= gang.missing)?;
+        let ready = queued.filter(|member| {
+            member.scheduler_name() == pod.scheduler_name()
+                && self.cluster.pod(&member.key).is_none()
+                && profile.holding_back(member, &self.cluster).is_none()
+        });
+        let mut members: Vec<_> = ready.cloned().collect();
+        members.sort_by_key(|member| plugins::priority_sort::rank(member));
+        (members.len() >= gang.missing).then_some(members)
+    }
+
+    /// Assumes the pods that fit, and returns the others too.
+    fn assume_all(
+        &mut self,
+        pods: &[Arc<Pod>],
+        domain: Option<&[NodeIndex]>,
+        profile: &Profile,
+    ) -> (Vec<Assumption>, Vec<Arc<Pod>>) {
+        let (mut assumed, mut left) = (Vec::new(), Vec::new());
+        for pod in pods {
+            self.with_cycle(pod, profile, |this, cycle| {
+                let nodes = match domain {
+                    Some(nodes) => cycle.feasible_among(nodes, pod, &this.cluster),
+                    None => cycle.feasible(pod, &this.cluster),
+                };
+                match cycle.best(&nodes, |_| 0, &this.cluster) {
+                    Some(node) => assumed.push(this.assume(pod, node, cycle)),
+                    None => left.push(pod.clone()),
+                }
+            });
+        }
+        (assumed, left)
+    }
+
+    /// The nodes of the topology domain that takes most members; `None` when the gang may go anywhere.
+    fn best_domain(&mut self, gang: &Gang, members: &[Arc<Pod>], profile: &Profile) -> Option<Vec<NodeIndex>> {
+        let domains = topology_placement::placements(&members[0], &self.cluster);
+        let enough = plugins::pod_group_pods_count::enough(profile, members.len(), gang.missing);
+        let (mut most, mut best) = (0, None);
+        for nodes in domains.filter(|_| profile.has(topology_placement::PLUGIN.name))? {
+            let (assumed, _) = self.assume_all(members, Some(&nodes), profile);
+            assumed.iter().for_each(|assumption| self.retract(assumption));
+            if assumed.len() > most {
+                (most, best) = (assumed.len(), Some(nodes));
+            }
+            if most >= enough {
+                break;
+            }
+        }
+        best
+    }
+
+    /// Preemptions by which so many more pods would fit; none if there are too few. The cache is left as it was.
+    fn make_room(&mut self, pods: &[Arc<Pod>], needed: usize, profile: &Profile) -> Vec<(Arc<Pod>, Preemption)> {
+        let (mut plan, mut nodes) = (Vec::new(), Vec::new());
+        for pod in pods.iter().take(needed) {
+            let found = self.with_cycle(pod, profile, |this, cycle| this.room_for(pod, profile, cycle));
+            let Some((node, preemption)) = found.and_then(|one| Some((self.cluster.find(&one.node)?, one))) else {
+                break;
+            };
+            for victim in &preemption.victims {
+                self.cluster.unplace(&victim.key);
+            }
+            self.cluster.place(pod, node);
+            plan.push((pod.clone(), preemption));
+            nodes.push(node);
+        }
+        for ((pod, preemption), node) in plan.iter().zip(nodes) {
+            self.cluster.unplace(&pod.key);
+            preemption.victims.iter().for_each(|victim| self.cluster.place(victim, node));
+        }
+        if plan.len() == needed { plan } else { Vec::new() }
+    }
+
+    /// A node for a pod: one that earlier victims leave room on, or one with victims of its own.
+    fn room_for(&mut self, pod: &Pod, profile: &Profile, cycle: &mut Cycle) -> Option<Preemption> {
+        let without_victims =
+            |info: &NodeInfo| Preemption { node: info.node.name.clone(), victims: Vec::new(), violations: 0 };
+        if let Some(node) = cycle.feasible(pod, &self.cluster).first() {
+            return Some(without_victims(self.cluster.node(*node)));
+        }
+        let diagnosis = cycle.diagnose(pod, &self.cluster);
+        match self.remedy(pod, profile, cycle, &diagnosis)? {
+            Remedy::Preempt(candidates) => plugins::default_preemption::least_harmful(candidates),
+            Remedy::Wait => self.cluster.nomination(pod).map(without_victims),
+            Remedy::Release(_) | Remedy::Impossible(_) => None,
+        }
+    }
+
+    fn reject_gang(&mut self, gang: &Gang, members: &[Arc<Pod>], message: &str, plan: Vec<(Arc<Pod>, Preemption)>) {
+        let mut plan: BTreeMap<_, _> =
+            plan.into_iter().map(|(pod, preemption)| (pod.key.clone(), preemption)).collect();
+        for member in members {
+            let mut failure = Failure::new(member, message.to_owned());
+            if let Some(preemption) = plan.remove(&member.key) {
+                self.preempt(&mut failure, preemption);
+            }
+            self.park(failure, Some(PluginSet::ALL));
+        }
+        self.decisions.gangs.push(GangStatus { key: gang.key.clone(), obstacle: Some(message.to_owned()) });
+    }
+}

@@ -1,0 +1,137 @@
+//! The scheduler's state and its main loop.
+
+mod binder;
+mod events;
+mod extenders;
+mod failure;
+mod gang;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::cache::{Cluster, Resource};
+use crate::config::Config;
+use crate::decisions::{Decisions, Outcome};
+use crate::framework::{Cycle, Profile};
+use crate::model::{ClassId, Pod, PodReader};
+use crate::plugins::gang_scheduling;
+use crate::queue::{PodQueueDepths, Queue};
+
+/// The most classes that stay prepared: twice the controllers' plans in flight. Each takes some 30 bytes a node.
+const CYCLES_MAX: usize = 128;
+
+/// The nodes with their pods, and the pods that wait for a node.
+pub struct Scheduler {
+    config: Arc<Config>,
+    reader: PodReader,
+    cluster: Cluster,
+    queue: Queue,
+    cycles: BTreeMap<ClassId, Cycle>,
+    binder: binder::Binder,
+    consulting: Option<extenders::Pending>,
+    /// Gathered for the next [`Scheduler::schedule`].
+    decisions: Decisions,
+    /// The revision of the last event.
+    revision: raft_state::Revision,
+    /// The steady clock at the last call.
+    now_us: i64,
+}
+
+impl Scheduler {
+    /// A scheduler that knows a snapshot. The seed breaks ties between nodes.
+    pub fn new(snapshot: &raft_state::Snapshot, config: Arc<Config>, seed: u64) -> Self {
+        let mut scheduler = Self {
+            reader: PodReader::new(config.profiles.iter().map(|profile| &*profile.name), seed),
+            cluster: Cluster::new(seed),
+            queue: Queue::new(config.backoff_s),
+            config,
+            cycles: BTreeMap::new(),
+            binder: binder::Binder::default(),
+            consulting: None,
+            decisions: Decisions::default(),
+            revision: snapshot.revision(),
+            now_us: 0,
+        };
+        for entry in Resource::ALL.iter().flat_map(|resource| snapshot.range(resource.prefix().as_bytes(), None)) {
+            scheduler.apply(entry, false);
+        }
+        scheduler
+    }
+
+    /// Tries pods while `may_go_on` says so. Timers run on the steady clock; the wall clock stamps objects.
+    pub fn schedule(&mut self, steady_us: i64, wall_us: i64, mut may_go_on: impl FnMut() -> bool) -> Decisions {
+        self.now_us = steady_us;
+        self.queue.advance(steady_us);
+        let config = self.config.clone();
+        while self.consulting.is_none()
+            && may_go_on()
+            && let Some(pod) = self.queue.pop()
+        {
+            self.attempt(&pod, config.profile(&pod.class).expect("a queued pod has a profile"));
+        }
+        self.pre_bind(wall_us);
+        std::mem::take(&mut self.decisions)
+    }
+
+    /// Takes what came of a decision. What follows from it is among the decisions of the next [`Scheduler::schedule`].
+    pub fn finish(&mut self, outcome: Outcome, steady_us: i64) {
+        self.now_us = steady_us;
+        match outcome {
+            Outcome::Failed(pod, message) => self.abort(&pod, message),
+            Outcome::NotEvicted(pod) => self.retry_preemption(&pod),
+            Outcome::Written { id, revision, error } => self.binder.written(id, revision, error),
+            Outcome::Advised(advice) => self.follow(advice),
+        }
+    }
+
+    /// When [`Scheduler::schedule`] has work without an event or an outcome, by the steady clock; it may be in the past.
+    pub fn next_wake(&self) -> Option<i64> {
+        let of_queue = self.queue.next_wake().filter(|_| self.consulting.is_none());
+        of_queue.into_iter().chain(self.binder.next_deadline()).min()
+    }
+
+    /// The number of pods in each part of the queue.
+    pub fn depths(&self) -> PodQueueDepths {
+        self.queue.depths()
+    }
+
+    fn attempt(&mut self, pod: &Arc<Pod>, profile: &Profile) {
+        if let Some(holding) = profile.holding_back(pod, &self.cluster) {
+            return self.queue.hold(pod, holding);
+        }
+        if let Some(gang) = gang_scheduling::incomplete_gang(pod, &self.cluster)
+            && profile.has(gang_scheduling::PLUGIN.name)
+        {
+            return self.attempt_gang(pod, &gang, profile);
+        }
+        self.with_cycle(pod, profile, |this, cycle| {
+            let nodes = cycle.feasible(pod, &this.cluster);
+            if this.consult_about_nodes(pod, &nodes) {
+                return;
+            }
+            if let Some(node) = cycle.best(&nodes, |_| 0, &this.cluster) {
+                let assumption = this.assume(pod, node, cycle);
+                this.commit(assumption);
+            } else {
+                let diagnosis = cycle.diagnose(pod, &this.cluster);
+                this.reject(pod, profile, cycle, &diagnosis);
+            }
+        });
+    }
+
+    /// Runs `work` with the cycle of the pod's class, which is current then, and keeps the cycle for the next pod.
+    fn with_cycle<T>(&mut self, pod: &Arc<Pod>, profile: &Profile, work: impl FnOnce(&mut Self, &mut Cycle) -> T) -> T {
+        let kept = self.cycles.remove(&pod.class.id).and_then(|cycle| cycle.caught_up(&self.cluster));
+        let mut cycle = kept.unwrap_or_else(|| Cycle::new(profile, pod, &self.cluster));
+        let result = work(self, &mut cycle);
+        if cycle.is_reusable {
+            if self.cycles.len() >= CYCLES_MAX
+                && let Some((&stalest, _)) = self.cycles.iter().min_by_key(|(_, cycle)| cycle.position())
+            {
+                self.cycles.remove(&stalest);
+            }
+            self.cycles.insert(pod.class.id, cycle);
+        }
+        result
+    }
+}

@@ -1,0 +1,11 @@
+//! Tests of the scheduler through its interface: objects in, decisions out.
+
+mod config;
+mod devices;
+mod filters;
+mod gangs;
+mod preemption;
+mod queue;
+mod scores;
+mod volumes;
+mod world;

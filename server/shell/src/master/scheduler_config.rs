@@ -1,0 +1,17 @@
+//! The file of `--scheduler-config`.
+
+use std::path::Path;
+
+use anyhow::{Context, Error, Result};
+use api_schema::yaml::{self, PlainScalars};
+use server_manager::SchedulerOptions;
+
+/// Reads and checks the file; without one, kube-scheduler's defaults apply.
+pub(super) fn read(path: Option<&Path>) -> Result<SchedulerOptions> {
+    let Some(path) = path else { return Ok(SchedulerOptions::default()) };
+    let parse = || {
+        let document = yaml::read(&std::fs::read(path)?, PlainScalars::Typed).map_err(Error::msg)?;
+        SchedulerOptions::new(&document.value).map_err(Error::msg)
+    };
+    parse().with_context(|| format!("--scheduler-config {}", path.display()))
+}
