@@ -9,18 +9,22 @@ pub struct Finders {
     pub real: bool,
     /// The simulator, in real worlds with a kill in a snapshot install.
     pub install: bool,
-    /// The simulator, in model worlds with managers and nodes.
-    pub managers: bool,
+    /// The simulator, in model worlds with managers and nodes that run this workload.
+    pub managers: Option<&'static str>,
     /// The black-box test, `jepsen`.
     pub jepsen: bool,
 }
 
-const NONE: Finders = Finders { model: false, real: false, install: false, managers: false, jepsen: false };
+const NONE: Finders = Finders { model: false, real: false, install: false, managers: None, jepsen: false };
 const MODEL: Finders = Finders { model: true, ..NONE };
 const REAL: Finders = Finders { real: true, ..NONE };
 const SIM: Finders = Finders { model: true, real: true, ..NONE };
 const INSTALL: Finders = Finders { install: true, ..NONE };
-const MANAGERS: Finders = Finders { managers: true, ..NONE };
+const DEPLOYMENTS: Finders = Finders { managers: Some("deployments"), ..NONE };
+const STATEFUL_SETS: Finders = Finders { managers: Some("stateful_sets"), ..NONE };
+const JOBS: Finders = Finders { managers: Some("jobs"), ..NONE };
+const EVICTIONS: Finders = Finders { managers: Some("evictions"), ..NONE };
+const QUOTAS: Finders = Finders { managers: Some("quotas"), ..NONE };
 const JEPSEN: Finders = Finders { jepsen: true, ..NONE };
 const ALL_STORES: Finders = Finders { jepsen: true, ..SIM };
 
@@ -86,9 +90,14 @@ bugs! {
     RenewalForgotten, JEPSEN, "a lease that is renewed ends when it would have ended anyway";
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";
-    BindingTwice, MANAGERS, "a pod that is bound is placed and bound again now and then";
-    AssumedPodForgotten, MANAGERS, "the scheduler forgets what it has placed until it sees it bound";
-    AdoptedPodCountedTwice, MANAGERS, "a pod that a ReplicaSet adopts counts as two";
-    SurgeForgotten, MANAGERS, "pods of old versions leave no less room for new ones";
-    LivingOwnerForgotten, MANAGERS, "what is owned is collected though an owner of it lives";
+    BindingTwice, DEPLOYMENTS, "a pod that is bound is placed and bound again now and then";
+    AssumedPodForgotten, DEPLOYMENTS, "the scheduler forgets what it has placed until it sees it bound";
+    AdoptedPodCountedTwice, DEPLOYMENTS, "a pod that a ReplicaSet adopts counts as two";
+    SurgeForgotten, DEPLOYMENTS, "pods of old versions leave no less room for new ones";
+    LivingOwnerForgotten, DEPLOYMENTS, "what is owned is collected though an owner of it lives";
+    OrdinalTwice, STATEFUL_SETS, "a StatefulSet's pod gets a name that does not hold its ordinal, now and then";
+    VolumeBoundTwice, STATEFUL_SETS, "the scheduler forgets the volumes that it has chosen, and overwrites their claims";
+    JobPodUncounted, JOBS, "a Job's pod loses its finalizer before it is counted, now and then";
+    EvictionNotCharged, EVICTIONS, "an eviction checks its budget and takes nothing from it";
+    QuotaChargedBlindly, QUOTAS, "a quota is charged whether or not it has changed since it was read";
 }

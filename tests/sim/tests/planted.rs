@@ -20,7 +20,7 @@ const INSTALL_SEEDS_MAX: u64 = 100;
 const MANAGERS_SEEDS_MAX: u64 = 100;
 
 /// Sweeps with each of these bugs until it is found.
-fn find_bugs(kind: WorldKind<'_>, seeds: u64, overrides: &PlanOverrides, wanted: fn(Finders) -> bool) {
+fn find_bugs(kind: WorldKind<'_>, seeds: u64, overrides: &PlanOverrides, wanted: impl Fn(Finders) -> bool) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut missed = Vec::new();
     for bug in planted_bugs::ALL.iter().copied().filter(|bug| wanted(bug.finders())) {
@@ -53,7 +53,8 @@ fn model_worlds_find_their_planted_bugs() {
 
 #[test]
 fn worlds_with_managers_find_their_planted_bugs() {
-    let row = ALL.iter().position(|workload| workload.name == "deployments").expect("a workload");
-    let overrides = PlanOverrides { clients: Some(vec![(row, 2)]), ..PlanOverrides::default() };
-    find_bugs(WorldKind::Model, MANAGERS_SEEDS_MAX, &overrides, |finders| finders.managers);
+for (row, workload) in ALL.iter().enumerate() {
+let overrides = PlanOverrides { clients: Some(vec![(row, workload.most)]), ..PlanOverrides::default() };
+find_bugs(WorldKind::Model, MANAGERS_SEEDS_MAX, &overrides, |finders| finders.managers == Some(workload.name));
+}
 }

@@ -3,19 +3,15 @@
 mod acknowledged;
 mod applied_once;
 mod bank;
-mod bindings;
-mod capacity;
 pub mod checker;
-mod deployments;
 mod epochs;
-mod garbage;
+mod kube;
 mod lease_time;
 mod leases;
 pub mod monitor;
 mod not_applied;
 mod reads;
 mod refusals;
-mod replica_set;
 mod replicas;
 mod revisions;
 mod watches;
@@ -40,11 +36,16 @@ pub static ALL: &[Property] = &[
     Property { name: "transactions are atomic", make: || Box::<bank::Bank>::default() },
     Property { name: "leases end once, in their time", make: || Box::<leases::Leases>::default() },
     Property { name: "leases live as long as promised", make: || Box::<lease_time::LeaseTime>::default() },
-    Property { name: "no node holds more than it has", make: || Box::<capacity::Capacity>::default() },
-    Property { name: "bound pods stay where they are", make: || Box::<bindings::Bindings>::default() },
-    Property { name: "deployments stay in bounds", make: || Box::<deployments::Deployments>::default() },
-    Property { name: "a replica set takes no pod that it needs", make: || Box::<replica_set::ReplicaSet>::default() },
-    Property { name: "garbage goes, and nothing else", make: || Box::<garbage::Garbage>::default() },
+    Property { name: "no node holds more than it has", make: || Box::<kube::capacity::Capacity>::default() },
+    Property { name: "bound pods stay where they are", make: || Box::<kube::bindings::Bindings>::default() },
+    Property { name: "deployments stay in bounds", make: || Box::<kube::deployments::Deployments>::default() },
+    Property { name: "a replica set takes no pod that it needs", make: || Box::<kube::replica_set::ReplicaSet>::default() },
+    Property { name: "garbage goes, and nothing else", make: || Box::<kube::garbage::Garbage>::default() },
+    Property { name: "an ordinal has at most one pod", make: || Box::<kube::ordinals::Ordinals>::default() },
+    Property { name: "claims are bound once", make: || Box::<kube::claims::Claims>::default() },
+    Property { name: "jobs count exactly", make: || Box::<kube::job_counts::JobCounts>::default() },
+    Property { name: "evictions keep to budgets", make: || Box::<kube::budgets::Budgets>::default() },
+    Property { name: "quotas are never exceeded", make: || Box::<kube::quotas::Quotas>::default() },
     Property { name: "no acknowledged write is lost", make: || Box::<acknowledged::Acknowledged>::default() },
     Property { name: "what was not applied stays so", make: || Box::<not_applied::NotApplied>::default() },
     Property { name: "reads are linearizable", make: || Box::<reads::Reads>::default() },

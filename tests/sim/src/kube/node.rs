@@ -13,7 +13,7 @@ use server_agent::node::Machine;
 use server_agent::{Action, Observation, PodRun, pod, status};
 
 use super::objects::PODS;
-use super::user::{User, address};
+use super::user::{NAMESPACE, User, address};
 use crate::common::clock::wall_us;
 use crate::common::cluster::Cluster;
 use crate::common::rng::Rng;
@@ -25,6 +25,10 @@ pub const PODS_MAX: u32 = 4;
 pub const CORES: &str = "1";
 /// A container's CPU request: four of them fill a node.
 pub const REQUEST: &str = "250m";
+/// The label and the taint that keep a node for one scenario.
+pub const POOL_LABEL: &str = "pool";
+/// How many of a thousand containers fail, of those that run to an end.
+const FAILURES_PERMILLE: u64 = 150;
 /// The longest time between two reads of the pods.
 const READ_INTERVAL_US: u64 = 60_000;
 /// The longest time that starting, getting ready and stopping take each.
@@ -37,11 +41,15 @@ struct Pod {
     /// Observations of its containers to come, with their times.
     pending: Vec<(u64, Observation)>,
     reported: Value,
+    /// Whether its containers end by themselves.
+    is_batch: bool,
 }
 
 struct Node {
     user: User,
     machine: Machine,
+    /// The scenario that it is kept for, whose namespace has the same name.
+    pool: Option<&'static str>,
     pods: BTreeMap<String, Pod>,
     /// The revision at which each pod was read, and its uid when it is on this node.
     read: BTreeMap<Bytes, (Revision, Option<String>)>,
@@ -51,8 +59,13 @@ struct Node {
 
 /// Starts a node.
 pub fn start(cluster: &Arc<Cluster>, rng: Rng, number: u64) {
+    start_in_pool(cluster, rng, number, None);
+}
+
+/// Starts a node, perhaps for the pods of one scenario.
+pub fn start_in_pool(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option<&'static str>) {
     let machine = Machine {
-        name: format!("n{number}"),
+        name: format!("{}{number}", pool.unwrap_or("n")),
         address: format!("10.1.0.{number}"),
         cpu: CORES.to_owned(),
         memory: "4Gi".to_owned(),
@@ -60,7 +73,7 @@ pub fn start(cluster: &Arc<Cluster>, rng: Rng, number: u64) {
         version: "simulated".to_owned(),
     };
     let user = User::new(cluster.clone(), rng, "node");
-    let node = Node { user, machine, pods: BTreeMap::new(), read: BTreeMap::new(), seen: 0 };
+    let node = Node { user, machine, pool, pods: BTreeMap::new(), read: BTreeMap::new(), seen: 0 };
     cluster.spawner.spawn(WORLD, node.run());
 }
 
@@ -84,7 +97,7 @@ impl Node {
         let key = format!("/registry/core/nodes/{}", self.machine.name);
         let target = Address { group: "", plural: "nodes", namespace: String::new(), name: self.machine.name.clone() };
         let verb = match snapshot.get(key.as_bytes()) {
-            None => Verb::Create(self.machine.object(wall_us())),
+            None => Verb::Create(self.object()),
             Some(entry) => {
                 let node: Value = serde_json::from_slice(&entry.value).unwrap_or_default();
                 let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
@@ -97,6 +110,15 @@ impl Node {
         };
         // Retried at the next read.
         drop(self.user.call(&target, verb).await);
+    }
+
+    fn object(&self) -> Value {
+        let mut node = self.machine.object(wall_us());
+        if let Some(pool) = self.pool {
+            node["metadata"]["labels"][POOL_LABEL] = pool.into();
+            node["spec"]["taints"] = json!([{"key": POOL_LABEL, "effect": "NoSchedule"}]);
+        }
+        node
     }
 
     /// Updates the list of this node's pods.
@@ -118,6 +140,7 @@ impl Node {
                     spec: spec.clone(),
                     pending: vec![(0, Observation::Networked { ip: "10.2.0.1".to_owned() })],
                     reported: Value::Null,
+is_batch: value["spec"]["restartPolicy"] == "Never",
                 });
                 pod.spec = spec;
             }
@@ -141,7 +164,12 @@ impl Node {
                 Action::Start { container, .. } => {
                     let ready_us = in_us + self.user.rng.between(1_000, STEP_US);
                     pod.pending.push((now_us + in_us, Observation::Started { container: container.clone() }));
-                    pod.pending.push((now_us + ready_us, Observation::Ready { container, ready: true }));
+if pod.is_batch {
+let exit_code = self.user.rng.permille(FAILURES_PERMILLE).into();
+let exited = Observation::Exited { container: container.clone(), exit_code };
+pod.pending.push((now_us + ready_us + STEP_US, exited));
+}
+pod.pending.push((now_us + ready_us, Observation::Ready { container, ready: true }));
                 }
                 Action::Stop { container, .. } => {
                     pod.pending.clear();
@@ -150,7 +178,8 @@ impl Node {
                 Action::Remove => is_over = true,
             }
         }
-        let target = address("", "pods", &pod.spec.metadata.name);
+        let namespace = self.pool.unwrap_or(NAMESPACE).to_owned();
+let target = Address { namespace, ..address("", "pods", &pod.spec.metadata.name) };
         let status = status::report(&pod.spec, &pod.run, &self.machine.address, wall_us());
         let verb = if is_over {
             Verb::Delete { uid: Some(uid.to_owned()), at: None, grace_period_s: Some(0), propagation: None }

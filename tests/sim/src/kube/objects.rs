@@ -31,12 +31,15 @@ pub struct Meta {
     pub labels: Labels,
 }
 
-/// The one label of these worlds.
+/// The labels that checkers read.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Labels {
     /// `app`
     pub app: String,
+    /// The ordinal of a StatefulSet's pod.
+    #[serde(rename = "apps.kubernetes.io/pod-index")]
+    pub ordinal: String,
 }
 
 /// An owner reference.
@@ -82,8 +85,18 @@ impl Object {
 
     /// Whether a pod is alive and ready.
     pub fn is_available(&self) -> bool {
+        self.is_alive() && self.is("Ready")
+    }
+
+    /// Whether a condition is true.
+    pub fn is(&self, condition: &str) -> bool {
         let mut conditions = self.status["conditions"].as_array().into_iter().flatten();
-        self.is_alive() && conditions.any(|c| c["type"] == "Ready" && c["status"] == "True")
+        conditions.any(|c| c["type"] == condition && c["status"] == "True")
+    }
+
+    /// Whether the status is of the current spec, and has this count in all these fields.
+    pub fn reports(&self, fields: &[&str], count: usize) -> bool {
+        self.status["observedGeneration"].as_i64() == Some(self.metadata.generation) && fields.iter().all(|field| self.count(field) == count)
     }
 
     /// A number of the status, 0 when it is missing.

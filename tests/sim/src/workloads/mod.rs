@@ -9,6 +9,13 @@ mod leases;
 mod objects;
 mod owners;
 mod watches;
+mod daemon_sets;
+pub(crate) mod evictions;
+pub(crate) mod jobs;
+pub(crate) mod quotas;
+pub(crate) mod scenario;
+pub(crate) mod stateful_sets;
+
 
 use std::sync::Arc;
 
@@ -40,6 +47,19 @@ pub struct Workload {
     pub start: fn(&Arc<Cluster>, &Rng, u64),
 }
 
+/// The row of a scenario. Few worlds draw one: a world with managers takes as long as a hundred without.
+macro_rules! scenario {
+    ($module:ident, $most:literal) => {
+        Workload {
+            name: stringify!($module),
+            chance_permille: 4,
+            most: $most,
+            needs: Needs::Managers,
+            start: |cluster, rng, clients| $module::SCENARIO.start(cluster, rng, clients),
+        }
+    };
+}
+
 /// One row each.
 pub static ALL: &[Workload] = &[
     Workload { name: "objects", chance_permille: 850, most: 6, needs: Needs::Stores, start: objects::start },
@@ -51,6 +71,11 @@ pub static ALL: &[Workload] = &[
     Workload { name: "deployments", chance_permille: 50, most: 2, needs: Needs::Managers, start: deployments::start },
     Workload { name: "holders", chance_permille: 350, most: 3, needs: Needs::LeaseKeepers, start: holders::start },
     Workload { name: "owners", chance_permille: 30, most: 2, needs: Needs::Managers, start: owners::start },
+    scenario!(stateful_sets, 1),
+    scenario!(daemon_sets, 1),
+    scenario!(jobs, 2),
+    scenario!(evictions, 4),
+    scenario!(quotas, 4),
 ];
 
 /// Whether one of these rows needs managers.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::checker::{Checker, CommittedEntry, CommittedLog};
+use crate::checkers::checker::{Checker, CommittedEntry, CommittedLog};
 use crate::common::client_history::ClientHistory;
 use crate::kube::objects::{self, CONFIG_MAPS, Meta};
 use crate::workloads::deployments::{FREE, OWNED};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::checker::{Checker, CommittedEntry};
+use crate::checkers::checker::{Checker, CommittedEntry};
 use crate::kube::objects::{self, PODS};
 
 /// The node of each pod, by the pod's uid.

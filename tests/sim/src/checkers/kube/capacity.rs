@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::checker::{Checker, CommittedEntry};
+use crate::checkers::checker::{Checker, CommittedEntry};
 use crate::kube::objects::{self, NODES, PODS, millicores};
 
 /// The nodes' allocatable resources, and the pods bound to them.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::checker::{Checker, CommittedEntry};
+use crate::checkers::checker::{Checker, CommittedEntry};
 use crate::kube::objects::{self, DEPLOYMENTS, Object, PODS};
 use crate::workloads::deployments::SLACK;
 

@@ -1,0 +1,12 @@
+//! Properties of Kubernetes' objects.
+
+pub mod bindings;
+pub mod budgets;
+pub mod capacity;
+pub mod claims;
+pub mod deployments;
+pub mod garbage;
+pub mod job_counts;
+pub mod ordinals;
+pub mod quotas;
+pub mod replica_set;
