@@ -38,7 +38,9 @@ impl SchedulerOptions {
 fn endpoints(extender: &Extender) -> Result<BTreeMap<String, Endpoint>, String> {
     let tls = &extender.tls_config;
     let authorities = pem(&tls.ca_data, &tls.ca_file)?;
-    if !tls.server_name.is_empty() { return Err("tlsConfig.serverName: Forbidden: the certificate must name the host of urlPrefix".to_owned()); }
+    if !tls.server_name.is_empty() {
+        return Err("tlsConfig.serverName: Forbidden: the certificate must name the host of urlPrefix".to_owned());
+    }
     let certificate = match (pem(&tls.cert_data, &tls.cert_file)?, pem(&tls.key_data, &tls.key_file)?) {
         (Some(chain), Some(key)) => ClientCertificate::Pem { chain, key },
         (None, None) => ClientCertificate::None,
@@ -47,11 +49,16 @@ fn endpoints(extender: &Extender) -> Result<BTreeMap<String, Endpoint>, String> 
     let endpoint = |verb: &String| {
         let url = format!("{}/{verb}", extender.url_prefix.trim_end_matches('/'));
         let config = json!({"url": url, "insecureSkipTLSVerify": tls.insecure || extender.enable_https});
-let mut endpoint = Endpoint::from_client_config(&config).map_err(|error| format!("urlPrefix: {error}"))?;
-        if let Some(bundle) = &authorities { endpoint = endpoint.with_ca_bundle(bundle.clone()); }
+        let mut endpoint = Endpoint::from_client_config(&config).map_err(|error| format!("urlPrefix: {error}"))?;
+        if let Some(bundle) = &authorities {
+            endpoint = endpoint.with_ca_bundle(bundle.clone());
+        }
         Ok((verb.clone(), endpoint.with_certificate(certificate.clone())))
     };
-    [&extender.filter_verb, &extender.prioritize_verb, &extender.preempt_verb, &extender.bind_verb].into_iter().map(endpoint).collect()
+    [&extender.filter_verb, &extender.prioritize_verb, &extender.preempt_verb, &extender.bind_verb]
+        .into_iter()
+        .map(endpoint)
+        .collect()
 }
 
 fn pem(data: &str, file: &str) -> Result<Option<Bytes>, String> {

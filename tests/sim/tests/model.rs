@@ -87,7 +87,8 @@ fn foreground_deletion_ends_whichever_member_leads() {
 #[test]
 fn each_scenario_converges_whichever_member_leads() {
     for name in ["stateful_sets", "daemon_sets", "jobs", "evictions", "quotas"] {
-        let overrides = PlanOverrides { clients: Some(vec![(row(name), ALL[row(name)].most)]), ..PlanOverrides::default() };
+        let overrides =
+            PlanOverrides { clients: Some(vec![(row(name), ALL[row(name)].most)]), ..PlanOverrides::default() };
         for seed in 1..=8 {
             let result = WorldKind::Model.run(seed, &overrides, None, 0);
             assert_eq!(result.findings, [], "replay it: {}", WorldKind::Model.command(seed, &overrides));

@@ -53,8 +53,8 @@ fn model_worlds_find_their_planted_bugs() {
 
 #[test]
 fn worlds_with_managers_find_their_planted_bugs() {
-for (row, workload) in ALL.iter().enumerate() {
-let overrides = PlanOverrides { clients: Some(vec![(row, workload.most)]), ..PlanOverrides::default() };
-find_bugs(WorldKind::Model, MANAGERS_SEEDS_MAX, &overrides, |finders| finders.managers == Some(workload.name));
-}
+    for (row, workload) in ALL.iter().enumerate() {
+        let overrides = PlanOverrides { clients: Some(vec![(row, workload.most)]), ..PlanOverrides::default() };
+        find_bugs(WorldKind::Model, MANAGERS_SEEDS_MAX, &overrides, |finders| finders.managers == Some(workload.name));
+    }
 }

@@ -8,7 +8,9 @@ use api_rest::{Status, StatusReason};
 use futures::future::{join, join_all};
 use raft_state::Revision;
 use serde_json::{Value, json};
-use server_scheduler::{Action, Binding, Consultation, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes};
+use server_scheduler::{
+    Action, Binding, Consultation, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes,
+};
 use tokio::sync::mpsc;
 
 use super::extenders;
@@ -46,7 +48,10 @@ impl Dispatcher {
         };
         self.executor.metrics.bound(self.executor.runtime.now().duration_since(start), result.is_ok());
         match result {
-            Ok(()) => self.report(pod, "Normal", "Scheduled", format!("Successfully assigned {} to {node}", key_of(pod))).await,
+            Ok(()) => {
+                self.report(pod, "Normal", "Scheduled", format!("Successfully assigned {} to {node}", key_of(pod)))
+                    .await
+            }
             Err(message) => self.complete(Completion::Scheduler(Outcome::Failed(pod.clone(), message))),
         }
     }
@@ -77,7 +82,8 @@ impl Dispatcher {
             is_pod(stored, victim).then(|| json!({"conditions": conditions}))
         };
         self.patch_status(Resource::Pod, &key_of(victim), patch).await?;
-        let verb = Verb::Delete { uid: Some(victim.uid.to_string()), at: None, grace_period_s: None, propagation: None };
+        let verb =
+            Verb::Delete { uid: Some(victim.uid.to_string()), at: None, grace_period_s: None, propagation: None };
         self.call(Resource::Pod, &key_of(victim), verb).await?;
         let message = format!("Preempted by pod {} on node {}", pod.uid, nominated.as_deref().unwrap_or_default());
         self.report(victim, "Normal", "Preempted", message).await;
@@ -103,7 +109,8 @@ impl Dispatcher {
         const TYPE: &str = "PodGroupInitiallyScheduled";
         let (status, reason) = if obstacle.is_some() { ("False", "Unschedulable") } else { ("True", "Scheduled") };
         let patch = |stored: &Value| {
-            let is_final = items(&stored["status"], "conditions").iter().any(|one| one["type"] == TYPE && one["status"] == "True");
+            let is_final =
+                items(&stored["status"], "conditions").iter().any(|one| one["type"] == TYPE && one["status"] == "True");
             let conditions = self.with_condition(stored, TYPE, status, reason, obstacle.as_deref().unwrap_or_default());
             (!is_final).then(|| json!({"conditions": conditions}))
         };
@@ -127,10 +134,18 @@ impl Dispatcher {
     }
 
     /// Merges into the status what `fields` makes of the stored object, if anything.
-    async fn patch_status(&self, resource: Resource, key: &str, fields: impl Fn(&Value) -> Option<Value>) -> Result<(), Status> {
+    async fn patch_status(
+        &self,
+        resource: Resource,
+        key: &str,
+        fields: impl Fn(&Value) -> Option<Value>,
+    ) -> Result<(), Status> {
         let mut retries = 0..CONFLICTS_MAX;
-        while let Some(stored) = extenders::read(&self.options, resource, key) && let Some(status) = fields(&stored) {
-            let patch = json!({"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "status": status});
+        while let Some(stored) = extenders::read(&self.options, resource, key)
+            && let Some(status) = fields(&stored)
+        {
+            let patch =
+                json!({"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "status": status});
             match self.call(resource, key, Verb::Merge { subresource: "status", patch, at: None }).await {
                 Err(status) if status.reason == StatusReason::Conflict && retries.next().is_some() => {}
                 result => return result.map(drop),
@@ -141,7 +156,8 @@ impl Dispatcher {
 
     /// The object's conditions with one set. Its time stays while its status does.
     fn with_condition(&self, object: &Value, kind: &str, status: &str, reason: &str, message: &str) -> Vec<Value> {
-        let (old, mut all): (Vec<_>, Vec<_>) = items(&object["status"], "conditions").iter().cloned().partition(|one| one["type"] == kind);
+        let (old, mut all): (Vec<_>, Vec<_>) =
+            items(&object["status"], "conditions").iter().cloned().partition(|one| one["type"] == kind);
         let since = old.iter().find(|old| old["status"] == status).and_then(|old| old["lastTransitionTime"].as_str());
         let now = api_kinds::time::rfc3339(self.executor.runtime.now_us());
         all.push(json!({

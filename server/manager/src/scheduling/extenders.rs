@@ -9,7 +9,10 @@ use server_scheduler::{Advice, Consultation, Extender, Pod, Preemption, Question
 use crate::options::Options;
 
 /// Asks the extenders in order: each judges what the earlier ones have left.
-pub(super) async fn consult(options: &Options, Consultation { pod, extenders, question }: Consultation) -> Result<Advice, String> {
+pub(super) async fn consult(
+    options: &Options,
+    Consultation { pod, extenders, question }: Consultation,
+) -> Result<Advice, String> {
     let pod = read_pod(options, &pod);
     let clients: Vec<_> = extenders.into_iter().map(|position| Client::new(options, position)).collect();
     match question {
@@ -21,9 +24,12 @@ pub(super) async fn consult(options: &Options, Consultation { pod, extenders, qu
 async fn judge_nodes(clients: &[Client<'_>], pod: &Value, mut nodes: Vec<Text>) -> Result<Advice, String> {
     let mut rejected = BTreeMap::new();
     for client in clients.iter().filter(|client| !client.config.filter_verb.is_empty()) {
-        let Some(answer) = client.ask(&client.config.filter_verb, client.node_args(pod, &nodes)).await? else { continue };
+        let Some(answer) = client.ask(&client.config.filter_verb, client.node_args(pod, &nodes)).await? else {
+            continue;
+        };
         let objects = list(field(field(&answer, "Nodes"), "items")).map(|node| text(&node["metadata"], "name"));
-        let passed: BTreeSet<&str> = list(field(&answer, "NodeNames")).filter_map(Value::as_str).chain(objects).collect();
+        let passed: BTreeSet<&str> =
+            list(field(&answer, "NodeNames")).filter_map(Value::as_str).chain(objects).collect();
         for node in nodes.extract_if(.., |node| !passed.contains(node.as_str())) {
             let reason = |name| field(&answer, name)[node.as_str()].as_str();
             let reason = reason("FailedAndUnresolvableNodes").or_else(|| reason("FailedNodes"));
@@ -36,7 +42,8 @@ async fn judge_nodes(clients: &[Client<'_>], pod: &Value, mut nodes: Vec<Text>) 
     let mut scores: BTreeMap<Text, i64> = nodes.iter().map(|node| (node.clone(), 0)).collect();
     for client in clients.iter().filter(|client| !client.config.prioritize_verb.is_empty() && nodes.len() > 1) {
         // A pod can do without scores.
-        let answer = client.post(&client.config.prioritize_verb, client.node_args(pod, &nodes)).await.unwrap_or_default();
+        let answer =
+            client.post(&client.config.prioritize_verb, client.node_args(pod, &nodes)).await.unwrap_or_default();
         for entry in list(&answer) {
             if let Some(sum) = field(entry, "Host").as_str().and_then(|node| scores.get_mut(node)) {
                 *sum += client.config.weight * field(entry, "Score").as_i64().unwrap_or(0).clamp(0, SCORE_LIMIT);
@@ -49,11 +56,18 @@ async fn judge_nodes(clients: &[Client<'_>], pod: &Value, mut nodes: Vec<Text>) 
 /// The protocol's scores end at 10, but kube-scheduler takes more and extenders send more. This keeps the sums from overflowing.
 const SCORE_LIMIT: i64 = 1000;
 
-async fn judge_preemptions(clients: &[Client<'_>], pod: &Value, mut candidates: Vec<Preemption>) -> Result<Advice, String> {
+async fn judge_preemptions(
+    clients: &[Client<'_>],
+    pod: &Value,
+    mut candidates: Vec<Preemption>,
+) -> Result<Advice, String> {
     let uids = |candidate: &Preemption| candidate.victims.iter().map(|victim| victim.uid.clone()).collect();
     let mut approved: BTreeMap<Text, Vec<Text>> = candidates.iter().map(|one| (one.node.clone(), uids(one))).collect();
     for client in clients {
-        let Some(answer) = client.ask(&client.config.preempt_verb, client.preemption_args(pod, &candidates)).await? else { continue };
+        let Some(answer) = client.ask(&client.config.preempt_verb, client.preemption_args(pod, &candidates)).await?
+        else {
+            continue;
+        };
         for candidate in &mut candidates {
             let pods = list(field(&field(&answer, "NodeNameToMetaVictims")[candidate.node.as_str()], "Pods"));
             let uids: Vec<Text> = pods.filter_map(|victim| field(victim, "UID").as_str()).map(Text::from).collect();
@@ -98,7 +112,8 @@ impl<'a> Client<'a> {
         };
         let endpoint = self.options.scheduler.endpoint(self.position, verb);
         let body = endpoint.post_json(&self.options.api, args.to_string().into_bytes(), self.config.timeout).await;
-        let answer: Value = serde_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
+        let answer: Value =
+            serde_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
         match field(&answer, "Error").as_str() {
             None | Some("") => Ok(answer),
             Some(error) => Err(failed(&error)),
@@ -115,7 +130,8 @@ impl<'a> Client<'a> {
 
     fn preemption_args(&self, pod: &Value, candidates: &[Preemption]) -> Value {
         let has_cache = self.config.node_cache_capable;
-        let describe = |victim: &Pod| if has_cache { json!({"UID": victim.uid}) } else { read_pod(self.options, victim) };
+        let describe =
+            |victim: &Pod| if has_cache { json!({"UID": victim.uid}) } else { read_pod(self.options, victim) };
         let by_node = candidates.iter().map(|candidate| {
             let pods: Value = candidate.victims.iter().map(|victim| describe(victim)).collect();
             (candidate.node.clone(), json!({"Pods": pods, "NumPDBViolations": candidate.violations}))

@@ -29,8 +29,14 @@ pub(crate) struct Scheduling {
 }
 
 impl Scheduling {
-    pub(crate) fn new(scheduler: Scheduler, options: &Options, executor: &Arc<Executor>, completions: &mpsc::UnboundedSender<Completion>) -> Self {
-        let dispatcher = Dispatcher { options: options.clone(), executor: executor.clone(), completions: completions.clone() };
+    pub(crate) fn new(
+        scheduler: Scheduler,
+        options: &Options,
+        executor: &Arc<Executor>,
+        completions: &mpsc::UnboundedSender<Completion>,
+    ) -> Self {
+        let dispatcher =
+            Dispatcher { options: options.clone(), executor: executor.clone(), completions: completions.clone() };
         Self { scheduler, dispatcher: Arc::new(dispatcher), in_flight: 0 }
     }
 
@@ -42,7 +48,8 @@ impl Scheduling {
         let Executor { runtime, metrics, .. } = &*self.dispatcher.executor;
         let (start, now, mut turns) = (runtime.now(), self.dispatcher.executor.moment(), 0..PODS_MAX);
         let may_go_on = || turns.next().is_some_and(|turn| turn == 0 || runtime.now() < start + RUN_MAX);
-        let Decisions { bindings, failures, writes, consultation, gangs } = self.scheduler.schedule(now.steady_us, now.wall_us, may_go_on);
+        let Decisions { bindings, failures, writes, consultation, gangs } =
+            self.scheduler.schedule(now.steady_us, now.wall_us, may_go_on);
         let dispatcher = || self.dispatcher.clone();
         if !(bindings.is_empty() && failures.is_empty()) {
             let unschedulable = failures.iter().filter(|failure| !failure.is_error).count();

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeInfo};
 use crate::framework::score::ResourceWeight;
-use crate::framework::{arguments, Check, Plugin, Prepared, Registration, score};
+use crate::framework::{Check, Plugin, Prepared, Registration, arguments, score};
 use crate::model::Pod;
 
 pub const PLUGIN: Registration =

@@ -7,7 +7,7 @@ use api_json::Value;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
-use crate::framework::{arguments, Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, score};
+use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, arguments, score};
 use crate::model::{Node, NodeAffinity, Pod, PodClass};
 
 pub const PLUGIN: Registration =

@@ -68,7 +68,9 @@ impl Scheduler {
     /// Counts a pod on a node, and its volumes and devices as taken.
     pub(super) fn assume(&mut self, pod: &Arc<Pod>, node: NodeIndex, cycle: &Cycle) -> Assumption {
         let reservations = cycle.reserve(node, &self.cluster);
-        if !planted!(VolumeBoundTwice) { reservations.iter().for_each(|taken| self.cluster.objects.assume(taken.resource, &taken.assumed)); }
+        if !planted!(VolumeBoundTwice) {
+            reservations.iter().for_each(|taken| self.cluster.objects.assume(taken.resource, &taken.assumed));
+        }
         if !planted!(AssumedPodForgotten) {
             self.cluster.place(pod, node);
         }

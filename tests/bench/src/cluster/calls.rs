@@ -43,7 +43,13 @@ impl Calls {
     }
 
     /// Lets each of so many callers call once a period, until the tasks are dropped. A latency counts from when the call was due.
-    pub fn repeat<F>(&self, clients: &[Client], callers: usize, period: Duration, call: fn(Client, usize) -> F) -> JoinSet<()>
+    pub fn repeat<F>(
+        &self,
+        clients: &[Client],
+        callers: usize,
+        period: Duration,
+        call: fn(Client, usize) -> F,
+    ) -> JoinSet<()>
     where
         F: Future<Output = Result<Reply>> + Send + 'static,
     {

@@ -54,7 +54,12 @@ impl ControlPlane {
     }
 
     /// Posts numbered objects.
-    async fn create(&self, path: &'static str, count: usize, object: impl Fn(usize) -> Value + Copy + Send + 'static) -> Result<()> {
+    async fn create(
+        &self,
+        path: &'static str,
+        count: usize,
+        object: impl Fn(usize) -> Value + Copy + Send + 'static,
+    ) -> Result<()> {
         let post = move |client: Client, number| {
             let object = object(number);
             async move { client.post(path, &object).await?.ok() }
@@ -64,7 +69,8 @@ impl ControlPlane {
 
     /// Resident megabytes of the largest process, and of all.
     fn megabytes(&self) -> Result<(u64, u64)> {
-        let each: Vec<u64> = self.pids.iter().map(|pid| Ok(usage::of(&[*pid])?.memory_bytes >> 20)).collect::<Result<_>>()?;
+        let each: Vec<u64> =
+            self.pids.iter().map(|pid| Ok(usage::of(&[*pid])?.memory_bytes >> 20)).collect::<Result<_>>()?;
         Ok((each.iter().copied().max().unwrap_or(0), each.iter().sum()))
     }
 }

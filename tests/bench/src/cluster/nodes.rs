@@ -17,7 +17,13 @@ const ZONES: usize = 10;
 
 /// Registers nodes. They renew their leases once a period, until the tasks are dropped.
 pub async fn start(plane: &ControlPlane, count: usize, period: Duration, calls: &Calls) -> Result<JoinSet<()>> {
-    plane.create(LEASES, count, |number| json!({"metadata": {"name": name(number)}, "spec": {"holderIdentity": name(number)}})).await?;
+    plane
+        .create(
+            LEASES,
+            count,
+            |number| json!({"metadata": {"name": name(number)}, "spec": {"holderIdentity": name(number)}}),
+        )
+        .await?;
     let heartbeats = calls.repeat(&plane.clients, count, period, renew);
     plane.create("/api/v1/nodes", count, node).await?;
     wait_until_untainted(&plane.clients[0], count).await?;
@@ -46,7 +52,8 @@ async fn renew(client: Client, number: usize) -> Result<Reply> {
 /// A new node is tainted until the node controller has seen it ready.
 async fn wait_until_untainted(client: &Client, count: usize) -> Result<()> {
     for number in 0..count {
-        super::wait_for(client, &format!("/api/v1/nodes/{}", name(number)), |node| node["spec"]["taints"][0].is_null()).await?;
+        super::wait_for(client, &format!("/api/v1/nodes/{}", name(number)), |node| node["spec"]["taints"][0].is_null())
+            .await?;
     }
     Ok(())
 }

@@ -59,12 +59,17 @@ pub struct PodWatch {
 
 impl PodWatch {
     pub async fn open(client: &Client) -> Result<Self> {
-        Ok(Self { client: client.clone(), watch: client.watch(&format!("{PODS}?watch=true&resourceVersion=0")).await?, version: "0".to_owned() })
+        Ok(Self {
+            client: client.clone(),
+            watch: client.watch(&format!("{PODS}?watch=true&resourceVersion=0")).await?,
+            version: "0".to_owned(),
+        })
     }
 
     pub async fn next(&mut self) -> Result<Pod> {
         loop {
-            let line = tokio::time::timeout(super::STALL_LIMIT, self.watch.next_line()).await.context("no pod changes")??;
+            let line =
+                tokio::time::timeout(super::STALL_LIMIT, self.watch.next_line()).await.context("no pod changes")??;
             match line.map(|line| serde_json::from_slice(&line)) {
                 Some(Ok(Event { object })) => {
                     self.version.clone_from(&object.metadata.resource_version);
@@ -72,7 +77,10 @@ impl PodWatch {
                 }
                 // A Status: the version has expired.
                 Some(Err(_)) => *self = Self::open(&self.client).await?,
-                None => self.watch = self.client.watch(&format!("{PODS}?watch=true&resourceVersion={}", self.version)).await?,
+                None => {
+                    self.watch =
+                        self.client.watch(&format!("{PODS}?watch=true&resourceVersion={}", self.version)).await?
+                }
             }
         }
     }

@@ -45,7 +45,8 @@ pub async fn run(services: usize, steady: Duration) -> Result<()> {
     Ok(())
 }
 
-const COLUMNS: [&str; 10] = ["seconds", "calls/s", "failed", "p50", "p99", "cores", "largest MB", "sum MB", "entries/s", "writes/s"];
+const COLUMNS: [&str; 10] =
+    ["seconds", "calls/s", "failed", "p50", "p99", "cores", "largest MB", "sum MB", "entries/s", "writes/s"];
 
 struct Run {
     plane: ControlPlane,
@@ -100,7 +101,10 @@ impl Run {
         let (largest, sum) = self.plane.megabytes()?;
         let (rate, p50, p99) = (calls.all.len() as f64 / seconds, calls.percentile_ms(50), calls.percentile_ms(99));
         let row = [seconds, rate, calls.failed as f64, p50, p99, cores, largest as f64, sum as f64, entries, writes];
-        println!("{name:<16}{}", row.map(|figure| format!("{figure:>12.*}", if figure < 10.0 { 2 } else { 0 })).concat());
+        println!(
+            "{name:<16}{}",
+            row.map(|figure| format!("{figure:>12.*}", if figure < 10.0 { 2 } else { 0 })).concat()
+        );
         Ok(())
     }
 
@@ -128,7 +132,8 @@ impl Run {
                 tasks.join_next().await.transpose()?;
             }
             let (client, calls) = (clients[handled.len() % clients.len()].clone(), self.calls.clone());
-            let ip = (!is_deleted).then_some(Ipv4Addr::from_bits(FIRST_POD_IP.to_bits() + u32::try_from(handled.len())?));
+            let ip =
+                (!is_deleted).then_some(Ipv4Addr::from_bits(FIRST_POD_IP.to_bits() + u32::try_from(handled.len())?));
             tasks.spawn(async move { while !calls.record(Instant::now(), &report(&client, &name, ip).await) {} });
         }
     }
@@ -141,8 +146,10 @@ const FIRST_POD_IP: Ipv4Addr = Ipv4Addr::new(10, 128, 0, 0);
 async fn report(client: &Client, name: &str, ip: Option<Ipv4Addr>) -> Result<Reply> {
     let Some(ip) = ip else { return client.delete(&format!("{PODS}/{name}?gracePeriodSeconds=0")).await };
     let now = format!("{:.0}", jiff::Timestamp::now());
-    let conditions = ["PodScheduled", "Initialized", "ContainersReady", "Ready"].map(|kind| json!({"type": kind, "status": "True", "lastTransitionTime": now}));
-    let status = json!({"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "startTime": now, "conditions": conditions});
+    let conditions = ["PodScheduled", "Initialized", "ContainersReady", "Ready"]
+        .map(|kind| json!({"type": kind, "status": "True", "lastTransitionTime": now}));
+    let status =
+        json!({"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "startTime": now, "conditions": conditions});
     client.merge(&format!("{PODS}/{name}/status"), &json!({"status": status})).await
 }
 

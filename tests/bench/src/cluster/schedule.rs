@@ -65,7 +65,9 @@ impl Sort {
                 (term["maxSkew"], term["whenUnsatisfiable"]) = (1.into(), "DoNotSchedule".into());
                 spec["topologySpreadConstraints"] = json!([term]);
             }
-            Self::Affinity => spec["affinity"]["podAffinity"] = json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]}),
+            Self::Affinity => {
+                spec["affinity"]["podAffinity"] = json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]})
+            }
         }
         deployment
     }
@@ -80,7 +82,10 @@ pub async fn run(args: Args) -> Result<()> {
     if peers.is_none() && !args.alone {
         println!("no comparison: TRIREME_PEERS names no folder with kube-apiserver and etcd");
     }
-    println!("{} nodes; from the first Deployment to the last binding; latencies from a pod's creation, as a watch sees it", args.nodes);
+    println!(
+        "{} nodes; from the first Deployment to the last binding; latencies from a pod's creation, as a watch sees it",
+        args.nodes
+    );
     for sort in args.only.iter().copied() {
         let ours = trireme(&args, sort).await?;
         println!("{sort:?}, trireme: {ours}");
@@ -112,7 +117,8 @@ async fn measure(plane: &ControlPlane, args: &Args, sort: Sort, pods: usize) -> 
     let (watch, replicas) = (PodWatch::open(&plane.clients[0]).await?, args.replicas.get());
     let meter = Meter::start(&plane.pids)?;
     let deployment = move |number| sort.deployment(number, replicas.min(pods - number * replicas));
-    let (mut latencies, ()) = tokio::try_join!(until_bound(watch, pods), plane.create(DEPLOYMENTS, pods.div_ceil(replicas), deployment))?;
+    let (mut latencies, ()) =
+        tokio::try_join!(until_bound(watch, pods), plane.create(DEPLOYMENTS, pods.div_ceil(replicas), deployment))?;
     let mut measured = meter.stop(pods)?;
     let (largest, sum) = plane.megabytes()?;
     measured["bound"] = latencies.all.len().into();

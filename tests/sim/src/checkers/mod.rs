@@ -39,7 +39,10 @@ pub static ALL: &[Property] = &[
     Property { name: "no node holds more than it has", make: || Box::<kube::capacity::Capacity>::default() },
     Property { name: "bound pods stay where they are", make: || Box::<kube::bindings::Bindings>::default() },
     Property { name: "deployments stay in bounds", make: || Box::<kube::deployments::Deployments>::default() },
-    Property { name: "a replica set takes no pod that it needs", make: || Box::<kube::replica_set::ReplicaSet>::default() },
+    Property {
+        name: "a replica set takes no pod that it needs",
+        make: || Box::<kube::replica_set::ReplicaSet>::default(),
+    },
     Property { name: "garbage goes, and nothing else", make: || Box::<kube::garbage::Garbage>::default() },
     Property { name: "an ordinal has at most one pod", make: || Box::<kube::ordinals::Ordinals>::default() },
     Property { name: "claims are bound once", make: || Box::<kube::claims::Claims>::default() },

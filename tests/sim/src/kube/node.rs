@@ -140,7 +140,7 @@ impl Node {
                     spec: spec.clone(),
                     pending: vec![(0, Observation::Networked { ip: "10.2.0.1".to_owned() })],
                     reported: Value::Null,
-is_batch: value["spec"]["restartPolicy"] == "Never",
+                    is_batch: value["spec"]["restartPolicy"] == "Never",
                 });
                 pod.spec = spec;
             }
@@ -164,12 +164,12 @@ is_batch: value["spec"]["restartPolicy"] == "Never",
                 Action::Start { container, .. } => {
                     let ready_us = in_us + self.user.rng.between(1_000, STEP_US);
                     pod.pending.push((now_us + in_us, Observation::Started { container: container.clone() }));
-if pod.is_batch {
-let exit_code = self.user.rng.permille(FAILURES_PERMILLE).into();
-let exited = Observation::Exited { container: container.clone(), exit_code };
-pod.pending.push((now_us + ready_us + STEP_US, exited));
-}
-pod.pending.push((now_us + ready_us, Observation::Ready { container, ready: true }));
+                    if pod.is_batch {
+                        let exit_code = self.user.rng.permille(FAILURES_PERMILLE).into();
+                        let exited = Observation::Exited { container: container.clone(), exit_code };
+                        pod.pending.push((now_us + ready_us + STEP_US, exited));
+                    }
+                    pod.pending.push((now_us + ready_us, Observation::Ready { container, ready: true }));
                 }
                 Action::Stop { container, .. } => {
                     pod.pending.clear();
@@ -179,7 +179,7 @@ pod.pending.push((now_us + ready_us, Observation::Ready { container, ready: true
             }
         }
         let namespace = self.pool.unwrap_or(NAMESPACE).to_owned();
-let target = Address { namespace, ..address("", "pods", &pod.spec.metadata.name) };
+        let target = Address { namespace, ..address("", "pods", &pod.spec.metadata.name) };
         let status = status::report(&pod.spec, &pod.run, &self.machine.address, wall_us());
         let verb = if is_over {
             Verb::Delete { uid: Some(uid.to_owned()), at: None, grace_period_s: Some(0), propagation: None }

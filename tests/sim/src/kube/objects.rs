@@ -96,7 +96,8 @@ impl Object {
 
     /// Whether the status is of the current spec, and has this count in all these fields.
     pub fn reports(&self, fields: &[&str], count: usize) -> bool {
-        self.status["observedGeneration"].as_i64() == Some(self.metadata.generation) && fields.iter().all(|field| self.count(field) == count)
+        self.status["observedGeneration"].as_i64() == Some(self.metadata.generation)
+            && fields.iter().all(|field| self.count(field) == count)
     }
 
     /// A number of the status, 0 when it is missing.

@@ -27,5 +27,7 @@ fn act(rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {
 
 fn waits_for(snapshot: &Snapshot) -> Option<String> {
     let (nodes, pods) = (SCENARIO.nodes as usize, SCENARIO.list(PODS, snapshot).len());
-    SCENARIO.unless(SETS, snapshot, |set| pods == nodes && set.reports(&["updatedNumberScheduled", "numberAvailable"], nodes))
+    SCENARIO.unless(SETS, snapshot, |set| {
+        pods == nodes && set.reports(&["updatedNumberScheduled", "numberAvailable"], nodes)
+    })
 }

@@ -16,7 +16,10 @@ const BUDGETS: Resource = ("policy", "poddisruptionbudgets");
 fn setup(_: &mut Rng) -> Vec<Call> {
     let budget = json!({"selector": SCENARIO.selector(), "minAvailable": AVAILABLE_MIN});
     let set = json!({"selector": SCENARIO.selector(), "template": SCENARIO.template(), "replicas": AVAILABLE_MIN + 1});
-    vec![SCENARIO.create(BUDGETS, "web", json!({"spec": budget})), SCENARIO.create(("apps", "replicasets"), "web", json!({"spec": set}))]
+    vec![
+        SCENARIO.create(BUDGETS, "web", json!({"spec": budget})),
+        SCENARIO.create(("apps", "replicasets"), "web", json!({"spec": set})),
+    ]
 }
 
 fn act(rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {

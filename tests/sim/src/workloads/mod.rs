@@ -2,20 +2,19 @@
 
 pub mod bank;
 mod compaction;
+mod daemon_sets;
 pub mod deployments;
 mod epochs;
+pub(crate) mod evictions;
 mod holders;
+pub(crate) mod jobs;
 mod leases;
 mod objects;
 mod owners;
-mod watches;
-mod daemon_sets;
-pub(crate) mod evictions;
-pub(crate) mod jobs;
 pub(crate) mod quotas;
 pub(crate) mod scenario;
 pub(crate) mod stateful_sets;
-
+mod watches;
 
 use std::sync::Arc;
 

@@ -42,7 +42,8 @@ pub struct Scenario {
 impl Scenario {
     /// Starts the nodes and the users.
     pub fn start(&'static self, cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
-        (0..self.nodes).for_each(|number| node::start_in_pool(cluster, rng.fork(1000 + number), number, Some(self.name)));
+        (0..self.nodes)
+            .for_each(|number| node::start_in_pool(cluster, rng.fork(1000 + number), number, Some(self.name)));
         for number in 0..clients {
             cluster.with_history(|history| history.busy += 1);
             cluster.spawner.spawn(WORLD, self.run(User::new(cluster.clone(), rng.fork(number), "user"), number == 0));
@@ -74,7 +75,11 @@ impl Scenario {
         let namespace = self.create(("", "namespaces"), self.name, json!({}));
         for (address, verb) in [namespace].into_iter().chain((self.setup)(&mut user.rng)) {
             loop {
-                match user.call(&address, verb.clone()).await.map(|answer| answer.map_err(|status| (status.reason, status))) {
+                match user
+                    .call(&address, verb.clone())
+                    .await
+                    .map(|answer| answer.map_err(|status| (status.reason, status)))
+                {
                     Some(Ok(_) | Err((StatusReason::AlreadyExists, _))) => break,
                     Some(Err((StatusReason::Invalid, status))) => panic!("the scenario is wrong: {}", status.message),
                     _ => user.pause(PAUSE_US).await,
@@ -109,7 +114,10 @@ impl Scenario {
     }
 
     pub fn delete_any_pod(&self, rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {
-        Some((self.any_pod(rng, snapshot)?, Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: None }))
+        Some((
+            self.any_pod(rng, snapshot)?,
+            Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: None },
+        ))
     }
 
     /// What the keys of a resource in its namespace begin with.
@@ -130,7 +138,12 @@ impl Scenario {
     }
 
     /// The first object of a resource that has not converged, with its status.
-    pub fn unless(&self, resource: Resource, snapshot: &Snapshot, has_converged: impl Fn(&Object) -> bool) -> Option<String> {
+    pub fn unless(
+        &self,
+        resource: Resource,
+        snapshot: &Snapshot,
+        has_converged: impl Fn(&Object) -> bool,
+    ) -> Option<String> {
         let object = self.list(resource, snapshot).find(|object| !has_converged(object))?;
         Some(format!("{}/{} has {}", resource.1, object.metadata.name, object.status))
     }

@@ -47,5 +47,6 @@ fn act(rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {
 }
 
 fn waits_for(snapshot: &Snapshot) -> Option<String> {
-    SCENARIO.unless(SETS, snapshot, |set| set.reports(&["replicas", "updatedReplicas", "readyReplicas"], set.replicas()))
+    SCENARIO
+        .unless(SETS, snapshot, |set| set.reports(&["replicas", "updatedReplicas", "readyReplicas"], set.replicas()))
 }

@@ -20,7 +20,9 @@ struct Pods {
 impl Checker for JobCounts {
     fn committed(&mut self, entry: &CommittedEntry<'_>, violations: &mut Vec<String>) {
         for event in &entry.applied.events {
-            if let Some(pod) = SCENARIO.object(PODS, event) && let Some(owner) = pod.metadata.owner_references.first() {
+            if let Some(pod) = SCENARIO.object(PODS, event)
+                && let Some(owner) = pod.metadata.owner_references.first()
+            {
                 let pods = self.0.entry(owner.uid.clone()).or_default();
                 pods.all.insert(pod.metadata.name.clone());
                 pods.succeeded.extend((pod.status["phase"] == "Succeeded").then_some(pod.metadata.name));
@@ -28,7 +30,10 @@ impl Checker for JobCounts {
             let Some(job) = SCENARIO.object(JOBS, event) else { continue };
             let pods = self.0.entry(job.metadata.uid.clone()).or_default();
             if !pods.agree_with(&job) {
-                violations.push(format!("at revision {}: {} had {pods:?}, and says {}", event.revision, job.metadata.name, job.status));
+                violations.push(format!(
+                    "at revision {}: {} had {pods:?}, and says {}",
+                    event.revision, job.metadata.name, job.status
+                ));
             }
         }
     }
