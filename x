@@ -139,7 +139,7 @@ tested=(--release -p trireme -p tests-bench -p jepsen)
 
 # With the planted bugs in crates of ours, compiled lightly and once for simulator and black box; what they stand on is as before.
 planted=(--release -p trireme -p tests-sim --features "trireme/planted-bugs,tests-sim/planted-bugs")
-for crate in raft-{state,log,backup,node} api-rest server-{control,agent,manager,etcd} trireme; do
+for crate in raft-{state,log,backup,node} api-rest server-{control,agent,manager,scheduler,etcd} trireme; do
   planted+=(--config "profile.release.package.$crate.opt-level=1")
 done
 
@@ -185,7 +185,7 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
   cargo fmt --all
 }
 
-cmd_bench() { ## bench failover|crash|rolling|api|store|scale [options]: measure, peers side by side where they can be had
+cmd_bench() { ## bench failover|crash|rolling|api|store|schedule|scale [options]: measure, peers side by side where they can be had
   compile "${tested[@]}"
   target/release/tests-bench "$@"
 }

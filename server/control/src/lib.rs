@@ -1,11 +1,10 @@
-//! The controllers and the scheduler, as functions without side effects.
+//! The controllers, as functions without side effects.
 //!
 //! A controller turns a [`View`] of the cluster into a [`Plan`]: a list of API requests. The manager (`server/manager`) sends
 //! them through the same defaulting, admission and validation as any other request, stamped with its epoch. Nothing here
 //! awaits, reads a clock or does I/O, so that a test or a simulation can drive all of it.
 //!
-//! A controller is one file in `controllers/` and one row in [`controllers::ALL`]; a scheduler plugin one file in
-//! `scheduler/filter/` or `scheduler/score/`.
+//! A controller is one file in `controllers/` and one row in [`controllers::ALL`].
 
 pub mod change;
 pub mod controller;
@@ -15,7 +14,6 @@ pub mod key;
 pub mod now;
 pub mod objects;
 pub mod runner;
-pub mod scheduler;
 pub mod view;
 
 pub use change::Change;

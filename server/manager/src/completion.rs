@@ -7,14 +7,10 @@ use server_control::runner::PlanResult;
 pub(super) enum Completion {
     /// A controller's plan: its row, its key, and the result.
     Plan(usize, Key, PlanResult),
-    /// The bindings of one run of the scheduler.
-    Bindings(Vec<BindingResult>),
+    /// What came of a decision of the scheduler.
+    Scheduler(server_scheduler::Outcome),
+    /// All requests for so many pods of one run of the scheduler.
+    PodsSettled(usize),
     /// An error that ends the epoch, with the reason.
     EpochEnded(&'static str),
-}
-
-/// The result of binding a pod.
-pub(super) struct BindingResult {
-    pub(super) uid: String,
-    pub(super) is_bound: bool,
 }

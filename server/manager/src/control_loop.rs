@@ -13,7 +13,8 @@ use super::bootstrap_controller::BootstrapController;
 use super::completion::Completion;
 use super::executor::Executor;
 use super::informer::Informer;
-use super::{Options, claim_repair, plan_execution, scheduling};
+use super::scheduling::Scheduling;
+use super::{Options, claim_repair, plan_execution};
 
 /// The most events applied at once: between two batches the controllers and the scheduler run.
 const EVENTS_MAX: usize = 1024;
@@ -43,7 +44,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
     if !informer.catch_up(&options.store, snapshot.revision()).await {
         informer = Informer::new(options);
     }
-    let Informer { view, mut scheduler, cursor: Some(mut cursor), .. } = informer else {
+    let Informer { view, scheduler, cursor: Some(mut cursor), .. } = informer else {
         return "the snapshot was compacted";
     };
     let mut runner = Runner::new(view);
@@ -51,11 +52,11 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
     drop(snapshot);
     let (completions, mut inbox) = mpsc::unbounded_channel();
     let mut plans = 0;
-    let mut bindings = 0;
+    let mut scheduling = Scheduling::new(scheduler, options, &executor, &completions);
     let mut claim_timer = runtime.sleep(Duration::ZERO);
     let mut metrics_timer = runtime.sleep(Duration::ZERO);
     loop {
-        bindings += scheduling::schedule(&mut scheduler, &executor, &completions, bindings);
+        scheduling.run();
         while plans < PLANS_IN_FLIGHT_MAX {
             let start = runtime.now();
             let next = runner.next(executor.moment());
@@ -66,7 +67,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
             runtime.spawn(Box::pin(plan_execution::execute_plan(executor.clone(), plan, completions.clone())));
         }
         let busy_us = (runner.is_busy() && plans < PLANS_IN_FLIGHT_MAX).then(|| executor.moment().steady_us);
-        let wake_us = [runner.next_timer_us(), scheduler.next_wake(), busy_us].into_iter().flatten().min();
+        let wake_us = [runner.next_timer_us(), scheduling.next_wake(), busy_us].into_iter().flatten().min();
         let sleep = wake_us.map_or(Duration::from_secs(60), |at| {
             Duration::from_micros(u64::try_from(at - executor.moment().steady_us).unwrap_or(0))
         });
@@ -78,7 +79,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                 claim_timer = runtime.sleep(CLAIM_REPAIR_INTERVAL);
             }
             () = &mut metrics_timer => {
-                options.metrics.queues(runner.depths(), scheduler.depths());
+                options.metrics.queues(runner.depths(), scheduling.scheduler.depths());
                 bootstrap_controller.check_members(options);
                 metrics_timer = runtime.sleep(METRICS_INTERVAL);
             }
@@ -90,12 +91,10 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                             plans -= usize::from(result.answers.is_empty());
                             runner.done(row, key, result, executor.moment().steady_us);
                         }
-                        Completion::Bindings(results) => {
-                            bindings -= results.len();
-                            for result in results {
-                                scheduler.finish_binding(&result.uid, result.is_bound, executor.moment().steady_us);
-                            }
+                        Completion::Scheduler(outcome) => {
+                            scheduling.scheduler.finish(outcome, executor.moment().steady_us);
                         }
+                        Completion::PodsSettled(pods) => scheduling.settled(pods),
                         Completion::EpochEnded(reason) => return reason,
                     }
                     next = inbox.try_recv().ok();
@@ -105,7 +104,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                 let Ok(batch) = batch else { return "the watch ended" };
                 for event in &batch.events {
                     runner.on_event(event);
-                    scheduler.on_event(event);
+                    scheduling.scheduler.on_event(event);
                     bootstrap_controller.on_change(&event.entry.key);
                 }
                 runner.advance(batch.progress, options.store.snapshot());

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use raft_state::store::{Cursor, Store};
 use raft_state::{Event, Revision};
 use server_control::View;
-use server_control::scheduler::Scheduler;
+use server_scheduler::Scheduler;
 
 use super::Options;
 
@@ -41,7 +41,7 @@ impl Informer {
         let snapshot = options.store.snapshot();
         Self {
             view: View::new(&snapshot, options.ca_pem.clone()),
-            scheduler: Scheduler::new(&snapshot, options.boot_id),
+            scheduler: Scheduler::new(&snapshot, options.scheduler.config.clone(), options.boot_id),
             cursor: options.store.watch(b"/registry/", snapshot.revision()).ok(),
             pending: BTreeMap::new(),
             progress: snapshot.revision(),

@@ -14,6 +14,7 @@ mod metrics;
 mod options;
 mod plan_execution;
 mod runtime;
+mod scheduler_options;
 mod scheduling;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ use tokio::sync::watch;
 pub use metrics::{ManagerStatus, Metrics};
 pub use options::Options;
 pub use runtime::Runtime;
+pub use scheduler_options::SchedulerOptions;
 pub use server_control::runner::QueueDepth;
 
 /// How long opening an epoch may take. Then the leadership is checked again: it may have moved.

@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use server_control::runner::QueueDepth;
-use server_control::scheduler::PodQueueDepths;
+use server_scheduler::PodQueueDepths;
 
 fn seconds() -> Histogram {
     Histogram::new(exponential_buckets(0.000_1, 2.0, 18))
@@ -171,6 +171,7 @@ impl Metrics {
             ("active", scheduler.active),
             ("backoff", scheduler.backoff),
             ("unschedulable", scheduler.unschedulable),
+            ("gated", scheduler.gated),
             ("in_flight", scheduler.in_flight),
         ];
         for (queue, count) in states {

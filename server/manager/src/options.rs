@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_rest::Api;
 use raft_state::store::Store;
 
-use super::{Metrics, Runtime};
+use super::{Metrics, Runtime, SchedulerOptions};
 
 /// The dependencies of the manager.
 #[derive(Clone)]
@@ -20,6 +20,8 @@ pub struct Options {
     pub boot_id: u64,
     /// The cluster's CA certificate, PEM.
     pub ca_pem: String,
+    /// The scheduler's configuration.
+    pub scheduler: SchedulerOptions,
     /// The manager's metrics.
     pub metrics: Arc<Metrics>,
 }

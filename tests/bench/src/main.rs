@@ -2,6 +2,7 @@
 #![allow(clippy::print_stdout, reason = "a benchmark's result is what it prints")]
 
 mod api;
+mod cluster;
 mod crash;
 mod failover;
 mod peers;
@@ -30,6 +31,8 @@ enum Benchmark {
     Rolling(rolling::Args),
     /// Creates, gets, lists, memory and time to bound, compared with kube-apiserver on etcd.
     Api(api::Args),
+    /// 50,000 pods onto 5,000 nodes: plain, spread and with affinity; compared with kube-scheduler.
+    Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
     Scale(scale::Args),
     /// The store through etcd's API: puts, gets, watches, leases, a mixed load; compared with etcd by the same client.
@@ -44,6 +47,7 @@ fn main() -> anyhow::Result<()> {
             Benchmark::Crash(args) => crash::run(args).await,
             Benchmark::Rolling(args) => rolling::run(args).await,
             Benchmark::Api(args) => api::run(args).await,
+            Benchmark::Schedule(args) => cluster::schedule::run(args).await,
             Benchmark::Scale(args) => scale::run(args).await,
             Benchmark::Store(args) => store::run(args).await,
         }

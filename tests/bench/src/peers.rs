@@ -154,6 +154,11 @@ impl Peer {
         Ok(Client::connect(loopback(PORT), &credentials).await?.with_bearer(TOKEN))
     }
 
+    /// All processes.
+    pub fn pids(&self) -> Vec<i32> {
+        self.children.iter().filter_map(|(_, child)| i32::try_from(child.id()).ok()).collect()
+    }
+
     /// The servers' processes: kube-apiserver and the three etcd.
     pub fn servers(&self) -> Vec<(String, i32)> {
         let servers = self.children.iter().filter(|(name, _)| name.starts_with("etcd") || name == "kube-apiserver");

@@ -51,3 +51,13 @@ fn store_benchmark_runs_without_etcd() {
 fn scale_benchmark_delivers_watch_events_in_order() {
     check(&["scale", "--size=0.0005", "--only=watches"], &["in order without a gap"]);
 }
+
+#[test]
+fn schedule_benchmark_binds_every_pod() {
+    check(&["schedule", "--alone", "--masters=1", "--nodes=10", "--pods=30", "--only=spread"], &["\"bound\":30"]);
+}
+
+#[test]
+fn cluster_benchmark_finishes_its_rolling_update() {
+    check(&["scale", "--cluster", "--size=0.002"], &["20 nodes, 200 pods, 2 Services", "rolling update"]);
+}

@@ -16,12 +16,12 @@ use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use serde_json::Value;
+use server_scheduler::{Daemon, Node};
 
 use self::cached_kinds::{has_relevant_metadata, is_parsed};
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
 use crate::objects::{Deployment, EventTime, Meta, Object, Owner, Pod, ReplicaSet, Toleration, service};
-use crate::scheduler::{Daemon, Node};
 use crate::{Change, Key};
 
 /// Kind and key of an object.
@@ -241,7 +241,7 @@ impl View {
             self.deployments.insert(key.clone(), Arc::new(Deployment::read(object, meta.clone())));
         } else {
             if kind.is(&core::node::NODE) {
-                self.nodes.extend(Node::parse(bytes).map(|node| (key.name.clone(), node)));
+                self.nodes.insert(key.name.clone(), Node::of(&object));
             } else if kind.is(&apps::daemon_set::DAEMON_SET) {
                 self.daemons.extend(Daemon::of(&object).map(|daemon| (key.clone(), daemon)));
             } else if kind.is(&core::service::SERVICE) {

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use api_kinds::path::{items, text};
 use api_kinds::registry;
 use api_rest::loopback::{Address, Caller, Verb};
+use api_rest::outbound::{Dialer, NoNetwork};
 use api_rest::token::{PublicKey, TokenKeys};
 use api_rest::{Api, Config, Identity};
 use raft_state::store::{BoxFuture, Store};
 use serde_json::{Value, json};
-use server_manager::{Options, Runtime};
+use server_manager::{Options, Runtime, SchedulerOptions};
 use tests_solo::{Solo, TestKeyring};
 use tokio::sync::watch;
 
@@ -82,15 +83,20 @@ fn address(path: &str) -> Address {
 
 impl Cluster {
     pub(crate) fn new() -> Self {
+        Self::with_scheduler(SchedulerOptions::default(), Arc::new(NoNetwork))
+    }
+
+    pub(crate) fn with_scheduler(scheduler: SchedulerOptions, dialer: Arc<dyn Dialer>) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let store: Arc<dyn Store> = Solo::new();
         let config = Config::new(Arc::new(TestKeyring), Arc::new(NoTokens), String::new());
         let options = Options {
-            api: Api::new(store.clone(), Config { now_us, ..config }),
+            api: Api::new(store.clone(), Config { now_us, dialer, ..config }),
             store,
             runtime: Arc::new(VirtualTime),
             boot_id: 1,
             ca_pem: "the authority's certificate".to_owned(),
+            scheduler,
             metrics: Arc::default(),
         };
         let mut cluster = Self { runtime, options, stop: watch::Sender::new(false) };

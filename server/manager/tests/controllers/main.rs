@@ -7,5 +7,6 @@ mod devices;
 mod endpoints;
 mod nodes;
 mod quotas;
+mod scheduling;
 mod volumes;
 mod workloads;

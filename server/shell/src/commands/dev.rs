@@ -107,6 +107,7 @@ pub async fn run(args: Args) -> Result<()> {
         mode: master::Mode::Kubernetes,
         access: crate::config::access::Access::default(),
         backups: None,
+        scheduler: server_manager::SchedulerOptions::default(),
         tracing: None,
         issuer: api_rest::token::Issuer::default(),
         admission: api_rest::AdmissionChain::default(),

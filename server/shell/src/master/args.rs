@@ -82,6 +82,9 @@ pub struct Args {
     #[arg(long, env = "TRIREME_LEVEL", default_value_t = FEATURE_LEVEL,
           value_parser = clap::value_parser!(u32).range(1..=i64::from(FEATURE_LEVEL)))]
     pub(super) level: u32,
+    /// A KubeSchedulerConfiguration: profiles, plugins, extenders. The same on every master.
+    #[arg(long, value_name = "FILE")]
+    pub(super) scheduler_config: Option<PathBuf>,
     #[command(flatten)]
     pub(super) backups: backups::Args,
     #[command(flatten)]

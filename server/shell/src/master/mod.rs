@@ -8,6 +8,7 @@ mod identity;
 mod manager_runtime;
 mod readiness;
 mod router;
+mod scheduler_config;
 mod tasks;
 mod token_issuer;
 
@@ -76,6 +77,8 @@ pub struct Options {
     pub access: Access,
     /// Scheduled backups, and their target as people write it.
     pub backups: Option<(backups::BackupPlan, String)>,
+    /// The scheduler's configuration.
+    pub scheduler: server_manager::SchedulerOptions,
     /// Chooses which requests are traced.
     pub tracing: Option<traces::TraceSampler>,
     /// The issuer of ServiceAccount tokens.
@@ -105,6 +108,7 @@ pub async fn run(args: Args) -> Result<()> {
     let keyring = errors.collect(Keyring::open(&args.tls_dir.join("secrets.key")));
     let access = errors.collect(args.access.read()).unwrap_or_default();
     let backups = errors.collect(args.backups.plan()).flatten();
+    let scheduler = errors.collect(scheduler_config::read(args.scheduler_config.as_deref())).unwrap_or_default();
     let tracing = errors.collect(args.traces.begin(&args.name)).flatten();
     let issuer = errors.collect(args.issuer.issuer()).unwrap_or_default();
     let admission = errors.collect(args.admission.chain()).unwrap_or_default();
@@ -165,6 +169,7 @@ pub async fn run(args: Args) -> Result<()> {
         mode,
         access,
         backups,
+        scheduler,
         tracing,
         issuer,
         admission,
@@ -187,6 +192,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         mode,
         access,
         backups,
+        scheduler,
         tracing,
         issuer,
         admission,
@@ -207,6 +213,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         issuer,
         admission,
         authority,
+        scheduler,
         credentials: &credentials,
         certificates: certificates.clone(),
     };

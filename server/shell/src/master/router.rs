@@ -43,6 +43,7 @@ pub(super) struct Parts<'a> {
     pub(super) issuer: Issuer,
     pub(super) admission: AdmissionChain,
     pub(super) authority: Option<CertificateAuthority>,
+    pub(super) scheduler: server_manager::SchedulerOptions,
     pub(super) credentials: &'a MasterCredentials,
     pub(super) certificates: Arc<ActiveCertificates>,
 }
@@ -60,7 +61,8 @@ pub(super) struct ApiPort {
 
 /// Builds the router.
 pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<ApiPort> {
-    let Parts { name, data_dir, access, keyring, issuer, admission, authority, credentials, certificates } = parts;
+    let Parts { name, data_dir, access, keyring, issuer, admission, authority, scheduler, credentials, certificates } =
+        parts;
     let store: Arc<dyn Store> = node.clone();
     let source = BackupSource { cluster: node.cluster_id().to_owned(), member: name, keyring: keyring.clone() };
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
@@ -118,6 +120,6 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = router.merge(ui::router()).layer(from_fn_with_state(api.clone(), api_rest::identified));
     let router = router.merge(tunnels.router()).merge(grpc::objects_router(api.clone())).merge(api.clone().router());
     let (runtime, boot_id) = (Arc::new(TokioRuntime { signer }), node.boot_id());
-    let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, metrics });
+    let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, scheduler, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })
 }

@@ -15,7 +15,7 @@ use crate::usage;
 ///
 /// # Errors
 /// When a request fails.
-pub(super) async fn load<F, R>(
+pub(crate) async fn load<F, R>(
     clients: &[Client],
     servers: &[i32],
     workers: usize,
@@ -58,7 +58,7 @@ where
 }
 
 /// Measures the processor time of servers and client.
-pub(super) struct Meter {
+pub(crate) struct Meter {
     servers: Vec<i32>,
     begun: Instant,
     server: Duration,
@@ -70,7 +70,7 @@ impl Meter {
     ///
     /// # Errors
     /// When a server has exited.
-    pub(super) fn start(servers: &[i32]) -> Result<Self> {
+    pub(crate) fn start(servers: &[i32]) -> Result<Self> {
         let (server, client) = (usage::of(servers)?.cpu, own()?);
         Ok(Self { servers: servers.to_owned(), begun: Instant::now(), server, client })
     }
@@ -79,7 +79,7 @@ impl Meter {
     ///
     /// # Errors
     /// When a server has exited.
-    pub(super) fn stop(self, count: usize) -> Result<Value> {
+    pub(crate) fn stop(self, count: usize) -> Result<Value> {
         let elapsed = self.begun.elapsed().as_secs_f64();
         #[expect(clippy::cast_precision_loss, reason = "a count is far below 2^52")]
         let operations = count.max(1) as f64;

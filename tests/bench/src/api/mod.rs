@@ -3,7 +3,7 @@
 
 mod args;
 mod binding;
-mod load;
+pub(crate) mod load;
 mod measured_api;
 mod table;
 mod watches;

@@ -7,6 +7,8 @@ mod open_loop;
 mod setup;
 mod watches;
 
+use std::time::Duration;
+
 use anyhow::Result;
 
 pub use setup::Args;
@@ -16,6 +18,9 @@ pub use setup::Args;
 /// # Errors
 /// When a server does not start, answers with an error, or a watcher misses an event.
 pub async fn run(args: Args) -> Result<()> {
+    if args.cluster {
+        return crate::cluster::scale::run(args.of(1000, 2).try_into()?, Duration::from_secs(args.of(30, 1))).await;
+    }
     println!("three members on loopback, fsync on, plain text; clients on the same machine; latencies in ms");
     if args.wants("keys") {
         keys::run(&args).await?;

@@ -1,9 +1,10 @@
 //! One pod on each node that is to have one: which are missing, which are too many, which have ended.
 
+use server_scheduler::Fit;
+
 use super::backoff::Backoff;
 use super::set::{Changes, Places, Set};
 use crate::objects::{Phase, Pod};
-use crate::scheduler::Fit;
 use crate::{Now, Plan, View};
 
 /// What is to happen whichever template is in force.

@@ -11,12 +11,12 @@ use api_kinds::apps::daemon_set::DAEMON_SET;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
 use serde_json::Value;
+use server_scheduler::Fit;
 
 use self::set::{Changes, Places, Set};
 use super::revisions;
 use crate::controllers::ownership::{self, Workload};
 use crate::intent::CREATED_NAME;
-use crate::scheduler::Fit;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("daemonset-controller", wakes, reconcile);

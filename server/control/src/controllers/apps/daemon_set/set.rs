@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use server_scheduler::Daemon;
+
 use crate::controllers::apps::revisions::{self, History};
 use crate::controllers::ownership::Workload;
 use crate::objects::{Pod, amount};
-use crate::scheduler::Daemon;
 
 /// The older count of template changes, on the set and on its pods.
 pub(super) const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";

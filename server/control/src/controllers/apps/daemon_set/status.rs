@@ -1,9 +1,9 @@
 //! What people see of a DaemonSet.
 
 use serde_json::{Value, json};
+use server_scheduler::Fit;
 
 use super::set::{Places, Set};
-use crate::scheduler::Fit;
 use crate::{Intent, Plan, View};
 
 /// Plans the status.

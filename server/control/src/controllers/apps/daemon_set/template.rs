@@ -2,11 +2,11 @@
 
 use api_kinds::pod::POD;
 use serde_json::json;
+use server_scheduler::tolerations;
 
 use super::set::{POD_GENERATION, Set, TEMPLATE_GENERATION};
 use crate::controllers::apps::revisions::POD_LABEL;
 use crate::controllers::ownership::managed_by;
-use crate::scheduler::tolerations;
 use crate::{Intent, Target};
 
 /// Makes a pod for a node. It names the node by its affinity, and is bound by the scheduler like any other.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use server_scheduler::Fit;
+
 use super::set::{Changes, Places, Set};
 use crate::View;
 use crate::objects::Pod;
-use crate::scheduler::Fit;
 
 /// What is to happen to pods of earlier templates, once every node has the pods that it should have.
 pub(super) fn changes<'a>(set: &Set<'_>, view: &'a View, places: &Places<'a>, now_us: i64) -> Changes<'a> {
