@@ -1,0 +1,194 @@
+//! Node admission: the node checks a pod itself, since `spec.nodeName` can be set without the scheduler.
+
+use std::collections::BTreeMap;
+
+use api_kinds::path::{entries, integer, is_true, items, text};
+use api_kinds::pod::qos_class;
+use serde_json::Value;
+
+use crate::spec::containers;
+use crate::spec::limits::{Amounts, add, amounts, is_critical, pod_amounts};
+use crate::sync::Kill;
+
+/// Sysctls that cannot affect other pods or the node.
+const SAFE_SYSCTLS: &[&str] = &[
+    "kernel.shm_rmid_forced",
+    "net.ipv4.ip_local_port_range",
+    "net.ipv4.ip_local_reserved_ports",
+    "net.ipv4.ip_unprivileged_port_start",
+    "net.ipv4.ping_group_range",
+    "net.ipv4.tcp_fin_timeout",
+    "net.ipv4.tcp_keepalive_intvl",
+    "net.ipv4.tcp_keepalive_probes",
+    "net.ipv4.tcp_keepalive_time",
+    "net.ipv4.tcp_rmem",
+    "net.ipv4.tcp_syncookies",
+    "net.ipv4.tcp_wmem",
+];
+
+/// The resources and host ports that the node has promised, by pod UID.
+#[derive(Debug, Default)]
+pub struct Allocations(BTreeMap<String, Allocation>);
+
+#[derive(Debug)]
+struct Allocation {
+    requests: Amounts,
+    host_ports: Vec<Value>,
+    burstable: bool,
+}
+
+/// A resource that the node has too little of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Shortage {
+    resource: String,
+    /// Whether the pod would not fit on the empty node either.
+    pub infeasible: bool,
+    /// For people.
+    pub message: String,
+}
+
+impl Allocation {
+    fn of(pod: &Value) -> Self {
+        let mut requests = pod_amounts(pod, "requests");
+        requests.insert("pods".to_owned(), 1);
+        let ports = containers::all(pod).flat_map(|container| items(container.spec, "ports"));
+        let host_ports = ports.filter(|port| integer(port, "hostPort") > 0).cloned().collect();
+        Self { requests, host_ports, burstable: qos_class(&pod["spec"]) == "Burstable" }
+    }
+}
+
+impl Allocations {
+    /// Records what a pod requests, without a check.
+    pub fn insert(&mut self, pod: &Value) {
+        self.0.insert(text(&pod["metadata"], "uid").to_owned(), Allocation::of(pod));
+    }
+
+    /// Frees what a pod had.
+    pub fn remove(&mut self, uid: &str) {
+        self.0.remove(uid);
+    }
+
+    /// The requests of all Burstable pods, which weigh their common cgroup.
+    pub fn burstable(&self) -> Amounts {
+        let mut sum = Amounts::new();
+        self.0.values().filter(|pod| pod.burstable).for_each(|pod| add(&mut sum, &pod.requests));
+        sum
+    }
+
+    /// Records the requests of a new or resized pod.
+    ///
+    /// # Errors
+    /// When they do not fit beside those of the other pods.
+    pub fn allocate(&mut self, pod: &Value, node: &Value) -> Result<(), Shortage> {
+        let (uid, allocatable) = (text(&pod["metadata"], "uid"), amounts(&node["status"], "allocatable"));
+        let mut in_use = Amounts::new();
+        self.0.iter().filter(|(other, _)| *other != uid).for_each(|(_, other)| add(&mut in_use, &other.requests));
+        for (resource, requested) in Allocation::of(pod).requests {
+            // An extended resource that the node does not list is managed elsewhere.
+            let Some(capacity) = allocatable.get(&resource).copied().or((!resource.contains('/')).then_some(0)) else {
+                continue;
+            };
+            let used = in_use.get(&resource).copied().unwrap_or(0);
+            if requested > (capacity - used).max(0) {
+                let message = format!(
+                    "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}"
+                );
+                return Err(Shortage { resource, infeasible: requested > capacity, message });
+            }
+        }
+        self.insert(pod);
+        Ok(())
+    }
+
+    /// Takes a new pod. `unsafe_sysctls` are names, or prefixes with `*`, that the node allows beside the safe ones.
+    ///
+    /// # Errors
+    /// Why the pod is rejected.
+    pub fn admit(&mut self, pod: &Value, node: &Value, unsafe_sysctls: &[String]) -> Result<(), Kill> {
+        let reject = |reason: &str, message: &str| Err(Kill::new(reason, format!("Pod was rejected: {message}")));
+        let spec = &pod["spec"];
+        if !matches!(text(&spec["os"], "name"), "" | "linux") {
+            return reject("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
+        }
+        if entries(spec, "nodeSelector").any(|(key, value)| node["metadata"]["labels"][key] != *value) {
+            return reject("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
+        }
+        if let Some(name) = forbidden_sysctl(spec, unsafe_sysctls) {
+            return reject("SysctlForbidden", &format!("forbidden sysctl: {name:?} not allowlisted"));
+        }
+        if let Some(condition) = pressure_against(pod, node) {
+            return reject("Evicted", &format!("The node had condition: [{condition}]."));
+        }
+        let wanted = Allocation::of(pod).host_ports;
+        if self.0.values().flat_map(|other| &other.host_ports).any(|taken| wanted.iter().any(|port| clash(port, taken)))
+        {
+            return reject("NodePorts", "node(s) didn't have free ports for the requested pod ports");
+        }
+        self.allocate(pod, node).or_else(|shortage| reject(&format!("OutOf{}", shortage.resource), &shortage.message))
+    }
+}
+
+/// The name of a sysctl with dots, which a pod may also write with slashes.
+pub fn sysctl_name(name: &str) -> String {
+    if name.chars().find(|c| matches!(c, '.' | '/')) != Some('/') {
+        return name.to_owned();
+    }
+    name.split('/').map(|part| part.replace('.', "/")).collect::<Vec<_>>().join(".")
+}
+
+fn forbidden_sysctl(spec: &Value, allowed: &[String]) -> Option<String> {
+    items(&spec["securityContext"], "sysctls").iter().map(|sysctl| sysctl_name(text(sysctl, "name"))).find(|name| {
+        let covers = |pattern: &String| pattern.strip_suffix('*').map_or(pattern == name, |p| name.starts_with(p));
+        let of_the_node = is_true(spec, if name.starts_with("net.") { "hostNetwork" } else { "hostIPC" });
+        of_the_node || !(SAFE_SYSCTLS.contains(&name.as_str()) || allowed.iter().any(covers))
+    })
+}
+
+fn pressure_against<'a>(pod: &Value, node: &'a Value) -> Option<&'a str> {
+    let holding = items(&node["status"], "conditions").iter().filter(|condition| text(condition, "status") == "True");
+    holding.map(|condition| text(condition, "type")).filter(|_| !is_critical(pod)).find(|kind| match *kind {
+        "MemoryPressure" => qos_class(&pod["spec"]) == "BestEffort",
+        other => matches!(other, "DiskPressure" | "PIDPressure"),
+    })
+}
+
+fn clash(a: &Value, b: &Value) -> bool {
+    let everywhere = |port| matches!(text(port, "hostIP"), "" | "0.0.0.0");
+    a["hostPort"] == b["hostPort"]
+        && a["protocol"] == b["protocol"]
+        && (everywhere(a) || everywhere(b) || a["hostIP"] == b["hostIP"])
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn pods_that_do_not_fit_are_rejected_with_the_reason() {
+        let node = json!({"status": {"allocatable": {"cpu": "1", "pods": "3"}}});
+        let cpu = json!({"containers": [{"resources": {"requests": {"cpu": "600m"}}}]});
+        let port = json!({"containers": [{"ports": [{"hostPort": 80}]}]});
+        let sysctl = |name: &str| json!({"securityContext": {"sysctls": [{"name": name}]}});
+        let rows = [
+            (cpu.clone(), ""),
+            (cpu, "OutOfcpu"),
+            (port.clone(), ""),
+            (port, "NodePorts"),
+            (json!({"nodeSelector": {"a": "b"}}), "NodeAffinity"),
+            (sysctl("kernel.msgmax"), "SysctlForbidden"),
+            (sysctl("kernel/shm_rmid_forced"), ""),
+            (json!({}), "OutOfpods"),
+        ];
+        let mut allocations = Allocations::default();
+        for (uid, (spec, expected)) in rows.into_iter().enumerate() {
+            let pod = json!({"metadata": {"uid": uid.to_string()}, "spec": spec});
+            assert_eq!(
+                allocations.admit(&pod, &node, &[]).err().map(|kill| kill.reason).unwrap_or_default(),
+                expected,
+                "{pod}"
+            );
+        }
+    }
+}

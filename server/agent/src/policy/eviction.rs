@@ -1,0 +1,186 @@
+//! Node-pressure eviction: thresholds, the choice of the pod to evict, and limits of local storage.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use api_kinds::path::{integer, items, text};
+use api_kinds::quantity::Quantity;
+use serde_json::Value;
+
+use crate::spec::containers;
+use crate::spec::limits::{amounts, is_critical, pod_amounts};
+use crate::sync::Kill;
+
+/// Something that a node can run out of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
+    /// `memory.available`
+    Memory,
+    /// `nodefs.available`
+    Disk,
+    /// `nodefs.inodesFree`
+    Inodes,
+    /// `pid.available`
+    Pids,
+}
+
+impl Signal {
+    /// The node condition that reports it.
+    pub fn condition(self) -> &'static str {
+        match self {
+            Self::Memory => "MemoryPressure",
+            Self::Disk | Self::Inodes => "DiskPressure",
+            Self::Pids => "PIDPressure",
+        }
+    }
+
+    /// The resource that it measures.
+    pub fn resource(self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::Disk => "ephemeral-storage",
+            Self::Inodes => "inodes",
+            Self::Pids => "pids",
+        }
+    }
+}
+
+/// A hard eviction threshold: `memory.available<100Mi`, `nodefs.available<10%`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Threshold {
+    /// What it watches.
+    pub signal: Signal,
+    minimum: Minimum,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Minimum {
+    Amount(i64),
+    Percent(f64),
+}
+
+impl Threshold {
+    /// How much of a capacity must stay available.
+    pub fn reserve(&self, capacity: i64) -> i64 {
+        match self.minimum {
+            Minimum::Amount(amount) => amount,
+            Minimum::Percent(percent) => (capacity as f64 * percent / 100.0) as i64,
+        }
+    }
+}
+
+impl FromStr for Threshold {
+    type Err = String;
+
+    fn from_str(threshold: &str) -> Result<Self, String> {
+        let (name, amount) = threshold.split_once('<').ok_or("a threshold reads like memory.available<100Mi")?;
+        let signal = match name {
+            "memory.available" => Signal::Memory,
+            "nodefs.available" => Signal::Disk,
+            "nodefs.inodesFree" => Signal::Inodes,
+            "pid.available" => Signal::Pids,
+            _ => {
+                return Err(
+                    "the signals are memory.available, nodefs.available, nodefs.inodesFree, pid.available".into()
+                );
+            }
+        };
+        let minimum = match amount.strip_suffix('%') {
+            Some(percent) => percent.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(Minimum::Percent),
+            None => Quantity::parse(amount).map(Quantity::value).filter(|n| *n >= 0).map(Minimum::Amount),
+        };
+        Ok(Self { signal, minimum: minimum.ok_or_else(|| format!("{amount} is neither a quantity nor a percentage"))? })
+    }
+}
+
+/// The pod to evict, of pods with their usage: first those above their request, then by priority, then by the excess.
+pub fn victim(signal: Signal, pods: &[(Value, i64)]) -> Option<(&Value, Kill)> {
+    let resource = signal.resource();
+    let (pod, _) = pods.iter().filter(|(pod, _)| !is_critical(pod)).min_by_key(|(pod, usage)| {
+        let excess = usage - pod_amounts(pod, "requests").get(resource).unwrap_or(&0);
+        (excess <= 0, integer(&pod["spec"], "priority"), Reverse(excess))
+    })?;
+    Some((pod, Kill { disruption: true, ..evicted(format!("The node was low on resource: {resource}.")) }))
+}
+
+/// Bytes that a pod has on the node's disk.
+#[derive(Clone, Debug, Default)]
+pub struct StorageUsage {
+    /// In each emptyDir.
+    pub volumes: BTreeMap<String, i64>,
+    /// In the writable layer and logs of each container.
+    pub containers: BTreeMap<String, i64>,
+}
+
+impl StorageUsage {
+    /// Whether a pod has a limit that makes it worth measuring.
+    pub fn is_limited(pod: &Value) -> bool {
+        pod_amounts(pod, "limits").contains_key(Signal::Disk.resource())
+            || items(&pod["spec"], "volumes").iter().any(|volume| size_limit(volume).is_some())
+    }
+
+    /// The sum.
+    pub fn total(&self) -> i64 {
+        self.volumes.values().chain(self.containers.values()).sum()
+    }
+
+    /// The eviction of a pod that uses more than one of its limits.
+    pub fn violation(&self, pod: &Value) -> Option<Kill> {
+        let resource = Signal::Disk.resource();
+        let of_volume = items(&pod["spec"], "volumes").iter().find_map(|volume| {
+            let (name, limit) = (text(volume, "name"), &volume["emptyDir"]["sizeLimit"]);
+            (*self.volumes.get(name)? > size_limit(volume)?)
+                .then(|| format!("Usage of EmptyDir volume {name:?} exceeds the limit {limit}."))
+        });
+        let of_container = containers::all(pod).find_map(|container| {
+            (self.containers.get(container.name)? > amounts(&container.spec["resources"], "limits").get(resource)?)
+                .then(|| format!("Container {} exceeded its local ephemeral storage limit.", container.name))
+        });
+        let of_pod = pod_amounts(pod, "limits")
+            .get(resource)
+            .filter(|limit| self.total() > **limit)
+            .map(|limit| format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}."));
+        of_volume.or(of_container).or(of_pod).map(evicted)
+    }
+}
+
+/// The `sizeLimit` of an emptyDir, in bytes.
+pub fn size_limit(volume: &Value) -> Option<i64> {
+    Quantity::of_json(&volume["emptyDir"]["sizeLimit"]).map(Quantity::value).filter(|bytes| *bytes > 0)
+}
+
+fn evicted(message: String) -> Kill {
+    Kill { grace_max_s: Some(0), ..Kill::new("Evicted", message) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn thresholds_are_amounts_or_percentages() {
+        let reserve = |text: &str| text.parse::<Threshold>().ok().map(|threshold| threshold.reserve(200));
+        let given = ["memory.available<1Ki", "pid.available<10%", "pid.available<101%", "cpu<1", "memory.available"];
+        assert_eq!(given.map(reserve), [Some(1024), Some(20), None, None, None]);
+    }
+
+    #[test]
+    fn pods_above_their_request_go_first_and_critical_ones_never() {
+        let pod = |(name, priority, usage): (&str, i64, i64)| {
+            let containers = json!([{"resources": {"requests": {"memory": "10"}}}]);
+            (json!({"name": name, "spec": {"priority": priority, "containers": containers}}), usage)
+        };
+        let mut pods =
+            [("critical", 2_000_000_000, 99), ("within", 0, 5), ("high", 9, 99), ("small", 1, 11), ("large", 1, 50)]
+                .map(pod)
+                .to_vec();
+        while pods.len() > 1 {
+            let chosen = victim(Signal::Memory, &pods).unwrap().0.clone();
+            assert_eq!(chosen, pods.pop().unwrap().0);
+        }
+        assert!(victim(Signal::Memory, &pods).is_none());
+    }
+}

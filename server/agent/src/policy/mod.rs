@@ -1,0 +1,4 @@
+//! Decisions about the node as a whole: which pods it takes, and which it gives up under pressure.
+
+pub mod admission;
+pub mod eviction;

@@ -1,0 +1,166 @@
+//! Name resolution in a pod: its host name, `/etc/hosts` and `resolv.conf`.
+
+use api_kinds::path::{is_true, items, text};
+use serde_json::Value;
+
+use super::containers::texts;
+
+/// The longest DNS label.
+const LABEL_MAX: usize = 63;
+/// The longest host name that Linux takes.
+const KERNEL_NAME_MAX: usize = 64;
+/// Resolvers read no more name servers than these.
+const SERVERS_MAX: usize = 3;
+/// Kubernetes' limit of search domains.
+const SEARCHES_MAX: usize = 32;
+
+/// The cluster's DNS.
+#[derive(Clone, Debug)]
+pub struct ClusterDns {
+    /// Addresses of its servers. Without any, pods resolve names as the node does.
+    pub servers: Vec<String>,
+    /// Its domain, such as `cluster.local`.
+    pub domain: String,
+}
+
+/// The content of a `resolv.conf`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resolver {
+    /// Name servers.
+    pub servers: Vec<String>,
+    /// Search domains.
+    pub searches: Vec<String>,
+    /// Options, such as `ndots:5`.
+    pub options: Vec<String>,
+}
+
+impl Resolver {
+    /// Reads a `resolv.conf`.
+    pub fn parse(file: &str) -> Self {
+        let mut resolver = Self::default();
+        for line in file.lines() {
+            let mut words = line.split_whitespace().map(|word| word.trim_end_matches('.').to_owned());
+            match words.next().as_deref() {
+                Some("nameserver") => resolver.servers.extend(words.next()),
+                Some("search") => resolver.searches = words.filter(|word| !word.is_empty()).collect(),
+                Some("options") => resolver.options.extend(words),
+                _ => {}
+            }
+        }
+        resolver
+    }
+}
+
+impl ClusterDns {
+    /// The resolver of a pod, by its `dnsPolicy` and `dnsConfig`. `node` is the machine's own.
+    pub fn resolver(&self, pod: &Value, node: Resolver) -> Resolver {
+        let (spec, domain) = (&pod["spec"], &self.domain);
+        let mut resolver = match text(spec, "dnsPolicy") {
+            "None" => Resolver::default(),
+            "Default" => node,
+            "ClusterFirst" if is_true(spec, "hostNetwork") => node,
+            _ if self.servers.is_empty() => node,
+            _ => {
+                let namespace = text(&pod["metadata"], "namespace");
+                let mut searches = vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
+                append(&mut searches, node.searches, SEARCHES_MAX);
+                Resolver { servers: self.servers.clone(), searches, options: vec!["ndots:5".to_owned()] }
+            }
+        };
+        append(&mut resolver.servers, texts(&spec["dnsConfig"], "nameservers"), SERVERS_MAX);
+        append(&mut resolver.searches, texts(&spec["dnsConfig"], "searches"), SEARCHES_MAX);
+        for option in items(&spec["dnsConfig"], "options") {
+            let (name, value) = (text(option, "name"), text(option, "value"));
+            resolver.options.retain(|known| known.split(':').next() != Some(name));
+            resolver.options.push(if value.is_empty() { name.to_owned() } else { format!("{name}:{value}") });
+        }
+        resolver
+    }
+
+    /// The host name that the kernel shows in a pod.
+    ///
+    /// # Errors
+    /// When the pod asks for its full name, and that is too long.
+    pub fn hostname(&self, pod: &Value) -> Result<String, String> {
+        match self.full_name(pod).filter(|_| is_true(&pod["spec"], "setHostnameAsFQDN")) {
+            Some(name) if name.len() > KERNEL_NAME_MAX => {
+                Err(format!("FQDN {name} is too long ({KERNEL_NAME_MAX} characters is the max)"))
+            }
+            Some(name) => Ok(name),
+            None => Ok(short_name(pod).to_owned()),
+        }
+    }
+
+    /// The `/etc/hosts` of a pod. `node_hosts` is the machine's own, for pods in its network.
+    pub fn hosts(&self, pod: &Value, ips: &[String], node_hosts: &str) -> String {
+        let mut file = if is_true(&pod["spec"], "hostNetwork") {
+            format!("# Kubernetes-managed hosts file (host network).\n{node_hosts}")
+        } else {
+            let names = self.full_name(pod).map(|name| name + "\t").unwrap_or_default() + short_name(pod);
+            let own: String = ips.iter().map(|ip| format!("{ip}\t{names}\n")).collect();
+            format!(
+                "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n\
+                 fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n{own}"
+            )
+        };
+        let aliases = items(&pod["spec"], "hostAliases");
+        if !aliases.is_empty() {
+            file.push_str("\n# Entries added by HostAliases.\n");
+        }
+        file.extend(aliases.iter().map(|a| format!("{}\t{}\n", text(a, "ip"), texts(a, "hostnames").join("\t"))));
+        file
+    }
+
+    fn full_name(&self, pod: &Value) -> Option<String> {
+        let (subdomain, namespace) = (text(&pod["spec"], "subdomain"), text(&pod["metadata"], "namespace"));
+        (!subdomain.is_empty() && pod["spec"]["hostnameOverride"].is_null())
+            .then(|| format!("{}.{subdomain}.{namespace}.svc.{}", short_name(pod), self.domain))
+    }
+}
+
+fn short_name(pod: &Value) -> &str {
+    let chosen = ["hostnameOverride", "hostname"].into_iter().map(|f| text(&pod["spec"], f)).find(|n| !n.is_empty());
+    let name = text(&pod["metadata"], "name");
+    chosen.unwrap_or_else(|| name.get(..LABEL_MAX).unwrap_or(name).trim_end_matches(['-', '.']))
+}
+
+fn append(list: &mut Vec<String>, more: Vec<String>, limit: usize) {
+    for entry in more {
+        if !list.contains(&entry) {
+            list.push(entry);
+        }
+    }
+    list.truncate(limit);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn dns() -> ClusterDns {
+        ClusterDns { servers: vec!["10.96.0.10".to_owned()], domain: "c".to_owned() }
+    }
+
+    #[test]
+    fn the_resolver_follows_policy_and_config() {
+        let node = "nameserver 192.0.2.1\nsearch lan.";
+        let config = json!({"searches": ["lan", "x"], "options": [{"name": "ndots", "value": "2"}]});
+        for (spec, expected) in [
+            (json!({"dnsConfig": config}), "nameserver 10.96.0.10\nsearch n.svc.c svc.c c lan x\noptions ndots:2"),
+            (json!({"dnsPolicy": "ClusterFirst", "hostNetwork": true}), node),
+            (json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["192.0.2.9"]}}), "nameserver 192.0.2.9"),
+        ] {
+            let pod = json!({"metadata": {"namespace": "n"}, "spec": spec});
+            assert_eq!(dns().resolver(&pod, Resolver::parse(node)), Resolver::parse(expected), "{pod}");
+        }
+    }
+
+    #[test]
+    fn a_subdomain_gives_a_full_name() {
+        let pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {"subdomain": "s"}});
+        assert_eq!(dns().hostname(&pod).unwrap(), "p");
+        assert!(dns().hosts(&pod, &["10.0.0.2".to_owned()], "").ends_with("10.0.0.2\tp.s.n.svc.c\tp\n"));
+    }
+}

@@ -1,0 +1,200 @@
+//! The environment of a container, and `$(NAME)` in its command.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_kinds::path::{has, integer, is_true, items, text};
+use serde_json::Value;
+
+use super::downward::Downward;
+use super::projection::{Reference, SourceKind, Sources};
+
+/// Variables by name.
+pub type Environment = BTreeMap<String, String>;
+
+/// The ConfigMaps and Secrets that a container's environment reads.
+pub fn references(container: &Value) -> BTreeSet<Reference> {
+    let single = items(container, "env").iter().map(|variable| &variable["valueFrom"]);
+    single.chain(items(container, "envFrom")).filter_map(reference).map(|(reference, _)| reference).collect()
+}
+
+fn reference(source: &Value) -> Option<(Reference, &Value)> {
+    let fields = [
+        ("configMapRef", SourceKind::ConfigMap),
+        ("configMapKeyRef", SourceKind::ConfigMap),
+        ("secretRef", SourceKind::Secret),
+        ("secretKeyRef", SourceKind::Secret),
+    ];
+    let (field, kind) = fields.into_iter().find(|(field, _)| has(source, field))?;
+    Some((Reference { kind, name: text(&source[field], "name").to_owned() }, &source[field]))
+}
+
+/// The environment of a container. `services` are those that it gets variables for; `read_file` gives the file that a
+/// `fileKeyRef` names.
+///
+/// # Errors
+/// Names an object or key that is missing and not optional.
+pub fn build(
+    container: &Value,
+    downward: &Downward<'_>,
+    sources: &Sources,
+    services: &[Value],
+    read_file: impl Fn(&Value) -> Option<String>,
+) -> Result<Environment, String> {
+    let mut env: Environment = services.iter().flat_map(service_links).collect();
+    let lossy = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).into_owned();
+    for from in items(container, "envFrom") {
+        let Some((reference, selector)) = reference(from) else { continue };
+        let data = reference.data(sources, is_true(selector, "optional"))?;
+        env.extend(data.iter().map(|(key, value)| (format!("{}{key}", text(from, "prefix")), lossy(value))));
+    }
+    for variable in items(container, "env") {
+        let from = &variable["valueFrom"];
+        let value = if let Some((reference, selector)) = reference(from) {
+            let found = reference.data(sources, is_true(selector, "optional"))?.get(text(selector, "key")).map(lossy);
+            let namespace = text(&downward.pod["metadata"], "namespace");
+            required(found, selector, &format!("{:?} {namespace}/{}", reference.kind, reference.name))?
+        } else if let Some(selector) = from.get("fileKeyRef") {
+            let found = read_file(selector).and_then(|file| file_value(&file, text(selector, "key")));
+            required(found, selector, text(selector, "path"))?
+        } else if from.is_null() {
+            Some(expand(text(variable, "value"), &env))
+        } else {
+            Some(downward.value(from, text(container, "name")))
+        };
+        env.extend(value.map(|value| (text(variable, "name").to_owned(), value)));
+    }
+    Ok(env)
+}
+
+/// The variables whose values stand in the spec: all that the command of a probe can refer to.
+pub fn literals(container: &Value) -> Environment {
+    items(container, "env")
+        .iter()
+        .map(|variable| (text(variable, "name").to_owned(), text(variable, "value").to_owned()))
+        .collect()
+}
+
+/// The `subPath` of a volume mount, or its expanded `subPathExpr`.
+///
+/// # Errors
+/// Names a variable without a value: the container would get a folder that others share.
+pub fn sub_path(mount: &Value, env: &Environment) -> Result<String, String> {
+    let expression = text(mount, "subPathExpr");
+    let mut names = expression
+        .split("$$")
+        .flat_map(|part| part.split("$(").skip(1))
+        .filter_map(|rest| Some(rest.split_once(')')?.0));
+    match names.find(|name| env.get(*name).is_none_or(String::is_empty)) {
+        Some(name) => Err(format!("missing value for {name}")),
+        None => Ok(expand(expression, env) + text(mount, "subPath")),
+    }
+}
+
+fn required(found: Option<String>, selector: &Value, place: &str) -> Result<Option<String>, String> {
+    if found.is_none() && !is_true(selector, "optional") {
+        return Err(format!("couldn't find key {} in {place}", text(selector, "key")));
+    }
+    Ok(found)
+}
+
+/// The value of a key in a file of `KEY='value'` entries. A value may have several lines.
+fn file_value(mut file: &str, key: &str) -> Option<String> {
+    loop {
+        file = file.trim_start();
+        if file.starts_with('#') {
+            file = file.split_once('\n')?.1;
+            continue;
+        }
+        let (name, rest) = file.split_once('=')?;
+        let (value, rest) = match rest.strip_prefix('\'') {
+            Some(quoted) => quoted.split_once('\'')?,
+            None => rest.split_once('\n').unwrap_or((rest, "")),
+        };
+        if name == key {
+            return Some(value.to_owned());
+        }
+        file = rest;
+    }
+}
+
+/// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown names stay as they are.
+pub fn expand(mut input: &str, env: &Environment) -> String {
+    let mut output = String::new();
+    while let Some((before, after)) = input.split_once('$') {
+        output.push_str(before);
+        if let Some((name, rest)) = after.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
+            output.push_str(&env.get(name).cloned().unwrap_or_else(|| format!("$({name})")));
+            input = rest;
+        } else {
+            output.push('$');
+            input = after.strip_prefix('$').unwrap_or(after);
+        }
+    }
+    output + input
+}
+
+/// The variables by which containers find a service without DNS.
+fn service_links(service: &Value) -> Vec<(String, String)> {
+    let ip = text(&service["spec"], "clusterIP");
+    if matches!(ip, "" | "None") {
+        return Vec::new();
+    }
+    let upper = |name: &str| name.to_ascii_uppercase().replace('-', "_");
+    let prefix = upper(text(&service["metadata"], "name"));
+    let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
+    let mut links = Vec::new();
+    let mut link = |suffix: &str, value: &str| links.push((format!("{prefix}_{suffix}"), value.to_owned()));
+    link("SERVICE_HOST", ip);
+    for (index, port) in items(&service["spec"], "ports").iter().enumerate() {
+        let (number, protocol) = (integer(port, "port").to_string(), text(port, "protocol").to_ascii_lowercase());
+        let url = format!("{protocol}://{host}:{number}");
+        if index == 0 {
+            link("SERVICE_PORT", &number);
+            link("PORT", &url);
+        }
+        if !text(port, "name").is_empty() {
+            link(&format!("SERVICE_PORT_{}", upper(text(port, "name"))), &number);
+        }
+        for (suffix, value) in [("", url.as_str()), ("_PROTO", &protocol), ("_PORT", &number), ("_ADDR", ip)] {
+            link(&format!("PORT_{number}_{}{suffix}", upper(&protocol)), value);
+        }
+    }
+    links
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn references_expand_and_escapes_do_not() {
+        let env = Environment::from([("A".to_owned(), "1".to_owned())]);
+        for (input, expected) in [("$(A)$(A)", "11"), ("$$(A)", "$(A)"), ("$$$(A)", "$1"), ("$(B) $A $(", "$(B) $A $(")]
+        {
+            assert_eq!(expand(input, &env), expected);
+        }
+    }
+
+    #[test]
+    fn variables_come_from_every_source() {
+        let container = json!({"name": "c", "resources": {"requests": {"cpu": "250m"}},
+            "envFrom": [{"prefix": "S_", "secretRef": {"name": "s"}}, {"configMapRef": {"name": "x", "optional": true}}],
+            "env": [
+                {"name": "L", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['a.b']"}}},
+                {"name": "C", "valueFrom": {"resourceFieldRef": {"resource": "requests.cpu"}}},
+                {"name": "M", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}}},
+                {"name": "F", "valueFrom": {"fileKeyRef": {"key": "K"}}},
+                {"name": "ALL", "value": "$(S_k) $(L) $(C) $(M) $(F) $(MY_DB_PORT)"}]});
+        let pod = json!({"metadata": {"labels": {"a.b": "l"}}, "spec": {"containers": [container]}});
+        let downward = Downward { pod: &pod, pod_ips: &[], host_ip: "", allocatable: &json!({"memory": "1Gi"}) };
+        let secret = Reference { kind: SourceKind::Secret, name: "s".to_owned() };
+        let services = [json!({"metadata": {"name": "my-db"},
+            "spec": {"clusterIP": "10.0.0.1", "ports": [{"port": 5, "protocol": "TCP"}]}})];
+        let built = |sources| build(&container, &downward, &sources, &services, |_| Some("# c\nJ='\n'\nK='f'".into()));
+        let env = built(Sources::from([(secret, json!({"data": {"k": "dg=="}}))])).unwrap();
+        assert_eq!(env["ALL"], "v l 1 1024 f tcp://10.0.0.1:5");
+        assert_eq!(built(Sources::new()).unwrap_err(), "secret \"s\" not found");
+    }
+}

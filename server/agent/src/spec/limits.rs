@@ -1,0 +1,188 @@
+//! Requests and limits as cgroup values, for cgroup v1 and v2.
+
+use std::collections::BTreeMap;
+
+use api_kinds::path::{entries, integer};
+use api_kinds::pod::qos_class;
+use api_kinds::quantity::Quantity;
+use serde_json::Value;
+
+use super::containers::{self, Role};
+
+/// The period of CPU quotas: the kernel's default.
+pub const CPU_PERIOD_US: i64 = 100_000;
+/// The kernel's smallest quota.
+const QUOTA_MIN_US: i64 = 1_000;
+/// The kernel's range of `cpu.shares`.
+const SHARES: (i64, i64) = (2, 262_144);
+/// The priority of `system-cluster-critical`; `system-node-critical` is above it.
+const CRITICAL_PRIORITY: i64 = 2_000_000_000;
+
+/// Amounts by resource: millicores for `cpu`, whole units for the others.
+pub type Amounts = BTreeMap<String, i64>;
+
+/// The amounts in a field that is a resource list.
+pub fn amounts(object: &Value, field: &str) -> Amounts {
+    let amount = |(name, value): (&str, &Value)| {
+        let quantity = Quantity::of_json(value)?;
+        Some((name.to_owned(), if name == "cpu" { quantity.milli() } else { quantity.value() }))
+    };
+    entries(object, field).filter_map(amount).collect()
+}
+
+/// Adds amounts to a sum.
+pub fn add(sum: &mut Amounts, more: &Amounts) {
+    for (name, amount) in more {
+        let total = sum.entry(name.clone()).or_default();
+        *total = total.saturating_add(*amount);
+    }
+}
+
+/// The `requests` or `limits` of a whole pod: the most that its containers need at one time, and its overhead.
+pub fn pod_amounts(pod: &Value, list: &str) -> Amounts {
+    let (mut running, mut peak) = (Amounts::new(), Amounts::new());
+    for container in containers::all(pod) {
+        let mut together = amounts(&container.spec["resources"], list);
+        add(&mut together, &running);
+        for (name, amount) in &together {
+            peak.entry(name.clone()).and_modify(|most| *most = *amount.max(most)).or_insert(*amount);
+        }
+        if container.role != Role::Init {
+            running = together;
+        }
+    }
+    peak.extend(amounts(&pod["spec"]["resources"], list));
+    add(&mut peak, &amounts(&pod["spec"], "overhead"));
+    peak
+}
+
+/// Whether the node must keep a pod under pressure: a static pod, or one of a system priority.
+pub fn is_critical(pod: &Value) -> bool {
+    integer(&pod["spec"], "priority") >= CRITICAL_PRIORITY || is_static(pod)
+}
+
+/// Whether a pod comes from a file on the node: the API has never stored it.
+pub fn is_static(pod: &Value) -> bool {
+    pod["metadata"]["annotations"]["kubernetes.io/config.source"] == "file"
+        && pod["metadata"]["resourceVersion"].is_null()
+}
+
+/// The `oom_score_adj` of a container: the less of the machine's memory it requests, the sooner the kernel kills it.
+pub fn oom_score_adj(pod: &Value, container: &Value, machine_bytes: i64) -> i64 {
+    let request = amounts(&container["resources"], "requests").get("memory").copied().unwrap_or(0);
+    match qos_class(&pod["spec"]) {
+        class if class == "Guaranteed" || integer(&pod["spec"], "priority") > CRITICAL_PRIORITY => -997,
+        "BestEffort" => 1000,
+        _ => (1000 - request.saturating_mul(1000) / machine_bytes.max(1)).clamp(3, 999),
+    }
+}
+
+/// The version of the machine's cgroups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CgroupVersion {
+    /// A hierarchy for each controller.
+    V1,
+    /// The unified hierarchy.
+    V2,
+}
+
+/// The limits of a cgroup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Its weight when processors are scarce; 1024 a core.
+    pub cpu_shares: i64,
+    /// Processor time in each [`CPU_PERIOD_US`].
+    pub cpu_quota_us: Option<i64>,
+    /// Memory.
+    pub memory_bytes: Option<i64>,
+    /// Bytes of huge pages, by the kernel's name of their size: `2MB`.
+    pub huge_pages: BTreeMap<String, i64>,
+}
+
+impl Limits {
+    /// The cgroup values of requests and limits.
+    pub fn new(requests: &Amounts, limits: &Amounts) -> Self {
+        let limit = |name: &str| limits.get(name).copied().filter(|amount| *amount > 0);
+        let pages = |(name, bytes): (&String, &i64)| Some((name.strip_prefix("hugepages-")?.replace('i', "B"), *bytes));
+        Self {
+            cpu_shares: (requests.get("cpu").unwrap_or(&0).saturating_mul(1024) / 1000).clamp(SHARES.0, SHARES.1),
+            cpu_quota_us: limit("cpu").map(|milli| milli.saturating_mul(CPU_PERIOD_US / 1000).max(QUOTA_MIN_US)),
+            memory_bytes: limit("memory"),
+            huge_pages: limits.iter().filter_map(pages).collect(),
+        }
+    }
+
+    /// The limits of a container. Where it has none, those of `spec.resources` hold.
+    pub fn of_container(pod: &Value, container: &Value) -> Self {
+        let mut limits = amounts(&pod["spec"]["resources"], "limits");
+        limits.extend(amounts(&container["resources"], "limits"));
+        Self::new(&amounts(&container["resources"], "requests"), &limits)
+    }
+
+    /// The limits of a pod's cgroup. One container without a limit leaves the pod without it.
+    pub fn of_pod(pod: &Value) -> Self {
+        let mut limits = Self::new(&pod_amounts(pod, "requests"), &pod_amounts(pod, "limits"));
+        for container in containers::all(pod).filter(|container| container.role != Role::Ephemeral) {
+            let own = Self::of_container(pod, container.spec);
+            limits.cpu_quota_us = own.cpu_quota_us.and(limits.cpu_quota_us);
+            limits.memory_bytes = own.memory_bytes.and(limits.memory_bytes);
+        }
+        limits
+    }
+
+    /// The larger of each limit: what a pod's cgroup must allow while its containers are resized.
+    #[must_use]
+    pub fn widened(&self, other: &Self) -> Self {
+        let larger = |a: Option<i64>, b: Option<i64>| Some(a?.max(b?));
+        Self {
+            cpu_quota_us: larger(self.cpu_quota_us, other.cpu_quota_us),
+            memory_bytes: larger(self.memory_bytes, other.memory_bytes),
+            ..self.clone()
+        }
+    }
+
+    /// The files of a cgroup and their contents. A file's name begins with its controller.
+    pub fn files(&self, version: CgroupVersion) -> Vec<(String, String)> {
+        let (unlimited, suffix) = if version == CgroupVersion::V1 { ("-1", "limit_in_bytes") } else { ("max", "max") };
+        let shown = |limit: Option<i64>| limit.map_or_else(|| unlimited.to_owned(), |limit| limit.to_string());
+        let cpu = match version {
+            CgroupVersion::V1 => [("shares", self.cpu_shares.to_string()), ("cfs_quota_us", shown(self.cpu_quota_us))],
+            CgroupVersion::V2 => [
+                ("weight", (1 + (self.cpu_shares - SHARES.0) * 9999 / (SHARES.1 - SHARES.0)).to_string()),
+                ("max", format!("{} {CPU_PERIOD_US}", shown(self.cpu_quota_us))),
+            ],
+        };
+        let mut files = cpu.map(|(name, value)| (format!("cpu.{name}"), value)).to_vec();
+        files.push((format!("memory.{suffix}"), shown(self.memory_bytes)));
+        files.extend(
+            self.huge_pages.iter().map(|(size, bytes)| (format!("hugetlb.{size}.{suffix}"), bytes.to_string())),
+        );
+        files
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pod_is_limited_to_the_peak_of_its_containers() {
+        let cpu = |amount: &str| json!({"requests": {"cpu": amount}, "limits": {"cpu": amount}});
+        let pod = json!({"spec": {
+            "initContainers": [{"restartPolicy": "Always", "resources": cpu("100m")}, {"resources": cpu("900m")}],
+            "containers": [{"resources": {"limits": {"cpu": "200m", "memory": "1Gi", "hugepages-2Mi": "2Mi"}}}],
+        }});
+        let shown =
+            |version| Limits::of_pod(&pod).files(version).iter().map(|(f, v)| format!("{f}={v};")).collect::<String>();
+        assert_eq!(
+            shown(CgroupVersion::V1),
+            "cpu.shares=1024;cpu.cfs_quota_us=100000;memory.limit_in_bytes=-1;hugetlb.2MB.limit_in_bytes=2097152;"
+        );
+        assert_eq!(
+            shown(CgroupVersion::V2),
+            "cpu.weight=39;cpu.max=100000 100000;memory.max=max;hugetlb.2MB.max=2097152;"
+        );
+    }
+}

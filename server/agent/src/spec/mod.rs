@@ -1,0 +1,10 @@
+//! What a pod's spec means on a node: environment, name resolution, cgroup limits, files of volumes, registry logins.
+
+pub mod containers;
+pub mod dns;
+pub mod downward;
+pub mod env;
+pub mod limits;
+pub mod manifest;
+pub mod projection;
+pub mod registry;

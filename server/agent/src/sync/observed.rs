@@ -1,0 +1,210 @@
+//! The observed state of a pod on its node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_kinds::path::{integer, text};
+use api_kinds::time;
+use serde_json::Value;
+
+use super::probe::Health;
+use crate::spec::containers;
+
+/// The exit code that Kubernetes reports for a container whose end nobody saw.
+const LOST_EXIT_CODE: i32 = 137;
+/// The first and the longest back-off of crashes and image pulls, as the kubelet's.
+pub(super) const CRASH_BACKOFF_US: (i64, i64) = (10_000_000, 300_000_000);
+/// The same for other failures, which mostly end when a missing object is created.
+const RETRY_BACKOFF_US: (i64, i64) = (250_000, 8_000_000);
+
+pub(super) fn doubled(backoff_us: i64, (first_us, longest_us): (i64, i64)) -> i64 {
+    backoff_us.saturating_mul(2).clamp(first_us, longest_us)
+}
+
+/// What the runtime, the probes and the agent's own tasks say of a pod.
+#[derive(Clone, Debug, Default)]
+pub struct Observed {
+    /// Its sandboxes, the newest first.
+    pub sandboxes: Vec<Sandbox>,
+    /// The instances of its containers, the newest first.
+    pub instances: Vec<Instance>,
+    /// Whether its volumes are set up.
+    pub mounted: bool,
+    /// Whether it has ended, and its network, volumes and cgroup are given back.
+    pub released: bool,
+    /// What an action is under way for.
+    pub busy: BTreeSet<Target>,
+    /// The container that is being started, until its post-start hook has ended.
+    pub starting: Option<String>,
+    /// The last action of each target, where it failed.
+    pub failures: BTreeMap<Target, Failure>,
+    /// Why the node ends it, if it does.
+    pub kill: Option<Kill>,
+    /// When it began to end: its containers share one grace period.
+    pub ending_since_us: Option<i64>,
+}
+
+/// What an action works on. Actions on different targets run at the same time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Target {
+    /// Volumes and sandbox.
+    Pod,
+    /// The next instance of the container of this name.
+    Container(String),
+    /// The instance or old sandbox of this id.
+    Id(String),
+}
+
+/// A failed action.
+#[derive(Clone, Debug, Default)]
+pub struct Failure {
+    /// The reason that the status shows: `ErrImagePull` …
+    pub reason: &'static str,
+    /// For people.
+    pub message: String,
+    /// When it failed.
+    pub at_us: i64,
+    /// How long after that it is tried again.
+    pub backoff_us: i64,
+}
+
+/// The node's decision to fail a pod: rejection, eviction, its deadline, shutdown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kill {
+    /// `status.reason`.
+    pub reason: String,
+    /// `status.message`.
+    pub message: String,
+    /// The most that is left of the pod's grace period.
+    pub grace_max_s: Option<i64>,
+    /// Whether the pod is not to blame, and gets the condition `DisruptionTarget`.
+    pub disruption: bool,
+}
+
+impl Kill {
+    /// A failure that the pod is to blame for, with its full grace period.
+    pub fn new(reason: impl Into<String>, message: impl Into<String>) -> Self {
+        Self { reason: reason.into(), message: message.into(), grace_max_s: None, disruption: false }
+    }
+}
+
+/// A sandbox: the namespaces that a pod's containers share.
+#[derive(Clone, Debug, Default)]
+pub struct Sandbox {
+    /// The runtime's id.
+    pub id: String,
+    /// Number of earlier sandboxes.
+    pub attempt: u32,
+    /// Whether its pause process runs.
+    pub ready: bool,
+    /// Its addresses.
+    pub ips: Vec<String>,
+}
+
+/// The state of an instance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum State {
+    /// Created, not started.
+    #[default]
+    Created,
+    /// It runs.
+    Running,
+    /// It has ended.
+    Exited,
+    /// The runtime has lost track of it: it may run.
+    Unknown,
+}
+
+/// One run of a container. A restart is a new instance.
+#[derive(Clone, Debug, Default)]
+pub struct Instance {
+    /// The runtime's id.
+    pub id: String,
+    /// The id of its sandbox; empty when only the pod's status knows of it.
+    pub sandbox_id: String,
+    /// Name of the container.
+    pub name: String,
+    /// Number of earlier instances.
+    pub attempt: u32,
+    /// Its state.
+    pub state: State,
+    /// When it was created.
+    pub created_us: i64,
+    /// When it started; 0 if it never did.
+    pub started_us: i64,
+    /// When it ended.
+    pub finished_us: i64,
+    /// Its exit code.
+    pub exit_code: i32,
+    /// Why it ended: `Completed`, `OOMKilled` …
+    pub reason: String,
+    /// Its termination message.
+    pub message: String,
+    /// The image that the spec named when it was created.
+    pub image: String,
+    /// The digest of that image.
+    pub image_id: String,
+    /// How long after its end the next instance starts.
+    pub backoff_us: i64,
+    /// The requests and limits in force.
+    pub resources: Value,
+    /// What its probes say.
+    pub health: Health,
+}
+
+impl Instance {
+    /// Whether it may have processes.
+    pub fn alive(&self) -> bool {
+        matches!(self.state, State::Running | State::Unknown)
+    }
+}
+
+impl Observed {
+    /// The sandbox in which containers can start.
+    pub fn sandbox(&self) -> Option<&Sandbox> {
+        self.sandboxes.first().filter(|sandbox| sandbox.ready)
+    }
+
+    /// The pod's first address; empty while it has none.
+    pub fn ip(&self) -> &str {
+        self.sandbox().and_then(|sandbox| sandbox.ips.first()).map_or("", String::as_str)
+    }
+
+    /// Records a failed action, which backs off longer than the last time.
+    pub fn fail(&mut self, target: Target, reason: &'static str, message: String, at_us: i64) {
+        let failure = self.failures.entry(target).or_default();
+        let backoff_us =
+            doubled(failure.backoff_us, if reason == "ErrImagePull" { CRASH_BACKOFF_US } else { RETRY_BACKOFF_US });
+        *failure = Failure { reason, message, at_us, backoff_us };
+    }
+
+    /// The instances of a container that were started, the newest first.
+    pub fn history<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Instance> {
+        self.instances.iter().filter(move |instance| instance.name == name && instance.state != State::Created)
+    }
+
+    /// Adds the instances that `status` knows and the runtime has lost, so that none runs twice that must run once.
+    pub fn recall(&mut self, pod: &Value, status: &Value) {
+        for container in containers::all(pod) {
+            let Some(entry) = container.status(status) else { continue };
+            let Some((_, id)) = text(entry, "containerID").split_once("://") else { continue };
+            if self.history(container.name).next().is_some() {
+                continue;
+            }
+            let end = &entry[if entry["state"]["waiting"].is_null() { "state" } else { "lastState" }]["terminated"];
+            self.instances.push(Instance {
+                id: id.to_owned(),
+                name: container.name.to_owned(),
+                attempt: integer(entry, "restartCount").try_into().unwrap_or(0),
+                state: State::Exited,
+                started_us: time::parse(text(end, "startedAt")).unwrap_or(0),
+                finished_us: time::parse(text(end, "finishedAt")).unwrap_or(0),
+                exit_code: end["exitCode"].as_i64().and_then(|code| code.try_into().ok()).unwrap_or(LOST_EXIT_CODE),
+                reason: end["reason"].as_str().unwrap_or("ContainerStatusUnknown").to_owned(),
+                message: text(end, "message").to_owned(),
+                image: text(container.spec, "image").to_owned(),
+                image_id: text(entry, "imageID").to_owned(),
+                ..Instance::default()
+            });
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! The next actions for a pod.
+
+use api_kinds::path::{items, text};
+use serde_json::Value;
+
+use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
+use super::progress::Progress;
+use crate::spec::containers::{self, Container, Role};
+
+/// Instances kept of each container: the last one, and the one for `kubectl logs --previous`.
+const INSTANCES_KEPT: usize = 2;
+
+/// A task for the runtime or the machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Set up the volumes.
+    Mount,
+    /// Stop earlier sandboxes, and run a new one.
+    RunSandbox {
+        /// Number of earlier sandboxes.
+        attempt: u32,
+    },
+    /// Pull a container's image, start a new instance, and run its post-start hook.
+    Start {
+        /// Name of the container.
+        name: String,
+        /// Number of earlier instances.
+        attempt: u32,
+        /// The back-off after this instance, to be kept with it.
+        backoff_us: i64,
+    },
+    /// Run an instance's pre-stop hook, signal it, and kill it after the grace period.
+    Stop {
+        /// Id of the instance.
+        id: String,
+        /// The grace period.
+        grace_s: i64,
+        /// The message of the event.
+        why: String,
+    },
+    /// Give the running instance of this id the resources of the spec.
+    Resize(String),
+    /// Remove the instance of this id, with its logs.
+    Remove(String),
+    /// Remove the old sandbox of this id.
+    RemoveSandbox(String),
+    /// Give back network, volumes and cgroup. Logs stay until the pod is deleted.
+    Release,
+}
+
+impl Action {
+    /// What it works on.
+    pub fn target(&self) -> Target {
+        match self {
+            Self::Mount | Self::RunSandbox { .. } | Self::Release => Target::Pod,
+            Self::Start { name, .. } => Target::Container(name.clone()),
+            Self::Stop { id, .. } | Self::Resize(id) | Self::Remove(id) | Self::RemoveSandbox(id) => {
+                Target::Id(id.clone())
+            }
+        }
+    }
+}
+
+/// The result of [`step`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// Actions, each on a target of its own.
+    pub actions: Vec<Action>,
+    /// When a back-off or a grace period ends.
+    pub again_at_us: Option<i64>,
+}
+
+/// Decides what to do next for a pod.
+pub fn step(pod: &Value, observed: &Observed, now_us: i64) -> Plan {
+    let mut planner = Planner { progress: Progress::new(pod, observed), now_us, plan: Plan::default() };
+    if planner.progress.outcome().is_some() {
+        planner.end();
+    } else {
+        planner.run();
+        planner.collect_garbage();
+    }
+    planner.plan
+}
+
+/// Whether a pod starts no more containers: it has finished, is deleted, or the node ends it.
+pub fn is_ending(pod: &Value, observed: &Observed) -> bool {
+    Progress::new(pod, observed).outcome().is_some()
+}
+
+/// The grace period of a pod's containers.
+pub fn grace_s(pod: &Value, observed: &Observed) -> i64 {
+    let asked = pod["metadata"]["deletionGracePeriodSeconds"]
+        .as_i64()
+        .or(pod["spec"]["terminationGracePeriodSeconds"].as_i64());
+    asked.unwrap_or(0).min(observed.kill.as_ref().and_then(|kill| kill.grace_max_s).unwrap_or(i32::MAX.into()))
+}
+
+/// When a pod that has started reaches its `activeDeadlineSeconds`.
+pub fn active_deadline_us(pod: &Value, status: &Value) -> Option<i64> {
+    Some(
+        api_kinds::time::parse(text(status, "startTime"))? + pod["spec"]["activeDeadlineSeconds"].as_i64()? * 1_000_000,
+    )
+}
+
+struct Planner<'a> {
+    progress: Progress<'a>,
+    now_us: i64,
+    plan: Plan,
+}
+
+impl Planner<'_> {
+    /// Whether a time has come. If not, the plan asks to be made again then.
+    fn is_due(&mut self, at_us: i64) -> bool {
+        if at_us > self.now_us {
+            self.plan.again_at_us = Some(self.plan.again_at_us.map_or(at_us, |other| other.min(at_us)));
+        }
+        at_us <= self.now_us
+    }
+
+    /// Whether a back-off is over. One that began in the future is: the clock was set back.
+    fn has_passed(&mut self, backoff_us: i64, since_us: i64) -> bool {
+        since_us > self.now_us || self.is_due(since_us + backoff_us)
+    }
+
+    /// Plans an action, unless its target is busy or backs off.
+    fn propose(&mut self, action: Action) -> bool {
+        let (observed, target) = (self.progress.observed, action.target());
+        let free = !observed.busy.contains(&target)
+            && observed.failures.get(&target).is_none_or(|failure| self.has_passed(failure.backoff_us, failure.at_us));
+        self.plan.actions.extend(free.then_some(action));
+        free
+    }
+
+    fn stop(&mut self, instance: &Instance, grace_s: i64) {
+        self.propose(Action::Stop {
+            id: instance.id.clone(),
+            grace_s,
+            why: format!("Stopping container {}", instance.name),
+        });
+    }
+
+    /// Stops all containers: the sidecars last, in the reverse order of their start.
+    fn end(&mut self) {
+        let Progress { pod, observed, .. } = self.progress;
+        let (since_us, grace_s) = (observed.ending_since_us.unwrap_or(self.now_us), grace_s(pod, observed));
+        let sidecars: Vec<_> = self.progress.of_role(Role::Sidecar).map(|container| container.name).collect();
+        let rank = |instance: &Instance| sidecars.iter().position(|name| *name == instance.name).unwrap_or(usize::MAX);
+        let alive = || observed.instances.iter().filter(|instance| instance.alive());
+        let first = alive().map(rank).max();
+        for instance in alive() {
+            if Some(rank(instance)) == first || self.is_due(since_us + grace_s * 1_000_000) {
+                self.stop(instance, (grace_s - (self.now_us - since_us) / 1_000_000).min(grace_s).max(0));
+            }
+        }
+        if first.is_none() && observed.busy.is_empty() && !observed.released {
+            self.propose(Action::Release);
+        }
+    }
+
+    fn run(&mut self) {
+        let Progress { pod, observed, .. } = self.progress;
+        let mut leftovers = false;
+        for instance in observed.instances.iter().filter(|instance| instance.alive()) {
+            let current = observed.sandbox().is_some() && self.progress.is_current(instance);
+            match containers::named(pod, &instance.name) {
+                Some(container) if current && instance.state == State::Running => self.maintain(container, instance),
+                _ => {
+                    leftovers = true;
+                    self.stop(instance, grace_s(pod, observed));
+                }
+            }
+        }
+        if leftovers || observed.starting.is_some() || observed.busy.contains(&Target::Pod) {
+            return;
+        }
+        if !observed.mounted {
+            self.propose(Action::Mount);
+        } else if observed.sandbox().is_none() {
+            self.propose(Action::RunSandbox { attempt: observed.sandboxes.first().map_or(0, |s| s.attempt + 1) });
+        } else {
+            self.start_next();
+        }
+    }
+
+    /// Restarts or resizes a running instance that is unhealthy, or differs from its spec.
+    fn maintain(&mut self, container: Container<'_>, instance: &Instance) {
+        let (id, name, wanted) = (instance.id.clone(), container.name, &container.spec["resources"]);
+        let grace_s = grace_s(self.progress.pod, self.progress.observed);
+        let resized = |resource: &str| {
+            ["requests", "limits"].into_iter().any(|list| wanted[list][resource] != instance.resources[list][resource])
+        };
+        let restarts = |policy: &Value| {
+            text(policy, "restartPolicy") == "RestartContainer" && resized(text(policy, "resourceName"))
+        };
+        if let Some(probe) = instance.health.failed {
+            let grace_s = container.spec[probe.field()]["terminationGracePeriodSeconds"].as_i64().unwrap_or(grace_s);
+            let why =
+                format!("Container {name} failed {} probe, will be restarted", probe.field().trim_end_matches("Probe"));
+            self.propose(Action::Stop { id, grace_s, why });
+        } else if instance.image != text(container.spec, "image")
+            || items(container.spec, "resizePolicy").iter().any(restarts)
+        {
+            self.propose(Action::Stop {
+                id,
+                grace_s,
+                why: format!("Container {name} definition changed, will be restarted"),
+            });
+        } else if *wanted != instance.resources {
+            self.propose(Action::Resize(id));
+        }
+    }
+
+    /// Starts one container. They start in order, so that a post-start hook holds back those that follow.
+    fn start_next(&mut self) {
+        let pending = self.progress.pending_init();
+        for container in containers::all(self.progress.pod) {
+            let place = pending.iter().position(|waiting| waiting.name == container.name);
+            let its_turn = match container.role {
+                Role::Init => place == Some(0),
+                Role::Sidecar => place.is_none_or(|place| place == 0),
+                Role::App => pending.is_empty(),
+                Role::Ephemeral => true,
+            };
+            if its_turn && self.start(container) {
+                return;
+            }
+        }
+    }
+
+    fn start(&mut self, container: Container<'_>) -> bool {
+        let name = container.name.to_owned();
+        if self.progress.observed.instances.iter().any(|i| i.name == name && i.state == State::Created) {
+            return false;
+        }
+        let Some(last) = self.progress.latest(container) else {
+            return self.propose(Action::Start { name, attempt: 0, backoff_us: 0 });
+        };
+        let backoff_us = Progress::backoff_us(container, last);
+        last.state == State::Exited
+            && (container.role == Role::Init || self.progress.restarts(container, last))
+            && self.has_passed(backoff_us, last.finished_us)
+            && self.propose(Action::Start {
+                name,
+                attempt: last.attempt + 1,
+                backoff_us: doubled(backoff_us, CRASH_BACKOFF_US),
+            })
+    }
+
+    fn collect_garbage(&mut self) {
+        let observed = self.progress.observed;
+        for instance in &observed.instances {
+            let garbage = match instance.state {
+                // An agent ended between creating and starting it.
+                State::Created => observed.starting.is_none(),
+                State::Exited => observed.history(&instance.name).skip(INSTANCES_KEPT).any(|old| old.id == instance.id),
+                State::Running | State::Unknown => false,
+            };
+            if garbage {
+                self.propose(Action::Remove(instance.id.clone()));
+            }
+        }
+        for sandbox in observed.sandboxes.iter().skip(1) {
+            if observed.instances.iter().all(|instance| instance.sandbox_id != sandbox.id) {
+                self.propose(Action::RemoveSandbox(sandbox.id.clone()));
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Probes: when results in a row become a verdict, and what verdicts make of an instance.
+
+use api_kinds::path::{has, integer, is_true, text};
+use serde_json::Value;
+
+use crate::spec::containers::Container;
+
+/// The question that a probe answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Has it started? The others wait for this one.
+    Startup,
+    /// Can it serve?
+    Readiness,
+    /// May it go on running?
+    Liveness,
+}
+
+impl Kind {
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::Startup, Self::Readiness, Self::Liveness];
+
+    /// Its field in a container.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::Startup => "startupProbe",
+            Self::Readiness => "readinessProbe",
+            Self::Liveness => "livenessProbe",
+        }
+    }
+}
+
+/// What the probes say of an instance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// Its startup probe has succeeded, or it has none.
+    pub started: bool,
+    /// Its readiness probe succeeds, or it has none.
+    pub ready: bool,
+    /// The probe for which it must be stopped.
+    pub failed: Option<Kind>,
+}
+
+impl Health {
+    /// Before the first probe. What an earlier agent reported of the same instance holds, so that it stays in its Services.
+    pub fn initial(container: Container<'_>, id: &str, status: &Value) -> Self {
+        let reported = container.status(status).filter(|entry| text(entry, "containerID").ends_with(id));
+        let holds = |kind: Kind, field| {
+            !has(container.spec, kind.field()) || reported.is_some_and(|entry| is_true(entry, field))
+        };
+        Self { started: holds(Kind::Startup, "started"), ready: holds(Kind::Readiness, "ready"), failed: None }
+    }
+
+    /// Whether a probe is to run.
+    pub fn needs(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Startup => !self.started && self.failed.is_none(),
+            Kind::Readiness => self.started,
+            Kind::Liveness => self.started && self.failed.is_none(),
+        }
+    }
+
+    /// Takes a verdict, and tells whether it changed anything.
+    pub fn record(&mut self, kind: Kind, success: bool) -> bool {
+        let before = *self;
+        match (kind, success) {
+            (Kind::Readiness, _) => self.ready = success,
+            (_, true) => self.started = true,
+            (_, false) => self.failed = Some(kind),
+        }
+        *self != before
+    }
+}
+
+/// Equal results in a row.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Streak {
+    success: bool,
+    length: i64,
+}
+
+impl Streak {
+    /// Counts a result, and returns it once it has reached its threshold in `probe`.
+    pub fn record(&mut self, probe: &Value, success: bool) -> Option<bool> {
+        *self = Self { success, length: if success == self.success { self.length + 1 } else { 1 } };
+        (self.length >= integer(probe, if success { "successThreshold" } else { "failureThreshold" }))
+            .then_some(success)
+    }
+}

@@ -1,0 +1,105 @@
+//! How far a pod has come: the questions that both its plan and its status ask.
+
+use api_kinds::path::{has, text};
+use serde_json::Value;
+
+use super::observed::{Instance, Observed, State};
+use crate::spec::containers::{self, Container, Role};
+
+/// An instance that ran for this time is followed by the next without back-off, as with the kubelet.
+const BACKOFF_RESET_US: i64 = 600_000_000;
+
+pub(super) struct Progress<'a> {
+    pub pod: &'a Value,
+    pub observed: &'a Observed,
+    /// When an exit last matched a rule `RestartAllContainers`.
+    restart_all_us: Option<i64>,
+}
+
+impl<'a> Progress<'a> {
+    pub fn new(pod: &'a Value, observed: &'a Observed) -> Self {
+        let restarts_all = |instance: &&Instance| {
+            let rule = containers::named(pod, &instance.name).and_then(|c| c.rule_for(instance.exit_code));
+            instance.state == State::Exited && rule == Some("RestartAllContainers")
+        };
+        Self {
+            pod,
+            observed,
+            restart_all_us: observed.instances.iter().filter(restarts_all).map(|i| i.finished_us).max(),
+        }
+    }
+
+    pub fn of_role(&self, role: Role) -> impl Iterator<Item = Container<'a>> {
+        containers::all(self.pod).filter(move |container| container.role == role)
+    }
+
+    pub fn latest(&self, container: Container<'_>) -> Option<&'a Instance> {
+        self.observed.history(container.name).next()
+    }
+
+    fn superseded(&self, instance: &Instance) -> bool {
+        self.restart_all_us.is_some_and(|at_us| instance.created_us <= at_us)
+    }
+
+    /// Whether an instance belongs to the pod's present run. A new sandbox begins a new run, with the init containers.
+    pub fn is_current(&self, instance: &Instance) -> bool {
+        self.observed.sandboxes.first().is_some_and(|s| s.id == instance.sandbox_id) && !self.superseded(instance)
+    }
+
+    /// Whether an instance that has ended gets a successor.
+    pub fn restarts(&self, container: Container<'_>, ended: &Instance) -> bool {
+        (container.role != Role::Ephemeral && self.superseded(ended))
+            || container.restarts(self.pod, ended.exit_code, ended.health.failed.is_some())
+    }
+
+    /// How long after the end of an instance its successor starts.
+    pub fn backoff_us(container: Container<'_>, ended: &Instance) -> i64 {
+        let ran_long = ended.started_us > 0 && ended.finished_us - ended.started_us >= BACKOFF_RESET_US;
+        if ran_long || ended.image != text(container.spec, "image") { 0 } else { ended.backoff_us }
+    }
+
+    /// Whether a container runs, and is past its post-start hook and startup probe.
+    pub fn started(&self, container: Container<'_>) -> bool {
+        self.observed.starting.as_deref() != Some(container.name)
+            && self.latest(container).is_some_and(|i| i.state == State::Running && i.health.started)
+    }
+
+    /// The init containers and sidecars that the pod still waits for, in order.
+    pub fn pending_init(&self) -> Vec<Container<'a>> {
+        let mut pending = Vec::new();
+        for container in containers::all(self.pod).filter(|container| container.role != Role::Ephemeral) {
+            let current = self.latest(container).filter(|instance| self.is_current(instance));
+            if current.is_some() {
+                // It could not have started before those ahead of it had passed.
+                pending.clear();
+            }
+            let passed = match container.role {
+                Role::Init => current.is_some_and(|i| i.state == State::Exited && i.exit_code == 0),
+                Role::Sidecar => current.is_some() && self.started(container),
+                Role::App | Role::Ephemeral => true,
+            };
+            pending.extend((!passed).then_some(container));
+        }
+        pending
+    }
+
+    /// The phase that the pod ends in; `None` while it has containers to run.
+    pub fn outcome(&self) -> Option<&'static str> {
+        if let Some(phase) = ["Succeeded", "Failed"].into_iter().find(|p| *p == text(&self.pod["status"], "phase")) {
+            return Some(phase);
+        }
+        let deleted = has(&self.pod["metadata"], "deletionTimestamp");
+        let final_code = |container| {
+            let ended = self.latest(container).filter(|instance| instance.state == State::Exited)?;
+            (deleted || !self.restarts(container, ended)).then_some(ended.exit_code)
+        };
+        if self.observed.kill.is_some() || self.of_role(Role::Init).filter_map(final_code).any(|code| code != 0) {
+            return Some("Failed");
+        }
+        match self.of_role(Role::App).map(final_code).collect::<Option<Vec<_>>>() {
+            Some(codes) if codes.iter().all(|code| *code == 0) => Some("Succeeded"),
+            Some(_) => Some("Failed"),
+            None => deleted.then_some("Failed"),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Pods through their lives, against a runtime that does at once what it is told.
+
+use api_kinds::path::text;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::spec::containers;
+
+const SECOND_US: i64 = 1_000_000;
+
+struct World {
+    pod: Value,
+    observed: Observed,
+    now_us: i64,
+}
+
+impl World {
+    fn new(spec: Value) -> Self {
+        Self { pod: json!({"metadata": {"name": "p"}, "spec": spec}), observed: Observed::default(), now_us: SECOND_US }
+    }
+
+    /// Carries out actions until there are none, and names them.
+    fn settle(&mut self) -> String {
+        let mut done = Vec::new();
+        while let Some(action) = step(&self.pod, &self.observed, self.now_us).actions.into_iter().next() {
+            self.now_us += 1;
+            done.push(self.apply(action));
+            assert!(done.len() < 20, "{done:?}");
+        }
+        done.join(" ")
+    }
+
+    fn apply(&mut self, action: Action) -> String {
+        match action {
+            Action::Mount => {
+                self.observed.mounted = true;
+                "mount".to_owned()
+            }
+            Action::RunSandbox { attempt } => {
+                let id = format!("sandbox{attempt}");
+                self.observed.sandboxes.insert(0, Sandbox { id: id.clone(), attempt, ready: true, ips: Vec::new() });
+                id
+            }
+            Action::Start { name, attempt, backoff_us } => {
+                let spec = containers::named(&self.pod, &name).unwrap().spec;
+                let instance = Instance {
+                    id: format!("{name}{attempt}"),
+                    sandbox_id: self.observed.sandboxes[0].id.clone(),
+                    state: State::Running,
+                    created_us: self.now_us,
+                    started_us: self.now_us,
+                    image: text(spec, "image").to_owned(),
+                    resources: spec["resources"].clone(),
+                    health: Health { started: true, ready: true, failed: None },
+                    name,
+                    attempt,
+                    backoff_us,
+                    ..Instance::default()
+                };
+                self.observed.instances.insert(0, instance);
+                format!("+{}", self.observed.instances[0].id)
+            }
+            Action::Stop { id, .. } => {
+                self.exit(&id, 0);
+                format!("-{id}")
+            }
+            Action::Resize(id) => {
+                self.instance(&id).resources = self.pod["spec"]["containers"][0]["resources"].clone();
+                format!("resize:{id}")
+            }
+            Action::Remove(id) | Action::RemoveSandbox(id) => {
+                self.observed.instances.retain(|instance| instance.id != id);
+                self.observed.sandboxes.retain(|sandbox| sandbox.id != id);
+                format!("remove:{id}")
+            }
+            Action::Release => {
+                self.observed.released = true;
+                "release".to_owned()
+            }
+        }
+    }
+
+    fn instance(&mut self, id: &str) -> &mut Instance {
+        self.observed.instances.iter_mut().find(|instance| instance.id == id).unwrap()
+    }
+
+    fn exit(&mut self, id: &str, exit_code: i32) -> &mut Self {
+        *self.instance(id) =
+            Instance { state: State::Exited, exit_code, finished_us: self.now_us, ..self.instance(id).clone() };
+        self
+    }
+
+    fn status(&self) -> Value {
+        let context = report::Context {
+            previous: &Value::Null,
+            host_ip: "h",
+            runtime: "r",
+            resize_pending: None,
+            now_us: self.now_us,
+        };
+        report::status(&self.pod, &self.observed, context)
+    }
+}
+
+#[test]
+fn sidecars_start_in_order_and_stop_last_in_reverse() {
+    let init =
+        json!([{"name": "s", "restartPolicy": "Always"}, {"name": "i"}, {"name": "t", "restartPolicy": "Always"}]);
+    let mut world = World::new(json!({
+        "restartPolicy": "Never", "terminationGracePeriodSeconds": 30, "initContainers": init, "containers": [{"name": "a"}],
+    }));
+    assert_eq!(world.settle(), "mount sandbox0 +s0 +i0");
+    assert_eq!(world.exit("i0", 0).settle(), "+t0 +a0");
+    assert_eq!(world.exit("s0", 1).settle(), "+s1");
+    assert_eq!(world.exit("a0", 0).status()["phase"], "Running");
+    assert_eq!(world.settle(), "-t0 -s1 release");
+    assert_eq!(world.status()["phase"], "Succeeded");
+}
+
+#[test]
+fn policy_and_rules_decide_what_follows_an_exit() {
+    let rule = |action: &str| {
+        json!({"name": "a", "restartPolicy": "Never",
+        "restartPolicyRules": [{"action": action, "exitCodes": {"operator": "In", "values": [42]}}]})
+    };
+    for (policy, container, code, expected, phase) in [
+        ("Always", json!({"name": "a"}), 0, "+a1", "Running"),
+        ("OnFailure", json!({"name": "a"}), 0, "release", "Succeeded"),
+        ("OnFailure", json!({"name": "a"}), 1, "+a1", "Running"),
+        ("Never", json!({"name": "a"}), 1, "release", "Failed"),
+        ("Always", rule("Restart"), 1, "release", "Failed"),
+        ("Never", rule("Restart"), 42, "+a1", "Running"),
+        ("Never", rule("RestartAllContainers"), 42, "+i1", "Running"),
+    ] {
+        let mut world =
+            World::new(json!({"restartPolicy": policy, "initContainers": [{"name": "i"}], "containers": [container]}));
+        world.settle();
+        world.exit("i0", 0).settle();
+        assert_eq!(world.exit("a0", code).settle(), expected, "{}", world.pod);
+        assert_eq!(world.status()["phase"], phase, "{}", world.pod);
+    }
+}
+
+#[test]
+fn crashes_back_off_until_a_run_is_long() {
+    let mut world = World::new(json!({"containers": [{"name": "a"}]}));
+    world.settle();
+    assert_eq!(world.exit("a0", 1).settle(), "+a1");
+    assert_eq!(world.exit("a1", 1).settle(), "");
+    assert_eq!(world.status()["containerStatuses"][0]["state"]["waiting"]["reason"], "CrashLoopBackOff");
+    assert_eq!(step(&world.pod, &world.observed, world.now_us).again_at_us, Some(world.now_us + 10 * SECOND_US));
+    world.now_us += 10 * SECOND_US;
+    assert_eq!(world.settle(), "+a2 remove:a0");
+    world.now_us += 600 * SECOND_US;
+    assert_eq!(world.exit("a2", 1).settle(), "+a3 remove:a1");
+}
+
+#[test]
+fn a_dead_sandbox_is_replaced_and_initialized_again() {
+    let mut world = World::new(json!({"initContainers": [{"name": "i"}], "containers": [{"name": "a"}]}));
+    world.settle();
+    world.exit("i0", 0).settle();
+    world.observed.sandboxes[0].ready = false;
+    assert_eq!(world.settle(), "-a0 sandbox1 +i1");
+    assert_eq!(world.exit("i1", 0).settle(), "+a1");
+}
+
+#[test]
+fn a_lost_container_that_runs_once_does_not_run_again() {
+    let mut world = World::new(json!({"restartPolicy": "Never", "containers": [{"name": "a"}]}));
+    world.settle();
+    let status = world.status();
+    world.observed = Observed::default();
+    world.observed.recall(&world.pod, &status);
+    assert_eq!(world.settle(), "release");
+    assert_eq!(world.status()["containerStatuses"][0]["state"]["terminated"]["reason"], "ContainerStatusUnknown");
+}
+
+#[test]
+fn changes_of_the_spec_resize_or_restart() {
+    let policy = json!([{"resourceName": "memory", "restartPolicy": "RestartContainer"}]);
+    let mut world = World::new(json!({"containers": [{"name": "a", "resizePolicy": policy}]}));
+    world.settle();
+    for (field, value, expected) in [
+        ("resources", json!({"limits": {"cpu": "1"}}), "resize:a0"),
+        ("resources", json!({"limits": {"cpu": "1", "memory": "1Gi"}}), "-a0 +a1"),
+        ("image", json!("new"), "-a1 +a2 remove:a0"),
+    ] {
+        world.pod["spec"]["containers"][0][field] = value;
+        assert_eq!(world.settle(), expected);
+    }
+}
+
+#[test]
+fn a_failed_probe_restarts_despite_a_clean_exit() {
+    let (probe, mut streak) = (json!({"failureThreshold": 2, "successThreshold": 1}), probe::Streak::default());
+    assert_eq!(
+        [false, true, false, false].map(|result| streak.record(&probe, result)),
+        [None, Some(true), None, Some(false)]
+    );
+    let mut world = World::new(json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}]}));
+    world.settle();
+    world.instance("a0").health.failed = Some(probe::Kind::Liveness);
+    assert_eq!(world.settle(), "-a0 +a1");
+}

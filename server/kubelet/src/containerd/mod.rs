@@ -1,0 +1,176 @@
+//! The agent's own containerd, with folders and a socket that no other containerd or docker uses.
+//!
+//! It outlives the agent, because it copies the containers' output into their logs. The next agent adopts it.
+
+mod pause;
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use rustix::thread::CapabilitySet;
+use tokio::net::UnixStream;
+use tokio::process::Command;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::cri::Runtime;
+use crate::flags::{Flags, RUN_DIR};
+use crate::host::{files, machine, program};
+
+/// containerd finds its containers again before it answers, which takes a while on a full node.
+const START_LIMIT: Duration = Duration::from_secs(60);
+/// Between two looks at a containerd that starts or stops.
+const POLL: Duration = Duration::from_millis(25);
+/// Between two looks at a running containerd, and at the folder of images.
+const SUPERVISION_PERIOD: Duration = Duration::from_secs(1);
+
+pub struct Containerd {
+    flags: Flags,
+    /// The archives that were imported, each with its time of modification then.
+    imported: parking_lot::Mutex<HashMap<PathBuf, Option<SystemTime>>>,
+}
+
+impl Containerd {
+    pub fn new(flags: &Flags) -> Self {
+        Self { flags: flags.clone(), imported: parking_lot::Mutex::default() }
+    }
+
+    /// Refuses a containerd that runs for another node.
+    pub async fn check_owner(&self) -> Result<()> {
+        let ours = machine::read(config_path()).contains(&format!("{:?}", self.flags.root_dir.join("containerd")));
+        ensure!(
+            ours || self.pid().await.is_none(),
+            "a node with another --root-dir runs on this machine: see {}",
+            config_path().display()
+        );
+        Ok(())
+    }
+
+    /// Starts or adopts it, waits until it answers, and imports the images.
+    pub async fn start(&self) -> Result<()> {
+        let (config, log) = (config_path(), self.flags.root_dir.join("containerd.log"));
+        let mut child = None;
+        self.check_owner().await?;
+        if self.pid().await.is_none() {
+            files::make_folder(Path::new(RUN_DIR), 0o711)?;
+            fs::write(&config, self.config())?;
+            let output =
+                fs::File::options().create(true).append(true).open(&log).with_context(|| files::shown(&log))?;
+            let mut command = Command::new("containerd");
+            command.arg("--config").arg(config).env_remove("NOTIFY_SOCKET").process_group(0);
+            child = Some(
+                command
+                    .stdin(Stdio::null())
+                    .stdout(Stdio::null())
+                    .stderr(output)
+                    .spawn()
+                    .context("starting containerd")?,
+            );
+        }
+        let deadline = Instant::now() + START_LIMIT;
+        while let Err(error) = Runtime::connect(&self.flags.runtime_socket()).await {
+            if Instant::now() > deadline || child.as_mut().is_some_and(|child| !matches!(child.try_wait(), Ok(None))) {
+                bail!("containerd does not start ({} says why): {error:#}", log.display());
+            }
+            sleep(POLL).await;
+        }
+        let archive = Path::new(RUN_DIR).join("pause.tar");
+        fs::write(&archive, pause::archive())?;
+        self.import(&archive).await?;
+        self.import_new_archives().await;
+        Ok(())
+    }
+
+    /// Starts it again whenever it ends, and imports new archives.
+    pub async fn supervise(self) {
+        loop {
+            sleep(SUPERVISION_PERIOD).await;
+            if self.pid().await.is_some() {
+                self.import_new_archives().await;
+            } else if let Err(error) = self.start().await {
+                tracing::error!("{error:#}");
+            } else {
+                tracing::warn!("containerd had ended, and was started again");
+            }
+        }
+    }
+
+    pub async fn stop(self) -> Result<()> {
+        let Some(pid) = self.pid().await else { return Ok(()) };
+        kill_process(pid, Signal::TERM)?;
+        let gone = async {
+            while self.pid().await.is_some() {
+                sleep(POLL).await;
+            }
+        };
+        timeout(START_LIMIT, gone).await.context("containerd does not end")
+    }
+
+    /// The process behind the socket.
+    async fn pid(&self) -> Option<Pid> {
+        Pid::from_raw(UnixStream::connect(self.flags.runtime_socket()).await.ok()?.peer_cred().ok()?.pid()?)
+    }
+
+    async fn import_new_archives(&self) {
+        for archive in files::list(&self.flags.root_dir.join("images")) {
+            let modified = archive.metadata().and_then(|file| file.modified()).ok();
+            let new = self.imported.lock().insert(archive.clone(), modified) != Some(modified);
+            if new
+                && files::name(&archive).ends_with(".tar")
+                && let Err(error) = self.import(&archive).await
+            {
+                tracing::warn!("{error:#}");
+            }
+        }
+    }
+
+    async fn import(&self, archive: &Path) -> Result<()> {
+        program::run(program::ctr(&self.flags).args(["images", "import"]).arg(archive))
+            .await
+            .with_context(|| format!("importing {}", archive.display()))
+    }
+
+    /// The configuration, in the version that containerd 1.6 and 2 both read.
+    fn config(&self) -> String {
+        let [root, opt, registries] =
+            ["containerd", "containerd/opt", "certs.d"].map(|name| self.flags.root_dir.join(name));
+        let ((conf_dir, bin_dir), socket, pause) = (self.flags.cni_dirs(), self.flags.runtime_socket(), pause::IMAGE);
+        // Without this capability no score can be lowered, and every pod would fail.
+        let restrict = !machine::has_capability(CapabilitySet::SYS_RESOURCE);
+        format!(
+            r#"version = 2
+root = {root:?}
+state = "{RUN_DIR}/containerd"
+[grpc]
+address = {socket:?}
+[debug]
+level = "warn"
+[plugins."io.containerd.internal.v1.opt"]
+path = {opt:?}
+[plugins."io.containerd.nri.v1.nri"]
+disable = true
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "{pause}"
+restrict_oom_score_adj = {restrict}
+[plugins."io.containerd.grpc.v1.cri".cni]
+conf_dir = {conf_dir:?}
+bin_dir = {bin_dir:?}
+[plugins."io.containerd.grpc.v1.cri".registry]
+config_path = {registries:?}
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+runtime_type = "io.containerd.runc.v2"
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
+Root = "{RUN_DIR}/runc"
+SystemdCgroup = false
+"#
+        )
+    }
+}
+
+fn config_path() -> PathBuf {
+    Path::new(RUN_DIR).join("containerd.toml")
+}

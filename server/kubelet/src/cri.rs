@@ -1,0 +1,219 @@
+//! The client of the container runtime (CRI v1).
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use prost::Message;
+
+use crate::grpc::{self, CALL_LIMIT, Connection};
+
+include!(concat!(env!("OUT_DIR"), "/cri.rs"));
+
+/// The label of sandboxes and containers that names their pod.
+pub const POD_UID_LABEL: &str = "io.kubernetes.pod.uid";
+/// An image of many gigabytes over a slow link is pulled within this.
+const PULL_LIMIT: Duration = Duration::from_secs(3600);
+
+impl From<&str> for Id {
+    fn from(id: &str) -> Self {
+        Self { id: id.to_owned() }
+    }
+}
+
+/// A statistic that the runtime may leave out.
+pub fn number(value: Option<Int64>) -> i64 {
+    value.unwrap_or_default().value
+}
+
+impl ContainerStats {
+    pub fn working_set_bytes(&self) -> i64 {
+        number(self.memory.and_then(|memory| memory.working_set_bytes))
+    }
+
+    pub fn layer_bytes(&self) -> i64 {
+        number(self.writable_layer.as_ref().and_then(|layer| layer.used_bytes))
+    }
+}
+
+/// A container runtime.
+pub struct Runtime {
+    connection: Connection,
+    pub version: Version,
+}
+
+impl Runtime {
+    /// Connects, and checks that the agent can work with this runtime.
+    pub async fn connect(socket: &Path) -> Result<Self> {
+        let mut runtime = Self { connection: Connection::new(socket), version: Version::default() };
+        let socket = socket.display();
+        runtime.version = match runtime.call("Version", ()).await {
+            Err(error) if grpc::code(&error) == Some(tonic::Code::Unimplemented) => {
+                bail!(
+                    "the runtime at {socket} does not serve CRI v1: use containerd 1.6 or later, with its cri plugin enabled"
+                )
+            }
+            answer => answer.with_context(|| format!("no container runtime answers at {socket}"))?,
+        };
+        let status: Status = runtime.call("Status", StatusRequest { verbose: true }).await?;
+        ensure!(
+            !status.info.get("config").is_some_and(|config| config.contains(r#""SystemdCgroup":true"#)),
+            "the runtime at {socket} has the cgroup driver systemd: set SystemdCgroup = false, or leave out --container-runtime-endpoint"
+        );
+        Ok(runtime)
+    }
+
+    pub fn is_containerd_1(&self) -> bool {
+        self.version.runtime_name == "containerd"
+            && self.version.runtime_version.trim_start_matches('v').starts_with("1.")
+    }
+
+    /// Refuses a feature that containerd 1 would ignore without an error.
+    pub fn require_recent(&self, feature: &str) -> Result<()> {
+        ensure!(
+            !self.is_containerd_1(),
+            "{feature} needs containerd 2; this node has {}",
+            self.version.runtime_version
+        );
+        Ok(())
+    }
+
+    async fn call<A: Message + Default>(&self, method: &str, request: impl Message) -> Result<A> {
+        self.call_waiting(method, request, 0).await
+    }
+
+    /// A call in which the runtime itself waits for up to `wait_s`.
+    async fn call_waiting<A: Message + Default>(&self, method: &str, request: impl Message, wait_s: i64) -> Result<A> {
+        let limit = CALL_LIMIT + Duration::from_secs(wait_s.unsigned_abs());
+        self.connection.call(&format!("runtime.v1.RuntimeService/{method}"), request, limit).await
+    }
+
+    async fn call_images<A: Message + Default>(&self, method: &str, request: impl Message) -> Result<A> {
+        self.connection.call(&format!("runtime.v1.ImageService/{method}"), request, CALL_LIMIT).await
+    }
+
+    /// Why pods cannot start, if the runtime or its network is not ready.
+    pub async fn problem(&self) -> Result<Option<String>> {
+        let status: Status = self.call("Status", ()).await?;
+        let mut failing =
+            status.status.unwrap_or_default().conditions.into_iter().filter(|condition| !condition.status);
+        let found = failing.find(|condition| matches!(condition.r#type.as_str(), "RuntimeReady" | "NetworkReady"));
+        Ok(found.map(|condition| format!("{}=false: {}", condition.r#type, condition.message)))
+    }
+
+    /// The sandboxes of a pod, or of all.
+    pub async fn sandboxes(&self, pod_uid: Option<&str>) -> Result<Vec<Sandbox>> {
+        let request = ListSandboxesRequest { filter: Some(SandboxFilter { labels: selector(pod_uid) }) };
+        Ok(self.call::<Sandboxes>("ListPodSandbox", request).await?.items)
+    }
+
+    pub async fn run_sandbox(&self, config: SandboxConfig, runtime_handler: String) -> Result<()> {
+        self.call("RunPodSandbox", Box::new(RunSandboxRequest { config: Some(config), runtime_handler })).await
+    }
+
+    pub async fn sandbox_ips(&self, id: &str) -> Result<Vec<String>> {
+        let answer: SandboxStatusResponse = self.call("PodSandboxStatus", Id::from(id)).await?;
+        let network = answer.status.and_then(|status| status.network).unwrap_or_default();
+        let all = [network.ip].into_iter().chain(network.additional_ips.into_iter().map(|address| address.ip));
+        Ok(all.filter(|ip| !ip.is_empty()).collect())
+    }
+
+    pub async fn stop_sandbox(&self, id: &str) -> Result<()> {
+        self.call("StopPodSandbox", Id::from(id)).await
+    }
+
+    /// Stops and removes a sandbox with its containers.
+    pub async fn remove_sandbox(&self, id: &str) -> Result<()> {
+        self.stop_sandbox(id).await?;
+        self.call("RemovePodSandbox", Id::from(id)).await
+    }
+
+    /// The containers of a pod, or of all.
+    pub async fn containers(&self, pod_uid: Option<&str>) -> Result<Vec<Container>> {
+        let request = ListContainersRequest { filter: Some(ContainerFilter { labels: selector(pod_uid) }) };
+        Ok(self.call::<Containers>("ListContainers", request).await?.items)
+    }
+
+    pub async fn container_status(&self, id: &str) -> Result<ContainerStatus> {
+        Ok(self.call::<ContainerStatusResponse>("ContainerStatus", Id::from(id)).await?.status.unwrap_or_default())
+    }
+
+    pub async fn create_container(&self, request: CreateContainerRequest) -> Result<String> {
+        Ok(self.call::<Id>("CreateContainer", Box::new(request)).await?.id)
+    }
+
+    pub async fn start_container(&self, id: &str) -> Result<()> {
+        self.call("StartContainer", Id::from(id)).await
+    }
+
+    pub async fn stop_container(&self, id: &str, grace_s: i64) -> Result<()> {
+        self.call_waiting("StopContainer", StopContainerRequest { id: id.to_owned(), timeout: grace_s }, grace_s).await
+    }
+
+    pub async fn remove_container(&self, id: &str) -> Result<()> {
+        self.call("RemoveContainer", Id::from(id)).await
+    }
+
+    pub async fn resize_container(&self, id: &str, resources: Resources) -> Result<()> {
+        self.call("UpdateContainerResources", UpdateResourcesRequest { id: id.to_owned(), linux: Some(resources) })
+            .await
+    }
+
+    pub async fn reopen_log(&self, id: &str) -> Result<()> {
+        self.call("ReopenContainerLog", Id::from(id)).await
+    }
+
+    pub async fn exec_sync(&self, id: &str, cmd: Vec<String>, timeout_s: i64) -> Result<ExecSyncResponse> {
+        self.call_waiting("ExecSync", ExecSyncRequest { id: id.to_owned(), cmd, timeout: timeout_s }, timeout_s).await
+    }
+
+    pub async fn exec(&self, request: ExecRequest) -> Result<StreamLocation> {
+        self.call("Exec", request).await
+    }
+
+    pub async fn attach(&self, request: AttachRequest) -> Result<StreamLocation> {
+        self.call("Attach", request).await
+    }
+
+    pub async fn port_forward(&self, request: PortForwardRequest) -> Result<StreamLocation> {
+        self.call("PortForward", request).await
+    }
+
+    /// The statistics of all containers, by id.
+    pub async fn stats(&self) -> Result<HashMap<String, ContainerStats>> {
+        let list: ContainerStatsList = self.call("ListContainerStats", ()).await?;
+        Ok(list.items.into_iter().filter_map(|mut stats| Some((stats.attributes.take()?.id, stats))).collect())
+    }
+
+    pub async fn images(&self) -> Result<Vec<Image>> {
+        Ok(self.call_images::<Images>("ListImages", ()).await?.items)
+    }
+
+    pub async fn image(&self, name: &str) -> Result<Option<Image>> {
+        Ok(self
+            .call_images::<ImageStatusResponse>("ImageStatus", ImageRequest { image: Some(name.into()) })
+            .await?
+            .image)
+    }
+
+    /// Pulls an image, and returns its id.
+    pub async fn pull_image(&self, name: &str, auth: Option<AuthConfig>) -> Result<String> {
+        let request = PullImageRequest { image: Some(name.into()), auth };
+        Ok(self.connection.call::<Id>("runtime.v1.ImageService/PullImage", request, PULL_LIMIT).await?.id)
+    }
+
+    pub async fn remove_image(&self, id: &str) -> Result<()> {
+        self.call_images("RemoveImage", ImageRequest { image: Some(id.into()) }).await
+    }
+
+    /// A folder on the file system of the images.
+    pub async fn image_folder(&self) -> Result<String> {
+        let all: ImageFilesystems = self.call_images("ImageFsInfo", ()).await?;
+        Ok(all.items.into_iter().find_map(|usage| usage.mountpoint).context("the runtime names no file system")?.id)
+    }
+}
+
+fn selector(pod_uid: Option<&str>) -> HashMap<String, String> {
+    pod_uid.map(|uid| (POD_UID_LABEL.to_owned(), uid.to_owned())).into_iter().collect()
+}

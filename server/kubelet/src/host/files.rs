@@ -1,0 +1,70 @@
+//! Small operations on files and folders.
+
+use std::fs::{self, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use sha2::{Digest, Sha256};
+
+/// The entries of a folder in order; none when it cannot be read.
+pub fn list(folder: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}
+
+/// The last part of a path.
+pub fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// A path as the text that protocols carry.
+pub fn shown(path: &Path) -> String {
+    path.display().to_string()
+}
+
+/// SHA-256 in hexadecimal: a name for content.
+pub fn digest(content: impl AsRef<[u8]>) -> String {
+    format!("{:x}", Sha256::digest(content))
+}
+
+/// Makes a folder with exactly this mode, unless it exists.
+pub fn make_folder(path: &Path, mode: u32) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    fs::create_dir_all(path)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// Writes a file with exactly this mode.
+pub fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> io::Result<()> {
+    fs::write(path, content)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// Replaces a file, so that a killed agent leaves the old content or the new.
+pub fn replace(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
+    let partial = path.with_extension("partial");
+    fs::write(&partial, content)?;
+    fs::rename(partial, path)
+}
+
+/// The result of a removal, for which a missing file is success.
+pub fn removed(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// Bytes on disk below a folder, without following links. Blocks.
+pub fn disk_usage(folder: &Path) -> i64 {
+    let (mut pending, mut blocks) = (list(folder), 0);
+    while let Some(path) = pending.pop() {
+        let Ok(metadata) = path.symlink_metadata() else { continue };
+        blocks += metadata.blocks();
+        if metadata.is_dir() {
+            pending.extend(list(&path));
+        }
+    }
+    blocks as i64 * 512
+}

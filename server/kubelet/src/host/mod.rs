@@ -1,0 +1,10 @@
+//! The machine: cgroups, mounts, files, `/proc`, the clock.
+
+pub mod cgroups;
+pub mod clock;
+pub mod files;
+pub mod machine;
+pub mod mounts;
+pub mod pod_dirs;
+pub mod preflight;
+pub mod program;

@@ -1,0 +1,61 @@
+//! Mounts, through `mount` and `umount`: these know the helpers of network file systems.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use tokio::process::Command;
+
+use super::{files, program};
+
+/// The mount points at and below a path, the deepest first.
+fn below(path: &Path) -> Result<Vec<PathBuf>> {
+    // The path itself may be a mount whose server is gone: only its parent is resolved.
+    let Some(Ok(parent)) = path.parent().map(Path::canonicalize) else { return Ok(Vec::new()) };
+    let path = parent.join(files::name(path));
+    let table = std::fs::read("/proc/self/mountinfo").context("reading the mount table")?;
+    let table = String::from_utf8_lossy(&table);
+    let points = table.lines().filter_map(|line| line.split(' ').nth(4)).map(unescape);
+    let mut points: Vec<_> = points.filter(|point| point.starts_with(&path)).collect();
+    points.sort_by(|a, b| b.cmp(a));
+    Ok(points)
+}
+
+fn unescape(point: &str) -> PathBuf {
+    point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\").into()
+}
+
+pub fn is_mounted(path: &Path) -> Result<bool> {
+    Ok(!below(path)?.is_empty())
+}
+
+/// Mounts a file system, unless one is mounted there.
+pub async fn mount(kind: &str, source: impl AsRef<OsStr>, target: &Path, options: &str) -> Result<()> {
+    if is_mounted(target)? {
+        return Ok(());
+    }
+    if !target.exists() {
+        std::fs::create_dir_all(target)?;
+    }
+    let arguments = ["--no-canonicalize", "-t", kind, "-o", options, "--"];
+    program::run(Command::new("mount").args(arguments).arg(source).arg(target)).await
+}
+
+/// Unmounts everything at and below a path.
+pub async fn unmount_below(path: &Path) -> Result<()> {
+    let points = below(path)?;
+    if points.is_empty() {
+        return Ok(());
+    }
+    program::run(Command::new("umount").arg("--no-canonicalize").args(points)).await?;
+    ensure!(below(path)?.is_empty(), "something is still mounted below {}", path.display());
+    Ok(())
+}
+
+/// Removes a folder, but never the content of a volume that is mounted in it.
+pub async fn remove_tree(path: PathBuf) -> Result<()> {
+    unmount_below(&path).await?;
+    let remove =
+        move || files::removed(std::fs::remove_dir_all(&path)).with_context(|| format!("removing {}", path.display()));
+    tokio::task::spawn_blocking(remove).await?
+}

@@ -1,0 +1,60 @@
+//! Where the files of a pod are.
+
+use std::path::PathBuf;
+
+use api_json::Value;
+use api_kinds::path::text;
+
+use crate::flags::Flags;
+
+/// The folders of one pod.
+#[derive(Clone, Debug)]
+pub struct PodDirs {
+    pub root: PathBuf,
+    /// Named as log collectors expect: `<namespace>_<name>_<uid>`.
+    pub logs: PathBuf,
+}
+
+impl PodDirs {
+    pub fn new(flags: &Flags, pod: &Value) -> Self {
+        let [namespace, name, uid] = ["namespace", "name", "uid"].map(|field| text(&pod["metadata"], field));
+        let mut prefix = format!("{namespace}_{name}");
+        // A file name has at most 255 bytes.
+        prefix.truncate(254_usize.saturating_sub(uid.len()));
+        Self { root: flags.pods_dir().join(uid), logs: flags.pod_logs_dir.join(format!("{prefix}_{uid}")) }
+    }
+
+    pub fn volumes(&self) -> PathBuf {
+        self.root.join("volumes")
+    }
+
+    pub fn image_volumes(&self) -> PathBuf {
+        self.root.join("image-volumes")
+    }
+
+    pub fn subpaths(&self) -> PathBuf {
+        self.root.join("volume-subpaths")
+    }
+
+    /// Holds the termination message of an instance, and its resources.
+    pub fn instance(&self, container: &str, attempt: u32) -> PathBuf {
+        self.root.join(format!("containers/{container}/{attempt}"))
+    }
+
+    pub fn termination_message(&self, container: &str, attempt: u32) -> PathBuf {
+        self.instance(container, attempt).join("termination-log")
+    }
+
+    pub fn resources(&self, container: &str, attempt: u32) -> PathBuf {
+        self.instance(container, attempt).join("resources.json")
+    }
+
+    /// The log of an instance, relative to [`PodDirs::logs`].
+    pub fn log_name(container: &str, attempt: u32) -> String {
+        format!("{container}/{attempt}.log")
+    }
+
+    pub fn log(&self, container: &str, attempt: u32) -> PathBuf {
+        self.logs.join(Self::log_name(container, attempt))
+    }
+}

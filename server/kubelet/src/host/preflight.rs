@@ -1,0 +1,62 @@
+//! The checks at start: all that the machine lacks is named at once, with what to do.
+
+use anyhow::{Result, ensure};
+use rustix::fs::Access;
+use rustix::thread::CapabilitySet;
+
+use super::cgroups::Cgroups;
+use super::{machine, program};
+use crate::flags::Flags;
+
+/// `statfs`'s number of overlayfs.
+const OVERLAY_MAGIC: i64 = 0x794c_7630;
+
+pub async fn check(flags: &Flags) -> Result<()> {
+    let mut problems = Vec::new();
+    let privileged = machine::has_capability(CapabilitySet::SYS_ADMIN | CapabilitySet::NET_ADMIN);
+    if !privileged {
+        problems
+            .push("CAP_SYS_ADMIN or CAP_NET_ADMIN is missing: run as root, or in a privileged container".to_owned());
+    }
+    for controller in ["cpu", "memory", "pids"] {
+        match Cgroups::new(&flags.cgroup_root).hierarchy(controller) {
+            None => problems
+                .push(format!("the cgroup controller {controller} is missing: boot with cgroup_enable={controller}")),
+            Some(path) if privileged && rustix::fs::access(&path, Access::WRITE_OK).is_err() => {
+                problems.push(format!("{0} is read-only: mount -o remount,rw,bind {0}", path.display()));
+            }
+            Some(_) => {}
+        }
+    }
+    let mut programs = vec![("mount", "mount"), ("umount", "mount")];
+    if flags.container_runtime_endpoint.is_none() {
+        programs.extend(["containerd", "containerd-shim-runc-v2", "ctr"].map(|name| (name, "containerd")));
+        programs.push(("runc", "runc"));
+        problems.extend(overlay_problem(flags).await);
+    }
+    programs.retain(|(name, _)| !program::is_installed(name));
+    problems
+        .extend(programs.iter().map(|(name, package)| format!("{name} is not in PATH: install the package {package}")));
+    problems.dedup();
+    ensure!(
+        problems.is_empty(),
+        "this machine cannot run containers (--simulated needs none of this):\n  {}",
+        problems.join("\n  ")
+    );
+    Ok(())
+}
+
+async fn overlay_problem(flags: &Flags) -> Option<String> {
+    if !machine::read("/proc/filesystems").contains("overlay")
+        && program::run(tokio::process::Command::new("modprobe").arg("overlay")).await.is_err()
+    {
+        return Some("the kernel module overlay is missing: install it, then modprobe overlay".to_owned());
+    }
+    let file_system = flags.root_dir.ancestors().find_map(|folder| rustix::fs::statfs(folder).ok())?;
+    (file_system.f_type == OVERLAY_MAGIC).then(|| {
+        format!(
+            "{} is on overlayfs, which cannot hold images: put it on a volume (--root-dir)",
+            flags.root_dir.display()
+        )
+    })
+}

@@ -1,0 +1,214 @@
+//! Carries out the actions of a plan.
+
+use std::fs;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use api_json::Value;
+use api_kinds::path::{is_true, text};
+use server_agent::spec::containers::{self, Container};
+use server_agent::sync::{self, Action, Instance, Observed};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::handlers::Subject;
+use super::{config, images};
+use crate::cluster::uid;
+use crate::context::Context;
+use crate::host::clock::seconds;
+use crate::host::files;
+use crate::logs;
+use crate::pod_table::PodHandle;
+use crate::volumes::{self, Volumes};
+
+/// The least time between a container's stop signal and SIGKILL, as with the kubelet.
+const GRACE_MIN_S: i64 = 2;
+
+/// What an action has changed that the runtime does not show.
+pub enum Done {
+    Plain,
+    Mounted(Volumes),
+    /// The id of an instance, and its new resources.
+    Resized(String, Value),
+    Released,
+}
+
+/// Why an action failed.
+pub struct Failed {
+    pub reason: &'static str,
+    pub message: String,
+}
+
+/// Gives an error the reason that Kubernetes shows for it.
+pub fn failed(reason: &'static str) -> impl Fn(anyhow::Error) -> Failed {
+    move |error| Failed { reason, message: format!("{error:#}") }
+}
+
+/// A pod as it was when an action was planned.
+pub struct Executor {
+    pub context: Arc<Context>,
+    pub handle: Arc<PodHandle>,
+    pub pod: Value,
+    pub observed: Observed,
+    pub volumes: Arc<Volumes>,
+}
+
+impl Executor {
+    pub async fn execute(&self, action: Action) -> Result<Done, Failed> {
+        match action {
+            Action::Mount => {
+                let volumes = self.handle.unless_ending(Box::pin(volumes::set_up(&self.context, &self.handle))).await;
+                return Ok(volumes.transpose().map_err(failed("FailedMount"))?.map_or(Done::Plain, Done::Mounted));
+            }
+            Action::RunSandbox { attempt } => {
+                self.run_sandbox(attempt).await.map_err(failed("FailedCreatePodSandBox"))?
+            }
+            Action::Start { name, attempt, backoff_us } => Box::pin(self.start(&name, attempt, backoff_us)).await?,
+            Action::Stop { id, grace_s, why } => {
+                self.context.events.normal(&self.pod, "Killing", &why);
+                self.stop(&id, grace_s).await.map_err(failed("FailedKillPod"))?;
+            }
+            Action::Resize(id) => return self.resize(id).await.map_err(failed("FailedResize")),
+            Action::Remove(id) => self.remove(&id).await.map_err(failed("FailedKillPod"))?,
+            Action::RemoveSandbox(id) => {
+                self.context.runtime.remove_sandbox(&id).await.map_err(failed("FailedKillPod"))?
+            }
+            Action::Release => return self.release().await.map_err(failed("FailedKillPod")),
+        }
+        Ok(Done::Plain)
+    }
+
+    async fn run_sandbox(&self, attempt: u32) -> Result<()> {
+        let (context, spec) = (&self.context, &self.pod["spec"]);
+        self.stop_sandboxes().await?;
+        if !is_true(spec, "hostNetwork")
+            && let Some(problem) = context.runtime.problem().await?
+        {
+            bail!("network is not ready: {problem}");
+        }
+        let class = match text(spec, "runtimeClassName") {
+            "" => Value::Null,
+            name => context.client.get(&format!("/apis/node.k8s.io/v1/runtimeclasses/{name}")).await?,
+        };
+        fs::create_dir_all(context.dirs(&self.pod).logs)?;
+        let config = config::sandbox(context, &self.pod, attempt)?;
+        context
+            .runtime
+            .run_sandbox(config, text(&class, "handler").to_owned())
+            .await
+            .context("Failed to create pod sandbox")
+    }
+
+    async fn start(&self, name: &str, attempt: u32, backoff_us: i64) -> Result<(), Failed> {
+        let Self { context, pod, observed, volumes, handle } = self;
+        let (Some(container), Some(sandbox)) = (containers::named(pod, name), observed.sandbox()) else {
+            return Ok(());
+        };
+        let prepare = Box::pin(async {
+            let images = images::ensure_all(context, pod, container).await?;
+            let instance = config::NewInstance {
+                context,
+                pod,
+                container,
+                observed,
+                sandbox,
+                volumes,
+                images,
+                attempt,
+                backoff_us,
+            };
+            instance.request().await.map_err(failed("CreateContainerConfigError"))
+        });
+        let Some(request) = handle.unless_ending(prepare).await.transpose()? else { return Ok(()) };
+        let id = context.runtime.create_container(request).await.map_err(failed("CreateContainerError"))?;
+        context.events.normal(pod, "Created", &format!("Created container: {name}"));
+        context.runtime.start_container(&id).await.map_err(failed("RunContainerError"))?;
+        context.events.normal(pod, "Started", &format!("Started container {name}"));
+        context.container_started.notify_one();
+        if let Some(Err(error)) = handle.unless_ending(self.hook(container, &id, "postStart")).await {
+            context.runtime.stop_container(&id, sync::grace_s(pod, observed)).await.map_err(failed("FailedKillPod"))?;
+            return Err(failed("FailedPostStartHook")(error));
+        }
+        Ok(())
+    }
+
+    async fn hook(&self, container: Container<'_>, id: &str, name: &str) -> Result<()> {
+        let Some(handler) = container.spec["lifecycle"].get(name) else { return Ok(()) };
+        let subject = Subject { runtime: &self.context.runtime, container, id, ip: self.observed.ip() };
+        Box::pin(subject.run_hook(handler))
+            .await
+            .with_context(|| format!("{name} hook of container {} failed", container.name))
+    }
+
+    /// Stops an instance. A later deletion of the pod may cut the grace period short.
+    async fn stop(&self, id: &str, grace_s: i64) -> Result<()> {
+        let overdue = async {
+            self.handle.grace_ended().await;
+            sleep(seconds(GRACE_MIN_S + 1)).await;
+        };
+        tokio::select! {
+            outcome = self.stop_gracefully(id, grace_s) => outcome,
+            () = overdue => self.context.runtime.stop_container(id, 0).await,
+        }
+    }
+
+    async fn stop_gracefully(&self, id: &str, grace_s: i64) -> Result<()> {
+        let begun = Instant::now();
+        if let Some(container) = containers::named(&self.pod, &self.instance(id)?.name).filter(|_| grace_s > 0)
+            && let Ok(Err(error)) = timeout(seconds(grace_s), self.hook(container, id, "preStop")).await
+        {
+            self.context.events.warning(&self.pod, "FailedPreStopHook", &format!("{error:#}"));
+        }
+        self.context.runtime.stop_container(id, (grace_s - begun.elapsed().as_secs() as i64).max(GRACE_MIN_S)).await
+    }
+
+    async fn resize(&self, id: String) -> Result<Done> {
+        let Instance { name, attempt, .. } = self.instance(&id)?;
+        let spec = containers::named(&self.pod, name).context("the container is not in the spec")?.spec;
+        let resources = config::container_resources(&self.pod, spec);
+        // With cgroup v2 the kernel would kill the container.
+        let used = self.context.runtime.stats().await?.get(&id).map_or(0, |stats| stats.working_set_bytes());
+        let limit = resources.memory_limit_in_bytes;
+        ensure!(
+            limit == 0 || used < limit,
+            "attempting to set container {name:?} memory limit ({limit}) below current usage ({used})"
+        );
+        self.context.runtime.resize_container(&id, resources).await?;
+        files::replace(&self.context.dirs(&self.pod).resources(name, *attempt), spec["resources"].to_string())?;
+        Ok(Done::Resized(id, spec["resources"].clone()))
+    }
+
+    async fn remove(&self, id: &str) -> Result<()> {
+        let (Instance { name, attempt, .. }, dirs) = (self.instance(id)?, self.context.dirs(&self.pod));
+        self.context.runtime.remove_container(id).await?;
+        logs::prune(&dirs.log(name, *attempt), 0)?;
+        Ok(files::removed(fs::remove_dir_all(dirs.instance(name, *attempt)))?)
+    }
+
+    async fn release(&self) -> Result<Done> {
+        let (context, uid) = (&self.context, uid(&self.pod));
+        self.stop_sandboxes().await?;
+        volumes::tear_down(context, &self.pod).await?;
+        // Its logs and writable layers may be what has filled the disk.
+        if self.observed.kill.as_ref().is_some_and(|kill| kill.reason == "Evicted") {
+            for instance in self.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {
+                self.remove(&instance.id).await?;
+            }
+        }
+        context.cgroups.remove_pod(uid)?;
+        context.sources.release(uid);
+        context.allocations.lock().remove(uid);
+        Ok(Done::Released)
+    }
+
+    /// Stops those that are not ready too: they may still hold an address.
+    async fn stop_sandboxes(&self) -> Result<()> {
+        for sandbox in &self.observed.sandboxes {
+            self.context.runtime.stop_sandbox(&sandbox.id).await?;
+        }
+        Ok(())
+    }
+
+    fn instance(&self, id: &str) -> Result<&Instance> {
+        self.observed.instances.iter().find(|instance| instance.id == id).context("the container is not known")
+    }
+}

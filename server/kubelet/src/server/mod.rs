@@ -1,0 +1,121 @@
+//! The kubelet's HTTPS API: logs, exec, attach, port-forward, pods and statistics.
+
+mod access;
+mod container_logs;
+mod request;
+mod spdy;
+mod streaming;
+pub mod tunnel;
+mod websocket;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::{Value, json};
+use axum::response::{IntoResponse, Response};
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
+
+use crate::context::Context;
+use crate::stats::{self, Sampler};
+use request::{Query, Refusal};
+use streaming::Call;
+
+/// A client that has not finished TLS's handshake by then only holds a socket.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+/// After a failed accept: the process is out of files, and others must close some.
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+
+/// A user's name and groups.
+type Identity = (String, Vec<String>);
+
+/// TLS of the node's port.
+pub struct ServerTls {
+    /// The present configuration. It verifies client certificates.
+    pub config: watch::Receiver<Arc<ServerConfig>>,
+    /// Gives user and groups of a verified certificate.
+    pub identity: fn(&CertificateDer<'_>) -> Option<Identity>,
+}
+
+struct Server {
+    context: Arc<Context>,
+    tls: ServerTls,
+    sampler: Mutex<Sampler>,
+}
+
+pub async fn serve(context: Arc<Context>, listener: TcpListener, tls: ServerTls) {
+    let server = Arc::new(Server { context, tls, sampler: Mutex::default() });
+    loop {
+        match listener.accept().await {
+            Ok((socket, _)) => drop(tokio::spawn(server.clone().serve_connection(socket))),
+            Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
+        }
+    }
+}
+
+impl Server {
+    async fn serve_connection(self: Arc<Self>, socket: TcpStream) -> anyhow::Result<()> {
+        socket.set_nodelay(true)?;
+        let mut config = ServerConfig::clone(&self.tls.config.borrow());
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let stream =
+            tokio::time::timeout(HANDSHAKE_LIMIT, TlsAcceptor::from(Arc::new(config)).accept(socket)).await??;
+        let identity = stream.get_ref().1.peer_certificates().and_then(|chain| (self.tls.identity)(chain.first()?));
+        let service = hyper::service::service_fn(move |request| {
+            let (server, identity) = (self.clone(), identity.clone());
+            async move { Ok::<_, Infallible>(Box::pin(server.answer(request, identity)).await.into_response()) }
+        });
+        let mut http = hyper::server::conn::http1::Builder::new();
+        Ok(http.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service).with_upgrades().await?)
+    }
+
+    async fn answer(&self, request: Request<Incoming>, identity: Option<Identity>) -> Result<Response, Refusal> {
+        let (context, uri) = (&*self.context, request.uri().clone());
+        let (path, query): (Vec<_>, _) = (uri.path().trim_matches('/').split('/').collect(), Query::of(&uri));
+        access::check(context, identity, request.headers(), path[0]).await?;
+        let pod = |namespace, name| request::pod(context, namespace, name);
+        let (handle, call) = match path[..] {
+            ["exec", namespace, name, container] => (pod(namespace, name)?, Call::Exec(container)),
+            ["attach", namespace, name, container] => (pod(namespace, name)?, Call::Attach(container)),
+            ["portForward", namespace, name] => (pod(namespace, name)?, Call::PortForward),
+            ["containerLogs", namespace, name, container] => {
+                return container_logs::serve(context, pod(namespace, name)?, container, &query);
+            }
+            _ => return self.document(&path).await,
+        };
+        streaming::serve(&context.runtime, &handle, call, &query, request).await
+    }
+
+    async fn document(&self, path: &[&str]) -> Result<Response, Refusal> {
+        Ok(match path {
+            ["healthz"] => "ok".into_response(),
+            ["pods" | "runningpods"] => axum::Json(self.pods()).into_response(),
+            ["stats", "summary"] => axum::Json(self.summary().await?).into_response(),
+            ["metrics"] | ["metrics", "resource"] => stats::resource_metrics(&self.summary().await?).into_response(),
+            _ => return Err(Refusal(StatusCode::NOT_FOUND, "404 page not found".to_owned())),
+        })
+    }
+
+    fn pods(&self) -> Value {
+        let mut pods = Vec::new();
+        for handle in self.context.pods.all().iter().filter(|handle| !handle.is_removed()) {
+            let mut pod = handle.pod();
+            pod["status"] = handle.report().status.clone();
+            pods.push(pod);
+        }
+        json!({"apiVersion": "v1", "kind": "PodList", "metadata": {}, "items": pods})
+    }
+
+    async fn summary(&self) -> anyhow::Result<Value> {
+        let containers = self.context.runtime.stats().await?;
+        Ok(self.sampler.lock().summary(&self.context, &containers))
+    }
+}

@@ -1,0 +1,102 @@
+//! exec, attach and port-forward: joins the client with the runtime's streaming server.
+//!
+//! The runtime speaks SPDY, and WebSocket up to v4: those connections are spliced. Newer protocols are translated to SPDY.
+
+use anyhow::{Context, Result};
+use axum::body::Body;
+use axum::response::Response;
+use http::{HeaderMap, Method, Request, StatusCode, Uri, header};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+
+use super::request::{Query, Refusal};
+use super::websocket::{Streams, Translation};
+use crate::cri::{AttachRequest, ExecRequest, PortForwardRequest, Runtime};
+use crate::pod_table::PodHandle;
+
+/// What a client asks for, with the container's name.
+#[derive(Clone, Copy)]
+pub enum Call<'a> {
+    Exec(&'a str),
+    Attach(&'a str),
+    PortForward,
+}
+
+pub async fn serve(
+    runtime: &Runtime,
+    handle: &PodHandle,
+    call: Call<'_>,
+    query: &Query,
+    request: Request<Incoming>,
+) -> Result<Response, Refusal> {
+    if !request.headers().contains_key(header::UPGRADE) {
+        return Err(Refusal::bad_request("Upgrade request required"));
+    }
+    let tty = query.flag("tty");
+    let streams =
+        Streams { stdin: query.flag("input"), stdout: query.flag("output"), stderr: query.flag("error") && !tty, tty };
+    let url = locate(runtime, handle, call, query, streams).await?;
+    let translation =
+        if matches!(call, Call::PortForward) { Translation::PortForward } else { Translation::Command(streams) };
+    let accepted = translation.accept(request.headers());
+    let mut answer = match accepted {
+        Some(_) => open(&url, Method::POST, translation.runtime_headers()).await?,
+        None => open(&url, request.method().clone(), request.headers().clone()).await?,
+    };
+    if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
+        let (client, runtime) = (hyper::upgrade::on(request), hyper::upgrade::on(&mut answer));
+        let translates = accepted.map(|headers| *answer.headers_mut() = headers).is_some();
+        tokio::spawn(async move {
+            let (mut client, mut runtime) = (TokioIo::new(client.await?), TokioIo::new(runtime.await?));
+            if translates {
+                return translation.run(client, runtime).await;
+            }
+            Ok(tokio::io::copy_bidirectional(&mut client, &mut runtime).await.map(drop)?)
+        });
+    }
+    Ok(answer.map(Body::new))
+}
+
+/// Has the runtime prepare the stream, and returns its URL.
+async fn locate(
+    runtime: &Runtime,
+    handle: &PodHandle,
+    call: Call<'_>,
+    query: &Query,
+    streams: Streams,
+) -> Result<Uri, Refusal> {
+    let (report, Streams { stdin, stdout, stderr, tty }) = (handle.report(), streams);
+    let running = |name: &str| {
+        let found = report.observed.history(name).find(|instance| instance.alive());
+        found.map(|instance| instance.id.clone()).with_context(|| format!("container not found ({name:?})"))
+    };
+    let location = match call {
+        Call::Exec(name) => {
+            let cmd = query.all("command").map(str::to_owned).collect();
+            runtime.exec(ExecRequest { id: running(name)?, cmd, tty, stdin, stdout, stderr }).await?
+        }
+        Call::Attach(name) => runtime.attach(AttachRequest { id: running(name)?, stdin, tty, stdout, stderr }).await?,
+        Call::PortForward => {
+            let id = report.observed.sandbox().context("the pod is not running")?.id.clone();
+            let ports =
+                query.all("port").flat_map(|list| list.split(',')).map(|port| port.parse::<u16>().map(i32::from));
+            let ports = ports
+                .collect::<Result<_, _>>()
+                .map_err(|error| Refusal::bad_request(format!("invalid port: {error}")))?;
+            runtime.port_forward(PortForwardRequest { id, ports }).await?
+        }
+    };
+    Ok(location.url.parse()?)
+}
+
+async fn open(url: &Uri, method: Method, mut headers: HeaderMap) -> Result<Response<Incoming>> {
+    let address = url.authority().context("the runtime's URL has no host")?.as_str();
+    headers.remove(header::AUTHORIZATION);
+    headers.insert(header::HOST, address.parse()?);
+    let mut request = Request::builder().method(method).uri(url.path()).body(())?;
+    *request.headers_mut() = headers;
+    let socket = TcpStream::connect(address).await.context("connecting to the runtime's streaming server")?;
+    socket.set_nodelay(true)?;
+    Ok(api_kube::http1::send(socket, request).await?)
+}

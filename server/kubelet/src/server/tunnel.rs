@@ -1,0 +1,94 @@
+//! The node's end of the tunnels: it keeps a connection to each master, on which that master asks with HTTP/2's CONNECT
+//! for connections to the node and its pods. So masters need no route to either.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use axum::response::IntoResponse;
+use http::{Method, Request, StatusCode};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::request::Refusal;
+use crate::context::Context;
+
+/// Between two questions for the masters' addresses, and between pings: a new or dead master is noticed within this.
+const PERIOD: Duration = Duration::from_secs(10);
+/// After a tunnel has closed: a master restarts in about this time.
+const RETRY: Duration = Duration::from_secs(1);
+/// The windows of HTTP/2. Hundreds of streams must stall before they hold up the others.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
+
+pub async fn run(context: Arc<Context>) {
+    let mut tunnels: BTreeMap<String, JoinSet<()>> = BTreeMap::new();
+    loop {
+        let answer = context.client.get("/trireme/masters").await;
+        if let Ok(Ok(masters)) = answer.map(api_json::from_value::<Vec<String>>) {
+            tunnels.retain(|master, _| masters.contains(master));
+            for master in masters {
+                tunnels
+                    .entry(master.clone())
+                    .or_insert_with(|| JoinSet::from_iter([keep_open(context.clone(), master)]));
+            }
+        }
+        sleep(if tunnels.is_empty() { RETRY } else { PERIOD }).await;
+    }
+}
+
+async fn keep_open(context: Arc<Context>, master: String) {
+    loop {
+        if let Err(error) = serve(context.clone(), &master).await {
+            tracing::debug!(master, "no tunnel: {error:#}");
+        }
+        sleep(RETRY).await;
+    }
+}
+
+async fn serve(context: Arc<Context>, master: &str) -> Result<()> {
+    let connection = context.client.upgrade(master, "/trireme/tunnel", "trireme-tunnel").await?;
+    let service = hyper::service::service_fn(move |request| {
+        let connecting = connect(context.clone(), request);
+        async { Ok::<_, Infallible>(connecting.await.into_response()) }
+    });
+    let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    http.timer(TokioTimer::new()).keep_alive_interval(PERIOD).keep_alive_timeout(PERIOD).max_concurrent_streams(None);
+    http.initial_stream_window_size(STREAM_WINDOW_BYTES).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+    Ok(http.serve_connection(connection, service).await?)
+}
+
+async fn connect(context: Arc<Context>, request: Request<Incoming>) -> Result<(), Refusal> {
+    let target = request.uri().authority().and_then(|authority| authority.as_str().parse::<SocketAddr>().ok());
+    let Some(target) =
+        target.filter(|target| request.method() == Method::CONNECT && is_local(&context, &target.ip().to_string()))
+    else {
+        return Err(Refusal(
+            StatusCode::FORBIDDEN,
+            format!("{} is neither this node nor one of its pods", request.uri()),
+        ));
+    };
+    let mut socket =
+        TcpStream::connect(target).await.map_err(|error| Refusal(StatusCode::BAD_GATEWAY, error.to_string()))?;
+    socket.set_nodelay(true)?;
+    tokio::spawn(async move {
+        let mut master = TokioIo::new(hyper::upgrade::on(request).await?);
+        anyhow::Ok(tokio::io::copy_bidirectional(&mut master, &mut socket).await?)
+    });
+    Ok(())
+}
+
+fn is_local(context: &Context, ip: &String) -> bool {
+    *ip == context.address
+        || context
+            .pods
+            .all()
+            .iter()
+            .any(|handle| handle.report().observed.sandbox().is_some_and(|sandbox| sandbox.ips.contains(ip)))
+}

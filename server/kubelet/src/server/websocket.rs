@@ -1,0 +1,151 @@
+//! The WebSocket protocols of today's kubectl, translated to the runtime's SPDY.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::stream::{SplitSink, SplitStream};
+use futures::{SinkExt, StreamExt};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+
+use super::spdy::{self, Frame};
+
+/// A message on this channel names a channel that the client has closed.
+const CLOSE_CHANNEL: u8 = 255;
+/// As much as the runtime writes at once.
+const BUFFER_BYTES: usize = 32 << 10;
+/// How long the client may take to read the end. Closing the socket sooner would discard what it has not read.
+const CLOSE_LIMIT: Duration = Duration::from_secs(60);
+
+type Connection = TokioIo<Upgraded>;
+type Socket = WebSocketStream<Connection>;
+
+/// The streams of a command.
+#[derive(Clone, Copy)]
+pub struct Streams {
+    pub stdin: bool,
+    pub stdout: bool,
+    pub stderr: bool,
+    pub tty: bool,
+}
+
+#[derive(Clone, Copy)]
+pub enum Translation {
+    /// A message begins with its channel, and each channel is a SPDY stream.
+    Command(Streams),
+    /// Messages carry the client's own SPDY.
+    PortForward,
+}
+
+impl Translation {
+    /// The client's protocol, and the runtime's.
+    fn protocols(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Command(_) => ("v5.channel.k8s.io", "v4.channel.k8s.io"),
+            Self::PortForward => ("SPDY/3.1+portforward.k8s.io", "portforward.k8s.io"),
+        }
+    }
+
+    /// The headers that complete a client's handshake; `None` unless it offers this protocol.
+    pub fn accept(self, request: &HeaderMap) -> Option<HeaderMap> {
+        let lists = request.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
+        lists.flat_map(|list| list.split(',')).find(|offered| offered.trim() == self.protocols().0)?;
+        let mut headers = upgrade_headers("websocket", header::SEC_WEBSOCKET_PROTOCOL, self.protocols().0);
+        headers.insert(
+            header::SEC_WEBSOCKET_ACCEPT,
+            derive_accept_key(request.get(header::SEC_WEBSOCKET_KEY)?.as_bytes()).parse().ok()?,
+        );
+        Some(headers)
+    }
+
+    pub fn runtime_headers(self) -> HeaderMap {
+        upgrade_headers("SPDY/3.1", HeaderName::from_static("x-stream-protocol-version"), self.protocols().1)
+    }
+
+    /// Carries data both ways until one side ends.
+    pub async fn run(self, client: Connection, mut runtime: Connection) -> Result<()> {
+        let channels = self.open_streams(&mut runtime).await?;
+        let config =
+            WebSocketConfig::default().read_buffer_size(BUFFER_BYTES).max_message_size(Some(spdy::PAYLOAD_MAX));
+        let (mut to_client, mut from_client) =
+            Socket::from_raw_socket(client, Role::Server, Some(config)).await.split();
+        let (from_runtime, to_runtime) = tokio::io::split(runtime);
+        tokio::select! {
+            () = self.forward_input(&channels, &mut from_client, to_runtime) => return Ok(()),
+            outcome = self.forward_output(&channels, from_runtime, &mut to_client) => outcome?,
+        }
+        to_client.send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))).await?;
+        Ok(tokio::time::timeout(CLOSE_LIMIT, async { while let Some(Ok(_)) = from_client.next().await {} }).await?)
+    }
+
+    /// Returns the channel of each stream.
+    async fn open_streams(self, runtime: &mut Connection) -> Result<Vec<u8>> {
+        let Self::Command(Streams { stdin, stdout, stderr, tty }) = self else { return Ok(Vec::new()) };
+        let all =
+            [(3, "error", true), (0, "stdin", stdin), (1, "stdout", stdout), (2, "stderr", stderr), (4, "resize", tty)];
+        let mut channels = Vec::new();
+        for (channel, kind, _) in all.into_iter().filter(|(.., wanted)| *wanted) {
+            runtime.write_all(&spdy::open(channels.len(), kind)).await?;
+            ensure!(spdy::read(runtime).await? == Frame::Reply, "the runtime refused the stream {kind}");
+            channels.push(channel);
+        }
+        Ok(channels)
+    }
+
+    async fn forward_input(
+        self,
+        channels: &[u8],
+        client: &mut SplitStream<Socket>,
+        mut runtime: WriteHalf<Connection>,
+    ) {
+        let stream = |channel: &u8| channels.iter().position(|open| open == channel);
+        while let Some(Ok(message)) = client.next().await {
+            let Message::Binary(message) = message else { continue };
+            let bytes = match (self, &message[..]) {
+                (Self::PortForward, bytes) => Some(bytes.to_vec()),
+                (_, [CLOSE_CHANNEL, channel]) => stream(channel).map(spdy::close),
+                (_, [channel, bytes @ ..]) => stream(channel).map(|stream| spdy::data(stream, bytes)),
+                (_, []) => None,
+            };
+            // A command may end before its input does. Its output is still to be delivered.
+            let _ = runtime.write_all(&bytes.unwrap_or_default()).await;
+        }
+    }
+
+    /// Ends well only after the command's status: clients take a clean close without one for exit code 0.
+    async fn forward_output(
+        self,
+        channels: &[u8],
+        runtime: ReadHalf<Connection>,
+        client: &mut SplitSink<Socket, Message>,
+    ) -> Result<()> {
+        let mut runtime = BufReader::with_capacity(BUFFER_BYTES, runtime);
+        if matches!(self, Self::PortForward) {
+            while let bytes @ [_, ..] = runtime.fill_buf().await? {
+                client.send(Message::binary(bytes.to_vec())).await?;
+                runtime.consume(runtime.buffer().len());
+            }
+            return Ok(());
+        }
+        let mut has_status = false;
+        while let Ok(Frame::Data(stream, bytes)) = spdy::read(&mut runtime).await {
+            let Some(channel) = channels.get(stream) else { continue };
+            has_status |= stream == 0;
+            client.send(Message::binary([&[*channel], &bytes[..]].concat())).await?;
+        }
+        ensure!(has_status, "the runtime closed the stream");
+        Ok(())
+    }
+}
+
+fn upgrade_headers(upgrade: &'static str, protocol_header: HeaderName, protocol: &'static str) -> HeaderMap {
+    let headers = [(header::CONNECTION, "Upgrade"), (header::UPGRADE, upgrade), (protocol_header, protocol)];
+    headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))).collect()
+}

@@ -1,0 +1,30 @@
+//! Image volumes with containerd 1, whose CRI lacks them: `ctr` mounts a read-only view of the image.
+
+use std::fs;
+
+use anyhow::Result;
+
+use super::Volume;
+use crate::flags::Flags;
+use crate::host::pod_dirs::PodDirs;
+use crate::host::{files, mounts, program};
+
+pub async fn mount(flags: &Flags, image_id: &str, dirs: &PodDirs, name: &str) -> Result<Volume> {
+    let path = dirs.image_volumes().join(name);
+    if !mounts::is_mounted(&path)? {
+        fs::create_dir_all(&path)?;
+        program::run(program::ctr(flags).args(["images", "mount", image_id]).arg(&path)).await?;
+        // The view's lease ends after a day. As a root of containerd's garbage collector it lives as long as the pod.
+        program::run(program::ctr(flags).args(["snapshots", "label"]).arg(&path).arg("containerd.io/gc.root=pod"))
+            .await?;
+    }
+    Ok(Volume { path, read_only: true })
+}
+
+pub async fn unmount_all(flags: &Flags, dirs: &PodDirs) -> Result<()> {
+    for path in files::list(&dirs.image_volumes()) {
+        program::run(program::ctr(flags).args(["images", "unmount", "--rm"]).arg(&path)).await?;
+        fs::remove_dir(path)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! `fsGroup`: gives a volume's files to a group of the pod.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use api_json::Value;
+use rustix::fs::{Mode, OFlags};
+
+use crate::host::files;
+
+/// Bits that a folder gets: new files in it inherit the group.
+const FOLDER_BITS: u32 = 0o2770;
+const FILE_BITS: u32 = 0o660;
+/// A deeper tree would exhaust the stack, and the limit of open files.
+const DEPTH_MAX: usize = 256;
+
+pub fn fs_group(pod: &Value) -> Option<u32> {
+    pod["spec"]["securityContext"]["fsGroup"].as_i64()?.try_into().ok()
+}
+
+/// Applies the pod's `fsGroup` to a volume, once: a restarted agent leaves the modes that running containers have set.
+pub async fn apply_fs_group(pod: &Value, path: &Path) -> Result<()> {
+    let Some(group) = fs_group(pod) else { return Ok(()) };
+    let (root, path) = (path.metadata()?, path.canonicalize()?);
+    let lazy = pod["spec"]["securityContext"]["fsGroupChangePolicy"] == "OnRootMismatch"
+        || pod["status"]["phase"] == "Running";
+    if lazy && root.gid() == group && root.mode() & FOLDER_BITS == FOLDER_BITS {
+        return Ok(());
+    }
+    Ok(tokio::task::spawn_blocking(move || change(&path, group, 0)).await??)
+}
+
+/// Works on open files, so that a container cannot lead it out of the volume by a link.
+fn change(path: &Path, group: u32, depth: usize) -> io::Result<()> {
+    let file = File::from(rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?);
+    let (found, pinned) = (file.metadata()?, PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())));
+    if found.is_symlink() || depth > DEPTH_MAX {
+        return Ok(());
+    }
+    if found.is_dir() {
+        files::list(&pinned).iter().try_for_each(|child| files::removed(change(child, group, depth + 1)))?;
+    }
+    chown(&pinned, None, Some(group))?;
+    fs::set_permissions(
+        &pinned,
+        Permissions::from_mode(found.mode() | if found.is_dir() { FOLDER_BITS } else { FILE_BITS }),
+    )
+}

@@ -1,0 +1,81 @@
+//! Paths inside a volume. Containers control a volume's links, so the kernel resolves these paths and keeps them inside.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::fd::AsRawFd;
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat2};
+
+use crate::host::mounts;
+
+/// The most that is read of a file of variables.
+const READ_MAX_BYTES: u64 = 1 << 20;
+
+fn open(volume: &File, path: &Path) -> rustix::io::Result<File> {
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+    openat2(volume, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve).map(File::from)
+}
+
+/// A path that leads to an open file, whatever becomes of its name.
+fn pinned(file: &File) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
+}
+
+/// Opens a path in a volume. What is missing of it is made as folders, with the volume's mode.
+fn open_or_create(volume: &Path, path: &str) -> Result<File> {
+    ensure!(volume.is_dir(), "the volume is not a folder");
+    let volume = File::open(volume)?;
+    let (mut reached, mut walked) = (volume.try_clone()?, PathBuf::new());
+    for part in Path::new(path).components() {
+        ensure!(matches!(part, Component::Normal(_) | Component::CurDir), "it must be relative, and without '..'");
+        walked.push(part);
+        let made = mkdirat(&reached, part.as_os_str(), Mode::RWXU).is_ok();
+        reached = open(&volume, &walked)?;
+        if made {
+            fs::set_permissions(pinned(&reached), volume.metadata()?.permissions())?;
+        }
+    }
+    Ok(reached)
+}
+
+/// Bind-mounts a `subPath` of a volume into `folder`, and returns the mount point.
+pub async fn bind(volume: &Path, path: &str, folder: PathBuf) -> Result<PathBuf> {
+    let source = open_or_create(volume, path).with_context(|| format!("failed to prepare subPath {path:?}"))?;
+    mounts::remove_tree(folder.clone()).await?;
+    fs::create_dir_all(&folder)?;
+    let target = folder.join("mount");
+    if !source.metadata()?.is_dir() {
+        fs::write(&target, "")?;
+    }
+    mounts::mount("none", pinned(&source), &target, "bind").await?;
+    Ok(target)
+}
+
+/// The text of a regular file in a volume.
+pub fn read(volume: &Path, path: &str) -> Option<String> {
+    let file = open(&File::open(volume).ok()?, Path::new(path)).ok()?;
+    file.metadata().ok().filter(fs::Metadata::is_file)?;
+    std::io::read_to_string(File::open(pinned(&file)).ok()?.take(READ_MAX_BYTES)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_subpath_stays_inside_its_volume() {
+        let folder = tempfile::tempdir().unwrap();
+        let volume = folder.path().join("volume");
+        fs::create_dir(&volume).unwrap();
+        symlink("a", volume.join("inside")).unwrap();
+        symlink(folder.path(), volume.join("outside")).unwrap();
+        for (path, allowed) in [("a/b", true), ("inside/c", true), ("outside/d", false), ("../d", false)] {
+            assert_eq!(open_or_create(&volume, path).is_ok(), allowed, "{path}");
+        }
+        assert!(volume.join("a/c").is_dir() && !folder.path().join("d").exists());
+    }
+}
