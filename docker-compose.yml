@@ -11,6 +11,10 @@
 #   docker compose run --rm cluster status
 #   docker compose run --rm cluster remove m5     and out again, one by one: then its container and its volume may go
 #
+# With `--profile containers` two more workers run real containers, and pods prefer them (docs/NODES.md):
+#
+#   docker compose --profile containers up -d
+#
 # Whoever leads keeps a backup every six hours in the volume `backups`; one more by hand:
 #
 #   docker compose run --rm snapshot save /backups/today.backup
@@ -69,6 +73,23 @@ x-worker: &worker
   <<: *service
   stop_grace_period: 5s
   depends_on: *certified
+
+# A worker with real containers is as good as root on this machine: it makes namespaces, mounts, cgroups and devices.
+x-node: &node
+  image: ${TRIREME_IMAGE:-trireme:dev}-node
+  profiles: [containers]
+  restart: unless-stopped
+  environment: *log
+  # Not `privileged`, which fails where the engine itself lacks SYS_RESOURCE.
+  cap_add: [ALL]
+  cap_drop: [SYS_RESOURCE]
+  security_opt: ["seccomp=unconfined", "apparmor=unconfined"]
+  init: true
+  tmpfs: ["/run:exec"]
+  networks: [trireme]
+  command: ["--tls-dir=/tls", "--api=10.231.${TRIREME_NET:-88}.11:6443", "--api=10.231.${TRIREME_NET:-88}.12:6443", "--api=10.231.${TRIREME_NET:-88}.13:6443"]
+  depends_on:
+    node-certs: {condition: service_completed_successfully}
 
 x-issue: &issue
   <<: *service
@@ -174,6 +195,26 @@ services:
     networks: [trireme]
     volumes: ["w2-tls:/tls:ro"]
 
+  # The first certificates of the workers with real containers, which renew them themselves.
+  node-certs:
+    <<: *issue
+    profiles: [containers]
+    restart: "no"
+    command: ["certs", "issue", "--authority=/volumes/authority", "--admin=/unused", "--node=worker-3=/volumes/w3", "--node=worker-4=/volumes/w4"]
+    tmpfs: ["/unused:mode=1777"]
+    volumes: ["authority:/volumes/authority", "w3-tls:/volumes/w3", "w4-tls:/volumes/w4"]
+    depends_on: *certified
+
+  w3:
+    <<: *node
+    hostname: worker-3
+    volumes: ["w3-tls:/tls", "w3-data:/var/lib/kubelet"]
+
+  w4:
+    <<: *node
+    hostname: worker-4
+    volumes: ["w4-tls:/tls", "w4-data:/var/lib/kubelet"]
+
   # Prints the administrator's kubeconfig, once a master serves: run it, it is not part of the cluster.
   kubeconfig:
     <<: *service
@@ -230,4 +271,8 @@ volumes:
   m5-data:
   w1-tls:
   w2-tls:
+  w3-tls:
+  w4-tls:
+  w3-data:
+  w4-data:
   front-tls:

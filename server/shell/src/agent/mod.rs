@@ -1,12 +1,15 @@
-//! `trireme agent`: worker nodes, all simulated.
+//! `trireme agent`: a node that runs containers, or many simulated ones.
 
+mod certificates;
+mod real;
 pub mod simulated;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
+use self::certificates::NodeCertificates;
 use crate::pki::CertifiedKey;
 use crate::process::shutdown;
 
@@ -22,14 +25,14 @@ pub struct Args {
     /// Address of an API server; once for each master.
     #[arg(long = "api", required = true)]
     api: Vec<String>,
-    /// The cluster's CA certificate.
+    /// The cluster's CA certificate. [default: ca.crt in --tls-dir]
     #[arg(long)]
-    ca: PathBuf,
+    ca: Option<PathBuf>,
     /// Holds <node>.crt and <node>.key of each node.
-    #[arg(long)]
+    #[arg(long, default_value = "/var/lib/kubelet/pki")]
     tls_dir: PathBuf,
-    /// Name of a node; once for each that this process runs.
-    #[arg(long = "node", required = true)]
+    /// Name of the node; once for each simulated one. [default: the host name]
+    #[arg(long = "node")]
     nodes: Vec<String>,
     /// Where its metrics are served.
     #[command(flatten)]
@@ -37,14 +40,36 @@ pub struct Args {
     /// How simulated pods behave.
     #[command(flatten)]
     behaviour: simulated::Behaviour,
+    /// How containers run.
+    #[command(flatten)]
+    real: real::Flags,
 }
 
 /// Runs nodes as a process.
-pub async fn run(args: Args) -> Result<()> {
-    if !args.simulated {
-        bail!("only simulated nodes can be run by this build: add --simulated");
+pub async fn run(mut args: Args) -> Result<()> {
+    let ca = args.ca.take().unwrap_or_else(|| args.tls_dir.join("ca.crt"));
+    if args.nodes.is_empty() {
+        args.nodes.push(server_kubelet::hostname());
     }
-    let ca_pem = std::fs::read_to_string(&args.ca).with_context(|| format!("reading {}", args.ca.display()))?;
+    if args.simulated { run_simulated(args, &ca).await } else { Box::pin(run_real(args, &ca)).await }
+}
+
+async fn run_real(mut args: Args, ca: &Path) -> Result<()> {
+    ensure!(args.nodes.len() == 1, "a machine is one node: give --node once, or add --simulated");
+    server_kubelet::check_machine(&args.real.kubelet).await?;
+    if args.real.clean_up {
+        return real::clean_up(&args.real).await;
+    }
+    let certificates =
+        NodeCertificates::open(args.nodes.remove(0), args.api, ca, args.tls_dir, args.real.certificates.clone())
+            .await?;
+    let shutdown = shutdown::on_signal()?;
+    args.metrics.open(&certificates.ca_pem, |_| {}, shutdown.clone()).await?;
+    real::run(args.real, certificates, shutdown).await
+}
+
+async fn run_simulated(args: Args, ca: &Path) -> Result<()> {
+    let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
     let nodes = args
         .nodes
         .into_iter()

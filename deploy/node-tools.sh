@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# node-tools.sh FOLDER: unpacks containerd, runc and nft from the distribution's packages; FOLDER/bin is for PATH.
+# Nothing is installed and no service is started, so the machine's own containerd and docker stay as they are.
+set -euo pipefail
+folder=$(realpath -m "$1")
+[ -d "$folder/bin" ] && exit
+command -v apt-get >/dev/null || { echo "this machine has no apt-get; please install containerd, runc and nftables" >&2; exit 1; }
+packages=(containerd runc nftables libnftables1 libnftnl11 libjansson4 libxtables12 libmnl0 libedit2 libbsd0)
+mkdir -p "$folder"
+work=$(mktemp -d "$folder/work.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+download() { apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${packages[@]}"; }
+download 2>/dev/null || { apt-get update -qq && download; }
+for package in *.deb; do dpkg-deb -x "$package" unpacked; done
+mkdir -p bin "$folder/lib"
+for program in containerd containerd-shim-runc-v2 ctr runc; do find unpacked -path "*bin/$program" -type f -exec mv {} bin \;; done
+find unpacked \( -name '*.so.*' -o -path '*bin/nft' \) -exec mv {} "$folder/lib" \;
+# shellcheck disable=SC2016
+printf '#!/bin/sh\nlib=${0%%/*}/../lib\nLD_LIBRARY_PATH=$lib exec "$lib/nft" "$@"\n' >bin/nft
+chmod +x bin/nft
+mv bin "$folder"

@@ -1,0 +1,67 @@
+//! A node that runs containers: its certificates, the pod network and the kubelet.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use anyhow::Result;
+use server_kubelet::{Kubelet, ServerTls};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+use super::certificates::{self, NodeCertificates};
+use crate::process::{shutdown, systemd};
+
+/// The flags of a node that runs containers.
+#[derive(Debug, clap::Args)]
+#[group(id = "real")]
+#[command(next_help_heading = "Containers")]
+pub struct Flags {
+    /// The node's address. [default: the machine's towards the masters]
+    #[arg(long)]
+    node_ip: Option<IpAddr>,
+    /// Remove what a stopped agent has left (containers, mounts, cgroups, links, rules), and exit.
+    #[arg(long)]
+    pub clean_up: bool,
+    #[command(flatten)]
+    pub certificates: certificates::Flags,
+    #[command(flatten)]
+    pub kubelet: server_kubelet::Flags,
+}
+
+/// Runs the node until `stop` turns true. Its containers go on, unless the machine is shutting down.
+pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::Receiver<bool>) -> Result<()> {
+    let (name, api, client) = (certificates.node.clone(), certificates.api.clone(), certificates.client()?);
+    let address = flags.node_ip.or_else(|| server_kubelet::default_address(&api)).unwrap_or(Ipv4Addr::LOCALHOST.into());
+    let tls =
+        ServerTls { config: Arc::new(certificates).keep_fresh(&client, address)?, identity: crate::pki::tls::subject };
+    let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
+    let version = format!("v1.37.0-trireme-{}", env!("CARGO_PKG_VERSION"));
+    let options = server_kubelet::Options {
+        name,
+        address,
+        version,
+        flags: flags.kubelet,
+        client,
+        cluster_dns: Box::new(Vec::new),
+    };
+    let kubelet = Kubelet::start(options, tls).await?;
+    systemd::ready("the node runs");
+    let machine_ends = tokio::select! {
+        () = shutdown::requested(&mut stop) => is_system_stopping().await,
+        _ = power_failure.recv() => true,
+    };
+    if machine_ends {
+        systemd::extending(kubelet.shut_down()).await;
+    }
+    Ok(())
+}
+
+/// Removes what a stopped agent has left.
+pub async fn clean_up(flags: &Flags) -> Result<()> {
+    server_kubelet::clean_up(&flags.kubelet).await
+}
+
+async fn is_system_stopping() -> bool {
+    let state = tokio::process::Command::new("systemctl").arg("is-system-running").output().await;
+    state.is_ok_and(|state| state.stdout.starts_with(b"stopping"))
+}
