@@ -4,6 +4,9 @@ set -euo pipefail
 cd "$(dirname "$0")"
 here=$PWD
 binary=target/release/trireme
+# containerd, runc and nft for `up --containers`, where the machine has none of its own.
+node_tools=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/node-tools
+PATH=$node_tools/bin:$PATH
 
 say() { printf 'trireme: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -102,8 +105,12 @@ build() { compile --release -p trireme; }
 
 # ---------------------------------------------------------------- commands
 
-cmd_up() { ## up [--masters N] [--nodes N] [--dir D] [--base-port P] [--store-only [https]]: build, start a cluster, wait until it serves
+cmd_up() { ## up [--masters N] [--nodes N] [--containers] [--dir D] [--base-port P] [--store-only [https]]: build, start a cluster, wait until it serves
   build
+  if [[ " $* " = *' --containers '* ]] && ! { has containerd && has ctr && has runc && has nft; }; then
+    say "unpacking containerd, runc and nft into $node_tools"
+    deploy/node-tools.sh "$node_tools"
+  fi
   "$binary" local up "$@"
   has kubectl || say "kubectl is not installed: get it from https://kubernetes.io/docs/tasks/tools/ (any version from 1.27)"
 }
@@ -210,12 +217,15 @@ cmd_chaos() { ## chaos [--minutes M] [--masters 3|5] [--seed S] [--workload W] [
 cmd_conformance() { ## conformance [api|workloads|nodes|network|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
   tests/conformance/run.sh "$@"; }
 
-cmd_image() { ## image [TAG]: the container image (trireme:dev), from scratch: no registry is asked
+cmd_image() { ## image [TAG]: the container images (trireme:dev, and trireme:dev-node with containerd), from scratch: no registry is asked
   has docker || apt docker.io docker-compose
   docker info >/dev/null 2>&1 || die "no docker engine answers: start it (systemctl start docker, or as root: dockerd &)"
   build
   deploy/docker/context.sh "$binary" target/image
   docker build --quiet --tag "${1:-trireme:dev}" --file deploy/docker/Dockerfile target/image
+  deploy/node-tools.sh "$node_tools" || { say "without containerd's packages there is no image for --profile containers"; return; }
+  deploy/docker/node-context.sh "$node_tools" target/node-image
+  docker build --quiet --tag "${1:-trireme:dev}-node" --build-arg "BASE=${1:-trireme:dev}" --file deploy/docker/node.Dockerfile target/node-image
 }
 
 cmd_cargo() { ## cargo …: cargo, once what it needs is installed

@@ -1,7 +1,7 @@
 //! The node agent, as a state machine without side effects: which containers to start and stop, and what status to report.
 //!
 //! The caller passes in the pods of the API, the observations of its container runtime, and the time. It gets actions for the
-//! runtime and the status for the API. The simulated runtime and CRI use the same code.
+//! runtime and the status for the API. [`sync`], [`spec`] and [`policy`] are for real containers, [`lifecycle`] for simulated ones.
 //!
 //! Invariants:
 //! - a container starts only after all init containers before it have succeeded;
@@ -11,7 +11,10 @@
 pub mod lifecycle;
 pub mod node;
 pub mod pod;
+pub mod policy;
+pub mod spec;
 pub mod status;
+pub mod sync;
 
 pub use lifecycle::{Action, Observation, PodRun, Step};
 pub use pod::Pod;

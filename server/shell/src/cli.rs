@@ -25,7 +25,7 @@ enum Command {
     /// Run one master.
     Server(Box<crate::master::Args>),
     /// Run worker nodes.
-    Agent(crate::agent::Args),
+    Agent(Box<crate::agent::Args>),
     /// Run one master and simulated nodes in one process, with nothing to configure.
     Dev(crate::commands::dev::Args),
     /// Run a front door: one address for the API of all masters.
@@ -67,7 +67,7 @@ pub fn run() -> Result<()> {
     let result = runtime.block_on(async {
         match cli.command {
             Command::Server(args) => crate::master::run(*args).await,
-            Command::Agent(args) => crate::agent::run(args).await,
+            Command::Agent(args) => crate::agent::run(*args).await,
             Command::Dev(args) => crate::commands::dev::run(args).await,
             Command::FrontDoor(args) => crate::front_door::run_command(args).await,
             Command::Top(args) => crate::commands::top::run(args).await,

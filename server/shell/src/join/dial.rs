@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
-use super::{JoinError, Token};
+use super::JoinError;
 use crate::pki::CertifiedKey;
 
 /// A master that does not accept within this is passed over.
@@ -41,7 +41,7 @@ fn endpoint(master: &str) -> Result<Endpoint> {
 }
 
 /// Gets the authority's certificate over an unverified connection, and checks it against the hash in the token.
-pub(super) async fn authority(master: &str, token: &Token) -> Result<String, JoinError> {
+pub(super) async fn authority(master: &str, trusts: impl Fn(&str) -> bool) -> Result<String, JoinError> {
     let provider = CryptoProvider::get_default().cloned();
     let provider = provider.ok_or_else(|| JoinError::Permanent(anyhow!("no TLS provider is installed")))?;
     let config = api_client::unverified_tls(provider).map_err(|e| JoinError::Permanent(e.into()))?;
@@ -61,7 +61,7 @@ pub(super) async fn authority(master: &str, token: &Token) -> Result<String, Joi
     let channel = endpoint.connect_timeout(CONNECT_LIMIT).timeout(CALL_LIMIT).connect_with_connector(dialled).await;
     let channel = channel.map_err(|e| JoinError::Transient(format!("it does not answer: {}", cause(&e))))?;
     let answer = ClusterClient::new(channel).authority(v1::AuthorityRequest {}).await?.into_inner();
-    if token.trusts(&answer.ca_pem) {
+    if trusts(&answer.ca_pem) {
         Ok(answer.ca_pem)
     } else {
         let why = "it belongs to another cluster than the token, or somebody sits in between: its authority is not the token's";

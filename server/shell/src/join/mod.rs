@@ -6,6 +6,7 @@
 //! them.
 
 mod dial;
+mod node_token;
 mod token;
 
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use tonic::Code;
 
 use crate::pki::{CertifiedKey, write_private};
 
+pub use node_token::NodeToken;
 pub use token::Token;
 
 /// Between two rounds over the masters: an election takes no longer.
@@ -133,7 +135,7 @@ async fn attempt(options: &JoinOptions, master: &str, keys: &Keys) -> Result<v1:
     let mut client = match (keys, &options.token) {
         (Keys::Certified { ca_pem, peer }, _) => dial::as_master(master, ca_pem, peer).map_err(JoinError::Permanent)?,
         (Keys::Fresh { api, peer }, Some(token)) => {
-            let ca_pem = dial::authority(master, token).await?;
+            let ca_pem = dial::authority(master, |ca_pem| token.trusts(ca_pem)).await?;
             request.token = token.to_string();
             request.api_csr_pem = certificate_request(api).map_err(JoinError::Permanent)?;
             request.peer_csr_pem = certificate_request(peer).map_err(JoinError::Permanent)?;

@@ -41,10 +41,11 @@ impl Token {
     }
 }
 
-/// SHA-256 of a certificate.
-fn fingerprint(pem: &str) -> Result<String> {
-    let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).context("reading the authority's certificate")?;
-    Ok(hex(digest(&SHA256, &certificate).as_ref()))
+/// SHA-256 of all certificates in a text: each of them will be trusted.
+pub(super) fn fingerprint(pem: &str) -> Result<String> {
+    let all = CertificateDer::pem_slice_iter(pem.as_bytes()).map(|certificate| certificate.map(|der| der.to_vec()));
+    let all = all.collect::<Result<Vec<_>, _>>().ok().filter(|all| !all.is_empty());
+    Ok(hex(digest(&SHA256, &all.context("reading the authority's certificate")?.concat()).as_ref()))
 }
 
 fn hex(bytes: &[u8]) -> String {

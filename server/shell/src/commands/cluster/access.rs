@@ -49,6 +49,14 @@ impl ClusterAccess {
         Ok(Client::new(&options)?)
     }
 
+    /// The same access, for Kubernetes' API.
+    pub fn kubernetes(&self) -> Result<crate::client::Options> {
+        let options = self.options()?;
+        let tls = options.tls.context("an administrator's certificate is needed")?;
+        let masters = if self.servers.is_empty() { options.masters } else { self.servers.clone() };
+        Ok(crate::client::Options::new(masters, tls.ca_pem, tls.cert_pem, tls.key_pem))
+    }
+
     fn options(&self) -> Result<Options> {
         match (&self.ca, &self.identity) {
             (Some(ca), Some(identity)) => {

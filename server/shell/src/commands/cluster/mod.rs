@@ -1,6 +1,7 @@
 //! `trireme cluster`: shows and changes the members.
 
 pub mod access;
+mod add_node;
 mod print;
 mod recover;
 
@@ -43,6 +44,12 @@ enum Command {
         #[arg(long, default_value_t = 600)]
         ttl_s: u32,
     },
+    /// Make a token, and print the command that machines join with as nodes.
+    AddNode {
+        /// How long the token lasts, seconds.
+        #[arg(long, default_value_t = 3600)]
+        ttl_s: u32,
+    },
     /// Let a master vote that was demoted.
     Promote {
         /// Name or id.
@@ -80,6 +87,7 @@ pub async fn run(args: Args) -> Result<()> {
             print::status(output, &status)
         }
         Command::Add { name, replica, ttl_s } => add(&client, output, name, replica, ttl_s).await,
+        Command::AddNode { ttl_s } => add_node::run(args.access.kubernetes()?, output, ttl_s).await,
         Command::Promote { member } => {
             let note = client.promote(&member).await.with_context(|| format!("promoting {member}"))?;
             print::changed(output, &member, "votes", &note)

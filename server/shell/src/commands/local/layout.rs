@@ -20,6 +20,9 @@ pub struct Shape {
     pub masters: usize,
     /// Simulated nodes.
     pub nodes: usize,
+    /// Whether this machine is a node too, with real containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub containers: bool,
     /// The front door's port.
     pub base_port: u16,
     /// Whether the masters serve the store alone.
@@ -77,6 +80,9 @@ pub struct Ports {
 
 /// The default folder of a cluster.
 pub const DEFAULT_DIR: &str = ".trireme";
+
+/// The name of the node with real containers, and of its process.
+pub const REAL_NODE: &str = "local";
 
 const DEFAULT_BASE_PORT: u16 = 6440;
 
@@ -191,6 +197,7 @@ impl Layout {
             cluster_id: uuid::Uuid::new_v4().to_string(),
             masters,
             nodes: if store_only.is_some() { 0 } else { nodes.unwrap_or(5) },
+            containers: false,
             base_port: base_port.unwrap_or(DEFAULT_BASE_PORT),
             store_only,
             joined: BTreeMap::new(),
@@ -251,6 +258,7 @@ impl Layout {
         if self.shape.nodes > 0 {
             all.push(self.nodes());
         }
+        all.extend(self.shape.containers.then(|| self.real_node()));
         all
     }
 
@@ -342,6 +350,23 @@ impl Layout {
         }
     }
 
+    /// The process of the node with real containers.
+    pub fn real_node(&self) -> Process {
+        let (folder, base_port) = (self.folder(REAL_NODE), self.shape.base_port);
+        let mut args = vec![
+            "agent".to_owned(),
+            format!("--node={REAL_NODE}"),
+            format!("--ca={}", self.ca().display()),
+            format!("--tls-dir={folder}/tls"),
+            format!("--root-dir={folder}/kubelet"),
+            format!("--pod-logs-dir={folder}/pod-logs"),
+            format!("--cgroup-root=/trireme-{}", self.shape.cluster_id),
+            format!("--kubelet-port={}", base_port + 19),
+        ];
+        args.extend((0..self.shape.masters).map(|i| format!("--api={}", self.api(i))));
+        Process { name: REAL_NODE.to_owned(), folder: folder.into(), args, ports: Vec::new() }
+    }
+
     fn nodes(&self) -> Process {
         let mut args = vec![
             "agent".to_owned(),
@@ -366,6 +391,7 @@ mod tests {
             cluster_id: "c".to_owned(),
             masters: 3,
             nodes: 5,
+            containers: false,
             base_port,
             store_only: None,
             joined: BTreeMap::new(),

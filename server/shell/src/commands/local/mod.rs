@@ -2,6 +2,7 @@
 //!
 //! Its folder (`.trireme/`) holds the kubeconfig, certificates, and a folder for each process with its `pid`, `log` and data.
 
+mod containers;
 mod layout;
 mod members;
 mod process;
@@ -44,6 +45,9 @@ pub enum Command {
         /// Simulated nodes. [default: 5]
         #[arg(long)]
         nodes: Option<usize>,
+        /// Make this machine a node too, which runs real containers. Needs root.
+        #[arg(long, conflicts_with = "store_only")]
+        containers: bool,
         /// The front door's port; the others follow from it. [default: 6440]
         #[arg(long)]
         base_port: Option<u16>,
@@ -106,13 +110,17 @@ pub enum Command {
 /// Runs the command.
 pub async fn run(args: Args) -> Result<()> {
     match args.command {
-        Command::Up { masters, nodes, base_port, store_only, server_flags } => {
+        Command::Up { masters, nodes, containers, base_port, store_only, server_flags } => {
             let mut layout = Layout::open_or_create(&args.dir, masters, nodes, base_port, store_only)?;
             if !server_flags.is_empty() {
                 layout.shape.server_flags = server_flags;
                 layout.save()?;
             }
-            up::run(&layout).await?;
+            if containers {
+                containers::up(&mut layout).await?
+            } else {
+                up::run(&layout).await?
+            }
             while masters.is_some_and(|wanted| wanted > layout.shape.masters_now().len()) {
                 members::add(&mut layout, false).await?;
             }
@@ -176,6 +184,7 @@ async fn down(dir: &std::path::Path) -> Result<()> {
             stopped?;
         }
     }
+    containers::clean_up(&layout).await?;
     say!("stopped; the data stay in {} (./x up resumes, ./x reset forgets)", dir.display());
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::layout::{DEFAULT_DIR, Layout, StoreOnly};
+use super::layout::{DEFAULT_DIR, Layout, REAL_NODE, StoreOnly};
 use super::process::{Process, ProcessState, loopback};
 use crate::client::{kubeconfig, readiness};
 use crate::pki::keyring::Keyring;
@@ -65,6 +65,9 @@ pub fn issue_certificates(layout: &Layout, renewal: &RenewalPolicy) -> Result<()
     for node in layout.shape.node_names() {
         issue(&dir.join("nodes/tls").join(&node), &Subject::node(&node))?;
     }
+    if layout.shape.containers {
+        issue(&dir.join(REAL_NODE).join("tls").join(REAL_NODE), &Subject::node(REAL_NODE))?;
+    }
     if layout.shape.store_only.is_some() {
         return Ok(());
     }
@@ -115,7 +118,8 @@ pub async fn wait_until_serving(layout: &Layout, process: &Process) -> Result<()
     }
 }
 
-fn last_words(process: &Process) -> String {
+/// The end of a process's log.
+pub fn last_words(process: &Process) -> String {
     let log = std::fs::read_to_string(process.log_path()).unwrap_or_default();
     let lines: Vec<&str> = log.lines().rev().take(8).collect();
     lines.into_iter().rev().map(|line| format!("  {line}\n")).collect()
