@@ -1,0 +1,113 @@
+//! Runs expressions over a request.
+
+use api_cel::{AccessCheck, Activation, Authorizer, Budget, Decision, EvalError, Program, Val};
+use serde_json::{Text, Value};
+
+use super::attempt::Attempt;
+use super::compiler::Expression;
+use super::review::Review;
+use crate::Identity;
+use crate::authorization::{Attributes, chain};
+
+/// The cost of a policy's expressions for one binding and parameter, as in Kubernetes.
+const POLICY_BUDGET: u64 = 10_000_000;
+/// The cost of the match conditions of a webhook or policy, as in Kubernetes.
+const CONDITIONS_BUDGET: u64 = 2_500_000;
+
+/// The values of the variables that [`Compiler`](super::compiler::Compiler) declares.
+pub(super) struct Variables<'a>([(&'static str, Val<'a>); 7]);
+
+impl<'a> Variables<'a> {
+    pub(super) fn new(review: &'a Review<'_>, params: &'a Value) -> Self {
+        let (attempt, request) = (review.attempt, review.attempt.request);
+        let resource = AccessCheck {
+            group: request.context.kind.group.into(),
+            resource: request.context.kind.plural.into(),
+            subresource: request.subresource.into(),
+            namespace: request.context.namespace.as_str().into(),
+            name: request.name.into(),
+            ..AccessCheck::default()
+        };
+        Self([
+            ("object", Val::json(&review.object)),
+            ("oldObject", Val::json(&review.old)),
+            ("request", Val::json(&review.attributes)),
+            ("params", Val::json(params)),
+            ("namespaceObject", Val::json(attempt.namespace())),
+            ("authorizer", Val::authorizer(attempt)),
+            ("authorizer.requestResource", Val::resource_check(attempt, resource)),
+        ])
+    }
+
+    pub(super) fn evaluation<'v>(&'v self, composed: &'v [(Text, Program)]) -> Evaluation<'v, 'a> {
+        Evaluation { activation: Activation::new(&self.0, composed), budget: Budget::new(POLICY_BUDGET) }
+    }
+
+    /// Whether all conditions hold. One that is false outweighs the errors of others.
+    pub(super) fn meet(&self, conditions: &[Expression]) -> Result<bool, String> {
+        let (mut evaluation, mut verdict) =
+            (Evaluation { budget: Budget::new(CONDITIONS_BUDGET), ..self.evaluation(&[]) }, Ok(true));
+        for condition in conditions {
+            match evaluation.test(condition) {
+                Ok(false) => return Ok(false),
+                other => verdict = verdict.and(other),
+            }
+        }
+        verdict
+    }
+}
+
+/// Runs that share a budget and composed variables.
+pub(super) struct Evaluation<'v, 'a> {
+    activation: Activation<'v, 'a>,
+    budget: Budget,
+}
+
+impl Evaluation<'_, '_> {
+    pub(super) fn run(&mut self, expression: &Expression) -> Result<Value, String> {
+        let program = expression.program.as_ref().map_err(|why| format!("compilation error: {why}"))?;
+        self.activation.eval(program, &mut self.budget).and_then(|result| result.to_json()).map_err(|error| match error
+        {
+            EvalError::BudgetExhausted => error.to_string(),
+            _ => format!("expression '{}' resulted in error: {error}", expression.source),
+        })
+    }
+
+    pub(super) fn test(&mut self, expression: &Expression) -> Result<bool, String> {
+        self.run(expression)?
+            .as_bool()
+            .ok_or_else(|| format!("expression '{}' must evaluate to bool", expression.source))
+    }
+}
+
+impl Authorizer for Attempt<'_> {
+    fn check(&self, check: &AccessCheck) -> Decision {
+        let account = check.service_account.as_ref().map(|(namespace, name)| Identity::of_account(namespace, name, ""));
+        let AccessCheck {
+            verb,
+            path,
+            group,
+            resource,
+            subresource,
+            namespace,
+            name,
+            field_selector,
+            label_selector,
+            ..
+        } = check;
+        let attributes = Attributes {
+            verb,
+            path,
+            group,
+            version: "*",
+            plural: resource,
+            subresource,
+            namespace,
+            name,
+            field_selector,
+            label_selector,
+        };
+        let decision = chain::decide(self.api, account.as_ref().unwrap_or(&self.request.context.identity), attributes);
+        Decision { allowed: decision.allowed, reason: decision.reason, error: String::new() }
+    }
+}

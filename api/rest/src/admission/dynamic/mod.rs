@@ -1,0 +1,67 @@
+//! Dynamic admission: webhooks, and policies in CEL.
+//!
+//! What is compiled from a configuration is kept beside its stored bytes, so there is no cache to keep up to date. Without
+//! configurations a request pays two look-ups in each phase; with them, the comparison of their rules.
+
+mod attempt;
+mod binding;
+mod compilation;
+mod compiler;
+mod evaluation;
+mod matcher;
+mod mutating;
+mod mutating_policy;
+mod param_access;
+mod policy;
+mod review;
+mod type_checking;
+mod validating_policy;
+mod webhook;
+mod webhook_call;
+
+pub(crate) use type_checking::expression_warnings;
+
+use futures::future::join_all;
+use serde_json::Value;
+
+use self::attempt::{Attempt, EXEMPT_GROUP, Phase};
+use super::request::Request;
+use crate::{Api, Status};
+
+/// Runs mutating policies and webhooks.
+pub(super) async fn mutate(
+    api: &Api,
+    request: &Request<'_>,
+    object: &mut Value,
+    warnings: &mut Vec<String>,
+) -> Result<(), Status> {
+    let Some(attempt) = Attempt::begin(api, request, Phase::Mutating) else { return Ok(()) };
+    let verdict = Box::pin(mutating::run(&attempt, object)).await;
+    attempt.end(verdict, warnings)
+}
+
+/// Checks the expressions in the object itself, then runs validating policies and webhooks.
+pub(super) async fn validate(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+    warnings: &mut Vec<String>,
+) -> Result<(), Status> {
+    compilation::check(request, object)?;
+    if request.context.kind.group == EXEMPT_GROUP {
+        return Box::pin(param_access::check(api, request, object)).await;
+    }
+    let Some(attempt) = Attempt::begin(api, request, Phase::Validating) else { return Ok(()) };
+    let verdict = Box::pin(run_validating(&attempt, object)).await;
+    attempt.end(verdict, warnings)
+}
+
+/// Webhooks are called all at once. Of several refusals the first in the order of configurations counts.
+async fn run_validating(attempt: &Attempt<'_>, object: &Value) -> Result<(), Status> {
+    validating_policy::run(attempt, object).await?;
+    let calls: Vec<_> = webhook::matching(attempt)
+        .into_iter()
+        .map(|webhook| webhook_call::validate(attempt, webhook, object))
+        .collect();
+    join_all(calls).await.into_iter().collect()
+}

@@ -1,0 +1,58 @@
+//! MutatingAdmissionPolicy: expressions yield apply configurations or JSON patches.
+
+use serde_json::Value;
+
+use super::binding::BoundPolicy;
+use super::evaluation::Variables;
+use super::policy::{Mutation, Policy};
+use super::review::Review;
+use crate::Status;
+
+/// Returns whether the object changed; `None` when the policy does not apply.
+pub(super) async fn mutate(bound: BoundPolicy<'_>, object: &mut Value) -> Result<Option<bool>, Status> {
+    if object.is_null() {
+        return Ok(None);
+    }
+    let Some((mut review, all_params)) = bound.prepare(object).await? else { return Ok(None) };
+    let (policy, mut is_changed) = (bound.policy, None);
+    let failed = |why: String| if policy.ignores_failure { Ok(false) } else { Err(bound.denial("", &why)) };
+    for params in &all_params {
+        if Variables::new(&review, params).meet(&policy.conditions).or_else(failed)? {
+            for mutation in &policy.mutations {
+                let changes = mutated(policy, mutation, &review, params).and_then(|mutated| review.mutate(mutated));
+                *is_changed.get_or_insert(false) |= changes.or_else(failed)?;
+            }
+        }
+    }
+    if is_changed == Some(true) {
+        review.write_back(object).await?;
+    }
+    Ok(is_changed)
+}
+
+/// Each mutation sees the object as the one before left it, in its variables too.
+fn mutated(policy: &Policy, mutation: &Mutation, review: &Review<'_>, params: &Value) -> Result<Value, String> {
+    let run = |expression| Variables::new(review, params).evaluation(&policy.variables).run(expression);
+    match mutation {
+        Mutation::JsonPatch(expression) => patched(&review.object, &run(expression)?),
+        Mutation::ApplyConfiguration(expression) => {
+            let schema = review.schema().ok_or("the object has no schema")?;
+            api_schema::apply::merge_unowned(schema, &review.object, &run(expression)?)
+                .map_err(|why| format!("error applying patch: {why}"))
+        }
+    }
+}
+
+/// A `test` that fails is no error: it leaves the object as it was.
+fn patched(object: &Value, patch: &Value) -> Result<Value, String> {
+    let apply = |patch: &Value| {
+        let mut patched = object.clone();
+        api_schema::patch::json::apply(&mut patched, patch).map(|()| patched)
+    };
+    apply(patch).or_else(|error| {
+        let operations = patch.as_array().map_or(&[][..], Vec::as_slice);
+        let failing =
+            Vec::from_iter(0..operations.len()).partition_point(|last| apply(&operations[..=*last].into()).is_ok());
+        if patch[failing]["op"] == "test" { Ok(object.clone()) } else { Err(format!("JSON Patch: {error}")) }
+    })
+}

@@ -1,0 +1,104 @@
+//! Type checking of a policy against the kinds that its rules name. It only warns: policies run on untyped objects.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_cel::Type;
+use api_kinds::Kind;
+use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
+use api_kinds::path::items;
+use api_kinds::registry::KINDS;
+use api_schema::{Definition, Definitions, Schema};
+use raft_state::Snapshot;
+use serde_json::{Value, json};
+
+use super::binding::find_kind;
+use super::compiler::Compiler;
+use super::policy::Policy;
+use crate::custom;
+use crate::storage::codec;
+
+/// The kinds that one policy is checked against, as in Kubernetes.
+const KINDS_MAX: usize = 10;
+
+/// `status.typeChecking.expressionWarnings` of a ValidatingAdmissionPolicy.
+pub(crate) fn expression_warnings(snapshot: &Snapshot, policy: &Value) -> Vec<Value> {
+    let params = find_kind(snapshot, &policy["spec"]["paramKind"])
+        .and_then(|(kind, _)| type_of(snapshot, kind))
+        .unwrap_or(Type::Dyn);
+    let mut by_field = BTreeMap::<String, Vec<String>>::new();
+    for kind in named_kinds(snapshot, items(&policy["spec"]["matchConstraints"], "resourceRules")) {
+        let mut compiler = Compiler::new(type_of(snapshot, kind).unwrap_or(Type::Dyn));
+        Policy::compile(policy, params.clone(), &mut compiler);
+        for fault in compiler.faults {
+            let message = fault.message.trim_start_matches("compilation failed: ");
+            by_field
+                .entry(fault.field)
+                .or_default()
+                .push(format!("{}/{}, Kind={}: {message}\n", kind.group, kind.version, kind.kind));
+        }
+    }
+    by_field.into_iter().map(|(field, warnings)| json!({"fieldRef": field, "warning": warnings.join("\n")})).collect()
+}
+
+/// Wildcards name none.
+fn named_kinds(snapshot: &Snapshot, rules: &[Value]) -> Vec<&'static Kind> {
+    let is_named = |kind: &&Kind| {
+        let names = [("apiGroups", kind.group), ("apiVersions", kind.version), ("resources", kind.plural)];
+        rules
+            .iter()
+            .any(|rule| names.iter().all(|(field, name)| items(rule, field).iter().any(|listed| listed == *name)))
+    };
+    let resources = custom::all(snapshot);
+    let custom = resources.iter().flat_map(|resource| resource.served()).map(|version| version.kind());
+    KINDS.iter().copied().chain(custom).filter(is_named).take(KINDS_MAX).collect()
+}
+
+fn type_of(snapshot: &Snapshot, kind: &Kind) -> Option<Type> {
+    let mut builtin = BuiltinTypes::default();
+    if !kind.is_custom() {
+        return Some(builtin.structure(Schema::of(kind)?.root));
+    }
+    let entry =
+        snapshot.get(CUSTOM_RESOURCE_DEFINITION.key("", &format!("{}.{}", kind.plural, kind.group)).as_bytes())?;
+    let definition = codec::decode(&CUSTOM_RESOURCE_DEFINITION, entry).ok()?;
+    let version = items(&definition["spec"], "versions").iter().find(|version| version["name"] == kind.version)?;
+    let mut ty = Type::from_schema(&version["schema"]["openAPIV3Schema"], true);
+    if let Type::Object(_, fields) = &mut ty {
+        Arc::make_mut(fields).insert("metadata".into(), builtin.structure(Schema::object_meta().root));
+    }
+    Some(ty)
+}
+
+/// Built-in structs by name. Within itself a struct is `dyn`.
+#[derive(Default)]
+struct BuiltinTypes(BTreeMap<&'static str, Type>);
+
+impl BuiltinTypes {
+    fn structure(&mut self, definition: &'static Definition) -> Type {
+        let name = &*definition.name;
+        if !self.0.contains_key(name) {
+            self.0.insert(name, Type::Dyn);
+            let ty = Type::object(
+                definition.short_name(),
+                definition.fields().iter().map(|field| (field.name(), self.of(&field.ty))),
+            );
+            self.0.insert(name, ty);
+        }
+        self.0[name].clone()
+    }
+
+    fn of(&mut self, ty: &api_schema::Type) -> Type {
+        use api_schema::Type as Declared;
+        match ty {
+            Declared::String => Type::String,
+            Declared::Boolean => Type::Bool,
+            Declared::Int32 | Declared::Int64 => Type::Int,
+            Declared::Number => Type::Double,
+            Declared::List(item) => Type::list(self.of(item)),
+            Declared::Map(value) => Type::map(Type::String, self.of(value)),
+            Declared::Struct(index) => self.structure(Definitions::builtin().at(*index)),
+            _ => Type::Dyn,
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! ValidatingAdmissionPolicy: every binding runs, also after a denial, so that warnings and the audit log are whole.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_kinds::path::items;
+use serde_json::{Value, json};
+
+use super::attempt::Attempt;
+use super::binding::{self, BoundPolicy};
+use super::evaluation::{Evaluation, Variables};
+use super::policy::Validation;
+use crate::Status;
+use crate::audit::annotate;
+
+/// The longest result of a `messageExpression`, as in Kubernetes.
+const MESSAGE_BYTES_MAX: usize = 5 << 10;
+/// The longest value of an audit annotation, as in Kubernetes.
+const ANNOTATION_BYTES_MAX: usize = 10 << 10;
+
+pub(super) async fn run(attempt: &Attempt<'_>, object: &Value) -> Result<(), Status> {
+    let mut results = Results::default();
+    for bound in binding::matching(attempt) {
+        match bound.prepare(object).await {
+            Ok(Some((review, params))) => {
+                params.iter().for_each(|params| results.evaluate(bound, &Variables::new(&review, params)))
+            }
+            Ok(None) => {}
+            Err(denial) => results.deny(denial),
+        }
+    }
+    for (key, values) in results.annotations {
+        annotate(&key, &Vec::from_iter(values).join(", "));
+    }
+    if !results.audited.is_empty() {
+        annotate("validation.policy.admission.k8s.io/validation_failure", &Value::Array(results.audited).to_string());
+    }
+    results.denial.map_or(Ok(()), Err)
+}
+
+#[derive(Default)]
+struct Results {
+    /// The first one.
+    denial: Option<Status>,
+    /// The failures of bindings with the action `Audit`.
+    audited: Vec<Value>,
+    annotations: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Results {
+    fn evaluate(&mut self, bound: BoundPolicy<'_>, variables: &Variables<'_>) {
+        let policy = bound.policy;
+        match variables.meet(&policy.conditions) {
+            Ok(true) => {}
+            Err(why) if !policy.ignores_failure => return self.fail(bound, 0, "", &why),
+            _ => return,
+        }
+        let mut evaluation = variables.evaluation(&policy.variables);
+        for (index, validation) in policy.validations.iter().enumerate() {
+            match evaluation.test(&validation.test) {
+                Ok(false) => self.fail(bound, index, &validation.reason, &message(validation, &mut evaluation)),
+                Err(why) if !policy.ignores_failure => self.fail(bound, index, "", &why),
+                _ => {}
+            }
+        }
+        for (key, expression) in &policy.annotations {
+            match evaluation.run(expression) {
+                Ok(Value::String(text)) if !text.trim().is_empty() => {
+                    let value = text[..text.floor_char_boundary(ANNOTATION_BYTES_MAX)].trim();
+                    self.annotations.entry(format!("{}/{key}", policy.name)).or_default().insert(value.to_owned());
+                }
+                Err(why) if !policy.ignores_failure => self.deny(bound.denial("", &why)),
+                _ => {}
+            }
+        }
+    }
+
+    /// Takes the binding's actions for the validation at an index.
+    fn fail(&mut self, bound: BoundPolicy<'_>, index: usize, reason: &str, message: &str) {
+        let (policy, binding, actions) =
+            (&bound.policy.name, &bound.binding.name, items(&bound.binding.spec, "validationActions"));
+        for action in actions.iter().filter_map(Value::as_str) {
+            bound.attempt.api.metrics.admission.policy_failed(policy, binding, action);
+            match action {
+                "Warn" => bound.attempt.warn(format!(
+                    "Validation failed for ValidatingAdmissionPolicy '{policy}' with binding '{binding}': {message}"
+                )),
+                "Audit" => self.audited.push(json!({
+                    "message": message, "policy": policy, "binding": binding, "expressionIndex": index,
+                    "validationActions": actions,
+                })),
+                _ => self.deny(bound.denial(reason, message)),
+            }
+        }
+    }
+
+    fn deny(&mut self, denial: Status) {
+        self.denial.get_or_insert(denial);
+    }
+}
+
+fn message(validation: &Validation, evaluation: &mut Evaluation<'_, '_>) -> String {
+    let computed =
+        validation.computed_message.as_ref().and_then(|expression| evaluation.run(expression).ok()).unwrap_or_default();
+    match computed.as_str().map(str::trim) {
+        Some(text) if (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains('\n') => text.to_owned(),
+        _ if validation.message.is_empty() => format!("failed expression: {}", validation.test.source),
+        _ => validation.message.to_string(),
+    }
+}

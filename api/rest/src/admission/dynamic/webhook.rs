@@ -1,0 +1,55 @@
+//! Compiled webhook configurations.
+
+use std::time::Duration;
+
+use api_cel::Type;
+use api_kinds::path::{Path, items, text};
+use serde_json::{Text, Value};
+
+use super::attempt::Attempt;
+use super::compiler::{Compiler, Expression};
+use super::matcher::Matcher;
+use crate::outbound::{DialError, Endpoint};
+
+pub(super) struct Webhook {
+    pub(super) configuration: Text,
+    pub(super) name: Text,
+    pub(super) matcher: Matcher,
+    pub(super) conditions: Vec<Expression>,
+    pub(super) endpoint: Result<Endpoint, DialError>,
+    pub(super) timeout: Duration,
+    /// Whether it prefers `admission.k8s.io/v1beta1`, whose answers are checked less.
+    pub(super) is_beta: bool,
+    pub(super) ignores_failure: bool,
+    pub(super) is_reinvoked: bool,
+}
+
+/// The webhooks whose rules match, in the order in which they mutate.
+pub(super) fn matching<'a>(attempt: &'a Attempt<'_>) -> Vec<&'a Webhook> {
+    let configurations =
+        attempt.compiled(attempt.phase.webhooks(), |object| compile(object, &mut Compiler::new(Type::Dyn)));
+    configurations.flatten().filter(|webhook| webhook.matcher.version(attempt.request).is_some()).collect()
+}
+
+pub(super) fn compile(configuration: &Value, compiler: &mut Compiler) -> Vec<Webhook> {
+    let compile = |(index, webhook): (usize, &Value)| {
+        let seconds = webhook["timeoutSeconds"].as_u64().unwrap_or_default();
+        let version = items(webhook, "admissionReviewVersions")
+            .iter()
+            .filter_map(Value::as_str)
+            .find(|version| matches!(*version, "v1" | "v1beta1"));
+        Webhook {
+            configuration: text(&configuration["metadata"], "name").into(),
+            name: text(webhook, "name").into(),
+            matcher: Matcher::of_webhook(webhook),
+            conditions: compiler.match_conditions(webhook, Path::root("webhooks").index(index)),
+            endpoint: Endpoint::from_client_config(&webhook["clientConfig"])
+                .map(|endpoint| endpoint.with_query(&format!("timeout={seconds}s"))),
+            timeout: Duration::from_secs(seconds),
+            is_beta: version == Some("v1beta1"),
+            ignores_failure: webhook["failurePolicy"] == "Ignore",
+            is_reinvoked: webhook["reinvocationPolicy"] == "IfNeeded",
+        }
+    };
+    items(configuration, "webhooks").iter().enumerate().map(compile).collect()
+}
