@@ -26,6 +26,8 @@ pub struct Endpoint {
     /// With the query, if any.
     path: String,
     is_tls: bool,
+    /// In place of the host.
+    server_name: Option<String>,
     trust: Trust,
     certificate: ClientCertificate,
     authorization: Option<HeaderValue>,
@@ -45,7 +47,7 @@ impl Endpoint {
     fn new(location: Location, port: u16, path: &str) -> Self {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         let (trust, certificate) = (Trust::System, ClientCertificate::None);
-        Self { location, port, path, is_tls: true, trust, certificate, authorization: None }
+        Self { location, port, path, is_tls: true, server_name: None, trust, certificate, authorization: None }
     }
 
     /// The endpoint of an `http` or `https` URL, verified with the system's authorities.
@@ -86,6 +88,18 @@ impl Endpoint {
     #[must_use]
     pub fn with_ca_bundle(self, pem: Bytes) -> Self {
         Self { trust: Trust::Bundle(pem), ..self }
+    }
+
+    /// Verifies the server in this way.
+    #[must_use]
+    pub fn with_trust(self, trust: Trust) -> Self {
+        Self { trust, ..self }
+    }
+
+    /// Expects this name in the server's certificate.
+    #[must_use]
+    pub fn with_server_name(self, name: &str) -> Self {
+        Self { server_name: Some(name.to_owned()), ..self }
     }
 
     /// Shows a client certificate.
@@ -144,9 +158,10 @@ impl Endpoint {
         let mut peer = match &self.location {
             Location::Host(_) => Peer { host: server_name.clone(), port: self.port, node: None, tls: None },
             Location::Service { namespace, name } => {
-                service_resolver::resolve(api, namespace, name, ServicePort::Number(self.port))?
+                service_resolver::resolve(api, namespace, name, ServicePort::Number(self.port), &|_| true)?
             }
         };
+        let server_name = self.server_name.clone().unwrap_or(server_name);
         peer.tls =
             self.is_tls.then(|| Tls { server_name, trust: self.trust.clone(), certificate: self.certificate.clone() });
         let authority = if self.is_tls && self.port == 443 { host } else { format!("{host}:{}", self.port) };

@@ -4,7 +4,9 @@
 //! needs: the lookup of a Service, a timeout, and a size limit. Nothing here follows a redirect.
 
 mod endpoint;
+pub(crate) mod forward;
 pub(crate) mod service_resolver;
 
 pub use crate::dialer::{ClientCertificate, DialError, Dialer, InProcess, NoNetwork, Peer, Tls, Trust};
 pub use endpoint::Endpoint;
+pub(crate) use endpoint::read_limited;

@@ -2,9 +2,11 @@
 //!
 //! Masters run no service proxy, so they never dial a cluster IP (kube-apiserver's `--enable-aggregator-routing`).
 
+use api_kinds::core::service::SERVICE;
+use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_kinds::path::{items, text};
 use raft_state::Snapshot;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::Api;
 use crate::dialer::{DialError, Peer};
@@ -18,28 +20,38 @@ pub(crate) enum ServicePort<'a> {
     Name(&'a str),
 }
 
-/// A ready endpoint, chosen at random, without TLS.
-pub(crate) fn resolve(api: &Api, namespace: &str, name: &str, port: ServicePort<'_>) -> Result<Peer, DialError> {
+/// A ready endpoint, without TLS: a random one of those that `accepts` takes.
+pub(crate) fn resolve(
+    api: &Api,
+    namespace: &str,
+    name: &str,
+    port: ServicePort<'_>,
+    accepts: &dyn Fn(&Value) -> bool,
+) -> Result<Peer, DialError> {
     let mut ready = endpoints(&api.store.snapshot(), namespace, name, port)?;
-    let chosen = (api.config.random)()
-        .checked_rem(ready.len() as u128)
+    let first = (api.config.random)().checked_rem(ready.len() as u128).unwrap_or(0);
+    ready.rotate_left(first as usize);
+    let (endpoint, port) = ready
+        .into_iter()
+        .find(|(endpoint, _)| accepts(endpoint))
         .ok_or_else(|| DialError::NoEndpoints(name.to_owned()))?;
-    Ok(ready.swap_remove(chosen as usize))
+    let host = endpoint["addresses"][0].as_str().unwrap_or_default().to_owned();
+    Ok(Peer { host, port, node: endpoint["nodeName"].as_str().map(str::to_owned), tls: None })
 }
 
-/// All ready endpoints.
-pub(crate) fn endpoints(
+/// All ready endpoints, each with its port.
+fn endpoints(
     snapshot: &Snapshot,
     namespace: &str,
     name: &str,
     port: ServicePort<'_>,
-) -> Result<Vec<Peer>, DialError> {
-    let service = snapshot.get(format!("/registry/core/services/{namespace}/{name}").as_bytes());
+) -> Result<Vec<(Value, u16)>, DialError> {
+    let service = snapshot.get(SERVICE.key(namespace, name).as_bytes());
     let spec = &decoded(service.ok_or_else(|| DialError::NoService(name.to_owned()))?)["spec"];
     let port_name = match port {
         ServicePort::Name(port) => port,
         ServicePort::Number(port) if spec["type"] == "ExternalName" => {
-            return Ok(vec![Peer { host: text(spec, "externalName").to_owned(), port, node: None, tls: None }]);
+            return Ok(vec![(json!({"addresses": [spec["externalName"]]}), port)]);
         }
         ServicePort::Number(port) => {
             let found = items(spec, "ports")
@@ -48,24 +60,14 @@ pub(crate) fn endpoints(
             text(found.ok_or_else(|| DialError::NoPort { service: name.to_owned(), port: port.to_string() })?, "name")
         }
     };
-    let prefix = format!("/registry/discovery.k8s.io/endpointslices/{namespace}/");
+    let (prefix, mut ready) = (ENDPOINT_SLICE.key(namespace, ""), Vec::new());
     let slices = snapshot.range(prefix.as_bytes(), None).map(|entry| decoded(entry));
-    let mut ready = Vec::new();
     for slice in slices.filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name) {
         let port = items(slice, "ports").iter().find(|port| text(port, "name") == port_name);
         let Some(port) = port.and_then(|port| port_number(&port["port"])) else { continue };
-        for endpoint in items(slice, "endpoints") {
-            // An endpoint that does not say is ready.
-            if endpoint["conditions"]["ready"].as_bool() != Some(false) {
-                let node = endpoint["nodeName"].as_str().map(str::to_owned);
-                ready.push(Peer {
-                    host: endpoint["addresses"][0].as_str().unwrap_or_default().to_owned(),
-                    port,
-                    node,
-                    tls: None,
-                });
-            }
-        }
+        // An endpoint that does not say is ready.
+        let endpoints = items(slice, "endpoints").iter().filter(|endpoint| endpoint["conditions"]["ready"] != false);
+        ready.extend(endpoints.map(|endpoint| (endpoint.clone(), port)));
     }
     Ok(ready)
 }

@@ -1,0 +1,105 @@
+//! A remote API's part in discovery and OpenAPI.
+
+use std::time::Duration;
+
+use api_kinds::path::{entries, is_true, items, text};
+use api_schema::Schema;
+use serde_json::{Value, json};
+
+use super::remote::RemoteApi;
+use crate::Api;
+
+/// Every kubectl command begins with discovery, and waits so long for a server that hangs.
+const FETCH_LIMIT: Duration = Duration::from_secs(3);
+
+/// A document that remote APIs have a part in.
+#[derive(Clone, Copy)]
+pub(crate) enum RemoteDocument {
+    Discovery,
+    Swagger,
+    OpenApiIndex,
+}
+
+impl RemoteApi {
+    pub(crate) async fn part_of(&self, api: &Api, document: RemoteDocument) -> Option<Value> {
+        match document {
+            RemoteDocument::Discovery => Some(self.discovery(api).await),
+            RemoteDocument::Swagger => self.swagger(api).await,
+            RemoteDocument::OpenApiIndex => self.openapi_v3_url(api).await,
+        }
+    }
+
+    /// Its APIVersionDiscovery. Clients report a stale one as a group that failed.
+    async fn discovery(&self, api: &Api) -> Value {
+        let fetch = async { Some(self.resources(items(&self.document(api, &self.path()).await?, "resources"))) };
+        match self.discovery.get(fetch).await {
+            Some(resources) => json!({"version": self.version, "freshness": "Current", "resources": resources}),
+            None => json!({"version": self.version, "freshness": "Stale"}),
+        }
+    }
+
+    /// Its entry in the index of OpenAPI v3, if it has one. Only the hash comes from the server.
+    async fn openapi_v3_url(&self, api: &Api) -> Option<Value> {
+        let fetch = async {
+            let (index, path) = (self.document(api, "/openapi/v3").await?, self.path());
+            let url = index["paths"][&path[1..]]["serverRelativeURL"].as_str()?;
+            Some(format!("/openapi/v3{path}{}", &url[url.find('?').unwrap_or(url.len())..]).into())
+        };
+        self.openapi_url.get(fetch).await
+    }
+
+    /// Its `paths` in OpenAPI v2, and the `definitions` that are not built in.
+    async fn swagger(&self, api: &Api) -> Option<Value> {
+        let fetch = async {
+            let (document, prefix) = (self.document(api, "/openapi/v2").await?, self.path() + "/");
+            // The bare prefix is discovery, whose types are not published.
+            let paths = entries(&document, "paths").filter(|(path, _)| path.starts_with(&prefix) && *path != prefix);
+            let paths: Value =
+                paths.map(|(path, item)| (path, with_parameters(item, &document["parameters"]))).collect();
+            let own = entries(&document, "definitions").filter(|(name, _)| Schema::named(name).is_none());
+            let definitions: Value = own.map(|(name, schema)| (name, schema.clone())).collect();
+            Some(json!({"paths": paths, "definitions": definitions}))
+        };
+        self.swagger.get(fetch).await
+    }
+
+    async fn document(&self, api: &Api, path: &str) -> Option<Value> {
+        serde_json::from_slice(&self.is_available().then(|| self.get(api, path, FETCH_LIMIT))?.await.ok()?).ok()
+    }
+
+    /// An APIResourceList's resources in the aggregated form. Subresources need no listed parent: custom metrics have none.
+    fn resources(&self, listed: &[Value]) -> Value {
+        let mut resources = serde_json::Map::new();
+        for item in listed {
+            let strings = |field| items(item, field).iter().filter(|word| word.is_string()).cloned().collect::<Value>();
+            let (group, version) =
+                (item["group"].as_str().unwrap_or(&self.group), item["version"].as_str().unwrap_or(&self.version));
+            let kind = json!({"group": group, "version": version, "kind": text(item, "kind")});
+            let (plural, subresource) = text(item, "name").split_once('/').unwrap_or((text(item, "name"), ""));
+            let scope = if is_true(item, "namespaced") { "Namespaced" } else { "Cluster" };
+            let resource = resources
+                .entry(plural)
+                .or_insert(json!({"resource": plural, "scope": scope, "responseKind": {}, "subresources": []}));
+            if subresource.is_empty() {
+                resource["responseKind"] = kind;
+                resource["singularResource"] = text(item, "singularName").into();
+                ["verbs", "shortNames", "categories"].into_iter().for_each(|field| resource[field] = strings(field));
+            } else if let Some(subresources) = resource["subresources"].as_array_mut() {
+                subresources.push(json!({"subresource": subresource, "responseKind": kind, "verbs": strings("verbs")}));
+            }
+        }
+        resources.values().cloned().collect()
+    }
+}
+
+/// Replaces references to a document's shared parameters, which the merged document lacks.
+fn with_parameters(value: &Value, shared: &Value) -> Value {
+    match (value, text(value, "$ref").strip_prefix("#/parameters/")) {
+        (_, Some(name)) => shared[name].clone(),
+        (Value::Array(items), _) => items.iter().map(|item| with_parameters(item, shared)).collect(),
+        (Value::Object(fields), _) => {
+            fields.iter().map(|(name, field)| (name.clone(), with_parameters(field, shared))).collect()
+        }
+        _ => value.clone(),
+    }
+}

@@ -1,0 +1,11 @@
+//! Aggregation: an APIService with a Service hands one version of a group to another API server.
+//!
+//! Masters authenticate and authorize the request, and pass it on with the user in headers, which that server believes because
+//! of the front-proxy certificate. Built-in versions cannot be handed over.
+
+mod documents;
+mod proxy;
+mod remote;
+
+pub(crate) use documents::RemoteDocument;
+pub(crate) use remote::{RemoteApi, for_path, remote_apis};

@@ -1,0 +1,94 @@
+//! Requests to a remote API, in the name of a user.
+
+use std::time::{Duration, Instant};
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use http::header::{ACCEPT, LOCATION};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::remote::{RemoteApi, for_path};
+use crate::loopback::Caller;
+use crate::outbound::{DialError, forward};
+use crate::request::query::query_of;
+use crate::{Api, Identity, Status, StatusReason};
+
+/// What is escaped in the key of an extra attribute, which becomes part of a header's name.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+impl RemoteApi {
+    /// Passes on a client's request.
+    pub(crate) async fn proxy(&self, api: &Api, identity: &Identity, request: Request) -> Result<Response, Status> {
+        self.require_available()?;
+        let target = forward::target(request.uri().path(), query_of(&request));
+        let mut request = forward::request(request, &target)?;
+        name_user(request.headers_mut(), identity).map_err(Status::internal)?;
+        let endpoint = self.endpoint.as_ref().map_err(Status::internal)?;
+        let response = forward::response(api, endpoint.send(api, request)).await.map_err(forward::unreachable)?;
+        // The client would follow it with its credentials.
+        if response.status().is_redirection() && response.headers().contains_key(LOCATION) {
+            return Err(Status::new(
+                502,
+                StatusReason::Unknown,
+                "the backend attempted to redirect this request, which is not permitted",
+            ));
+        }
+        Ok(response)
+    }
+
+    /// Gets JSON as the aggregator itself.
+    pub(crate) async fn get(&self, api: &Api, path: &str, timeout: Duration) -> Result<Bytes, DialError> {
+        self.get_as(api, &Identity::new("system:kube-aggregator", vec!["system:masters".to_owned()]), path, timeout)
+            .await
+    }
+
+    async fn get_as(&self, api: &Api, identity: &Identity, path: &str, timeout: Duration) -> Result<Bytes, DialError> {
+        let mut request = Request::get(path).header(ACCEPT, "application/json").body(Body::empty())?;
+        name_user(request.headers_mut(), identity)?;
+        self.endpoint.as_ref().map_err(DialError::clone)?.fetch(api, request, timeout).await
+    }
+
+    /// Without `Retry-After`: clients would repeat every discovery ten times.
+    fn require_available(&self) -> Result<(), Status> {
+        let message = "the server is currently unable to handle the request";
+        if self.is_available() { Ok(()) } else { Err(Status::new(503, StatusReason::ServiceUnavailable, message)) }
+    }
+}
+
+fn name_user(headers: &mut HeaderMap, identity: &Identity) -> Result<(), http::Error> {
+    let uid = (!identity.uid.is_empty()).then_some(("uid", identity.uid.as_str()));
+    let plain = [("user", identity.user.as_str())]
+        .into_iter()
+        .chain(uid)
+        .chain(identity.all_groups().map(|group| ("group", group)));
+    let extra = identity
+        .extra
+        .iter()
+        .map(|(key, value)| (format!("extra-{}", utf8_percent_encode(key, ESCAPED)), value.as_str()));
+    for (name, value) in plain.map(|(name, value)| (name.to_owned(), value)).chain(extra) {
+        headers.try_append(
+            HeaderName::try_from(format!("x-remote-{name}"))?,
+            HeaderValue::from_bytes(value.as_bytes())?,
+        )?;
+    }
+    Ok(())
+}
+
+impl Api {
+    /// Gets a path of an aggregated API, with its query, for a controller.
+    ///
+    /// # Errors
+    /// When no such API is registered or available, or it does not answer with JSON in time.
+    pub async fn get_aggregated(&self, caller: &Caller, path: &str) -> Result<Value, Status> {
+        let remote = for_path(self, path).ok_or_else(Status::no_such_path)?;
+        remote.require_available()?;
+        let answer = remote
+            .get_as(self, &caller.identity, path, caller.deadline.saturating_duration_since(Instant::now()))
+            .await;
+        serde_json::from_slice(&answer.map_err(forward::unreachable)?).map_err(Status::internal)
+    }
+}

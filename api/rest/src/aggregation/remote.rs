@@ -1,0 +1,109 @@
+//! Remote APIs: what is kept beside an APIService that names a Service.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_kinds::api_registration::API_SERVICE;
+use api_kinds::path::{has, integer, items, text};
+use api_kinds::registry::KINDS;
+use raft_state::{Entry, Snapshot};
+use serde_json::Value;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::Api;
+use crate::outbound::{ClientCertificate, DialError, Endpoint};
+use crate::storage::cached_forms::derived;
+
+/// How long a fetched document is used: kube-apiserver fetches once a minute.
+const FRESH: Duration = Duration::from_secs(30);
+/// How long a failure is remembered, so that a server that hangs delays few requests.
+const FAILED: Duration = Duration::from_secs(10);
+
+/// A version of a group that another server answers for.
+pub(crate) struct RemoteApi {
+    pub(crate) group: String,
+    pub(crate) version: String,
+    pub(crate) group_priority: i64,
+    pub(crate) version_priority: i64,
+    /// The APIService.
+    pub(crate) object: Value,
+    pub(super) endpoint: Result<Endpoint, DialError>,
+    pub(super) discovery: Fetched,
+    pub(super) swagger: Fetched,
+    pub(super) openapi_url: Fetched,
+}
+
+impl RemoteApi {
+    fn of(entry: &Entry) -> Option<Arc<Self>> {
+        derived(entry, || Self::new(serde_json::from_slice(&entry.value).ok()?).map(Arc::new))?.clone()
+    }
+
+    fn new(object: Value) -> Option<Self> {
+        let spec = &object["spec"];
+        let (group, version) = (text(spec, "group"), text(spec, "version"));
+        (has(spec, "service") && !is_builtin(group, version)).then(|| Self {
+            group: group.to_owned(),
+            version: version.to_owned(),
+            group_priority: integer(spec, "groupPriorityMinimum"),
+            version_priority: integer(spec, "versionPriority"),
+            endpoint: Endpoint::from_client_config(spec)
+                .map(|endpoint| endpoint.with_certificate(ClientCertificate::FrontProxy)),
+            object: object.clone(),
+            discovery: Fetched::default(),
+            swagger: Fetched::default(),
+            openapi_url: Fetched::default(),
+        })
+    }
+
+    /// `/apis/metrics.k8s.io/v1beta1`
+    pub(crate) fn path(&self) -> String {
+        format!("/apis/{}/{}", self.group, self.version)
+    }
+
+    /// The condition `Available`; null without it.
+    pub(crate) fn availability(&self) -> &Value {
+        items(&self.object["status"], "conditions")
+            .iter()
+            .find(|condition| condition["type"] == "Available")
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn is_available(&self) -> bool {
+        self.availability()["status"] == "True"
+    }
+}
+
+fn is_builtin(group: &str, version: &str) -> bool {
+    KINDS.iter().any(|kind| kind.group == group && kind.version == version)
+}
+
+/// All remote APIs, available or not.
+pub(crate) fn remote_apis(snapshot: &Snapshot) -> Vec<Arc<RemoteApi>> {
+    snapshot.range(API_SERVICE.key_prefix().as_bytes(), None).filter_map(|entry| RemoteApi::of(entry)).collect()
+}
+
+/// The remote API that answers for a path of resources, discovery or OpenAPI v3.
+pub(crate) fn for_path(api: &Api, path: &str) -> Option<Arc<RemoteApi>> {
+    let mut segments = path.strip_prefix("/openapi/v3").unwrap_or(path).strip_prefix("/apis/")?.split('/');
+    let (group, version) =
+        segments.next().zip(segments.next()).filter(|(group, version)| !is_builtin(group, version))?;
+    let remote =
+        RemoteApi::of(api.store.snapshot().get(API_SERVICE.key("", &format!("{version}.{group}")).as_bytes())?);
+    remote.filter(|remote| remote.group == group)
+}
+
+/// A document of a remote API, with the end of its life. It is fetched when a client needs it, once for all that wait.
+#[derive(Default)]
+pub(super) struct Fetched(Mutex<Option<(Instant, Option<Value>)>>);
+
+impl Fetched {
+    pub(super) async fn get(&self, fetch: impl Future<Output = Option<Value>>) -> Option<Value> {
+        let mut kept = self.0.lock().await;
+        if kept.as_ref().is_none_or(|(until, _)| *until <= Instant::now()) {
+            let document = fetch.await;
+            *kept = Some((Instant::now() + if document.is_some() { FRESH } else { FAILED }, document));
+        }
+        kept.as_ref()?.1.clone()
+    }
+}

@@ -1,0 +1,94 @@
+//! `pods/log`, as a body or over a WebSocket.
+
+use api_kinds::findings::{Findings, NEGATIVE};
+use api_kinds::path::{Path, has};
+use axum::body::Body;
+use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
+use axum::extract::{FromRequestParts, Request};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use futures::StreamExt;
+use http::{StatusCode, header};
+
+use super::parameters::{self, Parameters};
+use super::{kubelet, route};
+use crate::handlers::watch_websocket;
+use crate::outbound::forward;
+use crate::request::Context;
+use crate::request::query::query_of;
+use crate::{Api, Status};
+
+const BINARY_PROTOCOL: &str = "binary.k8s.io";
+const BASE64_PROTOCOL: &str = "base64.binary.k8s.io";
+
+pub(super) async fn serve(api: &Api, context: &Context, name: &str, request: Request) -> Result<Response, Status> {
+    let given = Parameters::parse(query_of(&request));
+    validate(&given, name)?;
+    let pod = route::current(api, context, name).await?;
+    let path =
+        format!("/containerLogs/{}/{name}/{}", context.namespace, kubelet::container(&pod, given.get("container"))?);
+    if !has(&pod["spec"], "nodeName") {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    let asked = forward::request(Request::default(), &forward::target(&path, &kubelet_query(&given)))?;
+    let log = kubelet::send(api, &pod, asked).await?.into_body();
+    if !watch_websocket::is_requested(&request) {
+        return Ok(([(header::CONTENT_TYPE, "text/plain")], log).into_response());
+    }
+    let upgrade = WebSocketUpgrade::from_request_parts(&mut request.into_parts().0, &()).await;
+    let upgrade = upgrade.map_err(|refused| Status::bad_request(refused.to_string()))?;
+    // An error says that the client has left.
+    Ok(upgrade
+        .protocols([BINARY_PROTOCOL, BASE64_PROTOCOL])
+        .on_upgrade(|socket| async { drop(send(socket, log).await) }))
+}
+
+fn validate(given: &Parameters, name: &str) -> Result<(), Status> {
+    const POSITIVE: &str = "must be greater than 0";
+    let mut findings = Findings::default();
+    for (field, least, demand) in
+        [("tailLines", 0, NEGATIVE), ("limitBytes", 1, POSITIVE), ("sinceSeconds", 1, POSITIVE)]
+    {
+        let Some(text) = given.get(field) else { continue };
+        let number: i64 = text.parse().map_err(|_| Status::bad_request(format!("{field}: {text:?} is no integer")))?;
+        if number < least {
+            findings.invalid(Path::root(field), number, demand);
+        }
+    }
+    if let Some(time) = given.get("sinceTime") {
+        api_kinds::time::parse(time)
+            .ok_or_else(|| Status::bad_request(format!("sinceTime: {time:?} is no time of RFC 3339")))?;
+        if given.get("sinceSeconds").is_some() {
+            findings
+                .forbidden(Path::root("sinceTime"), "at most one of `sinceTime` or `sinceSeconds` may be specified");
+        }
+    }
+    if findings.is_empty() { Ok(()) } else { Err(Status::invalid_virtual("", "PodLogOptions", name, &findings.done())) }
+}
+
+fn kubelet_query(given: &Parameters) -> String {
+    let flags =
+        ["follow", "previous", "timestamps"].into_iter().filter(|flag| given.is_set(flag)).map(|flag| (flag, "true"));
+    let values = ["sinceSeconds", "sinceTime", "tailLines", "limitBytes"]
+        .into_iter()
+        .filter_map(|name| Some((name, given.get(name)?)));
+    parameters::encode(flags.chain(values))
+}
+
+async fn send(mut socket: WebSocket, log: Body) -> Result<(), axum::Error> {
+    let is_base64 = socket.protocol().is_some_and(|protocol| protocol == BASE64_PROTOCOL);
+    let mut chunks = log.into_data_stream();
+    loop {
+        tokio::select! {
+            chunk = chunks.next() => match chunk.transpose()? {
+                Some(chunk) if is_base64 => socket.send(Message::text(STANDARD.encode(chunk))).await?,
+                Some(chunk) => socket.send(Message::Binary(chunk)).await?,
+                None => return socket.send(Message::Close(None)).await,
+            },
+            said = socket.recv() => if said.transpose()?.is_none() {
+                return Ok(());
+            },
+        }
+    }
+}

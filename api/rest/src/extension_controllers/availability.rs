@@ -1,0 +1,69 @@
+//! Sets the condition `Available` of remote APIs, by their Services and by asking them for discovery.
+
+use std::time::Duration;
+
+use api_kinds::api_registration::API_SERVICE;
+use api_kinds::path::{items, text};
+use api_kinds::time::rfc3339;
+use futures::future::{join_all, select_ok};
+use serde_json::{Value, json};
+
+use super::pass::{API_SERVICES, Controller, Pass, Reconciled};
+use crate::Status;
+use crate::aggregation::{RemoteApi, remote_apis};
+use crate::outbound::DialError;
+
+/// Between two checks while all are available, and while one is not.
+const PERIOD: Duration = Duration::from_secs(10);
+const PERIOD_UNAVAILABLE: Duration = Duration::from_secs(1);
+/// As in kube-aggregator. Each probe goes to a random endpoint, and one success is enough.
+const PROBES: usize = 5;
+const PROBE_LIMIT: Duration = Duration::from_secs(5);
+
+pub(super) const CONTROLLER: Controller =
+    Controller { name: "available-condition", prefixes: &[API_SERVICES], reconcile: |pass| Box::pin(reconcile(pass)) };
+
+async fn reconcile(pass: Pass<'_>) -> Reconciled {
+    let remotes = remote_apis(&pass.snapshot);
+    let checks: Vec<_> = remotes.iter().map(|remote| check(&pass, remote)).collect();
+    join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
+    Ok(remotes.iter().map(|remote| if remote.is_available() { PERIOD } else { PERIOD_UNAVAILABLE }).min())
+}
+
+async fn check(pass: &Pass<'_>, remote: &RemoteApi) -> Result<(), Status> {
+    let (status, (reason, message)) = match probe(pass, remote).await {
+        Ok(()) => ("True", ("Passed", "all checks passed".to_owned())),
+        Err(error) => ("False", explain(&remote.object["spec"]["service"], &error)),
+    };
+    let old = remote.availability();
+    // Messages name random endpoints: following them would write without end.
+    if old["status"] == status && old["reason"] == reason {
+        return Ok(());
+    }
+    let since =
+        if old["status"] == status { old["lastTransitionTime"].clone() } else { rfc3339(pass.api.now_us()).into() };
+    let new = json!({"type": "Available", "status": status, "lastTransitionTime": since, "reason": reason, "message": message});
+    let others = items(&remote.object["status"], "conditions").iter().filter(|condition| *condition != old).cloned();
+    let conditions: Value = [new].into_iter().chain(others).collect();
+    pass.set_status(&API_SERVICE, &remote.object, json!({"conditions": conditions})).await
+}
+
+/// A sound server gets one request.
+async fn probe(pass: &Pass<'_>, remote: &RemoteApi) -> Result<(), DialError> {
+    let path = remote.path();
+    let once = || Box::pin(remote.get(pass.api, &path, PROBE_LIMIT));
+    if remote.is_available() && once().await.is_ok() {
+        return Ok(());
+    }
+    select_ok(std::iter::repeat_with(once).take(PROBES)).await.map(drop)
+}
+
+fn explain(service: &Value, error: &DialError) -> (&'static str, String) {
+    let service = format!("service/{} in {:?}", text(service, "name"), text(service, "namespace"));
+    match error {
+        DialError::NoService(_) => ("ServiceNotFound", format!("{service} is not present")),
+        DialError::NoPort { port, .. } => ("ServicePortError", format!("{service} is not listening on port {port}")),
+        DialError::NoEndpoints(_) => ("MissingEndpoints", format!("endpointslices for {service} have no addresses")),
+        _ => ("FailedDiscoveryCheck", format!("failing or missing response from {service}: {error}")),
+    }
+}

@@ -1,0 +1,66 @@
+//! The controllers that kube-apiserver runs in itself, for the API's extension points.
+//!
+//! They need the dialer and the compiled schemas, and so cannot be pure plans in `server/control`. Like those they run on the
+//! leader, fenced by its epoch. Each looks at all of its few objects whenever one of them changes.
+
+mod authentication_trust;
+mod availability;
+mod pass;
+mod policy_status;
+mod registration;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures::future::{join_all, select_all};
+use raft_state::store::WatchError;
+use raft_state::{Epoch, Revision};
+use tokio::time::{sleep, timeout};
+
+use self::pass::{Controller, Pass};
+use crate::Api;
+
+const ALL: [&Controller; 4] = [
+    &authentication_trust::CONTROLLER,
+    &registration::CONTROLLER,
+    &availability::CONTROLLER,
+    &policy_status::CONTROLLER,
+];
+
+/// After a pass that failed.
+const RETRY: Duration = Duration::from_secs(1);
+/// Between two passes, so that a chart's hundred definitions cause few.
+const PAUSE: Duration = Duration::from_millis(100);
+
+impl Api {
+    /// Runs the controllers of APIServices and admission policies, until the future is dropped. An API that stores no default
+    /// objects, as in simulations, runs none.
+    pub async fn run_extension_controllers(&self, epoch: Option<Epoch>) -> Infallible {
+        if self.config.access.stores_defaults {
+            join_all(ALL.map(|controller| run(self, controller, epoch))).await;
+        }
+        std::future::pending().await
+    }
+}
+
+async fn run(api: &Api, controller: &Controller, epoch: Option<Epoch>) {
+    loop {
+        let pass = Pass { api, epoch, snapshot: api.store.snapshot() };
+        let revision = pass.snapshot.revision();
+        let again = (controller.reconcile)(pass).await.unwrap_or_else(|status| {
+            tracing::debug!(controller = controller.name, message = status.message, "a pass failed");
+            Some(RETRY)
+        });
+        let changes: Vec<_> =
+            controller.prefixes.iter().map(|prefix| Box::pin(changed(api, prefix, revision))).collect();
+        // A change, a watch that ended, and the time all call for a pass.
+        drop(timeout(again.unwrap_or(Duration::MAX), select_all(changes)).await);
+        sleep(PAUSE).await;
+    }
+}
+
+async fn changed(api: &Api, prefix: &str, after: Revision) -> Result<(), WatchError> {
+    let mut cursor = api.store.watch(prefix.as_bytes(), after)?;
+    while cursor.next(1).await?.events.is_empty() {}
+    Ok(())
+}

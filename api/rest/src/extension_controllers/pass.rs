@@ -1,0 +1,67 @@
+//! The interface of these controllers.
+
+use std::time::{Duration, Instant};
+
+use api_kinds::Kind;
+use api_kinds::path::text;
+use raft_state::store::BoxFuture;
+use raft_state::{Epoch, Snapshot};
+use serde_json::{Value, json};
+
+use crate::loopback::{Address, Caller, Verb};
+use crate::storage::cached_forms::decoded;
+use crate::{Api, Identity, Status};
+
+pub(super) const API_SERVICES: &str = "/registry/apiregistration.k8s.io/apiservices/";
+
+/// When to look again though nothing changes.
+pub(super) type Reconciled = Result<Option<Duration>, Status>;
+
+pub(super) struct Controller {
+    pub(super) name: &'static str,
+    /// A change under one of these keys wakes it.
+    pub(super) prefixes: &'static [&'static str],
+    pub(super) reconcile: for<'a> fn(Pass<'a>) -> BoxFuture<'a, Reconciled>,
+}
+
+/// One run of a controller over a snapshot.
+pub(super) struct Pass<'a> {
+    pub(super) api: &'a Api,
+    pub(super) epoch: Option<Epoch>,
+    pub(super) snapshot: Snapshot,
+}
+
+impl Pass<'_> {
+    pub(super) fn all(&self, kind: &Kind) -> Vec<Value> {
+        self.snapshot.range(kind.key_prefix().as_bytes(), None).map(|entry| decoded(entry).clone()).collect()
+    }
+
+    /// Carries out a request for an object.
+    pub(super) async fn call(&self, kind: &Kind, object: &Value, verb: Verb) -> Result<(), Status> {
+        let caller = Caller {
+            identity: Identity::new("system:apiserver", vec!["system:masters".to_owned()]),
+            manager: "kube-apiserver".to_owned(),
+            epoch: self.epoch,
+            deadline: Instant::now() + self.api.config.request_timeout,
+            trusted: false,
+        };
+        let [namespace, name] = ["namespace", "name"].map(|field| text(&object["metadata"], field).to_owned());
+        Box::pin(self.api.call(&caller, &Address { group: kind.group, plural: kind.plural, namespace, name }, verb))
+            .await
+            .map(drop)
+    }
+
+    /// Merges fields into the status of an object, unless the object has changed.
+    pub(super) async fn set_status(&self, kind: &Kind, object: &Value, status: Value) -> Result<(), Status> {
+        self.call(
+            kind,
+            object,
+            Verb::Merge { subresource: "status", patch: json!({"status": status}), at: revision(object) },
+        )
+        .await
+    }
+}
+
+pub(super) fn revision(object: &Value) -> Option<u64> {
+    text(&object["metadata"], "resourceVersion").parse().ok()
+}
