@@ -10,15 +10,18 @@
 
 pub mod access;
 mod admission;
+mod aggregation;
 mod api;
 mod audit;
 mod authentication;
 mod authorization;
 pub mod bootstrap;
 mod config;
+mod connect;
 mod custom;
 mod dialer;
 mod discovery;
+mod extension_controllers;
 mod flow_control;
 mod handlers;
 mod healthz;

@@ -16,7 +16,8 @@ use crate::request::query::query_of;
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
 use crate::response::negotiation::{self, Encoding, ResponseFormat};
 use crate::response::{compression, warning};
-use crate::{Api, Identity, Status, custom, discovery, handlers, healthz, subresources};
+use crate::status::RefusalWarnings;
+use crate::{Api, Identity, Status, aggregation, connect, custom, discovery, handlers, healthz, subresources};
 
 impl Api {
     /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are anonymous.
@@ -47,7 +48,10 @@ async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
         ResponseFormat::of(&accept, &Query::default(), false).map_or(Encoding::Json, |format| format.encoding);
     let compresses = compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
     let route = |identity, request| dispatch(api.clone(), identity, path, &accept, request);
-    let response = filters::apply(&api, path, request, route).await;
+    let mut response = filters::apply(&api, path, request, route).await;
+    if let Some(RefusalWarnings(warnings)) = response.extensions_mut().remove() {
+        warning::write(response.headers_mut(), &warnings);
+    }
     let response = negotiation::encode(encoding, response).await;
     if compresses { compression::compress(response) } else { response }
 }
@@ -59,6 +63,13 @@ async fn dispatch(
     accept: &str,
     request: Request,
 ) -> Result<Response, Status> {
+    if let Some(remote) = aggregation::for_path(&api, path) {
+        return Box::pin(remote.proxy(&api, &identity, request)).await;
+    }
+    if let Some(route) = connect::Route::parse(path) {
+        let context = context(&api, identity, route.kind, route.namespace, &Query::default(), "");
+        return Box::pin(connect::serve(&api, &context, route, request)).await;
+    }
     let mut query = Query::parse(query_of(&request))?;
     query.is_confirmed = request.extensions().get::<Confirmed>().is_some();
     let Some(resource) = Resource::parse(path) else {

@@ -24,7 +24,12 @@ pub struct Status {
     next: Option<String>,
     /// Set when the manager must not simply repeat the write.
     pub write: Option<WriteFailure>,
+    warnings: RefusalWarnings,
 }
+
+/// The warnings of admission that go with a refusal: an extension of the response, until the router writes them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RefusalWarnings(pub(crate) Box<[String]>);
 
 /// `metav1.StatusReason`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +112,34 @@ pub enum WriteFailure {
 
 impl Status {
     pub(crate) fn new(code: u16, reason: StatusReason, message: impl Into<String>) -> Self {
-        Self { code, reason, message: message.into(), details: Box::default(), next: None, write: None }
+        Self {
+            code,
+            reason,
+            message: message.into(),
+            details: Box::default(),
+            next: None,
+            write: None,
+            warnings: RefusalWarnings::default(),
+        }
+    }
+
+    /// A webhook's Status with another message. Its code is that of an error, whatever the webhook says.
+    pub(crate) fn relayed(status: &Value, message: String) -> Self {
+        use StatusReason::{
+            AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound, Unauthorized,
+        };
+        let known = [AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound, Unauthorized];
+        let reason =
+            known.into_iter().find(|reason| status["reason"] == reason.as_str()).unwrap_or(StatusReason::Unknown);
+        let code = status["code"].as_u64().unwrap_or_default().clamp(400, 599) as u16;
+        Self {
+            details: status["details"].as_object().cloned().unwrap_or_default().into(),
+            ..Self::new(code, reason, message)
+        }
+    }
+
+    pub(crate) fn with_warnings(self, warnings: Vec<String>) -> Self {
+        Self { warnings: RefusalWarnings(warnings.into()), ..self }
     }
 
     fn of_write(self, write: WriteFailure) -> Self {
@@ -471,6 +503,7 @@ impl IntoResponse for Status {
     fn into_response(self) -> Response {
         let code = StatusCode::from_u16(self.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = (code, self.to_json().to_string()).into_response();
+        response.extensions_mut().insert(self.warnings);
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         if let Some(seconds) = self.details.get("retryAfterSeconds").and_then(Value::as_u64) {

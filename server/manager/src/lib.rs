@@ -60,6 +60,7 @@ pub async fn run(options: Options, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             biased;
             reason = control_loop::run(&options, epoch, informer) => tracing::info!(epoch, reason, "the manager's epoch ended"),
+            never = Box::pin(options.api.run_extension_controllers(Some(epoch))) => match never {},
             _ = status.wait_for(|status| !status.leads) => {
                 tracing::info!(epoch, reason = "this member no longer leads", "the manager's epoch ended");
             }

@@ -4,11 +4,13 @@
 //! plugins are in `api/admission`.
 
 mod chain;
+mod dynamic;
 mod quota;
 mod request;
 mod server_fields;
 
 pub(crate) use api_admission::Operation;
+pub(crate) use dynamic::expression_warnings;
 pub(crate) use quota::put;
 pub(crate) use request::Request;
 
@@ -24,6 +26,7 @@ pub(crate) async fn mutate(api: &Api, request: &Request<'_>, object: &mut Value)
         return Ok(warnings);
     }
     chain::mutate(api, request, object, &mut warnings).await?;
+    dynamic::mutate(api, request, object, &mut warnings).await?;
     server_fields::set(api, request, object);
     Ok(warnings)
 }
@@ -38,6 +41,7 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
         escalation::prevent(api, request.context, object, request.old).await?;
     }
     chain::validate(api, request, object, &mut warnings).await?;
+    dynamic::validate(api, request, object, &mut warnings).await?;
     if request.context.dry_run {
         quota::check(api, request, object)?;
     }

@@ -10,6 +10,7 @@ mod definitions;
 mod reading;
 mod writing;
 
+pub(crate) use conversion::convert;
 pub(crate) use cursor::cursor;
 pub(crate) use definitions::{all, by_plural, by_resource, resolve};
 pub(crate) use reading::{serve_all, served};

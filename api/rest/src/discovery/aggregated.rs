@@ -30,6 +30,9 @@ fn group(group: &Group) -> Value {
 }
 
 fn version(version: &GroupVersion) -> Value {
+    if let Some(fetched) = &version.fetched {
+        return fetched.clone();
+    }
     let resources: Value = version.kinds.iter().map(|kind| resource(kind)).collect();
     json!({"version": version.name, "freshness": "Current", "resources": resources})
 }

@@ -2,14 +2,18 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use api_crd::CustomVersion;
 use api_kinds::registry::KINDS;
 use api_kinds::{Kind, Scope, version};
+use futures::future::join_all;
+use raft_state::Snapshot;
 use raft_state::store::ReadLevel;
+use serde_json::Value;
 
+use crate::aggregation::{RemoteApi, RemoteDocument, remote_apis};
 use crate::{Api, custom};
 
 /// Virtual kinds that only take POST, answered by [`crate::handlers::review`]: group, version, plural, kind, and whether they are
@@ -32,6 +36,9 @@ const BUILTIN_PRIORITY: i64 = 18_000;
 /// The same, of groups that have custom resources only.
 const CUSTOM_PRIORITY: i64 = 1000;
 
+/// `versionPriority` of local versions, which Kubernetes gives to custom ones.
+const VERSION_PRIORITY: i64 = 100;
+
 /// An API group.
 pub(super) struct Group {
     pub(super) name: String,
@@ -47,6 +54,10 @@ pub(super) struct GroupVersion {
     /// Built-in and custom ones.
     pub(super) kinds: Vec<&'static Kind>,
     pub(super) custom: Vec<CustomVersion>,
+    /// The aggregated API that answers in their place.
+    pub(super) remote: Option<Arc<RemoteApi>>,
+    /// Its part of a document, after [`fetch_remote`].
+    pub(super) fetched: Option<Value>,
 }
 
 impl Group {
@@ -88,16 +99,43 @@ pub(crate) fn is_builtin_group(group: &str) -> bool {
 pub(super) async fn groups(api: &Api) -> Vec<Group> {
     let newest = api.store.read(ReadLevel::Linearizable, Instant::now() + QUORUM_PATIENCE).await;
     let snapshot = newest.unwrap_or_else(|_| api.store.snapshot());
+    let mut builder = local(&snapshot);
+    for remote in remote_apis(&snapshot) {
+        let version = builder.version(&remote.group, &remote.version, remote.group_priority);
+        *version = GroupVersion { name: remote.version.clone(), remote: Some(remote), ..GroupVersion::default() };
+    }
+    builder.sorted()
+}
+
+/// Asks all aggregated APIs at once.
+pub(super) async fn fetch_remote(api: &Api, groups: &mut [Group], document: RemoteDocument) {
+    let mut fetches = Vec::new();
+    for GroupVersion { remote, fetched, .. } in groups.iter_mut().flat_map(|group| &mut group.versions) {
+        if let Some(remote) = remote {
+            fetches.push(async move { *fetched = remote.part_of(api, document).await });
+        }
+    }
+    join_all(fetches).await;
+}
+
+/// One kind of each version that masters serve themselves, with the priorities of its group and its version.
+pub(crate) fn local_versions(snapshot: &Snapshot) -> Vec<(&'static Kind, i64, i64)> {
+    versions(&local(snapshot).sorted())
+        .map(|(group, version)| (version.kinds[0], group.priority, VERSION_PRIORITY))
+        .collect()
+}
+
+fn local(snapshot: &Snapshot) -> Builder {
     let mut builder = Builder::default();
     for (kind, place) in builtin_kinds().zip(0..) {
         builder.version(kind.group, kind.version, BUILTIN_PRIORITY - place).kinds.push(kind);
     }
-    for custom in custom::all(&snapshot).iter().flat_map(|resource| resource.served()) {
+    for custom in custom::all(snapshot).iter().flat_map(|resource| resource.served()) {
         let version = builder.version(custom.kind().group, custom.kind().version, CUSTOM_PRIORITY);
         version.kinds.push(custom.kind());
         version.custom.push(custom);
     }
-    builder.sorted()
+    builder
 }
 
 /// Each version with its group.
@@ -128,6 +166,9 @@ impl Builder {
         groups.sort_by_key(|group| Reverse(group.priority));
         for group in &mut groups {
             group.versions.sort_by_cached_key(|known| version::priority(&known.name));
+            group.versions.sort_by_key(|known| {
+                Reverse(known.remote.as_ref().map_or(VERSION_PRIORITY, |remote| remote.version_priority))
+            });
         }
         groups
     }

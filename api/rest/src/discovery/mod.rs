@@ -7,12 +7,13 @@ mod legacy;
 mod openapi;
 pub(crate) mod openid;
 
-pub(crate) use catalog::{REVIEWS, is_builtin_group};
+pub(crate) use catalog::{REVIEWS, is_builtin_group, local_versions};
 
 use axum::response::Response;
 use http::{HeaderMap, StatusCode, header};
 use serde_json::{Value, json};
 
+use crate::aggregation::RemoteDocument;
 use crate::request::header::text;
 use crate::{Api, Status, response};
 
@@ -21,7 +22,7 @@ pub(crate) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
     let relative = path.strip_prefix('/').unwrap_or(path).trim_end_matches('/');
     let document = match relative.split_once('/').unwrap_or((relative, "")) {
         ("openapi", rest) if !rest.is_empty() => return openapi::serve(api, rest, query, headers).await.map(Some),
-        ("api" | "apis", _) => return Ok(discovery(&catalog::groups(api).await, relative, headers)),
+        ("api" | "apis", _) => return Ok(discovery(api, relative, headers).await),
         ("version", "") => version(),
         ("", "") => paths(&catalog::groups(api).await),
         _ => return Ok(openid::serve(api, path)),
@@ -29,15 +30,16 @@ pub(crate) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
     Ok(Some(response::json(StatusCode::OK, document.to_string(), &[])))
 }
 
-fn discovery(groups: &[catalog::Group], path: &str, headers: &HeaderMap) -> Option<Response> {
+async fn discovery(api: &Api, path: &str, headers: &HeaderMap) -> Option<Response> {
+    let mut groups = catalog::groups(api).await;
     let Some((version, media_type)) =
         aggregated::negotiate(text(headers, header::ACCEPT)).filter(|_| !path.contains('/'))
     else {
-        return Some(response::json(StatusCode::OK, legacy::document(groups, path)?.to_string(), &[]));
+        return Some(response::json(StatusCode::OK, legacy::document(&groups, path)?.to_string(), &[]));
     };
-    let document =
-        aggregated::document(groups.iter().filter(|group| group.name.is_empty() == (path == "api")), version)
-            .to_string();
+    groups.retain(|group| group.name.is_empty() == (path == "api"));
+    catalog::fetch_remote(api, &mut groups, RemoteDocument::Discovery).await;
+    let document = aggregated::document(groups.iter(), version).to_string();
     let hash = api_schema::openapi::hash(document.as_bytes());
     Some(etag::respond(media_type, &hash, (!etag::is_known(headers, &hash)).then(|| document.into())))
 }

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use api_crd::CustomVersion;
 use api_kinds::Kind;
+use api_kinds::path::entries;
 use api_schema::openapi::{self, Dialect, SwaggerFragment, swagger_json, swagger_protobuf};
 use axum::body::Body;
 use axum::response::Response;
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 
 use super::catalog::{self, Group};
 use super::etag;
+use crate::aggregation::RemoteDocument;
 use crate::request::header::text;
 use crate::response::compression::LongBody;
 use crate::{Api, Status};
@@ -41,14 +43,20 @@ static BUILD_HASH: LazyLock<String> = LazyLock::new(|| {
 /// A document that is not written yet.
 enum Document {
     Index(String),
-    Swagger { custom: Vec<CustomVersion>, is_protobuf: bool },
+    Swagger { custom: Vec<CustomVersion>, remote: Vec<Value>, is_protobuf: bool },
     GroupVersion { kinds: Vec<&'static Kind>, custom: Vec<CustomVersion> },
 }
 
 /// The answer to a path below `/openapi/`.
 pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMap) -> Result<Response, Status> {
     let media_type = media_type(path, text(headers, header::ACCEPT)).ok_or_else(Status::not_acceptable)?;
-    let (hash, document) = find(&catalog::groups(api).await, path, media_type).ok_or_else(Status::no_such_path)?;
+    let mut groups = catalog::groups(api).await;
+    match path {
+        "v2" => catalog::fetch_remote(api, &mut groups, RemoteDocument::Swagger).await,
+        "v3" => catalog::fetch_remote(api, &mut groups, RemoteDocument::OpenApiIndex).await,
+        _ => {}
+    }
+    let (hash, document) = find(&groups, path, media_type).ok_or_else(Status::no_such_path)?;
     if etag::is_known(headers, &hash) {
         return Ok(etag::respond(media_type, &hash, None));
     }
@@ -68,7 +76,11 @@ fn find(groups: &[Group], path: &str, media_type: &str) -> Option<(String, Docum
     match path {
         "v2" => {
             let custom: Vec<_> = catalog::versions(groups).flat_map(|(_, version)| &version.custom).cloned().collect();
-            Some((hash(media_type, &custom), Document::Swagger { custom, is_protobuf: media_type == SWAGGER_PROTOBUF }))
+            let remote: Vec<_> = catalog::versions(groups).filter_map(|(_, version)| version.fetched.clone()).collect();
+            Some((
+                hash(&format!("{media_type}{}", json!(remote)), &custom),
+                Document::Swagger { custom, remote, is_protobuf: media_type == SWAGGER_PROTOBUF },
+            ))
         }
         "v3" => {
             let index = index(groups).to_string();
@@ -94,10 +106,11 @@ fn hash(name: &str, custom: &[CustomVersion]) -> String {
 }
 
 fn index(groups: &[Group]) -> Value {
-    let paths = catalog::versions(groups).map(|(group, version)| {
+    let paths = catalog::versions(groups).filter_map(|(group, version)| {
         let path = group.path(version);
         let url = format!("/openapi/v3/{path}?hash={}", hash(&path, &version.custom));
-        (path, json!({"serverRelativeURL": url}))
+        let url = if version.remote.is_some() { version.fetched.clone()? } else { url.into() };
+        Some((path, json!({"serverRelativeURL": url})))
     });
     json!({"paths": paths.collect::<Value>()})
 }
@@ -106,9 +119,17 @@ impl Document {
     fn write(self) -> Vec<Bytes> {
         match self {
             Self::Index(text) => vec![text.into()],
-            Self::Swagger { custom, is_protobuf } => {
+            Self::Swagger { custom, remote, is_protobuf } => {
+                let merged = |part| {
+                    remote
+                        .iter()
+                        .flat_map(|document| entries(document, part))
+                        .map(|(name, value)| (name, value.clone()))
+                        .collect()
+                };
+                let remote = SwaggerFragment::new(merged("paths"), merged("definitions"));
                 let fragments: Vec<_> =
-                    [&*BUILTIN_SWAGGER].into_iter().chain(custom.iter().map(CustomVersion::swagger)).collect();
+                    [&*BUILTIN_SWAGGER, &remote].into_iter().chain(custom.iter().map(CustomVersion::swagger)).collect();
                 if is_protobuf { swagger_protobuf(&fragments) } else { swagger_json(&fragments) }
             }
             Self::GroupVersion { kinds, custom } => {

@@ -185,6 +185,10 @@ async fn try_create(
     let managers = managed_fields_of_new(context, &mut object, applied.as_ref(), now_us).map_err(WriteError::Final)?;
     let request = Request::create(context, name);
     let mut warnings = admission::mutate(api, &request, &mut object).await.map_err(WriteError::Final)?;
+    // A webhook may have chosen another name.
+    let name = object["metadata"]["name"].clone();
+    let name = name.as_str().unwrap_or_default();
+    let request = Request::create(context, name);
     ty.default(&mut object);
     (kind.strategy.prepare_create)(&mut object);
     let mut causes: Causes = meta::validate(kind, &object);

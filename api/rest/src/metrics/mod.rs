@@ -3,6 +3,7 @@
 //! Names are kube-apiserver's wherever it measures the same, so that dashboards made for it work.
 
 mod access;
+mod admission;
 mod collector;
 pub(crate) mod watches;
 
@@ -21,6 +22,7 @@ use prometheus_client::registry::Registry;
 use raft_state::store::Store;
 
 use self::access::AccessMetrics;
+use self::admission::AdmissionMetrics;
 use self::collector::StateCollector;
 use self::watches::{OpenWatches, WatchCollector};
 use crate::flow_control::configuration::FlowControl;
@@ -76,6 +78,7 @@ pub struct Metrics {
     failed: AtomicU64,
     pub(crate) watches: Arc<OpenWatches>,
     pub(crate) access: AccessMetrics,
+    pub(crate) admission: AdmissionMetrics,
     /// `None` for a store without the API.
     flow_control: Option<Arc<FlowControl>>,
 }
@@ -91,6 +94,7 @@ impl Default for Metrics {
             failed: AtomicU64::new(0),
             watches: Arc::default(),
             access: AccessMetrics::default(),
+            admission: AdmissionMetrics::default(),
             flow_control: None,
         }
     }
@@ -121,6 +125,7 @@ impl Metrics {
         );
         if let Some(flow_control) = self.flow_control.clone() {
             self.access.register(registry);
+            self.admission.register(registry);
             registry.register_collector(Box::new(StateCollector { store: store.clone(), flow_control }));
         }
         registry.register_collector(Box::new(WatchCollector { watches: self.watches.clone(), store }));

@@ -37,6 +37,11 @@ const ENCODED: &AsciiSet = &CONTROLS
     .add(b'|')
     .add(b'}');
 
+/// A decoded path as a URI can have it.
+pub(crate) fn encode(path: &str) -> String {
+    utf8_percent_encode(path, ENCODED).to_string()
+}
+
 /// Removes percent-encoding from a request's path where a URI can do without, so that routes beside the API's own, and
 /// traces, see one path for one resource. To the API both forms are the same.
 pub fn plain_path<B>(request: &mut Request<B>) {
@@ -45,7 +50,7 @@ pub fn plain_path<B>(request: &mut Request<B>) {
         return;
     }
     let Ok(decoded) = decode(path) else { return };
-    let mut plain = utf8_percent_encode(&decoded, ENCODED).to_string();
+    let mut plain = encode(&decoded);
     if let Some(query) = request.uri().query() {
         plain = format!("{plain}?{query}");
     }

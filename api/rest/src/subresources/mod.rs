@@ -38,9 +38,6 @@ pub(crate) async fn serve(
         "eviction" => eviction::serve(api, &context, method, name, body).await,
         "token" => token::serve(api, &context, method, name, query, body).await,
         "finalize" => finalize::serve(api, &context, method, name, body).await,
-        // `exec`, `attach`, `log` and others that need a container.
-        other => Err(Status::not_implemented(format!(
-            "{other} is not available: this pod runs on a simulated node, without containers"
-        ))),
+        _ => Err(Status::no_such_path()),
     }
 }

@@ -16,6 +16,7 @@ mod server_side;
 mod to_field_set;
 mod track;
 mod typing;
+mod unowned;
 mod versions;
 mod writer;
 
@@ -24,4 +25,5 @@ pub use field_set::FieldSet;
 pub use scale::{REPLICAS_PATH, show_managers, take_managers};
 pub use server_side::{apply, typed};
 pub use track::{managers_of_new, track_update};
+pub use unowned::merge_unowned;
 pub use writer::{Writer, default_manager, resets};
