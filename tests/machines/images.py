@@ -1,0 +1,158 @@
+"""Images that stand for the public ones, made from Debian packages, conda-forge and Kubernetes' Go module."""
+
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from packages import cached, library_path, run, unpack
+
+KUBERNETES = "1.37.2"
+NETWORK_TOOLS = (
+    "bash curl libcurl4 netcat-openbsd socat libwrap0 iproute2 bind9-dnsutils bind9-libs "
+    "libuv1 libfstrm0 libjemalloc2 libjson-c5 liblmdb0 libmaxminddb0 libprotobuf-c1 libxml2"
+)
+NGINX_CONF = """pid /run/nginx.pid;
+error_log /dev/stderr;
+events {}
+http {
+  include mime.types;
+  access_log /dev/stdout;
+  server { listen 80; listen [::]:80; root /usr/share/nginx/html; }
+}
+"""
+PAUSE = "#include <signal.h>\n#include <unistd.h>\nvoid end(int s) { _exit(0); }\n" \
+    "int main() { signal(SIGTERM, end); signal(SIGINT, end); for (;;) pause(); }"
+EFFECTIVE_UID = '#include <stdio.h>\n#include <unistd.h>\nint main() { printf("Effective uid: %d\\n", geteuid()); }'
+PASSWD = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\nwww-data:x:33:33::/:/bin/false\n"
+GROUP = "root:x:0:\nnogroup:x:65534:\nwww-data:x:33:\n"
+
+
+def write(path, text):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+
+
+def install(names, root):
+    """Unpacks packages, and adds this machine's copy of the libraries that their programs lack."""
+    for folder in ("bin", "sbin", "lib", "lib64"):
+        (root / "usr" / folder).mkdir(parents=True)
+        (root / folder).symlink_to(f"usr/{folder}")
+    unpack(names, root)
+    variables = {"PATH": os.defpath, "LD_LIBRARY_PATH": library_path(root)}
+    listed = subprocess.run(["ldd", *root.glob("usr/*bin/*")], capture_output=True, text=True, env=variables).stdout
+    for library in set(re.findall(r"\s(/\S+) \(0x", listed)):
+        if not library.startswith(str(root)):
+            (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(library, root / library[1:])
+
+
+def busybox(root):
+    install("busybox", root)
+    for tool in set(run(root / "bin/busybox", "--list").split()) - {"busybox"}:
+        (root / "bin" / tool).symlink_to("busybox")
+    for folder in ("tmp", "root", "run", "var/run", "home"):
+        (root / folder).mkdir(parents=True)
+    (root / "tmp").chmod(0o1777)
+    write(root / "etc/passwd", PASSWD)
+    write(root / "etc/group", GROUP)
+    write(root / "etc/nsswitch.conf", "hosts: files dns\n")
+
+
+def network_tools(root):
+    install(NETWORK_TOOLS, root)
+    shutil.copy(shutil.which("getent"), root / "bin")
+    (root / "bin/nc").symlink_to("nc.openbsd")
+    (root / "bin/sh").symlink_to("bash")
+
+
+def nginx(root):
+    install("nginx nginx-common", root)
+    write(root / "etc/nginx/nginx.conf", NGINX_CONF)
+    write(root / "usr/share/nginx/html/index.html", "<h1>Welcome to nginx!</h1>\n")
+
+
+def pause(root):
+    run("cc", "-static", "-s", "-xc", "-o", root / "pause", "-", input=PAUSE)
+
+
+def nonewprivs(root):
+    run("cc", "-static", "-s", "-xc", "-o", root / "nnp", "-", input=EFFECTIVE_UID)
+    (root / "nnp").chmod(0o6755)
+
+
+def kubernetes_source():
+    return Path(json.loads(run("go", "mod", "download", "-json", f"k8s.io/kubernetes@v{KUBERNETES}", cwd="/"))["Dir"])
+
+
+def compile_agnhost(program):
+    # Kubernetes' go.mod names folders that its module lacks. They are published as modules, with 0 as the major version.
+    staged = re.findall(r"(k8s.io/\S+) => \./staging", (kubernetes_source() / "go.mod").read_text())
+    replaced = "".join(f"replace {module} => {module} v0{KUBERNETES[1:]}\n" for module in staged)
+    write(program.parent / "go.mod", f"module images\nrequire k8s.io/kubernetes v{KUBERNETES}\n{replaced}")
+    run("go", "build", "-mod=mod", "-ldflags=-s -w", "-o", program, "k8s.io/kubernetes/test/images/agnhost",
+        cwd=program.parent, env={**os.environ, "CGO_ENABLED": "0"})
+
+
+def agnhost(root):
+    shutil.copy(cached("agnhost", compile_agnhost), root)
+    (root / "agnhost-2").symlink_to("agnhost")
+    (root / "uploads").mkdir()
+    for name in ("localhost.crt", "localhost.key"):
+        shutil.copy(kubernetes_source() / "test/images/agnhost/porter" / name, root)
+    write(root / "etc/passwd", PASSWD + "user-defined-in-image:x:1000:1000:::/bin/sh\n")
+    groups = "user-defined-in-image:x:1000:\ngroup-defined-in-image:x:50000:user-defined-in-image\n"
+    write(root / "etc/group", GROUP + groups)
+
+
+def nautilus(root):
+    write(root / "data.json", '{"image": "nautilus.jpg"}\n')
+
+
+def kitten(root):
+    write(root / "data.json", '{"image": "kitten.jpg"}\n')
+
+
+def traefik(root):
+    prefix = root.parent / "conda"
+    run("micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge", "--no-deps", "traefik")
+    shutil.copy(prefix / "bin/traefik", root)
+
+
+AGNHOST = [busybox, network_tools, agnhost]
+# By name: the layers, lowest first, and the configuration.
+IMAGES = {
+    "pause": ([pause], {"Entrypoint": ["/pause"], "User": "65535:65535"}),
+    "busybox": ([busybox], {"Cmd": ["sh"]}),
+    "nonroot": ([busybox], {"Cmd": ["sh"], "User": "1234"}),
+    "nonewprivs": ([busybox, nonewprivs], {"Cmd": ["/nnp"]}),
+    "nginx": ([busybox, nginx], {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"}),
+    "glibc-dns-testing": ([busybox, network_tools], {"Cmd": ["sh"]}),
+    "agnhost": (AGNHOST, {"Entrypoint": ["/agnhost"], "Cmd": ["pause"]}),
+    "nautilus": (AGNHOST + [nautilus], {"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]}),
+    "kitten": (AGNHOST + [kitten], {"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]}),
+    "traefik": ([busybox, traefik], {"Entrypoint": ["/traefik"]}),
+}
+
+
+def build(name):
+    """Makes the layers of an image that are not in the cache."""
+    for fill in IMAGES[name][0]:
+        cached(f"layer-{fill.__name__}", lambda folder: pack(fill, folder))
+
+
+def pack(fill, folder):
+    """Leaves a layer in a folder, as one archive that is named by its digest."""
+    root, archive = folder.parent / "root", folder.parent / "layer.tar"
+    root.mkdir()
+    fill(root)
+    run("tar", "-cf", archive, "--sort=name", "--mtime=@0", "--owner=0", "--group=0", "-C", root, ".")
+    folder.mkdir()
+    archive.rename(folder / digest(archive.read_bytes()))
+
+
+def digest(data):
+    return "sha256:" + hashlib.sha256(data).hexdigest()

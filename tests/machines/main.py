@@ -1,0 +1,64 @@
+#!/usr/bin/env python3
+"""Two real nodes and their masters, in namespaces of this machine. Needs root."""
+
+import argparse
+import os
+import sys
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+
+import images
+from cluster import Cluster
+
+TREE = Path(__file__).resolve().parents[2]
+
+
+def arguments():
+    parser = argparse.ArgumentParser(prog="./x machines", description=__doc__)
+    parser.add_argument("--dir", default=TREE / "target/machines", help="holds all state; logs are in processes/")
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    up = verbs.add_parser("up", help="start the machines lan, n1 and n2")
+    up.add_argument("--bin", type=os.path.abspath, default=os.environ.get("TRIREME_BIN", TREE / "target/release/trireme"))
+    up.add_argument("--masters", type=int, default=1)
+    up.add_argument("--server-flag", action="append", default=[], metavar="=--FLAG")
+    up.add_argument("--agent-flag", action="append", default=[], metavar="=--FLAG")
+    up.add_argument("--agent", choices=["agent", "network"], default="agent", help="network: for a kubelet of yours")
+    verbs.add_parser("down", help="end everything, and remove the folder")
+    inside = verbs.add_parser("in", help="run a command on a machine, with KUBECONFIG set")
+    inside.add_argument("machine")
+    inside.add_argument("command", nargs=argparse.REMAINDER)
+    for verb in ("kill", "start"):
+        verbs.add_parser(verb, help=f"{verb} a master (m1) or an agent (n1)").add_argument("process")
+    verbs.add_parser("images", help="build images").add_argument("names", nargs="+", choices=images.IMAGES)
+    return parser.parse_args()
+
+
+def main():
+    args = arguments()
+    if os.geteuid():
+        sys.exit("machines are namespaces, which only root can make")
+    cluster = Cluster(args.dir)
+    match args.verb:
+        case "up":
+            for name in ("pause", "busybox", "nginx"):
+                images.build(name)
+            cluster.up(args.bin, args.masters, args.server_flag, args.agent_flag, args.agent)
+        case "down":
+            cluster.down()
+        case "in":
+            os.execvpe("nsenter", cluster.inside(args.machine, *args.command), cluster.variables)
+        case "kill":
+            cluster.kill(args.process)
+        case "start":
+            cluster.start(args.process)
+        case "images":
+            for name in args.names:
+                images.build(name)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (RuntimeError, OSError) as error:
+        sys.exit(str(error))
