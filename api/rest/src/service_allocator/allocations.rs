@@ -6,7 +6,7 @@ use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Payload, Refus
 use crate::request::Context;
 use crate::{Api, Status};
 
-/// How many random addresses or ports are tried before the range counts as full.
+/// How many random ports are tried before the range counts as full.
 pub(super) const DRAWS_MAX: usize = 200;
 
 /// The keys allocated for a write that is yet to come.

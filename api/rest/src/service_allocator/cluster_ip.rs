@@ -1,55 +1,98 @@
 //! Cluster IPs, each an IPAddress object (KEP-1880).
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
+use api_kinds::core::service::{assign_families, has_cluster_ip};
+use api_kinds::networking::cidr::{Family, IpNet, has_host, host_count, nth, parse_all};
 use api_kinds::networking::ip_address::IP_ADDRESS;
+use api_kinds::path::{items, text};
 use api_kinds::{Cause, Reason};
 use serde_json::{Value, json};
 
-use super::allocations::{Allocations, DRAWS_MAX};
+use super::allocations::Allocations;
+use super::ranges::{default_ranges, usable_ranges};
 use crate::request::Context;
 use crate::storage::codec::encode;
 use crate::{Api, Status};
 
-/// Allocates the address that a Service wants, or any of the range.
+const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
+const ALLOCATOR: &str = "ipallocator.k8s.io";
+
+/// Settles the families of a Service, and allocates an address of each: the one that it wants, or any.
 pub(super) async fn allocate(
     api: &Api,
     context: &Context,
-    service: &Value,
-    wanted: &str,
+    service: &mut Value,
+    old: Option<&Value>,
     allocations: &mut Allocations,
-) -> Result<String, Status> {
-    let [a, b] = api.config.service_network;
-    let name = service["metadata"]["name"].as_str().unwrap_or_default();
-    let invalid = |message: String| {
-        let cause = Cause { reason: Reason::Invalid, field: "spec.clusterIPs".to_owned(), message };
-        Status::invalid(context.kind, name, &vec![cause])
-    };
-    if !wanted.is_empty() {
-        let within = wanted.parse::<Ipv4Addr>().is_ok_and(|ip| ip.octets()[..2] == [a, b]);
-        if !within {
-            return Err(invalid(format!(
-                "Invalid value: [{wanted:?}]: failed to allocate IP {wanted}: the provided network does not match the current range"
-            )));
-        }
-        if !add(api, context, service, wanted, allocations).await? {
-            return Err(invalid(format!(
-                "Invalid value: [{wanted:?}]: failed to allocate IP {wanted}: provided IP is already allocated"
-            )));
-        }
-        return Ok(wanted.to_owned());
+) -> Result<(), Status> {
+    let configured: Vec<_> = default_ranges(api).iter().map(|range| Family::of(range.addr())).collect();
+    let causes = assign_families(service, old, &configured);
+    if !causes.is_empty() {
+        return Err(Status::invalid(context.kind, text(&service["metadata"], "name"), &causes));
     }
-    // The lower part of the range is left to clients that choose an address (KEP-3070).
-    for _ in 0..DRAWS_MAX {
-        let bits = (api.config.random)();
-        let third = 1 + u8::try_from(bits % 255).unwrap_or(0);
-        let fourth = u8::try_from((bits >> 8) % 256).unwrap_or(0);
-        let address = Ipv4Addr::new(a, b, third, fourth).to_string();
-        if add(api, context, service, &address, allocations).await? {
-            return Ok(address);
+    if !has_cluster_ip(service) {
+        return Ok(());
+    }
+    let (had, mut all) = (old.map(addresses).unwrap_or_default(), addresses(service));
+    for (index, family) in items(&service["spec"], "ipFamilies").iter().enumerate() {
+        match all.get(index).copied() {
+            Some(wanted) if had.contains(&wanted) => {}
+            Some(wanted) => claim(api, context, service, wanted, allocations).await?,
+            None => all.push(draw(api, context, service, family, allocations).await?),
+        }
+    }
+    let all: Vec<_> = all.iter().map(IpAddr::to_string).collect();
+    service["spec"]["clusterIP"] = json!(all.first());
+    service["spec"]["clusterIPs"] = json!(all);
+    Ok(())
+}
+
+async fn claim(
+    api: &Api,
+    context: &Context,
+    service: &Value,
+    wanted: IpAddr,
+    allocations: &mut Allocations,
+) -> Result<(), Status> {
+    let why = if !usable_ranges(api).iter().any(|range| has_host(*range, wanted)) {
+        "the provided network does not match the current range"
+    } else if add(api, context, service, wanted, allocations).await? {
+        return Ok(());
+    } else {
+        "provided IP is already allocated"
+    };
+    let message = format!("Invalid value: {}: failed to allocate IP {wanted}: {why}", service["spec"]["clusterIPs"]);
+    let cause = Cause { reason: Reason::Invalid, field: "spec.clusterIPs".to_owned(), message };
+    Err(Status::invalid(context.kind, text(&service["metadata"], "name"), &vec![cause]))
+}
+
+async fn draw(
+    api: &Api,
+    context: &Context,
+    service: &Value,
+    family: &Value,
+    allocations: &mut Allocations,
+) -> Result<IpAddr, Status> {
+    let (mut ranges, snapshot) = (usable_ranges(api), api.store.snapshot());
+    ranges.retain(|range| *family == Family::of(range.addr()).name());
+    for range in ranges {
+        for address in candidates(range, (api.config.random)()) {
+            let is_free = snapshot.get(key(address).as_bytes()).is_none();
+            if is_free && add(api, context, service, address, allocations).await? {
+                return Ok(address);
+            }
         }
     }
     Err(Status::internal("failed to allocate a serviceIP: range is full"))
+}
+
+/// All addresses of a range, from a random one on. Its lowest come last: they are left to clients that choose (KEP-3070).
+fn candidates(range: IpNet, random: u128) -> impl Iterator<Item = IpAddr> {
+    let low = (host_count(range) / 16).clamp(16, 256).min(host_count(range));
+    let high = host_count(range) - low;
+    let drawn = (0..high).map(move |step| low + 1 + (random % high + step) % high);
+    drawn.chain((1..=low).rev()).map(move |offset| nth(range, offset))
 }
 
 /// Allocates one address; `false` when it is taken.
@@ -57,15 +100,15 @@ async fn add(
     api: &Api,
     context: &Context,
     service: &Value,
-    address: &str,
+    address: IpAddr,
     allocations: &mut Allocations,
 ) -> Result<bool, Status> {
-    let key = IP_ADDRESS.key("", address);
+    let key = key(address);
     let metadata = &service["metadata"];
     let object = json!({
         "metadata": {
-            "name": address, "uid": api.config.uid(), "creationTimestamp": api_kinds::time::rfc3339(api.now_us()),
-            "labels": {"ipaddress.kubernetes.io/ip-family": "IPv4", "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"},
+            "name": address.to_string(), "uid": api.config.uid(), "creationTimestamp": api_kinds::time::rfc3339(api.now_us()),
+            "labels": {"ipaddress.kubernetes.io/ip-family": Family::of(address).name(), MANAGED_BY: ALLOCATOR},
         },
         "spec": {"parentRef": {"resource": "services", "namespace": metadata["namespace"], "name": metadata["name"]}},
     });
@@ -73,8 +116,20 @@ async fn add(
     allocations.add(api, context, key, payload).await
 }
 
-/// The key allocated to the cluster IP of a Service.
-pub(super) fn key(service: &Value) -> Option<String> {
-    let address = service["spec"]["clusterIP"].as_str().filter(|ip| !ip.is_empty() && *ip != "None")?;
-    Some(IP_ADDRESS.key("", address))
+/// The keys allocated to the cluster IPs of a Service.
+pub(super) fn keys(service: &Value) -> impl Iterator<Item = String> {
+    addresses(service).into_iter().map(key)
+}
+
+/// Whether a stored IPAddress is this allocator's: users may have their own.
+pub(crate) fn is_cluster_ip(stored: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(stored).is_ok_and(|address| address["metadata"]["labels"][MANAGED_BY] == ALLOCATOR)
+}
+
+fn addresses(service: &Value) -> Vec<IpAddr> {
+    parse_all(&service["spec"], "clusterIPs")
+}
+
+fn key(address: IpAddr) -> String {
+    IP_ADDRESS.key("", &address.to_string())
 }

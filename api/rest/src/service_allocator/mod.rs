@@ -6,12 +6,14 @@
 mod allocations;
 mod cluster_ip;
 mod node_port;
+mod ranges;
 
 pub(crate) use allocations::Allocations;
+pub(crate) use cluster_ip::is_cluster_ip;
 pub(crate) use node_port::NODE_PORTS;
+pub(crate) use ranges::{api_address, default_service_cidr};
 
-use api_kinds::core::service::has_cluster_ip;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::request::Context;
 use crate::{Api, Status};
@@ -43,17 +45,7 @@ async fn allocate_all(
     old: Option<&Value>,
     allocations: &mut Allocations,
 ) -> Result<(), Status> {
-    if has_cluster_ip(service) {
-        let wanted = service["spec"]["clusterIP"].as_str().unwrap_or_default().to_owned();
-        let had = old.is_some_and(|old| old["spec"]["clusterIP"] == wanted.as_str() && !wanted.is_empty());
-        if !had {
-            let address = cluster_ip::allocate(api, context, service, &wanted, allocations).await?;
-            service["spec"]["clusterIP"] = address.clone().into();
-            service["spec"]["clusterIPs"] = json!([address]);
-        }
-    } else if service["spec"]["clusterIP"] == "None" {
-        service["spec"]["clusterIPs"] = json!(["None"]);
-    }
+    cluster_ip::allocate(api, context, service, old, allocations).await?;
     node_port::allocate(api, context, service, old, allocations).await
 }
 
@@ -70,5 +62,5 @@ pub(crate) async fn release_unused(api: &Api, context: &Context, old: Option<&Va
 
 /// The keys allocated to a Service.
 pub(crate) fn keys_of(service: &Value) -> Vec<String> {
-    cluster_ip::key(service).into_iter().chain(node_port::keys(service)).collect()
+    cluster_ip::keys(service).chain(node_port::keys(service)).collect()
 }

@@ -1,6 +1,7 @@
 //! Service.
 
 mod exposure;
+mod families;
 mod printing;
 mod update;
 mod validate;
@@ -9,12 +10,13 @@ mod warnings;
 pub use exposure::{
     has_cluster_ip, has_health_check, has_node_ports, is_headless, may_have_node_ports, publishes_not_ready,
 };
+pub use families::assign_families;
 
 use serde_json::{Value, json};
 
 use self::exposure::{is_reachable_from_outside, kind};
 use crate::kind::{column, keep_all_but_status, set_generation, status, wide};
-use crate::path::{default, default_text, each_mut, items, part, remove, set, text};
+use crate::path::{default, default_text, each_mut, part, remove, set, text};
 use crate::{Kind, Strategy, names};
 
 /// Service.
@@ -41,11 +43,11 @@ pub static SERVICE: Kind = Kind {
                 metadata.shift_remove("generation");
             }
             set(object, "status", json!({"loadBalancer": {}}));
-            families(object);
+            families::prepare(object, None);
         },
         prepare_update: |new, old| {
-            families(new);
             update::prepare(new, old);
+            families::prepare(new, Some(old));
         },
         prepare_status: |new, old| {
             keep_all_but_status(new, old);
@@ -117,29 +119,14 @@ fn traffic(object: &mut Value) {
     }
 }
 
-/// The cluster has one family of addresses. That is no default: it is nobody's, as the address is. A headless Service whose endpoints somebody else chooses may have both.
-fn families(object: &mut Value) {
-    if kind(object) == "ExternalName" {
-        return;
-    }
-    let headless = is_headless(object);
-    let Some(spec) = part(object, "spec") else { return };
-    let address = text(spec, "clusterIP").to_owned();
-    if !address.is_empty() && items(spec, "clusterIPs").is_empty() {
-        set(spec, "clusterIPs", json!([address]));
-    }
-    let free = headless && spec["selector"].as_object().is_none_or(serde_json::Map::is_empty);
-    let policy = if free { "RequireDualStack" } else { "SingleStack" };
-    default(spec, "ipFamilyPolicy", || policy.into());
-    if items(spec, "ipFamilies").is_empty() {
-        let both = free && text(spec, "ipFamilyPolicy") != "SingleStack";
-        set(spec, "ipFamilies", if both { json!(["IPv4", "IPv6"]) } else { json!(["IPv4"]) });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    pub(super) fn families(service: &mut Value) -> crate::Causes {
+        families::prepare(service, None);
+        assign_families(service, None, &[crate::networking::cidr::Family::V4])
+    }
 
     #[test]
     fn defaults_are_kubernetes_own() {

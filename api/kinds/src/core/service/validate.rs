@@ -173,21 +173,6 @@ fn addresses(object: &Value, findings: &mut Findings) {
     if all.len() > 2 {
         findings.invalid(list, &spec["clusterIPs"], "may only hold up to 2 values");
     }
-    cluster_families(spec, &families, is_headless(object), findings);
-}
-
-/// This cluster has IPv4 addresses only.
-fn cluster_families(spec: &Value, families: &[&str], headless: bool, findings: &mut Findings) {
-    if headless {
-        return;
-    }
-    if text(spec, "ipFamilyPolicy") == "RequireDualStack" {
-        let message = "this cluster is not configured for dual-stack services";
-        findings.invalid(SPEC.field("ipFamilyPolicy"), text(spec, "ipFamilyPolicy"), message);
-    }
-    for (index, family) in families.iter().enumerate().filter(|(_, family)| **family == "IPv6") {
-        findings.invalid(SPEC.field("ipFamilies").index(index), *family, "not configured on this cluster");
-    }
 }
 
 fn balancing(object: &Value, findings: &mut Findings) {
@@ -285,8 +270,8 @@ mod tests {
         let check = |spec: Value, expected: &[&str]| {
             let mut object = json!({"spec": spec});
             (SERVICE.strategy.default)(&mut object);
-            super::super::families(&mut object);
-            let found: Vec<String> = service(&object).iter().map(ToString::to_string).collect();
+            let refused = super::super::tests::families(&mut object);
+            let found: Vec<String> = service(&object).iter().chain(&refused).map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
         check(json!({"ports": [{"port": 80}]}), &[]);
