@@ -1,0 +1,72 @@
+//! Node IPAM: gives each node that runs containers a subnet of each of the pods' ranges.
+//!
+//! The Nodes themselves are the record of what is taken. All are one key, so no two plans choose at the same time.
+
+use std::collections::BTreeSet;
+
+use api_kinds::core::node::NODE;
+use api_kinds::networking::cidr::{
+    DEFAULT_POD_RANGE, IpNet, POD_RANGES_ANNOTATION, node_prefix_len, nth, overlap, parse_all,
+};
+use api_kinds::networking::service_cidr::SERVICE_CIDR;
+use api_kinds::path::{items, text};
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{Change, Controller, Key, Now, Plan, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("cidrAllocator", wakes, reconcile);
+
+/// So many subnets are tried for a node: all of an IPv4 range of the size /8.
+const CANDIDATES_MAX: u128 = 1 << 16;
+
+fn wakes(_: &View, change: &Change) -> Vec<Key> {
+    let of_node = || change.both_objects().any(runs_containers) && change.alters(lacks_subnets);
+    Vec::from_iter((change.is(&SERVICE_CIDR) || (change.is(&NODE) && of_node())).then(|| Key::new("", "nodes")))
+}
+
+/// Simulated nodes make up their pods' addresses.
+pub(super) fn runs_containers(node: &Value) -> bool {
+    let runtime = text(&node["status"]["nodeInfo"], "containerRuntimeVersion");
+    runtime.split_once("://").is_some_and(|(name, _)| name != "simulated")
+}
+
+fn lacks_subnets(node: &Value) -> bool {
+    runs_containers(node) && items(&node["spec"], "podCIDRs").is_empty()
+}
+
+fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
+    let Some(settings) = view.named(&SERVICE_CIDR, "kubernetes") else { return Plan::default() };
+    let ranges = match settings.annotation(POD_RANGES_ANNOTATION) {
+        Some(ranges) => ranges.split(',').filter_map(|range| range.parse().ok()).collect(),
+        None => vec![DEFAULT_POD_RANGE],
+    };
+    let held = |kind, list| view.list(kind, "").flat_map(move |(_, object)| parse_all(&object["spec"], list));
+    let mut taken: BTreeSet<IpNet> = held(&NODE, "podCIDRs").chain(held(&SERVICE_CIDR, "cidrs")).collect();
+    let (mut patches, mut warnings) = (Vec::new(), Vec::new());
+    for node in
+        view.list(&NODE, "").filter(|(_, node)| lacks_subnets(node)).filter_map(|(key, _)| view.object(&NODE, key))
+    {
+        let subnets: Option<Vec<_>> = ranges.iter().map(|range| free_subnet(*range, &node.meta.name, &taken)).collect();
+        let Some(subnets) = subnets.filter(|subnets| !subnets.is_empty()) else {
+            warnings
+                .push(node.warning("CIDRNotAvailable", format!("no subnet of {ranges:?} is free: see --cluster-cidr")));
+            continue;
+        };
+        let texts: Vec<_> = subnets.iter().map(IpNet::to_string).collect();
+        patches.push(node.patch(json!({"spec": {"podCIDR": texts[0], "podCIDRs": texts}})));
+        taken.extend(subnets);
+    }
+    let mut plan = Plan::report_once(now, warnings);
+    plan.intents.extend(patches);
+    plan
+}
+
+/// The search begins at a hash of the name: a Node that is deleted and registers again mostly gets the subnet that its pods have.
+fn free_subnet(range: IpNet, node: &str, taken: &BTreeSet<IpNet>) -> Option<IpNet> {
+    let (prefix_len, first) = (node_prefix_len(range), u128::from(xxh3_64(node.as_bytes())));
+    let count = 1 << prefix_len.checked_sub(range.prefix_len())?;
+    let subnet = |index: u128| IpNet::new(nth(range, index << (range.max_prefix_len() - prefix_len)), prefix_len).ok();
+    let mut candidates = (0..CANDIDATES_MAX.min(count)).filter_map(|step| subnet((first + step) % count));
+    candidates.find(|subnet| !taken.contains(subnet) && !taken.iter().any(|other| overlap(*other, *subnet)))
+}
