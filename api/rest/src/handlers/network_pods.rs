@@ -1,0 +1,87 @@
+//! GET `/network/pods`: all pods, reduced to what NetworkPolicies select by, as a list or a watch.
+//!
+//! A node needs the labels and addresses of other nodes' pods, but may not read these pods. Most changes of a pod leave the
+//! reduced form as it is, and are not sent.
+
+use std::convert::Infallible;
+use std::time::Instant;
+
+use api_kinds::path::{has, is_true, items, text};
+use api_kinds::pod::POD;
+use axum::body::Body;
+use axum::response::Response;
+use futures::stream;
+use http::StatusCode;
+use raft_state::store::{Cursor, ReadLevel};
+use raft_state::{Entry, Event};
+use serde_json::{Value, json};
+
+use crate::request::Query;
+use crate::response::typed;
+use crate::storage::codec::decode;
+use crate::storage::read::revision;
+use crate::{Api, Status};
+
+pub(crate) const PATH: &str = "/network/pods";
+/// Events read from the cursor at a time.
+const BATCH: usize = 256;
+
+pub(crate) async fn serve(api: &Api, query: &Query) -> Result<Response, Status> {
+    let body = if query.watch { watch(api, query)? } else { list(api).await? };
+    Ok(typed(StatusCode::OK, "application/json", body, &[]))
+}
+
+async fn list(api: &Api) -> Result<Body, Status> {
+    let read = api.store.read(ReadLevel::Linearizable, Instant::now() + api.config.request_timeout);
+    let (snapshot, prefix) = (read.await.map_err(|error| Status::reading(&error, None))?, POD.key_prefix());
+    let pods: Vec<_> = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| reduce(entry)).collect();
+    Ok(json!({"metadata": {"resourceVersion": snapshot.revision().to_string()}, "items": pods}).to_string().into())
+}
+
+fn watch(api: &Api, query: &Query) -> Result<Body, Status> {
+    let after = revision(query)?.ok_or_else(|| Status::bad_request("a watch needs the resourceVersion of a list"))?;
+    let cursor = api.store.watch(POD.key_prefix().as_bytes(), after).map_err(|error| Status::watching(&error))?;
+    Ok(Body::from_stream(stream::unfold(cursor, |mut cursor| async move {
+        Some((Ok::<_, Infallible>(next_lines(&mut *cursor).await?), cursor))
+    })))
+}
+
+/// `None` ends the watch; the client learns why when it resumes.
+async fn next_lines(cursor: &mut dyn Cursor) -> Option<String> {
+    loop {
+        let lines: String = cursor.next(BATCH).await.ok()?.events.iter().filter_map(line).collect();
+        if !lines.is_empty() {
+            return Some(lines);
+        }
+    }
+}
+
+fn line(event: &Event) -> Option<String> {
+    let old = event.previous.as_deref().and_then(reduce);
+    let new = if event.deleted { None } else { reduce(&event.entry) };
+    let (kind, mut pod) = match (old, new) {
+        (None, Some(new)) => ("ADDED", new),
+        (Some(old), Some(new)) if old != new => ("MODIFIED", new),
+        (Some(old), None) => ("DELETED", old),
+        _ => return None,
+    };
+    pod["metadata"]["resourceVersion"] = event.revision.to_string().into();
+    Some(format!("{}\n", json!({"type": kind, "object": pod})))
+}
+
+/// `None` for a pod that has no place in the pod network. One that has ended keeps an address in its status that is reused.
+fn reduce(entry: &Entry) -> Option<Value> {
+    let pod = decode(&POD, entry).ok()?;
+    let (metadata, spec, status) = (&pod["metadata"], &pod["spec"], &pod["status"]);
+    if !has(spec, "nodeName") || is_true(spec, "hostNetwork") || matches!(text(status, "phase"), "Succeeded" | "Failed")
+    {
+        return None;
+    }
+    let containers = items(spec, "containers").iter().chain(items(spec, "initContainers"));
+    let ports: Vec<_> = containers.flat_map(|it| items(it, "ports")).filter(|port| has(port, "name")).collect();
+    let addresses: Vec<_> = items(status, "podIPs").iter().map(|address| &address["ip"]).collect();
+    Some(json!({
+        "metadata": {"namespace": metadata["namespace"], "name": metadata["name"], "labels": metadata["labels"]},
+        "nodeName": spec["nodeName"], "addresses": addresses, "ports": ports,
+    }))
+}

@@ -1,0 +1,106 @@
+//! The state of one node's network: objects in, transactions out.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use api_json::{Text, Value};
+
+use crate::attachment::Attachment;
+use crate::cluster::{Cluster, Outdated, Resource};
+use crate::local_node::LocalNode;
+use crate::objects::Name;
+use crate::rules::{Inputs, Rules, UdpFrontend};
+
+/// The cluster as one node knows it, and the rules that the node has.
+pub struct Dataplane {
+    node: LocalNode,
+    cluster: Cluster,
+    attachments: Vec<Attachment>,
+    unreachable_masters: BTreeSet<SocketAddr>,
+    /// The node's zone at the last transaction.
+    zone: Text,
+    outdated: Outdated,
+    rules: Rules,
+}
+
+impl Dataplane {
+    /// A node that knows no objects.
+    pub fn new(node: LocalNode) -> Self {
+        Self {
+            rules: Rules::new(&node),
+            node,
+            cluster: Cluster::default(),
+            attachments: Vec::new(),
+            unreachable_masters: BTreeSet::new(),
+            zone: Text::default(),
+            outdated: Outdated { topology: true, ..Outdated::default() },
+        }
+    }
+
+    /// The cached objects.
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// An object was added or modified.
+    pub fn apply(&mut self, resource: Resource, object: &Value) {
+        self.cluster.set(resource, Name::of(object), Some(object), &mut self.outdated);
+    }
+
+    /// An object was deleted.
+    pub fn delete(&mut self, resource: Resource, name: Name) {
+        self.cluster.set(resource, name, None, &mut self.outdated);
+    }
+
+    /// These are all objects of a resource.
+    pub fn replace(&mut self, resource: Resource, objects: &[Value]) {
+        let mut gone = self.cluster.names(resource);
+        for object in objects {
+            gone.remove(&Name::of(object));
+            self.apply(resource, object);
+        }
+        for name in gone {
+            self.delete(resource, name);
+        }
+    }
+
+    /// These are the node's sandboxes.
+    pub fn set_attachments(&mut self, attachments: Vec<Attachment>) {
+        self.attachments = attachments;
+        self.outdated.topology = true;
+        self.outdated.policies = true;
+    }
+
+    /// These of [`Cluster::masters`] do not answer, and get no connections.
+    pub fn set_unreachable_masters(&mut self, masters: BTreeSet<SocketAddr>) {
+        self.unreachable_masters = masters;
+        self.outdated.services.insert(Name::api_service());
+    }
+
+    /// The script for `nft -f` that leads from the last transaction to the present state; empty when they are equal.
+    pub fn increment(&mut self) -> String {
+        self.update_rules();
+        self.rules.ruleset.increment()
+    }
+
+    /// The script for `nft -f` that replaces the tables, whatever they hold.
+    pub fn reload(&mut self) -> String {
+        self.update_rules();
+        self.rules.ruleset.reload()
+    }
+
+    /// The UDP frontends whose endpoints have changed since the last call.
+    pub fn take_changed_udp(&mut self) -> Vec<UdpFrontend> {
+        self.rules.take_changed_udp()
+    }
+
+    fn update_rules(&mut self) {
+        let mut outdated = std::mem::take(&mut self.outdated);
+        if let Some(node) = self.cluster.node(&self.node.name).filter(|node| node.zone != self.zone) {
+            self.zone = node.zone.clone();
+            outdated.services.extend(self.cluster.names(Resource::Services));
+        }
+        let Self { node, cluster, attachments, unreachable_masters, zone, rules, .. } = self;
+        rules.update(&Inputs { node, cluster, attachments, unreachable_masters, zone }, &outdated);
+    }
+}

@@ -1,0 +1,100 @@
+//! The cluster's DNS zone, after Kubernetes' specification of DNS-based service discovery.
+//!
+//! Names are in lower case, and relative to the cluster's domain: `web.default.svc`.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::cluster::{Cluster, in_namespace};
+use crate::objects::{Endpoint, Name, Port, Service};
+
+/// The version of the specification.
+const SCHEMA_VERSION: &str = "1.1.0";
+
+/// The data of a record.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Record {
+    /// A or AAAA.
+    Address(IpAddr),
+    /// SRV: a port at a name.
+    Service(u16, String),
+    /// PTR.
+    Pointer(String),
+    /// CNAME, with a name that is absolute.
+    Alias(String),
+    /// TXT.
+    Text(&'static str),
+}
+
+/// The records of a name, of all types; `None` when the name does not exist.
+pub fn lookup(cluster: &Cluster, name: &str) -> Option<BTreeSet<Record>> {
+    match name.split('.').collect::<Vec<_>>()[..] {
+        ["" | "svc" | "pod"] | [_, "pod"] => Some(BTreeSet::new()),
+        ["dns-version"] => Some([Record::Text(SCHEMA_VERSION)].into()),
+        [dashed, _, "pod"] => {
+            let address = [".", ":"].iter().find_map(|separator| dashed.replace('-', separator).parse().ok())?;
+            Some([Record::Address(address)].into())
+        }
+        [namespace, "svc"] => in_namespace(&cluster.services, namespace).next().map(|_| BTreeSet::new()),
+        [ref below @ .., service, namespace, "svc"] => {
+            let name = Name::new(namespace, service);
+            Some(of_service(cluster, &name, cluster.services.get(&name)?, below)).filter(|records| !records.is_empty())
+        }
+        _ => None,
+    }
+}
+
+fn of_service(cluster: &Cluster, name: &Name, service: &Service, below: &[&str]) -> BTreeSet<Record> {
+    let ready = cluster.endpoints(name).filter(|endpoint| endpoint.is_ready);
+    let address = |endpoint: &Endpoint| Record::Address(endpoint.address);
+    let (ports, locate) = (service.ports.iter(), |port| locations(cluster, name, service, port));
+    match (below, &service.external_name) {
+        ([], Some(target)) => [Record::Alias(target.trim_end_matches('.').to_owned())].into(),
+        ([], None) if service.cluster_ips.is_empty() => ready.map(address).chain(ports.flat_map(locate)).collect(),
+        ([], None) => service.cluster_ips.iter().copied().map(Record::Address).chain(ports.flat_map(locate)).collect(),
+        ([host], None) => ready.filter(|endpoint| host_label(endpoint) == *host).map(address).collect(),
+        ([port_name, protocol], None) => ports
+            .filter(|port| format!("_{}", port.name) == *port_name && format!("_{}", port.protocol) == *protocol)
+            .flat_map(locate)
+            .collect(),
+        _ => BTreeSet::new(),
+    }
+}
+
+/// The SRV records of a port.
+fn locations(cluster: &Cluster, name: &Name, service: &Service, port: &Port) -> Vec<Record> {
+    if !service.cluster_ips.is_empty() {
+        return vec![Record::Service(port.number, service_name(name))];
+    }
+    let ready = cluster.targets(name, port).filter(|(_, endpoint)| endpoint.is_ready);
+    ready.map(|(target, endpoint)| Record::Service(target.port(), endpoint_name(name, endpoint))).collect()
+}
+
+/// The PTR records of an address; `None` when it is not the cluster's.
+pub fn reverse(cluster: &Cluster, address: IpAddr) -> Option<BTreeSet<Record>> {
+    let mut records = BTreeSet::new();
+    for name in cluster.services_at(address) {
+        if cluster.services.get(name).is_some_and(|service| service.cluster_ips.contains(&address)) {
+            return Some([Record::Pointer(service_name(name))].into());
+        }
+        let ready = cluster.endpoints(name).filter(|endpoint| endpoint.is_ready && endpoint.address == address);
+        records.extend(ready.map(|endpoint| Record::Pointer(endpoint_name(name, endpoint))));
+    }
+    let mut ranges = cluster.service_ranges().chain(cluster.pod_subnets());
+    (!records.is_empty() || ranges.any(|range| range.contains(&address))).then_some(records)
+}
+
+fn service_name(service: &Name) -> String {
+    format!("{}.{}.svc", service.name, service.namespace)
+}
+
+fn endpoint_name(service: &Name, endpoint: &Endpoint) -> String {
+    format!("{}.{}", host_label(endpoint), service_name(service))
+}
+
+fn host_label(endpoint: &Endpoint) -> String {
+    match &*endpoint.hostname {
+        "" => endpoint.address.to_string().replace(['.', ':'], "-"),
+        hostname => hostname.to_owned(),
+    }
+}

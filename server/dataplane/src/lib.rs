@@ -1,0 +1,20 @@
+//! A node's decisions about its network: nftables rules for Services and NetworkPolicies, DNS answers, pods' addresses.
+//!
+//! Objects of the API go into a [`Dataplane`]; transactions for `nft` come out, with only what has changed. `server-network`
+//! carries them out. `rules/table.nft` shows the way of a packet.
+
+mod attachment;
+mod cluster;
+mod dataplane;
+pub mod dns;
+pub mod load_balancer;
+mod local_node;
+mod objects;
+mod rules;
+
+pub use attachment::{Attachment, HostPort, next_address};
+pub use cluster::{Cluster, Resource};
+pub use dataplane::Dataplane;
+pub use local_node::{API_RELAY_PORT, DNS_PORT, LocalNode, POD_LINK_PREFIX, VXLAN_PORT, gateway};
+pub use objects::{Name, Node, Protocol};
+pub use rules::{UdpFrontend, deletion_script};

@@ -1,0 +1,40 @@
+//! The name of an object.
+
+use api_json::{Text, Value};
+use api_kinds::path::text;
+use serde::{Deserialize, Serialize};
+
+/// Namespace and name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Name {
+    /// Empty for cluster-wide kinds.
+    pub namespace: Text,
+    /// The name within the namespace.
+    pub name: Text,
+}
+
+impl Name {
+    /// The name with these parts.
+    pub fn new(namespace: &str, name: &str) -> Self {
+        Self { namespace: namespace.into(), name: name.into() }
+    }
+
+    /// The name of an object.
+    pub fn of(object: &Value) -> Self {
+        Self::new(text(&object["metadata"], "namespace"), text(&object["metadata"], "name"))
+    }
+
+    pub(crate) fn api_service() -> Self {
+        Self::new("default", "kubernetes")
+    }
+
+    pub(crate) fn dns_service() -> Self {
+        Self::new("kube-system", "kube-dns")
+    }
+}
+
+impl std::fmt::Display for Name {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.namespace, self.name)
+    }
+}

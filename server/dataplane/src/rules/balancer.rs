@@ -1,0 +1,179 @@
+//! Load balancing: groups of endpoints and their frontends as elements of the table's maps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use api_kinds::networking::cidr::{Family, IpNet};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::ruleset::Entries;
+use super::table::{CLUSTER_SCOPE, LOCAL_SCOPE, keyword};
+use crate::objects::Protocol;
+
+/// The bits of a mark below its scope.
+const MARK_ID: u32 = 0x00ff_ffff;
+
+/// Endpoints that share the connections to some frontends.
+#[derive(Clone)]
+pub(super) struct Group {
+    pub family: Family,
+    pub protocol: Protocol,
+    /// Tells it from its owner's other groups.
+    pub port: u16,
+    /// Whether its endpoints are on this node by definition.
+    pub is_local: bool,
+    pub affinity_s: Option<u64>,
+    pub frontends: Vec<Frontend>,
+    /// Where new connections go.
+    pub endpoints: BTreeSet<SocketAddr>,
+    /// Where existing connections may stay. While there is any, an empty group drops packets, as a load balancer may send the
+    /// next one to another node. Else it refuses them.
+    pub serving: BTreeSet<SocketAddr>,
+}
+
+#[derive(Clone)]
+pub(super) struct Frontend {
+    /// Its map in `table.nft`.
+    pub map: &'static str,
+    /// `None` for the node's addresses.
+    pub address: Option<IpAddr>,
+    pub port: u16,
+    /// Who may connect; empty for everybody.
+    pub sources: Vec<IpNet>,
+}
+
+impl Frontend {
+    pub fn new(map: &'static str, address: Option<IpAddr>, port: u16) -> Self {
+        Self { map, address, port, sources: Vec::new() }
+    }
+}
+
+/// A UDP port of a Service or a pod. UDP flows do not end by themselves, so those to former endpoints are deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UdpFrontend {
+    /// Its address is unspecified when it stands for the node's addresses.
+    pub address: SocketAddr,
+    /// Where flows may go.
+    pub serving: BTreeSet<SocketAddr>,
+}
+
+/// What an owner has in the kernel.
+#[derive(Default)]
+struct Programmed {
+    /// The mark of each group, with the marks of its endpoints by slot.
+    groups: Vec<(u32, Vec<u32>)>,
+    udp: Vec<UdpFrontend>,
+}
+
+#[derive(Default)]
+pub(super) struct Balancer {
+    by_owner: BTreeMap<String, Programmed>,
+    used_marks: BTreeSet<u32>,
+    /// Oldest first.
+    pub changed_udp: Vec<UdpFrontend>,
+}
+
+impl Balancer {
+    /// Replaces the groups of an owner.
+    pub fn replace(&mut self, owner: &str, groups: &[Group], entries: &mut Entries) {
+        let old = self.by_owner.remove(owner).unwrap_or_default();
+        for mark in old.groups.iter().flat_map(|(group, endpoints)| endpoints.iter().chain([group])) {
+            self.used_marks.remove(mark);
+        }
+        let udp: Vec<_> =
+            groups.iter().filter(|group| group.protocol == Protocol::Udp).flat_map(udp_frontends).collect();
+        if udp != old.udp {
+            let emptied = old.udp.iter().map(|old| UdpFrontend { address: old.address, serving: BTreeSet::new() });
+            self.changed_udp.extend(emptied.chain(udp.iter().cloned()));
+        }
+        if !groups.is_empty() {
+            let groups = groups.iter().map(|group| self.add_group(owner, group, &old, entries)).collect();
+            self.by_owner.insert(owner.to_owned(), Programmed { groups, udp });
+        }
+    }
+
+    fn add_group(&mut self, owner: &str, group: &Group, old: &Programmed, entries: &mut Entries) -> (u32, Vec<u32>) {
+        let Group { family, protocol, port, .. } = *group;
+        let mark = self.allocate_mark(group, &format!("{owner} {family:?} {protocol} {port}"));
+        let mut members = BTreeSet::new();
+        for endpoint in &group.endpoints {
+            let member = self.allocate_mark(group, &format!("{mark} {endpoint}"));
+            entries.mapping(family, "endpoints", member, format_args!("{} . {}", endpoint.ip(), endpoint.port()));
+            if group.affinity_s.is_some() {
+                entries.member(family, "members", format_args!("{mark} . {member}"));
+            }
+            members.insert(member);
+        }
+        let old_slots = old.groups.iter().find(|(old, _)| *old == mark).map_or(&[][..], |(_, slots)| slots);
+        let slots = assign_slots(old_slots, members);
+        for (slot, member) in slots.iter().enumerate() {
+            entries.mapping(family, "slots", format_args!("{mark} . {slot}"), member);
+        }
+        let verdict = add_chooser(group, entries);
+        entries.mapping(family, "groups", mark, verdict);
+        group.frontends.iter().for_each(|frontend| add_frontend(group, mark, frontend, entries));
+        (mark, slots)
+    }
+
+    /// A free mark. It is a hash of the name unless that is taken, so what stays keeps its mark.
+    fn allocate_mark(&mut self, group: &Group, name: &str) -> u32 {
+        let scope = if group.is_local { LOCAL_SCOPE } else { CLUSTER_SCOPE };
+        let mut id = xxh3_64(name.as_bytes()) as u32 & MARK_ID;
+        while !self.used_marks.insert(scope | id) {
+            id = (id + 1) & MARK_ID;
+        }
+        scope | id
+    }
+}
+
+/// Orders the members of a group so that as many as possible keep their slot.
+fn assign_slots(old: &[u32], mut members: BTreeSet<u32>) -> Vec<u32> {
+    let kept: Vec<_> = (0..members.len()).map(|slot| members.take(old.get(slot)?)).collect();
+    kept.into_iter().filter_map(|kept| kept.or_else(|| members.pop_first())).collect()
+}
+
+/// Adds the chain that chooses an endpoint, which groups of equal size and affinity share. Returns the group's verdict.
+fn add_chooser(group: &Group, entries: &mut Entries) -> String {
+    let (ip, count) = (keyword(group.family), group.endpoints.len());
+    if count == 0 {
+        return if group.serving.is_empty() { "goto refuse" } else { "drop" }.to_owned();
+    }
+    let draw = format!("numgen random mod {count} map @slots");
+    let (name, mut rules) = match group.affinity_s {
+        None => (format!("one-of-{count}"), vec![format!("ct mark set ct mark . {draw}")]),
+        Some(seconds) => (
+            format!("one-of-{count}-for-{seconds}s"),
+            vec![
+                "meta mark set ct mark".to_owned(),
+                format!("ct mark set {ip} saddr . meta mark map @affinity"),
+                format!("meta mark . ct mark != @members delete @affinity {{ {ip} saddr . meta mark : ct mark }}"),
+                format!("meta mark . ct mark != @members ct mark set meta mark . {draw}"),
+                format!("update @affinity {{ {ip} saddr . meta mark timeout {seconds}s : ct mark }}"),
+                "meta mark set 0".to_owned(),
+            ],
+        ),
+    };
+    rules.push("goto translate".to_owned());
+    entries.chain(group.family, &name, &rules);
+    format!("goto {name}")
+}
+
+fn add_frontend(group: &Group, mark: u32, frontend: &Frontend, entries: &mut Entries) {
+    let Group { family, protocol, .. } = *group;
+    let address = frontend.address.map(|address| format!("{address} . ")).unwrap_or_default();
+    let key = format!("{address}{protocol} . {}", frontend.port);
+    entries.mapping(family, frontend.map, &key, mark);
+    if !frontend.sources.is_empty() {
+        let ranges = frontend.sources.iter().filter(|range| Family::of(range.addr()) == family);
+        let allowed = ranges.map(|range| format!("{} saddr {} return", keyword(family), range.trunc()));
+        entries.chain(family, &format!("sources-{mark}"), &allowed.chain(["drop".to_owned()]).collect::<Vec<_>>());
+        entries.mapping(family, "source-ranges", key, format_args!("jump sources-{mark}"));
+    }
+}
+
+fn udp_frontends(group: &Group) -> impl Iterator<Item = UdpFrontend> {
+    group.frontends.iter().map(|frontend| UdpFrontend {
+        address: SocketAddr::new(frontend.address.unwrap_or(group.family.unspecified()), frontend.port),
+        serving: group.serving.clone(),
+    })
+}

@@ -1,0 +1,16 @@
+//! All that rules are generated from.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use crate::attachment::Attachment;
+use crate::cluster::Cluster;
+use crate::local_node::LocalNode;
+
+pub(crate) struct Inputs<'a> {
+    pub node: &'a LocalNode,
+    pub zone: &'a str,
+    pub cluster: &'a Cluster,
+    pub attachments: &'a [Attachment],
+    pub unreachable_masters: &'a BTreeSet<SocketAddr>,
+}

@@ -1,0 +1,109 @@
+//! The service proxy's decisions: which endpoints each frontend of a Service leads to from this node.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use api_json::Text;
+use api_kinds::networking::cidr::Family;
+
+use super::balancer::{Frontend, Group};
+use super::inputs::Inputs;
+use crate::local_node::{API_RELAY_PORT, DNS_PORT};
+use crate::objects::{Endpoint, Name, Port, Service};
+
+type Target<'a> = (SocketAddr, &'a Endpoint);
+
+pub(super) fn groups(inputs: &Inputs<'_>, name: &Name) -> Vec<Group> {
+    let is_ours = inputs.node.proxies_services || *name == Name::dns_service();
+    let Some(service) = inputs.cluster.services.get(name).filter(|service| is_ours && !service.has_other_proxy) else {
+        return Vec::new();
+    };
+    let mut groups = Vec::new();
+    for cluster_ip in service.cluster_ips.iter().copied() {
+        for port in &service.ports {
+            let (mut all, mut local) = port_groups(inputs, name, service, port, Family::of(cluster_ip));
+            let internal = if service.internal_local { &mut local } else { &mut all };
+            internal.frontends.push(Frontend::new("cluster-ips", Some(cluster_ip), port.number));
+            let external = |maps| external_frontends(service, port, Family::of(cluster_ip), maps);
+            if service.external_local {
+                local.frontends.extend(external(["external-ips", "node-ports"]));
+                all.frontends.extend(external(["inside-external-ips", "inside-node-ports"]));
+            } else {
+                all.frontends.extend(external(["external-ips", "node-ports"]));
+            }
+            groups.extend([all, local].into_iter().filter(|group| !group.frontends.is_empty()));
+        }
+    }
+    groups
+}
+
+/// The groups of a port for the traffic policies `Cluster` and `Local`.
+fn port_groups(inputs: &Inputs<'_>, name: &Name, service: &Service, port: &Port, family: Family) -> (Group, Group) {
+    let mut targets: Vec<_> =
+        inputs.cluster.targets(name, port).filter(|(at, _)| Family::of(at.ip()) == family).collect();
+    let built_in = built_in_endpoints(inputs, name, service, family);
+    let all = Group {
+        family,
+        protocol: port.protocol,
+        port: port.number,
+        is_local: false,
+        affinity_s: service.affinity_s,
+        frontends: Vec::new(),
+        serving: built_in.clone().unwrap_or_else(|| select(&targets, |it| it.is_ready || it.is_draining)),
+        endpoints: built_in
+            .or_else(|| hinted(&targets, &inputs.node.name, |endpoint| &endpoint.for_nodes))
+            .or_else(|| hinted(&targets, inputs.zone, |endpoint| &endpoint.for_zones))
+            .unwrap_or_else(|| usable(&targets)),
+    };
+    targets.retain(|(_, endpoint)| endpoint.node == inputs.node.name);
+    let local = Group { is_local: true, endpoints: usable(&targets), ..all.clone() };
+    (all, local)
+}
+
+/// The endpoints of the two Services that the agent stands behind. A `kube-dns` with a selector is the cluster's own DNS server.
+fn built_in_endpoints(
+    inputs: &Inputs<'_>,
+    name: &Name,
+    service: &Service,
+    family: Family,
+) -> Option<BTreeSet<SocketAddr>> {
+    let of_family = |at: &SocketAddr| Family::of(at.ip()) == family;
+    let agent =
+        |port| inputs.node.server_addresses().into_iter().map(move |ip| SocketAddr::new(ip, port)).filter(of_family);
+    if *name == Name::api_service() {
+        let mut masters = &inputs.cluster.masters() - inputs.unreachable_masters;
+        masters.retain(of_family);
+        return Some(if masters.is_empty() { agent(API_RELAY_PORT).collect() } else { masters });
+    }
+    (*name == Name::dns_service() && !service.has_selector).then(|| agent(DNS_PORT).collect())
+}
+
+/// The ready endpoints that are meant for a node or a zone, if there is one and all ready endpoints have such hints.
+fn hinted(targets: &[Target<'_>], place: &str, hints: fn(&Endpoint) -> &[Text]) -> Option<BTreeSet<SocketAddr>> {
+    let all_have_hints = targets.iter().all(|(_, endpoint)| !endpoint.is_ready || !hints(endpoint).is_empty());
+    let near = select(targets, |endpoint| endpoint.is_ready && hints(endpoint).iter().any(|hint| hint == place));
+    (all_have_hints && !near.is_empty()).then_some(near)
+}
+
+/// The ready endpoints; without one, the terminating ones that still serve.
+fn usable(targets: &[Target<'_>]) -> BTreeSet<SocketAddr> {
+    let ready = select(targets, |endpoint| endpoint.is_ready);
+    if ready.is_empty() { select(targets, |endpoint| endpoint.is_draining) } else { ready }
+}
+
+fn select(targets: &[Target<'_>], is_wanted: impl Fn(&Endpoint) -> bool) -> BTreeSet<SocketAddr> {
+    targets.iter().filter(|(_, endpoint)| is_wanted(endpoint)).map(|(address, _)| *address).collect()
+}
+
+fn external_frontends(
+    service: &Service,
+    port: &Port,
+    family: Family,
+    [by_ip, by_port]: [&'static str; 2],
+) -> Vec<Frontend> {
+    let at = |ip: &IpAddr| (Family::of(*ip) == family).then(|| Frontend::new(by_ip, Some(*ip), port.number));
+    let restricted = |frontend| Frontend { sources: service.source_ranges.clone(), ..frontend };
+    let balancers = service.balancer_ips.iter().filter_map(at).map(restricted);
+    let node_port = port.node_port.map(|number| Frontend::new(by_port, None, number));
+    service.external_ips.iter().filter_map(at).chain(balancers).chain(node_port).collect()
+}

@@ -1,0 +1,35 @@
+//! The table `trireme` of a family, and the words in which families differ.
+
+use api_kinds::networking::cidr::Family;
+
+use crate::local_node::{POD_LINK_PREFIX, VXLAN_PORT};
+
+/// The first byte in the mark of a connection whose endpoint may be on any node. It is arbitrary, and tells our marks from others'.
+pub(super) const CLUSTER_SCOPE: u32 = 0x5400_0000;
+/// The same for an endpoint that is on this node, and sees the client's address.
+pub(super) const LOCAL_SCOPE: u32 = 0x5500_0000;
+
+/// The name of a family's tables and headers.
+pub(super) fn keyword(family: Family) -> &'static str {
+    if family == Family::V4 { "ip" } else { "ip6" }
+}
+
+pub(super) fn address_type(family: Family) -> &'static str {
+    if family == Family::V4 { "ipv4_addr" } else { "ipv6_addr" }
+}
+
+pub(super) fn creation_script(family: Family) -> String {
+    include_str!("table.nft")
+        .replace("$ip", keyword(family))
+        .replace("$addr", address_type(family))
+        .replace("$loopback", if family == Family::V4 { "127.0.0.0/8" } else { "::1/128" })
+        .replace("$pod_link", POD_LINK_PREFIX)
+        .replace("$vxlan_port", &VXLAN_PORT.to_string())
+        .replace("$cluster_scope", &CLUSTER_SCOPE.to_string())
+        .replace("$local_scope", &LOCAL_SCOPE.to_string())
+}
+
+/// The script for `nft -f` that deletes the table of a family, if it exists.
+pub fn deletion_script(family: Family) -> String {
+    format!("add table {0} trireme\ndelete table {0} trireme\n", keyword(family))
+}

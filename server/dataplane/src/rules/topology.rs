@@ -1,0 +1,76 @@
+//! The rules that follow from nodes, address ranges and this node's sandboxes.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use api_kinds::networking::cidr::{Family, IpNet};
+
+use super::balancer::{Frontend, Group};
+use super::inputs::Inputs;
+use super::ruleset::Entries;
+use crate::attachment::HostPort;
+use crate::local_node::{API_RELAY_PORT, DNS_PORT};
+
+/// So many addresses of the node's subnet are in `hairpin` from the start: all of the usual subnet. Then most pods start
+/// without a transaction, and those of another network plugin reach themselves too.
+const PREPARED_ADDRESSES: usize = 256;
+
+pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {
+    let (Inputs { node, cluster, .. }, mut entries) = (inputs, Entries::default());
+    add_ranges(&mut entries, "local-pods", node.subnets.iter().copied());
+    if node.proxies_services {
+        add_ranges(&mut entries, "service-ranges", cluster.service_ranges());
+    }
+    if node.connects_pods {
+        add_ranges(&mut entries, "pods", cluster.pod_subnets());
+        add_ranges(&mut entries, "masqueraded", node.subnets.iter().copied());
+        entries.chain(Family::of(node.address), "tunnel", &["drop".to_owned()]);
+        for address in cluster.nodes().flat_map(|(_, node)| &node.addresses) {
+            entries.member(Family::of(*address), "tunnel-ends", address);
+        }
+    }
+    for address in node.server_addresses() {
+        for port in [DNS_PORT, API_RELAY_PORT] {
+            entries.member(Family::of(address), "agent-ports", format_args!("{address} . {port}"));
+        }
+    }
+    let prepared = node.subnets.iter().flat_map(|subnet| subnet.hosts().take(PREPARED_ADDRESSES));
+    for address in inputs.attachments.iter().flat_map(|it| it.addresses.iter().copied()).chain(prepared) {
+        entries.member(Family::of(address), "hairpin", format_args!("{address} . {address}"));
+    }
+    entries
+}
+
+/// Adds ranges without those that lie in another: the kernel refuses intervals that overlap.
+fn add_ranges(entries: &mut Entries, set: &str, ranges: impl Iterator<Item = IpNet>) {
+    let mut ranges: Vec<_> = ranges.collect();
+    ranges.sort();
+    ranges.dedup_by(|later, earlier| earlier.contains(&*later));
+    for range in ranges {
+        entries.member(Family::of(range.addr()), set, range);
+    }
+}
+
+pub(super) fn host_ports(inputs: &Inputs<'_>) -> Vec<Group> {
+    let ports = inputs.attachments.iter().flat_map(|it| it.host_ports.iter().map(move |port| (port, &it.addresses)));
+    ports.flat_map(|(port, addresses)| addresses.iter().filter_map(move |pod| host_port(port, *pod))).collect()
+}
+
+fn host_port(port: &HostPort, pod: IpAddr) -> Option<Group> {
+    let frontend = match port.address {
+        Some(address) if Family::of(address) != Family::of(pod) => return None,
+        Some(address) if !address.is_unspecified() => Frontend::new("host-ips", Some(address), port.port),
+        _ => Frontend::new("host-ports", None, port.port),
+    };
+    let endpoints = BTreeSet::from([SocketAddr::new(pod, port.container_port)]);
+    Some(Group {
+        family: Family::of(pod),
+        protocol: port.protocol,
+        port: port.port,
+        is_local: true,
+        affinity_s: None,
+        frontends: vec![frontend],
+        serving: endpoints.clone(),
+        endpoints,
+    })
+}
