@@ -1,0 +1,83 @@
+//! The cluster's DNS server on this node. It answers for the cluster from the dataplane's objects, and forwards the rest.
+
+mod cache;
+mod forwarder;
+mod resolver;
+mod tcp;
+mod upstreams;
+mod zone;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use hickory_proto::op::{Message, MessageType};
+use server_dataplane::DNS_PORT;
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::forwarder::{DATAGRAM_BYTES, Forwarder};
+use self::resolver::Resolver;
+use self::zone::Zone;
+use crate::listen;
+use crate::options::Options;
+use crate::state::State;
+
+/// A TCP client that is silent or does not read for so long is disconnected (RFC 7766, 6.2.3).
+const IDLE_LIMIT: Duration = Duration::from_secs(10);
+
+pub async fn start(state: &Arc<State>, options: &Options, tasks: &mut JoinSet<()>) -> Result<()> {
+    let zone = Zone::new(state.clone(), &options.cluster_domain)?;
+    let resolver = Arc::new(Resolver { zone, forwarder: Forwarder::new(upstreams::watch(options, tasks)) });
+    for address in state.node.server_addresses().into_iter().map(|ip| SocketAddr::new(ip, DNS_PORT)) {
+        let socket = UdpSocket::bind(address).await.with_context(|| format!("listening on {address}"))?;
+        tasks.spawn(serve_udp(resolver.clone(), Arc::new(socket)));
+        let resolver = resolver.clone();
+        tasks.spawn(listen::serve(listen::bind(address).await?, move |client| serve_tcp(resolver.clone(), client)));
+    }
+    Ok(())
+}
+
+async fn serve_udp(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) {
+    let mut buffer = vec![0; DATAGRAM_BYTES.into()];
+    loop {
+        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
+        let Some(request) = parse(&buffer[..length]) else { continue };
+        let (resolver, socket) = (resolver.clone(), socket.clone());
+        tokio::spawn(async move {
+            let limit = request.max_payload().min(DATAGRAM_BYTES);
+            socket.send_to(&encode(resolver.respond(&request).await, limit)?, client).await
+        });
+    }
+}
+
+async fn serve_tcp(resolver: Arc<Resolver>, mut client: TcpStream) -> io::Result<()> {
+    client.set_nodelay(true)?;
+    while let Some(request) = parse(&timeout(IDLE_LIMIT, tcp::read(&mut client)).await??) {
+        let response = encode(resolver.respond(&request).await, u16::MAX)?;
+        timeout(IDLE_LIMIT, tcp::write(&mut client, &response)).await??;
+    }
+    Ok(())
+}
+
+fn parse(bytes: &[u8]) -> Option<Message> {
+    Message::from_vec(bytes).ok().filter(|message| message.metadata.message_type == MessageType::Query)
+}
+
+/// A response that is too long keeps some answers, for resolvers that do not ask again over TCP.
+fn encode(mut response: Message, limit: u16) -> io::Result<Vec<u8>> {
+    loop {
+        let bytes = response.to_vec().map_err(io::Error::other)?;
+        if bytes.len() <= limit.into() || response.all_sections().next().is_none() {
+            return Ok(bytes);
+        }
+        if std::mem::take(&mut response.additionals).is_empty() {
+            response.metadata.truncation = true;
+            response.answers.truncate(response.answers.len() / 2);
+            response.authorities.clear();
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The cluster's zone as DNS messages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use hickory_proto::op::{Message, OpCode, Query, ResponseCode};
+use hickory_proto::rr::rdata::{CNAME, PTR, SOA, SRV, TXT};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
+use rand::seq::SliceRandom;
+use server_dataplane::dns::{self, Record as Data};
+
+use crate::state::State;
+
+/// The server is on the client's node, so asking again costs little.
+const TTL_S: u32 = 5;
+/// All targets of an SRV record are equal.
+const SRV_WEIGHT: u16 = 100;
+
+pub struct Zone {
+    state: Arc<State>,
+    origin: Name,
+    soa: Record,
+}
+
+impl Zone {
+    pub fn new(state: Arc<State>, domain: &str) -> Result<Self> {
+        let origin =
+            Name::from_ascii(domain).and_then(|it| it.append_domain(&Name::root())).context("--cluster-domain")?;
+        // The serial and the times are for secondary servers, of which there are none.
+        let soa =
+            SOA::new(origin.prepend_label("ns")?, origin.prepend_label("hostmaster")?, 1, 7200, 1800, 86400, TTL_S);
+        Ok(Self { state, soa: Record::from_rdata(origin.clone(), TTL_S, RData::SOA(soa)), origin })
+    }
+
+    /// `None` when the name is not the cluster's.
+    pub fn answer(&self, query: &Query) -> Option<Message> {
+        let is_forward = self.origin.zone_of(&query.name);
+        let found = if is_forward {
+            self.lookup(&query.name)
+        } else {
+            Some(self.reverse(&query.name)?).filter(|it| !it.is_empty())
+        };
+        let code = if found.is_some() { ResponseCode::NoError } else { ResponseCode::NXDomain };
+        let mut response = Message::error_msg(0, OpCode::Query, code);
+        response.metadata.authoritative = true;
+        let is_asked =
+            |kind| query.query_type == RecordType::ANY || [query.query_type, RecordType::CNAME].contains(&kind);
+        let soa = (query.name == self.origin).then(|| self.soa.clone());
+        response.answers =
+            self.records(&query.name, found).chain(soa).filter(|it| is_asked(it.record_type())).collect();
+        response.answers.shuffle(&mut rand::rng());
+        if response.answers.is_empty() && is_forward {
+            response.authorities.push(self.soa.clone());
+        }
+        Some(response)
+    }
+
+    fn lookup(&self, name: &Name) -> Option<BTreeSet<Data>> {
+        let own_labels = name.iter().take(name.iter().count() - self.origin.iter().count());
+        let relative = own_labels.map(String::from_utf8_lossy).collect::<Vec<_>>().join(".").to_ascii_lowercase();
+        dns::lookup(self.state.dataplane.read().cluster(), &relative)
+    }
+
+    fn reverse(&self, name: &Name) -> Option<BTreeSet<Data>> {
+        let range = name.parse_arpa_name().ok().filter(|range| range.prefix_len() == range.max_prefix_len())?;
+        dns::reverse(self.state.dataplane.read().cluster(), range.addr())
+    }
+
+    fn records(&self, name: &Name, found: Option<BTreeSet<Data>>) -> impl Iterator<Item = Record> {
+        found.into_iter().flatten().filter_map(|data| Some(Record::from_rdata(name.clone(), TTL_S, self.rdata(data)?)))
+    }
+
+    fn rdata(&self, data: Data) -> Option<RData> {
+        let below = |origin: &Name, name: String| Name::from_ascii(name).ok()?.append_domain(origin).ok();
+        Some(match data {
+            Data::Address(address) => address.into(),
+            Data::Service(port, name) => RData::SRV(SRV::new(0, SRV_WEIGHT, port, below(&self.origin, name)?)),
+            Data::Pointer(name) => RData::PTR(PTR(below(&self.origin, name)?)),
+            Data::Alias(name) => RData::CNAME(CNAME(below(&Name::root(), name)?)),
+            Data::Text(text) => RData::TXT(TXT::try_new(vec![text.to_owned()]).ok()?),
+        })
+    }
+}

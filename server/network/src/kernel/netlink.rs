@@ -1,0 +1,193 @@
+//! Links, addresses, routes and neighbours of one network namespace.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::net::IpAddr;
+
+use anyhow::{Context, Result, anyhow};
+use api_kinds::networking::cidr::IpNet;
+use futures::TryStreamExt;
+use nix::errno::Errno;
+use nix::sched::{CloneFlags, setns};
+use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags};
+use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
+use rtnetlink::packet_route::neighbour::NeighbourFlags;
+use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope};
+use rtnetlink::{Error, Handle, LinkUnspec, NeighbourAddRequest, RouteMessageBuilder};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Marks our routes to other nodes and to Services. No routing daemon has this number.
+const CLUSTER_ROUTE: RouteProtocol = RouteProtocol::Other(87);
+
+pub type Mac = [u8; 6];
+
+/// A locally administered MAC address that follows from an IP address.
+pub fn mac_of(address: IpAddr) -> Mac {
+    let [a, b, c, d, e, ..] = xxh3_64(address.to_string().as_bytes()).to_be_bytes();
+    [0x0e, a, b, c, d, e]
+}
+
+#[derive(Default)]
+pub struct Link {
+    pub index: u32,
+    pub name: String,
+    pub mac: Mac,
+    mtu: u32,
+}
+
+impl From<LinkMessage> for Link {
+    fn from(message: LinkMessage) -> Self {
+        let mut link = Self { index: message.header.index, ..Self::default() };
+        for attribute in message.attributes {
+            match attribute {
+                LinkAttribute::IfName(name) => link.name = name,
+                LinkAttribute::Address(mac) => link.mac = mac.try_into().unwrap_or_default(),
+                LinkAttribute::Mtu(mtu) => link.mtu = mtu,
+                _ => {}
+            }
+        }
+        link
+    }
+}
+
+/// The link that has the node's address.
+#[derive(Clone)]
+pub struct Uplink {
+    pub index: u32,
+    pub name: String,
+    pub mtu: u32,
+    pub network: IpNet,
+}
+
+pub struct Route {
+    pub to: IpNet,
+    pub link: u32,
+    /// A router that is taken to be on the link, whatever its address.
+    pub via: Option<IpAddr>,
+}
+
+/// A connection, which ends with its last clone.
+#[derive(Clone)]
+pub struct Netlink(Handle);
+
+impl Netlink {
+    pub fn open() -> Result<Self> {
+        let (connection, handle, _) = rtnetlink::new_connection().context("opening a netlink socket")?;
+        tokio::spawn(connection);
+        Ok(Self(handle))
+    }
+
+    /// A socket stays in the namespace that it was made in, so a thread enters it for that alone.
+    pub fn open_in(namespace: &File) -> Result<Self> {
+        let runtime = tokio::runtime::Handle::current();
+        let open = || {
+            let _entered = runtime.enter();
+            setns(namespace, CloneFlags::CLONE_NEWNET).context("entering a network namespace")?;
+            Self::open()
+        };
+        let opened =
+            std::thread::scope(|scope| std::thread::Builder::new().spawn_scoped(scope, open).map(|it| it.join()))?;
+        opened.map_err(|_| anyhow!("a thread has panicked"))?
+    }
+
+    pub async fn uplink(&self, address: IpAddr) -> Result<Uplink> {
+        let found: Vec<_> = self.0.address().get().set_address_filter(address).execute().try_collect().await?;
+        let header =
+            &found.first().with_context(|| format!("no link of this machine has {address} (--node-ip)"))?.header;
+        let link = self.0.link().get().match_index(header.index).execute().try_next().await?;
+        let Link { index, name, mtu, .. } = link.context("the node's link is gone")?.into();
+        Ok(Uplink { index, name, mtu, network: IpNet::new(address, header.prefix_len)?.trunc() })
+    }
+
+    pub async fn link(&self, name: &str) -> Result<Option<Link>> {
+        let found = self.0.link().get().match_name(name).execute().try_next().await;
+        Ok(ignoring(Errno::ENODEV, found)?.map(Link::from))
+    }
+
+    pub async fn index(&self, name: &str) -> Result<u32> {
+        Ok(self.link(name).await?.with_context(|| format!("there is no link {name}"))?.index)
+    }
+
+    pub async fn add_link(&self, link: LinkMessage) -> Result<()> {
+        Ok(self.0.link().add(link).execute().await?)
+    }
+
+    pub async fn delete_link(&self, name: &str) -> Result<()> {
+        ignoring(Errno::ENODEV, self.0.link().del_with_message(LinkUnspec::new_with_name(name).build()).execute().await)
+    }
+
+    pub async fn set_up(&self, link: u32, mtu: Option<u32>) -> Result<()> {
+        let mut message = LinkUnspec::new_with_index(link).up().build();
+        message.attributes.extend(mtu.map(LinkAttribute::Mtu));
+        self.0.link().set(message).execute().await.context("setting a link up")
+    }
+
+    /// Adds an address without a subnet, and without IPv6's second of duplicate address detection.
+    pub async fn add_address(&self, link: u32, address: IpAddr) -> Result<()> {
+        let mut request = self.0.address().add(link, address, IpNet::from(address).prefix_len()).replace();
+        request.message_mut().header.flags.set(AddressHeaderFlags::Nodad, address.is_ipv6());
+        request.message_mut().attributes.retain(|it| !matches!(it, AddressAttribute::Broadcast(_)));
+        request.execute().await.with_context(|| format!("adding the address {address}"))
+    }
+
+    pub async fn add_route(&self, route: Route) -> Result<()> {
+        self.replace_route(route, RouteProtocol::Static).await
+    }
+
+    pub async fn add_cluster_route(&self, route: Route) -> Result<()> {
+        self.replace_route(route, CLUSTER_ROUTE).await
+    }
+
+    async fn replace_route(&self, Route { to, link, via }: Route, protocol: RouteProtocol) -> Result<()> {
+        let route = route_to(to)?.output_interface(link).protocol(protocol);
+        let route = match via {
+            Some(router) => route.gateway(router)?.onlink(),
+            None => route.scope(RouteScope::Link),
+        };
+        self.0.route().add(route.build()).replace().execute().await.with_context(|| format!("adding a route to {to}"))
+    }
+
+    pub async fn delete_cluster_route(&self, to: IpNet) -> Result<()> {
+        let route = route_to(to)?.protocol(CLUSTER_ROUTE).scope(RouteScope::NoWhere).build();
+        ignoring(Errno::ESRCH, self.0.route().del(route).execute().await)
+    }
+
+    pub async fn cluster_routes(&self) -> Result<BTreeSet<IpNet>> {
+        let all: Vec<_> = self.0.route().get(RouteMessage::default()).execute().try_collect().await?;
+        Ok(all.iter().filter(|route| route.header.protocol == CLUSTER_ROUTE).filter_map(destination).collect())
+    }
+
+    /// The request for a permanent neighbour.
+    pub fn neighbour(&self, link: u32, address: IpAddr, mac: Mac) -> NeighbourAddRequest {
+        self.0.neighbours().add(link, address).link_layer_address(&mac).replace()
+    }
+
+    /// The request for the forwarding entry that sends a node's frames to that node.
+    pub fn tunnel_end(&self, tunnel: u32, node: IpAddr) -> NeighbourAddRequest {
+        self.0.neighbours().add_bridge(tunnel, &mac_of(node)).destination(node).flags(NeighbourFlags::Own).replace()
+    }
+
+    pub async fn delete_neighbour(&self, mut added: NeighbourAddRequest) -> Result<()> {
+        ignoring(Errno::ENOENT, self.0.neighbours().del(added.message_mut().clone()).execute().await)
+    }
+}
+
+fn route_to(range: IpNet) -> Result<RouteMessageBuilder<IpAddr>> {
+    Ok(RouteMessageBuilder::<IpAddr>::new().destination_prefix(range.addr(), range.prefix_len())?)
+}
+
+fn destination(route: &RouteMessage) -> Option<IpNet> {
+    let address = route.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::Destination(RouteAddress::Inet(address)) => Some(IpAddr::V4(*address)),
+        RouteAttribute::Destination(RouteAddress::Inet6(address)) => Some(IpAddr::V6(*address)),
+        _ => None,
+    });
+    IpNet::new(address?, route.header.destination_prefix_length).ok()
+}
+
+fn ignoring<T: Default>(errno: Errno, result: Result<T, Error>) -> Result<T> {
+    match result {
+        Err(Error::NetlinkError(error)) if Errno::from_raw(-error.raw_code()) == errno => Ok(T::default()),
+        other => Ok(other?),
+    }
+}

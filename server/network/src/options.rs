@@ -1,0 +1,53 @@
+//! The settings of a node's network.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use api_kube::Client;
+
+/// The flags of a node's network.
+#[derive(Clone, Debug, clap::Args)]
+#[group(id = "network")]
+pub struct Flags {
+    /// How packets reach the pods of other nodes; the same on all nodes.
+    #[arg(long, value_enum, default_value = "vxlan")]
+    pub(crate) pod_network: PodNetwork,
+    /// The MTU of pods' links. [default: that of the node's link, less the tunnel's headers]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1280..=65000))]
+    pub(crate) pod_mtu: Option<u32>,
+    /// Leave Services to kube-proxy, or to another network plugin.
+    #[arg(long)]
+    pub(crate) no_service_proxy: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum PodNetwork {
+    /// Through a tunnel.
+    Vxlan,
+    /// By a route, to nodes on the same link; through the tunnel to others.
+    HostGw,
+    /// By the machines' network, which has routes from a cloud provider.
+    Routed,
+    /// Another network plugin connects pods, and enforces NetworkPolicies.
+    None,
+}
+
+/// What a node's network is started with.
+pub struct Options {
+    /// The name of the Node.
+    pub node: String,
+    /// The node's address.
+    pub address: IpAddr,
+    /// A client with the node's identity.
+    pub client: Client,
+    /// `host:port` of each master, as this node reaches it.
+    pub api: Vec<String>,
+    /// The settings.
+    pub flags: Flags,
+    /// Where the runtime looks for CNI configurations, and for plugins.
+    pub cni_dirs: (PathBuf, PathBuf),
+    /// The cluster's DNS domain.
+    pub cluster_domain: String,
+    /// Names the servers for all other domains.
+    pub resolv_conf: PathBuf,
+}
