@@ -1,0 +1,45 @@
+//! When to ask the cloud about an object: at once when the question is new, else after a while. Clouds limit their clients' rates.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use tonic::{Code, Result};
+
+/// After a failure, and about a node that is not ready: kube's `--node-monitor-period`.
+pub const RETRY_PERIOD: Duration = Duration::from_secs(5);
+/// After a success, for what has changed in the cloud: kube's `--node-status-update-frequency`.
+pub const RESYNC_PERIOD: Duration = Duration::from_secs(300);
+
+struct Attempt<Q> {
+    question: Q,
+    again: Instant,
+    failure: Option<String>,
+}
+
+/// The last attempt for each uid.
+#[derive(Default)]
+pub struct Attempts<Q>(HashMap<String, Attempt<Q>>);
+
+impl<Q: PartialEq> Attempts<Q> {
+    pub fn is_due(&self, uid: &str, question: &Q) -> bool {
+        self.0.get(uid).is_none_or(|last| last.question != *question || last.again <= Instant::now())
+    }
+
+    /// Notes a result, which holds for `period` unless it is a failure. Returns the message of a failure that is new.
+    pub fn record(&mut self, uid: &str, question: Q, result: Result<()>, period: Duration) -> Option<String> {
+        let (period, failure) = match result {
+            Err(error) if error.code() == Code::Aborted => (Duration::ZERO, None),
+            Err(error) if error.code() != Code::Unimplemented => (RETRY_PERIOD, Some(error.message().to_owned())),
+            _ => (period, None),
+        };
+        let last = self
+            .0
+            .insert(uid.to_owned(), Attempt { question, again: Instant::now() + period, failure: failure.clone() });
+        failure.filter(|failure| last.and_then(|last| last.failure).as_ref() != Some(failure))
+    }
+
+    /// Forgets the objects that are long overdue, and so are gone.
+    pub fn prune(&mut self) {
+        self.0.retain(|_, last| last.again.elapsed() < RESYNC_PERIOD);
+    }
+}

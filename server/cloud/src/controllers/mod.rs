@@ -1,0 +1,51 @@
+//! The controllers, and the loops that run them. Each pass looks at all objects of its concern.
+
+mod attempts;
+mod nodes;
+mod objects;
+mod routes;
+mod services;
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use self::attempts::{Attempts, RETRY_PERIOD};
+use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
+use crate::provider::Provider;
+
+/// Between two passes, so that a burst of changes is one pass.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Never returns. A load balancer that takes its time holds no node up.
+pub async fn run(cluster: &Cluster, provider: &dyn Provider) {
+    tokio::join!(balance(cluster, provider), tend_machines(cluster, provider));
+}
+
+async fn balance(cluster: &Cluster, provider: &dyn Provider) {
+    let mut attempts = Attempts::default();
+    loop {
+        let revision = cluster.store.snapshot().revision();
+        match services::pass(cluster, provider, &mut attempts).await {
+            Some(concerns) => rest(cluster, &concerns, revision).await,
+            None => {
+                drop(tokio::join!(sleep(PAUSE), cluster.changed(std::slice::from_ref(&BALANCED_SERVICES), revision)))
+            }
+        }
+    }
+}
+
+async fn tend_machines(cluster: &Cluster, provider: &dyn Provider) {
+    let (mut of_nodes, mut of_routes) = (Attempts::default(), Attempts::default());
+    while provider.has_resources() {
+        let revision = cluster.store.snapshot().revision();
+        nodes::pass(cluster, provider, &mut of_nodes).await;
+        routes::pass(cluster, provider, &mut of_routes).await;
+        rest(cluster, &[MACHINES], revision).await;
+    }
+}
+
+async fn rest(cluster: &Cluster, concerns: &[Selection], revision: raft_state::Revision) {
+    sleep(PAUSE).await;
+    let _ = timeout(RETRY_PERIOD, cluster.changed(concerns, revision)).await;
+}

@@ -1,0 +1,80 @@
+//! The node controller, which completes a new Node from its instance, and the node lifecycle controller, which asks why one is
+//! not ready.
+
+use api_json::{Value, json};
+use api_kinds::core::node::NODE;
+use api_kinds::path::{items, text};
+use tonic::{Result, Status};
+
+use super::attempts::{Attempts, RESYNC_PERIOD, RETRY_PERIOD};
+use super::objects::{describe, is_ready};
+use crate::cluster::{Cluster, MACHINES};
+use crate::provider::instance::State;
+use crate::provider::{Instance, Provider};
+
+/// A node that is started with `--cloud-provider=external` has this taint.
+const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
+const SHUT_DOWN: &str = "node.cloudprovider.kubernetes.io/shutdown";
+
+pub async fn pass(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Attempts<[bool; 2]>) {
+    attempts.prune();
+    for mut node in cluster.list(MACHINES, "") {
+        let (uid, is_new, is_ready) =
+            (text(&node["metadata"], "uid").to_owned(), has_taint(&node, UNINITIALIZED), is_ready(&node));
+        if (is_new || node["spec"]["providerID"].is_string()) && attempts.is_due(&uid, &[is_new, is_ready]) {
+            let result = reconcile(cluster, provider, &mut node).await;
+            let period = if is_ready { RESYNC_PERIOD } else { RETRY_PERIOD };
+            if let Some(failure) = attempts.record(&uid, [is_new, is_ready], result, period) {
+                cluster.warn(&NODE, &node, "SyncNodeFailed", &failure).await;
+            }
+        }
+    }
+}
+
+async fn reconcile(cluster: &Cluster, provider: &dyn Provider, node: &mut Value) -> Result<()> {
+    let instance = provider.instance(describe(node)).await?;
+    match instance.state() {
+        // A cloud may not list a new machine yet.
+        State::Deleted if is_ready(node) || has_taint(node, UNINITIALIZED) => {
+            return Err(Status::not_found("the cloud has no instance for this node"));
+        }
+        State::Deleted => return cluster.delete(&NODE, node).await,
+        State::Running | State::ShutDown => {}
+    }
+    if !instance.addresses.is_empty() && instance.addresses != describe(node).addresses {
+        let addresses: Vec<_> =
+            instance.addresses.iter().map(|it| json!({"type": it.r#type, "address": it.address})).collect();
+        cluster.patch(&NODE, node, json!({"status": {"addresses": addresses}})).await?;
+    }
+    if has_taint(node, UNINITIALIZED) {
+        let patch = initialization(node, &instance);
+        cluster.patch(&NODE, node, patch).await?;
+    }
+    let is_shut_down = instance.state() == State::ShutDown && !is_ready(node);
+    if is_shut_down != has_taint(node, SHUT_DOWN) {
+        let mut taints = taints_except(node, SHUT_DOWN);
+        taints.extend(is_shut_down.then(|| json!({"key": SHUT_DOWN, "effect": "NoSchedule"})));
+        cluster.patch(&NODE, node, json!({"spec": {"taints": taints}})).await?;
+    }
+    Ok(())
+}
+
+fn initialization(node: &Value, instance: &Instance) -> Value {
+    let labels = [
+        ("node.kubernetes.io/instance-type", &instance.instance_type),
+        ("topology.kubernetes.io/zone", &instance.zone),
+        ("topology.kubernetes.io/region", &instance.region),
+    ];
+    let labels: Value =
+        labels.into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| (key, &**value)).collect();
+    let id = node["spec"]["providerID"].as_str().unwrap_or(&instance.provider_id);
+    json!({"metadata": {"labels": labels}, "spec": {"providerID": id, "taints": taints_except(node, UNINITIALIZED)}})
+}
+
+fn has_taint(node: &Value, key: &str) -> bool {
+    items(&node["spec"], "taints").iter().any(|taint| taint["key"] == key)
+}
+
+fn taints_except(node: &Value, key: &str) -> Vec<Value> {
+    items(&node["spec"], "taints").iter().filter(|taint| taint["key"] != key).cloned().collect()
+}

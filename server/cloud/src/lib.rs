@@ -1,0 +1,38 @@
+//! The cloud controller manager: the node, node lifecycle, route and service controllers over one `Provider`.
+//!
+//! It runs on the Raft leader, beside the manager and not in it, because it waits for a cloud. Its writes carry the manager's
+//! epoch, and the revision of the object that they were decided on.
+
+mod cluster;
+mod controllers;
+mod provider;
+mod providers;
+
+use std::sync::Arc;
+
+use api_rest::Api;
+use raft_state::store::Store;
+
+use cluster::Cluster;
+pub use providers::{AddressRange, ProviderChoice};
+
+/// What the controllers work with.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The provider.
+    pub provider: ProviderChoice,
+    /// The addresses of the local provider; without any, it uses the nodes' own.
+    pub pool: Vec<AddressRange>,
+}
+
+/// Runs the controllers whenever this member leads, until the future is dropped.
+pub async fn run(store: Arc<dyn Store>, api: Arc<Api>, settings: Settings) {
+    let (mut status, cluster) = (store.status(), Cluster { store, api });
+    let Some(provider) = settings.provider.open(&cluster, settings.pool) else { return };
+    while status.wait_for(|status| status.leads).await.is_ok() {
+        tokio::select! {
+            () = Box::pin(controllers::run(&cluster, &*provider)) => return,
+            _ = status.wait_for(|status| !status.leads) => {}
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! A master's flags for the cluster's address ranges and its load balancers.
+
+use std::ops::RangeInclusive;
+
+use anyhow::{Result, ensure};
+use api_kinds::networking::cidr::{DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, IpNet, node_prefix_len, overlap};
+use server_cloud::{AddressRange, ProviderChoice};
+
+/// The flags; the same on all masters.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[group(id = "network")]
+pub struct Args {
+    /// The range of Services' addresses, or one for each IP family. The API's certificate must name its first address. [default:
+    /// 10.96.0.0/16]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = service_range)]
+    pub(super) service_cluster_ip_range: Vec<IpNet>,
+    /// The range of pods' addresses, or one for each IP family. Each node gets a /24 or a /64. [default: 10.42.0.0/16]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = pod_range)]
+    pub(super) cluster_cidr: Vec<IpNet>,
+    /// Who provides load balancers, routes and instances: `local`, `external` (a cloud controller manager of yours), or a gRPC
+    /// provider at `unix:///PATH` or `http://HOST:PORT`.
+    #[arg(long, default_value = "local")]
+    cloud_provider: ProviderChoice,
+    /// Unused addresses of the nodes' network for load balancers: FIRST-LAST or CIDR. [default: the nodes' own addresses]
+    #[arg(long, value_name = "RANGE", value_delimiter = ',')]
+    load_balancer_pool: Vec<AddressRange>,
+}
+
+impl Args {
+    /// Checks what the flags say together.
+    pub(super) fn check(&self) -> Result<()> {
+        let services =
+            one_for_each_family("--service-cluster-ip-range", &self.service_cluster_ip_range, DEFAULT_SERVICE_RANGE)?;
+        for pods in one_for_each_family("--cluster-cidr", &self.cluster_cidr, DEFAULT_POD_RANGE)? {
+            let is_apart = services.iter().all(|services| !overlap(*services, pods));
+            ensure!(is_apart, "--cluster-cidr {pods} overlaps with --service-cluster-ip-range {services:?}");
+        }
+        let is_local = matches!(self.cloud_provider, ProviderChoice::Local);
+        ensure!(is_local || self.load_balancer_pool.is_empty(), "--load-balancer-pool needs --cloud-provider=local");
+        Ok(())
+    }
+
+    pub(super) fn cloud(self) -> server_cloud::Settings {
+        server_cloud::Settings { provider: self.cloud_provider, pool: self.load_balancer_pool }
+    }
+}
+
+fn one_for_each_family(flag: &str, ranges: &[IpNet], default: IpNet) -> Result<Vec<IpNet>> {
+    let v4 = ranges.iter().filter(|range| range.addr().is_ipv4()).count();
+    ensure!(v4 <= 1 && ranges.len() - v4 <= 1, "{flag} takes one range for each IP family");
+    Ok(if ranges.is_empty() { vec![default] } else { ranges.to_vec() })
+}
+
+fn service_range(text: &str) -> Result<IpNet, String> {
+    // With fewer than 16 addresses there is no tenth one for the DNS.
+    range(text, |range| 8..=range.max_prefix_len() - 4)
+}
+
+fn pod_range(text: &str) -> Result<IpNet, String> {
+    range(text, |range| 8..=node_prefix_len(range))
+}
+
+fn range(text: &str, prefix_lens: fn(IpNet) -> RangeInclusive<u8>) -> Result<IpNet, String> {
+    let range: IpNet = text.parse().map_err(|_| "expected a range such as 10.0.0.0/16 or fd00::/56")?;
+    let allowed = prefix_lens(range);
+    let refusal = || format!("expected a size from /{} to /{}", allowed.start(), allowed.end());
+    allowed.contains(&range.prefix_len()).then(|| range.trunc()).ok_or_else(refusal)
+}
