@@ -78,7 +78,7 @@ impl Zone {
             Data::Service(port, name) => RData::SRV(SRV::new(0, SRV_WEIGHT, port, below(&self.origin, name)?)),
             Data::Pointer(name) => RData::PTR(PTR(below(&self.origin, name)?)),
             Data::Alias(name) => RData::CNAME(CNAME(below(&Name::root(), name)?)),
-            Data::Text(text) => RData::TXT(TXT::try_new(vec![text.to_owned()]).ok()?),
+            Data::Text(text) => RData::TXT(TXT::try_from(text.to_owned()).ok()?),
         })
     }
 }
