@@ -29,7 +29,8 @@ async fn balance(cluster: &Cluster, provider: &dyn Provider) {
         match services::pass(cluster, provider, &mut attempts).await {
             Some(concerns) => rest(cluster, &concerns, revision).await,
             None => {
-                drop(tokio::join!(sleep(PAUSE), cluster.changed(std::slice::from_ref(&BALANCED_SERVICES), revision)))
+                sleep(PAUSE).await;
+                cluster.changed(&[BALANCED_SERVICES], revision).await;
             }
         }
     }
