@@ -17,6 +17,8 @@ from pathlib import Path
 
 from packages import node_environment, run
 
+TREE = Path(__file__).resolve().parents[2]
+BINARY = Path(os.environ.get("TRIREME_BIN", TREE / "target/release/trireme")).resolve()
 LAN = "172.31.0.1"
 NODES = {"n1": "172.31.0.11", "n2": "172.31.0.12"}
 FRONT_DOOR = (LAN, 6440)

@@ -75,6 +75,10 @@ def nginx(root):
     write(root / "usr/share/nginx/html/index.html", "<h1>Welcome to nginx!</h1>\n")
 
 
+def redis(root):
+    install("redis-server redis-tools liblzf1 libjemalloc2", root)
+
+
 def pause(root):
     run("cc", "-static", "-s", "-xc", "-o", root / "pause", "-", input=PAUSE)
 
@@ -130,6 +134,7 @@ IMAGES = {
     "nonroot": ([busybox], {"Cmd": ["sh"], "User": "1234"}),
     "nonewprivs": ([busybox, nonewprivs], {"Cmd": ["/nnp"]}),
     "nginx": ([busybox, nginx], {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"}),
+    "redis": ([busybox, redis], {"Cmd": ["redis-server", "--protected-mode", "no"], "WorkingDir": "/data"}),
     "glibc-dns-testing": ([busybox, network_tools], {"Cmd": ["sh"]}),
     "agnhost": (AGNHOST, {"Entrypoint": ["/agnhost"], "Cmd": ["pause"]}),
     "nautilus": (AGNHOST + [nautilus], {"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]}),

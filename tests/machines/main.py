@@ -4,14 +4,13 @@
 import argparse
 import os
 import sys
-from pathlib import Path
+import unittest
 
 sys.dont_write_bytecode = True
 
+import bench
 import images
-from cluster import Cluster
-
-TREE = Path(__file__).resolve().parents[2]
+from cluster import BINARY, TREE, Cluster
 
 
 def arguments():
@@ -19,7 +18,7 @@ def arguments():
     parser.add_argument("--dir", default=TREE / "target/machines", help="holds all state; logs are in processes/")
     verbs = parser.add_subparsers(dest="verb", required=True)
     up = verbs.add_parser("up", help="start the machines lan, n1 and n2")
-    up.add_argument("--bin", type=os.path.abspath, default=os.environ.get("TRIREME_BIN", TREE / "target/release/trireme"))
+    up.add_argument("--bin", type=os.path.abspath, default=BINARY)
     up.add_argument("--masters", type=int, default=1)
     up.add_argument("--server-flag", action="append", default=[], metavar="=--FLAG")
     up.add_argument("--agent-flag", action="append", default=[], metavar="=--FLAG")
@@ -31,6 +30,11 @@ def arguments():
     for verb in ("kill", "start"):
         verbs.add_parser(verb, help=f"{verb} a master (m1) or an agent (n1)").add_argument("process")
     verbs.add_parser("images", help="build images").add_argument("names", nargs="+", choices=images.IMAGES)
+    test = verbs.add_parser("test", help="run tests, on clusters of their own; SHOW_LOGS=1 prints the logs")
+    test.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
+    measure = verbs.add_parser("bench", help="measure the service proxy")
+    measure.add_argument("--services", type=int, nargs="+", default=[10, 10_000])
+    measure.add_argument("--changes", type=int, default=300)
     return parser.parse_args()
 
 
@@ -52,6 +56,11 @@ def main():
             cluster.kill(args.process)
         case "start":
             cluster.start(args.process)
+        case "test":
+            chosen = [f"-k{name}" for name in args.names]
+            unittest.main(None, argv=["test", "discover", "-v", f"-s{TREE}/tests/machines", *chosen], warnings="ignore")
+        case "bench":
+            bench.main(sorted(args.services), args.changes)
         case "images":
             for name in args.names:
                 images.build(name)

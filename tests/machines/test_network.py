@@ -1,0 +1,195 @@
+"""Traffic between real pods, nodes and a machine beside them."""
+
+import json
+import subprocess
+import time
+from socket import SOCK_DGRAM
+
+import images
+from case import PORT, Case
+from client import Client
+from cluster import LAN, NODES, wait_for
+from packages import cached, run
+from traffic import dns_answer, greet
+
+DNS = "10.96.0.10"
+
+
+class DualStackOverVxlan(Case):
+    images = ["pause", "busybox"]
+    options = {"server_flags": [
+        "--cluster-cidr=10.42.0.0/16,fd42::/56", "--service-cluster-ip-range=10.96.0.0/16,fd96::/112",
+        "--load-balancer-pool=172.31.0.200-172.31.0.210",
+    ]}
+
+    def test_pods_reach_each_other_at_once(self):
+        pods = [self.pod("a", "n1"), self.pod("b", "n1"), self.pod("c", "n2")]
+        for family in (0, 1):
+            for server in pods:
+                for client in pods:
+                    self.assertEqual(client.call(server.addresses[family], PORT), (server.name, client.addresses[family]))
+                self.assertEqual(self.n1.call(server.addresses[family], PORT)[0], server.name)
+        self.lan.serve(PORT)
+        self.assertEqual(pods[0].call(LAN, PORT), ("lan", self.n1.ip))
+        pods[2].serve_udp(7, lambda datagram, _: datagram)
+        with pods[0].connect(pods[2].ip, 7, SOCK_DGRAM) as client:
+            self.assertEqual(client.send(bytes(9000)), len(client.recv(9999)))
+        self.assertIn("mtu 1450", run("nsenter", f"--net={pods[0].namespace}", "ip", "link", "show", "eth0"))
+
+    def test_cluster_ips_and_affinity(self):
+        addresses = self.service("web", ipFamilyPolicy="RequireDualStack")["clusterIPs"]
+        self.reaches(self.n1, addresses[0], 80, "refused")
+        a, b = self.pod("a", "n1", "web"), self.pod("b", "n2", "web")
+        for client in (a, b, self.n1):
+            for address in addresses:
+                self.reaches(client, address, 80, "a b")
+        self.api.patch("services/web", spec={"sessionAffinity": "ClientIP"})
+        self.eventually(lambda: len({a.call(addresses[1], 80) for _ in range(30)}), 1)
+        self.api.patch("services/web", spec={"internalTrafficPolicy": "Local", "ipFamilyPolicy": "SingleStack"})
+        self.reaches(b, addresses[0], 80, "b")
+        self.reaches(b, addresses[1], 80, "dropped")
+
+    def test_a_udp_flow_follows_the_endpoints(self):
+        a, _ = self.pod("a", "n1", "web"), self.pod("b", "n2")
+        spec = self.service("web", type="NodePort")
+        flows = [a.connect(spec["clusterIP"], 80, SOCK_DGRAM, 1),
+                 self.lan.connect(self.n1.ip, spec["ports"][1]["nodePort"], SOCK_DGRAM, 1)]
+        self.eventually(lambda: [greet(flow)[0] for flow in flows], ["a", "a"])
+        self.api.patch("services/web", spec={"selector": {"app": "b"}})
+        self.eventually(lambda: [greet(flow)[0] for flow in flows], ["b", "b"])
+
+    def test_external_traffic_policy_local(self):
+        self.pod("a", "n1", "web")
+        spec = self.service("web", type="LoadBalancer", externalTrafficPolicy="Local")
+        port, [address] = spec["ports"][0]["nodePort"], self.balancer_ips("web")
+        self.eventually(lambda: self.lan.call(address, 80), ("a", LAN))
+        self.assertEqual([self.lan.call(ip, port) for ip in NODES.values()], [("a", LAN), ("dropped", None)])
+        self.reaches(self.n2, address, 80, "a")
+        self.assertEqual([self.lan.get(ip, spec["healthCheckNodePort"])[9:12] for ip in NODES.values()], ["200", "503"])
+        self.api.patch("services/web", spec={"loadBalancerSourceRanges": [f"{self.n2.ip}/32"]})
+        self.reaches(self.lan, address, 80, "dropped")
+        self.reaches(self.n2, address, 80, "a")
+
+    def test_a_balancer_moves_when_its_node_dies(self):
+        for node in NODES:
+            self.pod(node, node, "web")
+        self.service("web", type="LoadBalancer", externalTrafficPolicy="Local", loadBalancerIP="172.31.0.205")
+        answering = lambda: self.lan.call("172.31.0.205", 80, seconds=0.2)[0]
+        holder = wait_for("an answer", lambda: {answering()} & set(NODES)).pop()
+        self.cluster.shell("lan", f"ip link set {holder} nomaster")
+        cut = time.monotonic()
+        try:
+            self.eventually(answering, *(set(NODES) - {holder}), seconds=10)
+            print(f"moved in {time.monotonic() - cut:.1f} s ", end="", flush=True)
+        finally:
+            self.cluster.shell("lan", f"ip link set {holder} master br0")
+        self.eventually(answering, holder)
+
+    def test_host_ports(self):
+        ports = [{"containerPort": PORT, "hostPort": 81}, {"containerPort": PORT, "hostPort": 82, "hostIP": "127.0.0.1"}]
+        pod = self.pod("a", "n1", ports=ports)
+        self.assertEqual(self.lan.call(self.n1.ip, 81), ("a", LAN))
+        self.reaches(pod, self.n1.ip, 81, "a")
+        self.reaches(self.n1, "127.0.0.1", 82, "a")
+        self.reaches(self.lan, self.n1.ip, 82, "refused")
+        self.api.delete("pods/a")
+        self.reaches(self.lan, self.n1.ip, 81, "refused")
+
+    def test_policies_follow_labels(self):
+        server = self.pod("web", "n1", ports=[{"name": "main", "containerPort": PORT}])
+        near, far = self.pod("near", "n1"), self.pod("far", "n2", "friend")
+        cluster_ip = self.service("web")["clusterIP"]
+        rule = {"from": [{"podSelector": {"matchLabels": {"app": "friend"}}}], "ports": [{"port": "main"}]}
+        self.api.create("networkpolicies/web", spec={"podSelector": {"matchLabels": {"app": "web"}}, "ingress": [rule]})
+        for target in [(cluster_ip, 80), (server.addresses[1], PORT)]:
+            for client, expected in [(near, "dropped"), (far, "web"), (self.n1, "web")]:
+                self.reaches(client, *target, expected)
+        self.assertEqual(far.call(server.ip, PORT, SOCK_DGRAM)[0], "dropped")
+        self.api.patch("pods/far", metadata={"labels": {"app": "stranger"}})
+        self.reaches(far, server.ip, PORT, "dropped")
+        self.api.delete("networkpolicies/web")
+        self.reaches(far, server.ip, PORT, "web")
+
+    def test_a_policy_holds_from_the_first_packet(self):
+        self.lan.serve(9001, "denied")
+        self.lan.serve(9002, "allowed")
+        rule = {"to": [{"ipBlock": {"cidr": f"{LAN}/32"}}], "ports": [{"port": 9002, "endPort": 9003}]}
+        self.api.create("networkpolicies/out", spec={"podSelector": {}, "policyTypes": ["Egress"], "egress": [rule]})
+        script = f"for port in 9001 9002; do sleep 1 | nc -w 1 {LAN} $port >>/dev/termination-log & done; wait"
+        container = {"name": "main", "image": "localhost/busybox:1", "command": ["sh", "-c", script]}
+        self.api.create("pods/a", spec={"nodeName": "n1", "restartPolicy": "Never", "containers": [container]})
+        self.eventually(lambda: self.api.get("pods/a", "status.phase"), "Succeeded", 60)
+        [status] = self.api.get("pods/a", "status.containerStatuses")
+        self.assertEqual(status["state"]["terminated"]["message"], f"allowed {self.n1.ip}")
+
+    def test_names(self):
+        pod, domain, asked = self.pod("a", "n1", "db"), f"{self.api.namespace}.svc.cluster.local.", []
+        addresses = self.service("web", ipFamilyPolicy="PreferDualStack")["clusterIPs"]
+        self.service("db", clusterIP="None")
+        self.service("away", type="ExternalName", externalName="far.example")
+        self.service("many", clusterIP="None", selector=None)
+        many = [f"192.0.2.{host}" for host in range(1, 200)]
+        self.api.create("endpointslices/many", {"kubernetes.io/service-name": "many"}, addressType="IPv4",
+                        endpoints=[{"addresses": [address]} for address in many])
+        self.lan.serve_udp(53, lambda question, _: asked.append(question) or dns_answer(question, "192.0.2.1"))
+        self.lan.serve_udp(54, lambda question, _: dns_answer(question, "192.0.2.2"))
+        stubs = json.dumps({"corp.example": [f"{LAN}:54"]})
+        Client(self.cluster, "kube-system").create("configmaps/kube-dns", data={"stubDomains": stubs})
+        answers = {
+            f"WEB.{domain}": addresses[:1], f"+tcp web.{domain} AAAA": addresses[1:], f"db.{domain}": [pod.ip],
+            f"_tcp._tcp.web.{domain} SRV": [f"0 100 80 web.{domain}"], f"-x {addresses[1]}": [f"web.{domain}"],
+            f"away.{domain}": ["far.example.", "192.0.2.1"], "far.example": ["192.0.2.1"], "a.corp.example": ["192.0.2.2"],
+            f"none.{domain}": [], f"many.{domain}": many,
+        }
+        for question, answer in answers.items():
+            self.eventually(lambda: dig(pod, question), set(answer))
+        self.assertEqual(sum(b"far" in question for question in asked), 1, "the second answer is from the cache")
+        self.cluster.kill("m1")
+        try:
+            for question, answer in answers.items():
+                self.assertEqual(dig(pod, question), set(answer))
+        finally:
+            self.cluster.start("m1")
+            wait_for("the master", self.api.nodes_are_ready)
+
+    def test_restart_and_repair(self):
+        a, _, address = self.pod("a", "n1"), self.pod("web", "n2"), self.service("web")["clusterIP"]
+        self.reaches(a, address, 80, "web")
+        self.cluster.kill("n1")
+        self.assertEqual(a.call(address, 80), ("web", a.ip))
+        self.cluster.start("n1")
+        self.assertEqual(self.pod("b", "n1").call(a.ip, PORT)[0], "a")
+        for damage in ("nft flush ruleset", "ip link delete trireme0"):
+            self.cluster.shell("n1", damage)
+            self.reaches(a, address, 80, "web")
+
+
+class HostGateway(Case):
+    options = {"agent_flags": ["--pod-network=host-gw"]}
+
+    def test_routes_balancers_and_cleanup(self):
+        a, web = self.pod("a", "n1"), self.pod("web", "n2")
+        self.assertEqual(a.call(web.ip, PORT), ("web", a.ip))
+        self.assertIn(f"via {self.n2.ip} dev eth0", self.cluster.shell("n1", f"ip route get {web.ip}"))
+
+        self.service("web", type="LoadBalancer")
+        self.assertEqual(self.balancer_ips("web"), list(NODES.values()))
+        self.service("a", type="LoadBalancer")
+        self.eventually(lambda: "port 80/TCP of the nodes belongs to the Service" in str(self.api.get("events")), True)
+        for address in NODES.values():
+            self.reaches(self.lan, address, 80, "web")
+        self.api.delete("services/web")
+        self.reaches(self.lan, self.n2.ip, 80, "a")
+
+        self.cluster.shell("n1", "nft add table ip other")
+        self.cluster.kill("n1")
+        agent = json.loads(self.cluster.file("n1", "json").read_text())
+        run(*self.cluster.inside(*agent, "--cleanup"), env=self.cluster.variables)
+        self.assertEqual(self.cluster.shell("n1", "nft list tables"), "table ip other\n")
+        self.assertNotRegex(self.cluster.shell("n1", "ip link; ip route"), r"trireme|trp|10\.")
+
+
+def dig(pod, question):
+    tools = cached("network-tools", images.network_tools)
+    command = ["nsenter", f"--net={pod.namespace}", "chroot", tools, "dig", "+short", f"@{DNS}", *question.split()]
+    return set(subprocess.run(command, capture_output=True, text=True).stdout.splitlines())
