@@ -4,8 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use api_kinds::core::service::{has_cluster_ip, has_node_ports};
+use api_kinds::core::service::{assign_families, has_cluster_ip, has_node_ports};
 use api_kinds::equality::same;
+use api_kinds::networking::cidr::Family;
 use api_kinds::{Causes, Kind, meta, registry};
 use serde_json::{Map, Value, json};
 
@@ -66,6 +67,7 @@ fn create(kind: &Kind, object: &mut Value) -> Causes {
     let mut causes = meta::validate(kind, object);
     causes.extend((kind.strategy.validate)(object));
     causes.extend((kind.strategy.validate_create)(object));
+    causes.extend(families(object, None, &causes));
     causes
 }
 
@@ -82,7 +84,17 @@ fn update(kind: &Kind, new: &mut Value, old: &Value, subresource: &str) -> Cause
     }
     causes.extend(meta::validate(kind, new));
     causes.extend(meta::validate_update(new, old));
+    causes.extend(families(new, Some(old), &causes));
     causes
+}
+
+/// The API gives a valid Service the cluster's families.
+fn families(object: &mut Value, old: Option<&Value>, causes: &Causes) -> Causes {
+    if object["kind"] == "Service" && causes.is_empty() {
+        assign_families(object, old, &[Family::V4])
+    } else {
+        Causes::new()
+    }
 }
 
 const ADDRESS: &str = "10.96.0.1";

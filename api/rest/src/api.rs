@@ -52,7 +52,7 @@ impl Api {
     }
 
     /// The time in microseconds since the Unix epoch.
-    pub(crate) fn now_us(&self) -> i64 {
+    pub fn now_us(&self) -> i64 {
         (self.config.now_us)()
     }
 }

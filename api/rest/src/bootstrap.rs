@@ -6,6 +6,7 @@ use api_kinds::core::namespace::OF_EVERY_CLUSTER;
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_kinds::networking::ip_address::IP_ADDRESS;
+use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_kinds::scheduling::{PRIORITY_CLASS, SYSTEM_CLASSES, system_class};
 use bytes::Bytes;
 use raft_state::store::Member;
@@ -35,13 +36,16 @@ pub fn kept(api: &Api) -> Vec<String> {
     let address = service_address(api);
     let classes = SYSTEM_CLASSES.iter().map(|class| PRIORITY_CLASS.key("", class.0));
     let of_service = [&SERVICE, &ENDPOINTS, &ENDPOINT_SLICE].map(|kind| kind.key("default", "kubernetes"));
-    classes.chain(of_service).chain([IP_ADDRESS.key("", &address)]).chain(defaults::KEPT.map(str::to_owned)).collect()
+    classes
+        .chain(of_service)
+        .chain([IP_ADDRESS.key("", &address), SERVICE_CIDR.key("", "kubernetes")])
+        .chain(defaults::KEPT.map(str::to_owned))
+        .collect()
 }
 
 /// The address of the `kubernetes` Service: the first of the range.
 fn service_address(api: &Api) -> String {
-    let [a, b] = api.config.service_network;
-    format!("{a}.{b}.0.1")
+    service_allocator::api_address(api).to_string()
 }
 
 /// As [`ensure`], during a term: when one of these objects was changed, or members joined or left.
@@ -56,6 +60,7 @@ pub async fn keep(api: &Api, caller: &Caller, members: &[Member]) -> Result<(), 
     for class in SYSTEM_CLASSES {
         create(api, caller, "scheduling.k8s.io", "priorityclasses", "", class.0, system_class(class)).await?;
     }
+    service_cidr(api, caller).await?;
     let mut service = json!({
         "metadata": {"name": "kubernetes", "namespace": "default", "labels": {"component": "apiserver", "provider": "kubernetes"}},
         "spec": {
@@ -71,6 +76,18 @@ pub async fn keep(api: &Api, caller: &Caller, members: &[Member]) -> Result<(), 
     api.call(caller, &address, Verb::Merge { subresource: "", patch: service, at: None }).await?;
     write(api, caller, "", "endpoints", endpoints(members)).await?;
     endpoint_slices(api, caller, members).await
+}
+
+/// Creates the ServiceCIDR `kubernetes`, and adds to it what the flags say.
+async fn service_cidr(api: &Api, caller: &Caller) -> Result<(), Status> {
+    let (group, plural, patch) =
+        (SERVICE_CIDR.group, SERVICE_CIDR.plural, service_allocator::default_service_cidr(api));
+    create(api, caller, group, plural, "", "kubernetes", patch.clone()).await?;
+    if !(api.config.service_ranges.is_empty() && api.config.pod_ranges.is_empty()) {
+        let address = Address { group, plural, namespace: String::new(), name: "kubernetes".to_owned() };
+        api.call(caller, &address, Verb::Merge { subresource: "", patch, at: None }).await?;
+    }
+    Ok(())
 }
 
 /// Releases the Service's address when an earlier manager ended between allocating it and creating the Service: otherwise no
@@ -230,6 +247,7 @@ pub fn orphaned_allocations(snapshot: &Snapshot) -> Vec<String> {
     [addresses.as_str(), service_allocator::NODE_PORTS]
         .iter()
         .flat_map(|prefix| snapshot.range(prefix.as_bytes(), None))
+        .filter(|entry| !entry.key.starts_with(addresses.as_bytes()) || service_allocator::is_cluster_ip(&entry.value))
         .map(|entry| String::from_utf8_lossy(&entry.key).into_owned())
         .filter(|key| !used.contains(key))
         .collect()

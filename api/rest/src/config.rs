@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api_kinds::networking::cidr::IpNet;
 use raft_state::Keyring;
 
 use crate::access::AccessOptions;
@@ -32,8 +33,10 @@ pub struct Config {
     pub now_us: fn() -> i64,
     /// Random bits.
     pub random: fn() -> u128,
-    /// First two octets of the Services' network (a /16).
-    pub service_network: [u8; 2],
+    /// The ranges of Services' addresses, one for each family; empty for those that the cluster has.
+    pub service_ranges: Vec<IpNet>,
+    /// The same for pods.
+    pub pod_ranges: Vec<IpNet>,
     /// Ports on nodes, first and last.
     pub node_ports: (u16, u16),
     /// The longest time that a request may take.
@@ -57,7 +60,8 @@ impl Config {
                 i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX)
             },
             random: || uuid::Uuid::new_v4().as_u128(),
-            service_network: [10, 96],
+            service_ranges: Vec::new(),
+            pod_ranges: Vec::new(),
             node_ports: (30_000, 32_767),
             request_timeout: Duration::from_secs(60),
         }

@@ -73,6 +73,9 @@ async fn dispatch(
     let mut query = Query::parse(query_of(&request))?;
     query.is_confirmed = request.extensions().get::<Confirmed>().is_some();
     let Some(resource) = Resource::parse(path) else {
+        if path == handlers::network_pods::PATH && request.method() == Method::GET {
+            return Box::pin(handlers::network_pods::serve(&api, &query)).await;
+        }
         return Box::pin(document(&api, path, request)).await;
     };
     if review::serves(&resource) {

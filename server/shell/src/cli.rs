@@ -30,6 +30,8 @@ enum Command {
     Dev(crate::commands::dev::Args),
     /// Run a front door: one address for the API of all masters.
     FrontDoor(crate::front_door::Args),
+    /// Run a node's pod network, service proxy and DNS beside a stock kubelet.
+    Network(crate::commands::network::Args),
     /// Watch the cluster: members, log, latencies, nodes, pods, controllers.
     Top(crate::commands::top::Args),
     /// Ask a master, or the front door, whether it can serve: exit code 0 when it can.
@@ -70,6 +72,7 @@ pub fn run() -> Result<()> {
             Command::Agent(args) => crate::agent::run(*args).await,
             Command::Dev(args) => crate::commands::dev::run(args).await,
             Command::FrontDoor(args) => crate::front_door::run_command(args).await,
+            Command::Network(args) => crate::commands::network::run(args).await,
             Command::Top(args) => crate::commands::top::run(args).await,
             Command::Health(args) => crate::commands::health::run(args).await,
             Command::Snapshot(args) => crate::commands::snapshot::run(args).await,

@@ -39,6 +39,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 static MALLOC_CONF: &[u8] = b"background_thread:true,percpu_arena:percpu,dirty_decay_ms:2000,muzzy_decay_ms:0\0";
 
 fn main() -> ExitCode {
+    if let Some(code) = server_network::run_cni_plugin() {
+        return code;
+    }
     pki::tls::install_provider();
     abort_on_panic();
     let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {

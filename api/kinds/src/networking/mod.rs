@@ -1,5 +1,6 @@
 //! Kinds of the network: Services' addresses and endpoints, Ingress, NetworkPolicy.
 
+pub mod cidr;
 pub mod endpoint_slice;
 pub mod ingress;
 pub mod ingress_class;

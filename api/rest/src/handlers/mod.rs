@@ -8,6 +8,7 @@ pub(crate) mod delete;
 pub(crate) mod delete_collection;
 pub(crate) mod get;
 pub(crate) mod list;
+pub(crate) mod network_pods;
 pub(crate) mod patch;
 pub(crate) mod review;
 pub(crate) mod update;

@@ -10,6 +10,7 @@ mod disruption;
 mod endpoints;
 mod garbage;
 mod namespaces;
+mod network;
 mod nodes;
 mod ownership;
 mod pod_disruption;
@@ -49,6 +50,9 @@ pub static ALL: &[&Controller] = &[
     &certificates::signer::CONTROLLER,
     &certificates::cleaner::SIGNING_REQUESTS,
     &certificates::cleaner::POD_REQUESTS,
+    &network::cluster_dns::CONTROLLER,
+    &network::node_ipam::CONTROLLER,
+    &network::service_cidr::CONTROLLER,
     &nodes::lifecycle::CONTROLLER,
     &nodes::lifecycle::POD_READINESS,
     &nodes::zones::CONTROLLER,

@@ -106,6 +106,7 @@ pub async fn run(args: Args) -> Result<()> {
         etcd: None,
         mode: master::Mode::Kubernetes,
         access: crate::config::access::Access::default(),
+        network: master::NetworkArgs::default(),
         backups: None,
         scheduler: server_manager::SchedulerOptions::default(),
         tracing: None,

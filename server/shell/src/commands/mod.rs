@@ -6,6 +6,7 @@ pub mod dev;
 pub mod health;
 pub mod keys;
 pub mod local;
+pub mod network;
 mod output;
 pub mod snapshot;
 pub mod top;

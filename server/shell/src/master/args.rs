@@ -86,6 +86,8 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub(super) scheduler_config: Option<PathBuf>,
     #[command(flatten)]
+    pub(super) network: super::network::Args,
+    #[command(flatten)]
     pub(super) backups: backups::Args,
     #[command(flatten)]
     pub(super) traces: traces::Args,

@@ -6,6 +6,7 @@ mod exit;
 mod first_member;
 mod identity;
 mod manager_runtime;
+mod network;
 mod readiness;
 mod router;
 mod scheduler_config;
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 pub use self::args::Args;
 pub use self::exit::Removed;
 pub use self::first_member::FirstMember;
+pub use self::network::Args as NetworkArgs;
 pub use self::router::Mode;
 
 use self::exit::ExitReason;
@@ -75,6 +77,8 @@ pub struct Options {
     pub mode: Mode,
     /// Authentication, authorization, audit and flow control.
     pub access: Access,
+    /// Address ranges, and the cloud provider.
+    pub network: NetworkArgs,
     /// Scheduled backups, and their target as people write it.
     pub backups: Option<(backups::BackupPlan, String)>,
     /// The scheduler's configuration.
@@ -91,6 +95,7 @@ pub struct Options {
 pub async fn run(args: Args) -> Result<()> {
     let mut errors = ConfigErrors::default();
     errors.collect(check_members(&args.members));
+    errors.collect(args.network.check());
     if args.api_listen == args.peer_listen {
         errors.push(format!("--api-listen and --peer-listen are both {}", args.api_listen));
     }
@@ -168,6 +173,7 @@ pub async fn run(args: Args) -> Result<()> {
         etcd,
         mode,
         access,
+        network: args.network,
         backups,
         scheduler,
         tracing,
@@ -191,6 +197,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         etcd,
         mode,
         access,
+        network,
         backups,
         scheduler,
         tracing,
@@ -214,6 +221,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         admission,
         authority,
         scheduler,
+        network: &network,
         credentials: &credentials,
         certificates: certificates.clone(),
     };
@@ -251,6 +259,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         tasks.spawn_server(|stop| port.serve(etcd_api, tracing, stop));
     }
     if let Some(manager) = api.manager {
+        tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));
         tasks.spawn_manager(|stop| server_manager::run(manager, stop));
     }
     let reason = tokio::select! {

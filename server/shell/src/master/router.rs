@@ -44,6 +44,7 @@ pub(super) struct Parts<'a> {
     pub(super) admission: AdmissionChain,
     pub(super) authority: Option<CertificateAuthority>,
     pub(super) scheduler: server_manager::SchedulerOptions,
+    pub(super) network: &'a super::network::Args,
     pub(super) credentials: &'a MasterCredentials,
     pub(super) certificates: Arc<ActiveCertificates>,
 }
@@ -61,8 +62,19 @@ pub(super) struct ApiPort {
 
 /// Builds the router.
 pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<ApiPort> {
-    let Parts { name, data_dir, access, keyring, issuer, admission, authority, scheduler, credentials, certificates } =
-        parts;
+    let Parts {
+        name,
+        data_dir,
+        access,
+        keyring,
+        issuer,
+        admission,
+        authority,
+        scheduler,
+        network,
+        credentials,
+        certificates,
+    } = parts;
     let store: Arc<dyn Store> = node.clone();
     let source = BackupSource { cluster: node.cluster_id().to_owned(), member: name, keyring: keyring.clone() };
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
@@ -94,6 +106,8 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     all_know_atomic_writes,
                     access,
                     dialer: Arc::new(dialer.clone()),
+                    service_ranges: network.service_cluster_ip_range.clone(),
+                    pod_ranges: network.cluster_cidr.clone(),
                     ..config
                 },
             ))
