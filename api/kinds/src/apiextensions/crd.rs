@@ -190,7 +190,12 @@ impl Crd {
 
     /// Whether its names were accepted once. From then on it is served.
     pub fn is_established(&self) -> bool {
-        self.conditions().iter().any(|condition| condition.ty == "Established" && condition.status == "True")
+        self.holds("Established")
+    }
+
+    /// Whether the condition of a type is true.
+    pub fn holds(&self, ty: &str) -> bool {
+        self.conditions().iter().any(|condition| condition.ty == ty && condition.status == "True")
     }
 
     /// Whether it is being deleted.

@@ -20,6 +20,9 @@ use crate::{Cell, Column, Kind, Scope, Strategy};
 /// The finalizer that keeps a definition until its objects are gone.
 pub const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
+/// The field manager of storage version migrations.
+pub const STORAGE_MIGRATOR: &str = "storage-version-migrator-controller";
+
 /// CustomResourceDefinition.
 pub static CUSTOM_RESOURCE_DEFINITION: Kind = Kind {
     group: "apiextensions.k8s.io",

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_kinds::apiextensions::STORAGE_MIGRATOR;
 use api_kinds::registry::partial_update;
 use api_kinds::{Causes, Kind, meta};
 use api_schema::apply::{Writer, track_update};
@@ -148,9 +149,7 @@ async fn try_update(
     };
     fill_zero_values(schema, &mut new);
     let encoded = custom::encode(api, context, &new, None).await.map_err(WriteError::OnSnapshot)?;
-    // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
-    let unchanged =
-        entry.same_as(&encoded.json) || (differs_only_in_version(&new, &old) && !is_outdated(kind, &entry, &encoded));
+    let unchanged = is_unchanged(context, &entry, &encoded, &new, &old);
     if unchanged || context.dry_run {
         allocations.release(api, context).await;
         let bytes = if unchanged { cached_forms::json(kind, &served) } else { encoded.at(entry.mod_revision) };
@@ -213,10 +212,17 @@ fn validate(context: &Context, subresource: &str, new: &Value, old: &Value) -> C
     causes
 }
 
-/// Whether a custom object is stored in an earlier version or by an earlier schema. An update that changes nothing migrates it.
-fn is_outdated(kind: &Kind, entry: &Entry, encoded: &EncodedObject) -> bool {
+/// Whether an update needs no write. One that changes no field still stores a custom object anew that is in an earlier version
+/// or of an earlier schema, and a migration encrypts a Secret with the current key.
+fn is_unchanged(context: &Context, entry: &Entry, encoded: &EncodedObject, new: &Value, old: &Value) -> bool {
+    if context.kind.sealed && context.manager == STORAGE_MIGRATOR {
+        return false;
+    }
     let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).ok();
-    kind.is_custom() && parsed(&entry.value) != parsed(&encoded.stored_at(entry.mod_revision))
+    let is_current =
+        || !context.kind.is_custom() || parsed(&entry.value) == parsed(&encoded.stored_at(entry.mod_revision));
+    // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
+    entry.same_as(&encoded.json) || (differs_only_in_version(new, old) && is_current())
 }
 
 /// Whether two objects are equal but for their resourceVersion. Kind and apiVersion may be missing.

@@ -1,0 +1,57 @@
+//! Deletion of a definition: its objects are deleted, and it stays until the last one is gone.
+
+use api_kinds::apiextensions::{CLEANUP_FINALIZER, CUSTOM_RESOURCE_DEFINITION};
+
+use super::status::StatusPatch;
+use crate::intent::Deletion;
+use crate::view::id_of;
+use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller = Controller::new("crd-finalizer", wakes, reconcile);
+
+/// Deletions of one plan: the writes of others get their turn between plans.
+const DELETIONS_MAX: usize = 500;
+
+fn wakes(view: &View, change: &Change) -> Vec<Key> {
+    let name = match change.kind {
+        kind if kind.is_custom() => format!("{}.{}", kind.plural, kind.group),
+        kind if kind.is(&CUSTOM_RESOURCE_DEFINITION) => change.key.name.clone(),
+        _ => return Vec::new(),
+    };
+    let terminating = view.definitions.get(&name).filter(|crd| crd.is_terminating());
+    terminating.map(|_| Key::new("", name)).into_iter().collect()
+}
+
+fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
+    let meta = view
+        .meta(&CUSTOM_RESOURCE_DEFINITION, key)
+        .filter(|meta| meta.deleting && meta.has_finalizer(CLEANUP_FINALIZER));
+    let Some((meta, crd)) = meta.zip(view.definitions.get(&key.name)) else { return Plan::default() };
+    let Some(kind) = crd.storage_kind().filter(|kind| view.entries(kind, "").next().is_some()) else {
+        return Plan::of([Intent::remove_finalizer(&CUSTOM_RESOURCE_DEFINITION, meta, CLEANUP_FINALIZER)]);
+    };
+    let live =
+        view.entries(kind, "").filter(|(key, _)| view.look_up(id_of(kind), key).is_none_or(|meta| !meta.deleting));
+    let delete = |(key, _): (Key, _)| Intent::Delete {
+        target: Target::of(kind, &key.namespace, &key.name),
+        deletion: Deletion::default(),
+    };
+    let mut status = StatusPatch::new(crd, now);
+    match now.refused("delete") {
+        // The message names one of many objects. A new one each time would wake this key without its backoff.
+        Some(_) if crd.conditions().iter().any(|condition| condition.reason == "InstanceDeletionFailed") => {}
+        Some(why) => status.set_condition(
+            "Terminating",
+            true,
+            "InstanceDeletionFailed",
+            &format!("could not issue all deletes: {why}"),
+        ),
+        None => status.set_condition(
+            "Terminating",
+            true,
+            "InstanceDeletionInProgress",
+            "CustomResource deletion is in progress",
+        ),
+    }
+    Plan::of(live.take(DELETIONS_MAX).map(delete).chain(status.intent(view)))
+}
