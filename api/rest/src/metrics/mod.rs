@@ -269,10 +269,10 @@ mod tests {
         let metrics = Metrics::default();
         let path = "/api/v1/nodes";
         let mut response = Response::new(axum::body::Body::empty());
-        metrics.begin(&Method::GET, path, "").end(&response);
+        metrics.begin(&Method::GET, path, "", &|_| None).end(&response);
         *response.status_mut() = http::StatusCode::INTERNAL_SERVER_ERROR;
-        metrics.begin(&Method::GET, path, "").end(&response);
-        drop(metrics.begin(&Method::GET, path, ""));
+        metrics.begin(&Method::GET, path, "", &|_| None).end(&response);
+        drop(metrics.begin(&Method::GET, path, "", &|_| None));
         assert_eq!((metrics.answered(), metrics.failed()), (2, 1));
         assert_eq!(metrics.in_flight.get_or_create(&InFlightLabels { request_kind: "readOnly" }).get(), 0);
     }

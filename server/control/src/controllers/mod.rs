@@ -5,6 +5,7 @@ mod auth;
 mod autoscaling;
 mod batch;
 mod certificates;
+mod crd;
 mod devices;
 mod disruption;
 mod endpoints;
@@ -36,6 +37,9 @@ pub static ALL: &[&Controller] = &[
     &batch::job::ORPHAN_PODS,
     &batch::cron_job::CONTROLLER,
     &batch::ttl_after_finished::CONTROLLER,
+    &crd::naming::CONTROLLER,
+    &crd::finalizer::CONTROLLER,
+    &crd::storage_migration::CONTROLLER,
     &namespaces::deletion::CONTROLLER,
     &namespaces::system::CONTROLLER,
     &namespaces::service_account::CONTROLLER,

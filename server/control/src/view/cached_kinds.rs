@@ -31,6 +31,7 @@ static COMPLETE: &[&Kind] = &[
     &api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM,
     &api_kinds::storage::csi_driver::CSI_DRIVER,
     &api_kinds::storage::storage_class::STORAGE_CLASS,
+    &api_kinds::storage::version_migration::STORAGE_VERSION_MIGRATION,
     &api_kinds::storage::volume::PERSISTENT_VOLUME,
     &api_kinds::storage::volume_attachment::VOLUME_ATTACHMENT,
     &api_kinds::storage::volume_attributes_class::VOLUME_ATTRIBUTES_CLASS,

@@ -2,6 +2,8 @@
 
 #![allow(missing_docs)]
 
+mod operator;
+
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use tests_e2e::Cluster;
 
