@@ -10,6 +10,7 @@ mod documents;
 mod ephemeral;
 mod events;
 mod evictions;
+mod extensions;
 mod health;
 mod impersonation;
 mod lagging;
