@@ -1,6 +1,7 @@
 //! The pod of an ordinal.
 
 use api_kinds::pod::POD;
+use planted_bugs::planted;
 use serde_json::{Value, json};
 
 use super::set::{POD_INDEX, POD_NAME, Set};
@@ -31,6 +32,9 @@ pub(super) fn pod(set: &Set<'_>, history: &History, ordinal: i64) -> Intent {
     metadata["labels"][POD_NAME] = name.clone().into();
     metadata["labels"][POD_INDEX] = ordinal.to_string().into();
     metadata["labels"][POD_LABEL] = revision.meta.name.clone().into();
+    if planted!(OrdinalTwice) && planted_bugs::one_in(4) {
+        metadata["name"] = format!("{name}-twin").into();
+    }
     let mut spec = template["spec"].clone();
     spec["hostname"] = name.clone().into();
     spec["subdomain"] = set.spec()["serviceName"].as_str().unwrap_or_default().into();

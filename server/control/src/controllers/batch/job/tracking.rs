@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use planted_bugs::planted;
+
 use super::failure_policy::{self, FailureAction};
 use super::finalizer::is_tracked;
 use super::outcome::Outcome;
@@ -34,7 +36,9 @@ pub(super) fn record<'a>(
             continue;
         }
         let is_full = results.uncounted.len() >= UNCOUNTED_MAX;
-        let is_recorded = if pod.phase == Phase::Succeeded && !known_failed.contains(uid) {
+        let is_recorded = if planted!(JobPodUncounted) && planted_bugs::one_in(4) {
+            true
+        } else if pod.phase == Phase::Succeeded && !known_failed.contains(uid) {
             if job.is_indexed {
                 job.index_of(pod).is_none_or(|index| results.recorded_indexes.has(index))
             } else {
