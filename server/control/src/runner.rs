@@ -19,6 +19,9 @@ const BACKOFF_MAX_US: i64 = 60_000_000;
 
 /// The most objects listed, and keys examined, in one call of [`Runner::next`]: the scheduler runs between two calls.
 const PAGE_MAX: usize = 1024;
+/// The most plans of one controller in flight: enough for their writes to share log entries. Each controller has its own, so
+/// that one whose requests hang in a webhook holds up no other, as that which publishes the webhook's endpoints.
+const IN_FLIGHT_MAX: usize = 64;
 
 /// A controller, by its row in [`ALL`], and a key.
 type Item = (usize, Key);
@@ -71,6 +74,8 @@ pub struct Runner {
     ready: BTreeSet<Item>,
     /// Their plans are being carried out.
     in_flight: BTreeSet<Item>,
+    /// How many of those each controller has.
+    in_flight_counts: Vec<usize>,
     /// Items that wait until the plan of another one is carried out, by that other one.
     blocked: BTreeMap<Item, BTreeSet<Item>>,
     /// Items that wait until the view includes this revision.
@@ -103,6 +108,7 @@ impl Runner {
             view,
             ready: BTreeSet::new(),
             in_flight: BTreeSet::new(),
+            in_flight_counts: vec![0; ALL.len()],
             blocked: BTreeMap::new(),
             awaiting: BTreeMap::new(),
             timers: BTreeSet::new(),
@@ -202,7 +208,7 @@ impl Runner {
                 self.has_more = true;
                 break;
             }
-            let Some(item) = self.ready.pop_first() else { break };
+            let Some(item) = self.pop_ready() else { break };
             if self.is_outdated(&item) {
                 skipped.push(item);
                 continue;
@@ -227,12 +233,21 @@ impl Runner {
                 self.failures.remove(&item);
                 continue;
             }
-            self.in_flight.insert(item.clone());
+            self.in_flight_counts[item.0] += usize::from(self.in_flight.insert(item.clone()));
             found = Some(PendingPlan { controller, row: item.0, key: item.1, plan });
             break;
         }
         self.ready.extend(skipped);
         found
+    }
+
+    /// Takes the first ready item whose controller has room for another plan.
+    fn pop_ready(&mut self) -> Option<Item> {
+        let mut item = self.ready.first()?;
+        while self.in_flight_counts[item.0] >= IN_FLIGHT_MAX {
+            item = self.ready.range((item.0 + 1, Key::default())..).next()?;
+        }
+        self.ready.take(&item.clone())
     }
 
     /// Whether the view does not yet include the writes for a key.
@@ -264,8 +279,10 @@ impl Runner {
     /// Reports the result of a plan, at a time of the steady clock.
     pub fn done(&mut self, row: usize, key: Key, done: PlanResult, steady_us: i64) {
         let item = (row, key);
-        self.in_flight.remove(&item);
-        self.ready.extend(self.blocked.remove(&item).unwrap_or_default());
+        self.in_flight_counts[row] -= usize::from(self.in_flight.remove(&item));
+        for waiting in self.blocked.remove(&item).unwrap_or_default() {
+            self.wake(waiting);
+        }
         if done.revision > self.view.revision() {
             self.awaiting.insert(item.clone(), done.revision);
         }

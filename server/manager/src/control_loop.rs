@@ -18,8 +18,6 @@ use super::{Options, claim_repair, plan_execution};
 
 /// The most events applied at once: between two batches the controllers and the scheduler run.
 const EVENTS_MAX: usize = 1024;
-/// The most plans in flight: enough for their writes to share log entries, and few enough to stay on a current view.
-const PLANS_IN_FLIGHT_MAX: usize = 64;
 /// The interval of the claim repair: as that of kube-apiserver's repair loops for Service addresses and ports.
 const CLAIM_REPAIR_INTERVAL: Duration = Duration::from_secs(180);
 
@@ -51,22 +49,19 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
     let mut bootstrap_controller = BootstrapController::new(options, &executor, members);
     drop(snapshot);
     let (completions, mut inbox) = mpsc::unbounded_channel();
-    let mut plans = 0;
     let mut scheduling = Scheduling::new(scheduler, options, &executor, &completions);
     let mut claim_timer = runtime.sleep(Duration::ZERO);
     let mut metrics_timer = runtime.sleep(Duration::ZERO);
     loop {
         scheduling.run();
-        while plans < PLANS_IN_FLIGHT_MAX {
+        loop {
             let start = runtime.now();
             let next = runner.next(executor.moment());
             options.metrics.plan_made(runtime.now().duration_since(start));
             let Some(plan) = next else { break };
-            // Reads do not count: an aggregated API that hangs must not hold up other controllers.
-            plans += usize::from(!plan.plan.reads());
             runtime.spawn(Box::pin(plan_execution::execute_plan(executor.clone(), plan, completions.clone())));
         }
-        let busy_us = (runner.is_busy() && plans < PLANS_IN_FLIGHT_MAX).then(|| executor.moment().steady_us);
+        let busy_us = runner.is_busy().then(|| executor.moment().steady_us);
         let wake_us = [runner.next_timer_us(), scheduling.next_wake(), busy_us].into_iter().flatten().min();
         let sleep = wake_us.map_or(Duration::from_secs(60), |at| {
             Duration::from_micros(u64::try_from(at - executor.moment().steady_us).unwrap_or(0))
@@ -88,7 +83,6 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                 while let Some(completion) = next {
                     match completion {
                         Completion::Plan(row, key, result) => {
-                            plans -= usize::from(result.answers.is_empty());
                             runner.done(row, key, result, executor.moment().steady_us);
                         }
                         Completion::Scheduler(outcome) => {

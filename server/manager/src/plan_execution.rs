@@ -66,10 +66,14 @@ async fn send_group(executor: &Executor, caller: &Caller, component: &str, group
 }
 
 /// Sends the reads of a plan.
-async fn read(_executor: &Executor, _caller: &Caller, reads: Vec<Intent>) -> Answers {
-    let paths =
-        reads.into_iter().filter_map(|intent| if let Intent::Get { path } = intent { Some(path) } else { None });
-    paths.map(|path| (path, Err(Status::no_such_path().message))).collect()
+async fn read(executor: &Executor, caller: &Caller, reads: Vec<Intent>) -> Answers {
+    let mut answers = Answers::new();
+    for intent in reads {
+        let Intent::Get { path } = intent else { continue };
+        let answer = Box::pin(executor.api.get_aggregated(caller, &path)).await;
+        answers.insert(path, answer.map_err(|status| status.message));
+    }
+    answers
 }
 
 /// Carries out a plan, its groups of intents in parallel, and reports the result.

@@ -13,6 +13,7 @@ mod jobs;
 mod mirrored;
 mod namespaces;
 mod pod_gc;
+mod queues;
 mod root_ca;
 mod stateful_sets;
 

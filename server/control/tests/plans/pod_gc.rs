@@ -1,9 +1,9 @@
 //! Tests of the pod garbage collector.
 
 use serde_json::{Value, json};
-use server_control::Intent;
+use server_control::{Intent, Key, Now};
 
-use super::{plans, view};
+use super::{plan, plans, view};
 
 /// A pod of a node that does not exist.
 fn pod(phase: &str, finalizers: &[&str], is_terminating: bool) -> (String, Value) {
@@ -34,4 +34,18 @@ fn pods_with_finalizers_fail_before_their_deletion() {
     // Only its finalizers keep it.
     check(pod("Failed", &["a"], true), &[]);
     check(pod("Failed", &[], true), &["deleted"]);
+}
+
+#[test]
+fn oldest_finished_pod_goes_beyond_the_threshold() {
+    let finished = |age_s: i64| {
+        let created = api_kinds::time::rfc3339(super::NOW_US - age_s * 1_000_000);
+        let metadata = json!({"name": format!("p{age_s}"), "creationTimestamp": created});
+        (format!("core/pods/n/p{age_s}"), json!({"metadata": metadata, "status": {"phase": "Failed"}}))
+    };
+    let view = view(&(0..=12_500).map(finished).collect::<Vec<_>>());
+    let trim = |now: Now| plan("terminated-pod-garbage-collector", &view, &Key::default(), &now);
+    let last = trim(Now::default()).observation;
+    let intents = trim(Now { steady_us: 20_000_000, last, ..Now::default() }).intents;
+    assert!(matches!(&intents[..], [Intent::Delete { target, .. }] if target.name == "p12500"), "{intents:?}");
 }

@@ -3,6 +3,7 @@
 mod attachments;
 mod certificates;
 mod cluster;
+mod custom_kinds;
 mod devices;
 mod endpoints;
 mod nodes;

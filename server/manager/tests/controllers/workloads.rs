@@ -1,6 +1,12 @@
 //! The conditions and events of workloads that cannot proceed.
 
+use std::sync::Arc;
+
+use api_rest::outbound::InProcess;
+use axum::Router;
+use axum::routing::get;
 use serde_json::{Value, json};
+use server_manager::SchedulerOptions;
 
 use crate::cluster::{Cluster, with_spec};
 
@@ -70,4 +76,34 @@ fn pod_group_outlasts_its_deletion_while_its_pods_run() {
     assert!(cluster.is_terminating("podgroups/gang"));
     cluster.set_status("pods/train", json!({"phase": "Succeeded"}));
     assert_eq!(cluster.get("podgroups/gang"), Value::Null);
+}
+
+#[test]
+fn autoscaler_reads_an_aggregated_metrics_api() {
+    let adapter = Router::new().route("/apis/external.metrics.k8s.io/v1beta1", get(async || "{}")).route(
+        "/apis/external.metrics.k8s.io/v1beta1/namespaces/test/queue",
+        get(async || r#"{"items":[{"value":"30"}]}"#),
+    );
+    let cluster = Cluster::with_scheduler(SchedulerOptions::default(), Arc::new(InProcess(adapter)));
+    cluster.add_node("a", "east");
+    cluster.add_pod("adapter", "a", json!({}));
+    cluster.start_pod("adapter", "10.0.0.1");
+    cluster.create("services/adapter", json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 443}]}}));
+    let api = json!({
+        "group": "external.metrics.k8s.io", "version": "v1beta1", "service": {"namespace": "test", "name": "adapter"},
+        "insecureSkipTLSVerify": true, "groupPriorityMinimum": 100, "versionPriority": 100,
+    });
+    cluster.create("apiservices/v1beta1.external.metrics.k8s.io", json!({"spec": api}));
+    let available = json!({"conditions": [{"type": "Available", "status": "True"}]});
+    cluster.set_status("apiservices/v1beta1.external.metrics.k8s.io", available);
+    cluster.create(WEB, workload(json!({})));
+    let queue = json!({"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "10"}});
+    let spec = json!({
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 5,
+        "metrics": [{"type": "External", "external": queue}],
+    });
+    cluster.create("horizontalpodautoscalers/web", json!({"spec": spec}));
+    cluster.pass(50);
+    assert_eq!(cluster.get(WEB)["spec"]["replicas"], 3, "{:?}", cluster.events("FailedGetExternalMetric"));
+    assert_eq!(cluster.events("SuccessfulRescale"), ["New size: 3; reason: external metric queue above target"]);
 }

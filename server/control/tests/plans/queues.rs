@@ -1,0 +1,20 @@
+//! Tests of the work queues.
+
+use serde_json::json;
+use server_control::runner::PlanResult;
+use server_control::{Moment, Runner};
+
+use super::view;
+
+#[test]
+fn controller_whose_requests_hang_holds_up_no_other() {
+    let namespace =
+        |number| (format!("core/namespaces/n{number}"), json!({"metadata": {"name": format!("n{number}")}}));
+    let mut runner = Runner::new(view(&(0..100).map(namespace).collect::<Vec<_>>()));
+    let pending: Vec<_> = std::iter::from_fn(|| runner.next(Moment::default())).collect();
+    let of = |name: &'static str| pending.iter().filter(move |plan| plan.controller.name == name);
+    assert_eq!([of("service-account-controller").count(), of("root-ca-certificate-publisher").count()], [64, 64]);
+    let first = of("service-account-controller").next().unwrap();
+    runner.done(first.row, first.key.clone(), PlanResult { failed: true, ..PlanResult::default() }, 0);
+    assert_eq!(std::iter::from_fn(|| runner.next(Moment::default())).count(), 1);
+}
