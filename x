@@ -217,6 +217,9 @@ cmd_chaos() { ## chaos [--minutes M] [--masters 3|5] [--seed S] [--workload W] [
 cmd_conformance() { ## conformance [api|workloads|nodes|network|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
   tests/conformance/run.sh "$@"; }
 
+cmd_charts() { ## charts FOLDER [PORT]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node
+  build; tests/charts/run.sh "$@"; }
+
 cmd_image() { ## image [TAG]: the container images (trireme:dev, and trireme:dev-node with containerd), from scratch: no registry is asked
   has docker || apt docker.io docker-compose
   docker info >/dev/null 2>&1 || die "no docker engine answers: start it (systemctl start docker, or as root: dockerd &)"
