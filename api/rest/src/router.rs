@@ -15,7 +15,7 @@ use crate::request::header::text;
 use crate::request::query::query_of;
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
 use crate::response::negotiation::{self, Encoding, ResponseFormat};
-use crate::response::{compression, warning};
+use crate::response::{compression, pretty, warning};
 use crate::status::RefusalWarnings;
 use crate::{Api, Identity, Status, aggregation, connect, custom, discovery, handlers, healthz, subresources};
 
@@ -47,12 +47,14 @@ async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
     let encoding =
         ResponseFormat::of(&accept, &Query::default(), false).map_or(Encoding::Json, |format| format.encoding);
     let compresses = compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
+    let indents = pretty::is_wanted(&request, path);
     let route = |identity, request| dispatch(api.clone(), identity, path, &accept, request);
     let mut response = filters::apply(&api, path, request, route).await;
     if let Some(RefusalWarnings(warnings)) = response.extensions_mut().remove() {
         warning::write(response.headers_mut(), &warnings);
     }
     let response = negotiation::encode(encoding, response).await;
+    let response = if indents { pretty::indent(response) } else { response };
     if compresses { compression::compress(response) } else { response }
 }
 

@@ -10,6 +10,8 @@ use tokio::sync::oneshot;
 
 /// What a queue is charged for a request until its real time is known, as in kube-apiserver.
 const ESTIMATE: Duration = Duration::from_millis(3);
+/// The least charge, so that requests which are given up at once use their turn too.
+const CHARGE_MIN: Duration = Duration::from_micros(10);
 
 /// `spec.limited.limitResponse.queuing`; all zero for a level that rejects.
 #[derive(Clone, Copy, Debug, Default)]
@@ -94,7 +96,7 @@ impl QueueSet {
             queue.waiting.remove(place);
             self.waiting -= 1;
         } else {
-            queue.served = (queue.served + executed).saturating_sub(ESTIMATE);
+            queue.served = (queue.served + executed.max(CHARGE_MIN)).saturating_sub(ESTIMATE);
             queue.executing -= 1;
             self.executing -= 1;
         }

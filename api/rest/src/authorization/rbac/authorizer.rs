@@ -77,3 +77,38 @@ fn not_found(roles: &[&RoleRef]) -> Option<String> {
         _ => Some(format!("[{}]", roles.iter().map(message).collect::<Vec<_>>().join(", "))),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::hint::black_box;
+    use std::time::{Duration, Instant};
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    #[ignore = "a measurement, for an optimised build on an idle machine"]
+    fn a_decision_among_5000_bindings_takes_two_microseconds() {
+        let mut policy = Policy::default();
+        default_policy::objects().iter().for_each(|object| policy.insert(object));
+        let accounts: Vec<_> = (0..5000).map(|n| (format!("team-{}", n % 500), format!("app-{n}"))).collect();
+        for (namespace, name) in &accounts {
+            policy.insert(&json!({
+                "metadata": {"namespace": namespace, "name": name}, "roleRef": {"kind": "ClusterRole", "name": "edit"},
+                "subjects": [{"kind": "ServiceAccount", "name": name}],
+            }));
+        }
+        let users: Vec<_> = accounts.iter().map(|(home, name)| (home, Identity::of_account(home, name, ""))).collect();
+        for (plural, is_allowed) in [("pods", true), ("nodes", false)] {
+            let begun = Instant::now();
+            for (namespace, user) in users.iter().cycle().take(100_000) {
+                let asked = Attributes { verb: "get", plural, namespace, ..Attributes::default() };
+                assert_eq!(black_box(Rbac::new(&policy).decide(user, asked)).allowed, is_allowed);
+            }
+            let each = begun.elapsed() / 100_000;
+            eprintln!("allowed: {is_allowed}, {each:?} a decision");
+            assert!(each <= Duration::from_micros(2));
+        }
+    }
+}

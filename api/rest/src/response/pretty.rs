@@ -1,0 +1,95 @@
+//! Indented JSON, for `?pretty=true` and for clients whose output people read. It is indented while it streams.
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use futures::TryStreamExt;
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, USER_AGENT};
+
+use crate::authorization::request_info::{RequestInfo, parameter};
+use crate::request::header::text;
+use crate::request::query::query_of;
+
+/// Deeper levels are indented no further: an answer must not grow with the square of an object's depth.
+const DEPTH_MAX: usize = 32;
+
+/// Whether the objects that answer a request are to be indented, by kube-apiserver's rule.
+pub(crate) fn is_wanted(request: &Request, path: &str) -> bool {
+    let is_for_people = match parameter(query_of(request), "pretty") {
+        Some(value) => value == "1" || value.eq_ignore_ascii_case("true"),
+        None => {
+            let agent = text(request.headers(), USER_AGENT);
+            ["curl", "Wget", "Mozilla/5.0"].iter().any(|name| agent.starts_with(name))
+        }
+    };
+    is_for_people && {
+        let info = RequestInfo::new(request.method(), path, query_of(request));
+        info.attributes().is_resource() && !info.attributes().is_long_running()
+    }
+}
+
+/// Indents a response, if it is plain JSON.
+pub(crate) fn indent(mut response: Response) -> Response {
+    if text(response.headers(), CONTENT_TYPE) != "application/json" || response.headers().contains_key(CONTENT_ENCODING)
+    {
+        return response;
+    }
+    response.headers_mut().remove(CONTENT_LENGTH);
+    let mut indenter = Indenter::default();
+    response.map(|body| Body::from_stream(body.into_data_stream().map_ok(move |chunk| indenter.convert(&chunk))))
+}
+
+#[derive(Default)]
+struct Indenter {
+    depth: usize,
+    in_string: bool,
+    is_escaped: bool,
+    /// The last byte outside strings and white space.
+    last: u8,
+}
+
+impl Indenter {
+    fn convert(&mut self, chunk: &[u8]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(2 * chunk.len());
+        for &byte in chunk {
+            if self.in_string {
+                self.in_string = self.is_escaped || byte != b'"';
+                self.is_escaped = !self.is_escaped && byte == b'\\';
+                out.push(byte);
+            } else if !byte.is_ascii_whitespace() {
+                self.separate(byte, &mut out);
+                out.push(byte);
+                (self.in_string, self.last) = (byte == b'"', byte);
+            }
+        }
+        out
+    }
+
+    /// Writes the white space between the last byte and the next.
+    fn separate(&mut self, next: u8, out: &mut Vec<u8>) {
+        let (opened, closes) = (matches!(self.last, b'{' | b'['), matches!(next, b'}' | b']'));
+        self.depth = (self.depth + usize::from(opened)).saturating_sub(usize::from(closes));
+        if opened != closes || self.last == b',' {
+            out.push(b'\n');
+            out.resize(out.len() + 2 * self.depth.min(DEPTH_MAX), b' ');
+        } else if self.last == b':' {
+            out.push(b' ');
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_indented_alike_wherever_it_is_cut() {
+        let value = serde_json::json!({"a": [1, {}, [], {"b": null}], "c\\": "{\", :"});
+        let compact = value.to_string();
+        for length in 1..compact.len() {
+            let mut indenter = Indenter::default();
+            let out: Vec<u8> = compact.as_bytes().chunks(length).flat_map(|chunk| indenter.convert(chunk)).collect();
+            assert_eq!(out, serde_json::to_vec_pretty(&value).unwrap());
+        }
+    }
+}
