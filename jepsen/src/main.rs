@@ -150,6 +150,10 @@ fn possible(nemeses: Vec<&'static Nemesis>, site: &dyn Site, disks: bool, named:
 /// Keeps the workloads that this binary can serve; prints which it cannot.
 fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static Workload> {
     workloads.retain(|workload| {
+        if std::env::var_os("TRIREME_PREVIOUS").is_some() && ["rbac", "quota", "crds"].contains(&workload.name) {
+            print(&format!("SKIPPED: workload {}: the build of TRIREME_PREVIOUS may lack it", workload.name));
+            return false;
+        }
         let possible = !workload.uses_etcd || etcd;
         if !possible {
             print(&format!("SKIPPED: workload {}: this binary does not serve etcd's API", workload.name));

@@ -10,10 +10,12 @@ pub mod linearizable;
 mod locks;
 mod nodes;
 mod orders;
+mod quotas;
 mod replicas;
 mod revisions;
 pub mod serializable;
 mod set;
+mod toggles;
 mod watches;
 
 use crate::common::checker::Checker;
@@ -29,6 +31,8 @@ pub static ALL: &[&Checker] = &[
     &watches::CHECKER,
     &deployments::CHECKER,
     &nodes::CHECKER,
+    &toggles::CHECKER,
+    &quotas::CHECKER,
     &revisions::CHECKER,
     &replicas::CHECKER,
     &backups::CHECKER,

@@ -40,6 +40,10 @@ impl Answer {
     fn of(reply: &Reply) -> Self {
         let text = || String::from_utf8_lossy(&reply.body).into_owned();
         let Ok(body) = serde_json::from_slice::<Value>(&reply.body) else {
+            // The paths of a group that does not exist are answered in plain text.
+            if reply.status == StatusCode::NOT_FOUND {
+                return Self::Refused { code: 404, reason: "NotFound".to_owned(), message: text() };
+            }
             return Self::Unknown(format!("{}: {}", reply.status, text()));
         };
         if reply.status.is_success() {
@@ -84,13 +88,15 @@ impl Answer {
 pub struct Session {
     round: Arc<Round>,
     connections: Vec<Option<Client>>,
+    /// The user that requests are made as, in place of the administrator.
+    pub user: Option<String>,
 }
 
 impl Session {
     /// A client without connections.
     pub fn new(round: Arc<Round>) -> Self {
         let connections = (0..round.cluster.masters()).map(|_| None).collect();
-        Self { round, connections }
+        Self { round, connections, user: None }
     }
 
     /// Returns the connection to a master, or a new one.
@@ -158,6 +164,7 @@ impl Session {
         let answer = match self.connection(master).await {
             Err(error) => Answer::NotSent(format!("connecting: {error:#}")),
             Ok(client) => {
+                let client = client.impersonating(self.user.as_deref());
                 match tokio::time::timeout(REQUEST_LIMIT, client.send(method, path, kind, body)).await {
                     Ok(Ok(reply)) => Answer::of(&reply),
                     Ok(Err(error)) => {

@@ -4,13 +4,17 @@ mod append;
 pub mod bank;
 mod cas;
 pub mod controllers;
+mod crds;
 mod lease;
 mod lock;
 mod nodes;
 mod object_client;
 mod objects;
+pub mod quota;
+mod rbac;
 mod register;
 mod set;
+mod toggle;
 mod watch;
 mod watcher;
 pub mod workload;
@@ -26,6 +30,9 @@ pub static ALL: &[&Workload] = &[
     &watch::WORKLOAD,
     &controllers::WORKLOAD,
     &nodes::WORKLOAD,
+    &rbac::WORKLOAD,
+    &quota::WORKLOAD,
+    &crds::WORKLOAD,
     &append::WORKLOAD,
     &bank::WORKLOAD,
     &lease::WORKLOAD,

@@ -68,6 +68,7 @@ pub struct Client {
     sender: http2::SendRequest<Full<Bytes>>,
     bearer: Option<Arc<str>>,
     trace: Option<Arc<str>>,
+    impersonated: Option<Arc<str>>,
 }
 
 /// An answer, read whole.
@@ -126,7 +127,7 @@ impl Client {
             .handshake(TokioIo::new(stream))
             .await?;
         tokio::spawn(connection);
-        Ok(Self { address, sender, bearer: None, trace: None })
+        Ok(Self { address, sender, bearer: None, trace: None, impersonated: None })
     }
 
     /// Whether the server has sent GOAWAY, or the connection is closed.
@@ -139,6 +140,12 @@ impl Client {
     pub fn with_bearer(mut self, token: &str) -> Self {
         self.bearer = Some(token.into());
         self
+    }
+
+    /// The same connection, with every request made as another user, or again as its own.
+    #[must_use]
+    pub fn impersonating(self, user: Option<&str>) -> Self {
+        Self { impersonated: user.map(Into::into), ..self }
     }
 
     /// The same connection, with a `traceparent` on every request.
@@ -159,6 +166,9 @@ impl Client {
         }
         if let Some(token) = &self.bearer {
             request = request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
+        }
+        if let Some(user) = &self.impersonated {
+            request = request.header("impersonate-user", &**user);
         }
         if let Some(trace) = &self.trace {
             request = request.header("traceparent", &**trace);

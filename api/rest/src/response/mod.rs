@@ -3,6 +3,7 @@
 pub(crate) mod compression;
 pub(crate) mod list;
 pub(crate) mod negotiation;
+pub(crate) mod pretty;
 pub(crate) mod table;
 pub(crate) mod warning;
 mod writer;

@@ -21,6 +21,11 @@ async fn whoami(server: &Server, headers: &[(&str, &str)]) -> Value {
 #[tokio::test]
 async fn a_request_is_served_as_the_user_of_its_headers() {
     let server = Server::new().await;
+    let binding = json!({
+        "metadata": {"name": "whoami"}, "roleRef": {"kind": "ClusterRole", "name": "system:basic-user"},
+        "subjects": [{"kind": "Group", "name": "system:unauthenticated"}],
+    });
+    server.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await.ok();
     let cases: [(&[(&str, &str)], Value); 8] = [
         (&[], json!({"username": "admin", "groups": ["system:masters", "system:authenticated"]})),
         (&[("Impersonate-User", "bob")], json!({"username": "bob", "groups": ["system:authenticated"]})),
@@ -77,7 +82,7 @@ async fn an_impersonated_user_has_no_rights_but_its_own() {
     let masters = [("impersonate-user", "bob"), ("impersonate-group", "system:masters")];
     ask(&server, Method::GET, PODS, &masters).await.ok();
     let node = [("impersonate-user", "system:node:n1"), ("impersonate-group", "system:nodes")];
-    ask(&server, Method::GET, PODS, &node).await.ok();
+    ask(&server, Method::GET, &format!("{PODS}?fieldSelector=spec.nodeName%3Dn1"), &node).await.ok();
     // The field manager is the client, whoever it acts as.
     let body = r#"{"metadata":{"name":"a"},"data":{"b":"c"}}"#;
     let headers = [masters[0], masters[1], ("content-type", "application/json"), ("user-agent", "tool/1")];
