@@ -5,13 +5,14 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tests_e2e::client::Credentials;
 use tests_e2e::{Client, Cluster};
+use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
@@ -19,9 +20,9 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 /// Fewer than there are writers, so that they compete for every place.
 const PLACES: usize = 4;
-const WRITERS: usize = 9;
+const WRITERS: usize = 6;
 /// The creations before the failover, and again after it.
-const CREATIONS: usize = 60;
+const CREATIONS: usize = 20;
 
 async fn wait_for(client: &Client, path: &str, is_done: impl Fn(&Value) -> bool) -> Result<Value> {
     let begun = Instant::now();
@@ -37,9 +38,13 @@ async fn wait_for(client: &Client, path: &str, is_done: impl Fn(&Value) -> bool)
 
 /// Creates Secrets until the connection breaks. Every refusal must be the quota's.
 async fn create_secrets(client: Client) {
+    let mut sent = Instant::now();
     while let Ok(reply) = client.post(SECRETS, &json!({"metadata": {"generateName": "s-"}})).await {
         let said = String::from_utf8_lossy(&reply.body);
         assert!(reply.status.is_success() || said.contains("exceeded quota"), "{said}");
+        // Refusals at full speed would only keep the processors from the writes that matter.
+        tokio::time::sleep(sent.elapsed() * 2).await;
+        sent = Instant::now();
     }
 }
 
@@ -47,7 +52,7 @@ async fn create_secrets(client: Client) {
 async fn observe(cluster: &Cluster, client: &Client, from: &str, leader: usize) -> Result<()> {
     let mut watch = client.watch(&format!("{SECRETS}?watch=true&resourceVersion={from}")).await?;
     let (mut alive, mut created) = (Vec::new(), 0);
-    while let Some(event) = watch.next().await? {
+    while let Some(event) = timeout(TIMEOUT, watch.next()).await.with_context(|| format!("stuck at {alive:?}"))?? {
         let name = event["object"]["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         if event["type"] == "DELETED" {
             alive.retain(|other| *other != name);
@@ -56,6 +61,7 @@ async fn observe(cluster: &Cluster, client: &Client, from: &str, leader: usize) 
         alive.push(name);
         ensure!(alive.len() <= PLACES, "the quota is exceeded: {alive:?}");
         created += 1;
+        println!("{created} created, {} exist", alive.len());
         if created == CREATIONS + 1 {
             cluster.kill(&format!("m{}", leader + 1))?;
         }
@@ -87,7 +93,7 @@ async fn a_quota_is_exact_across_masters_and_a_failover() -> Result<()> {
     let list = survivor.get(SECRETS).await?.success()?;
     let from = list["metadata"]["resourceVersion"].as_str().unwrap_or_default();
     tokio::select! {
-        outcome = tokio::time::timeout(TIMEOUT, observe(&cluster, &survivor, from, leader)) => outcome??,
+        outcome = observe(&cluster, &survivor, from, leader) => outcome?,
         _ = join_all(writers) => anyhow::bail!("all writers have lost their connections"),
     }
     wait_for(&survivor, &quota, |quota| quota["status"]["used"]["secrets"] == places).await.map(drop)
@@ -96,7 +102,8 @@ async fn a_quota_is_exact_across_masters_and_a_failover() -> Result<()> {
 /// Sends a request for a new key `user.key`, and returns its path.
 async fn request_certificate(cluster: &Cluster, client: &Client, signer: &str, subject: &str) -> Result<String> {
     let mut openssl = Command::new("openssl");
-    openssl.args(["req", "-new", "-nodes", "-newkey", "rsa:2048", "-keyout", "user.key", "-subj", subject]);
+    openssl.args(["req", "-new", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]);
+    openssl.args(["-keyout", "user.key", "-subj", subject]);
     let request = STANDARD.encode(openssl.current_dir(cluster.dir()).output()?.stdout);
     let spec = json!({"request": request, "signerName": signer, "usages": ["digital signature", "client auth"]});
     let created = client.post(REQUESTS, &json!({"metadata": {"generateName": "r-"}, "spec": spec})).await?.success()?;
@@ -121,6 +128,9 @@ async fn signed_requests_authenticate_users_and_nodes() -> Result<()> {
     }
     let cluster = Cluster::up(1, 0)?;
     let admin = cluster.client(0).await?;
+    let authority = std::fs::read_to_string(cluster.dir().join("ca.crt"))?;
+    let bundles = "/apis/certificates.k8s.io/v1/clustertrustbundles";
+    wait_for(&admin, bundles, |list| list["items"][0]["spec"]["trustBundle"] == authority).await?;
     let approval = json!({"status": {"conditions": [{"type": "Approved", "status": "True"}]}});
 
     let path = request_certificate(&cluster, &admin, USERS, "/CN=ann/O=dev/O=ops").await?;

@@ -5,3 +5,4 @@ pub(super) mod cleaner;
 mod profiles;
 mod request;
 pub(super) mod signer;
+pub(super) mod trust_bundle;

@@ -1,0 +1,32 @@
+//! Publishes the cluster's authority as the ClusterTrustBundle of the signer `kubernetes.io/kube-apiserver-serving`.
+
+use api_kinds::certificates::trust_bundle::CLUSTER_TRUST_BUNDLE;
+use api_kinds::certificates::x509;
+use serde_json::json;
+
+use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+
+pub(crate) static CONTROLLER: Controller = Controller {
+    at_start: |_| vec![Key::new("", NAME)],
+    ..Controller::new("kube-apiserver-serving-clustertrustbundle-publisher-controller", wakes, reconcile)
+};
+
+const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
+const NAME: &str = "kubernetes.io:kube-apiserver-serving:cluster";
+
+fn wakes(_: &View, change: &Change) -> Vec<Key> {
+    if change.key.name == NAME { change.key_if(&CLUSTER_TRUST_BUNDLE) } else { Vec::new() }
+}
+
+fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
+    // The API takes nothing but certificates of authorities.
+    if !x509::certificates(view.ca_pem.as_bytes()).iter().flatten().any(|certificate| certificate.is_ca) {
+        return Plan::default();
+    }
+    let object = json!({"metadata": {"name": NAME}, "spec": {"signerName": SIGNER, "trustBundle": view.ca_pem}});
+    let target = Target::of(&CLUSTER_TRUST_BUNDLE, "", NAME);
+    Plan::of(match view.read_object(&CLUSTER_TRUST_BUNDLE, key) {
+        None => Some(Intent::Create { target, object }),
+        Some(stored) => (stored["spec"] != object["spec"]).then_some(Intent::Patch { target, at: None, patch: object }),
+    })
+}
