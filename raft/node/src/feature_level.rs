@@ -34,7 +34,7 @@ pub const FEATURE_LEVEL: u32 = Feature::AtomicObjects as u32;
 pub struct FeatureLevels {
     own: u32,
     cluster: AtomicU32,
-    /// The highest level that the cluster has had since this member started.
+    /// The cluster's last level above the first, which also stands for a level that is not known.
     reached: AtomicU32,
 }
 
@@ -60,7 +60,7 @@ impl FeatureLevels {
         self.cluster() >= feature as u32
     }
 
-    /// Whether all members could read this format at some time since this one started. Unlike [`FeatureLevels::allow`] it
+    /// Whether all members could read this format when their levels were last known. Unlike [`FeatureLevels::allow`] it
     /// stays true under a new leader that has never heard the old one.
     pub fn have_reached(&self, feature: Feature) -> bool {
         self.reached.load(Ordering::Relaxed).min(self.own) >= feature as u32
@@ -75,7 +75,9 @@ impl FeatureLevels {
     /// Sets the cluster's level.
     pub(crate) fn set_cluster(&self, level: u32) {
         let level = level.max(Feature::Plain as u32);
-        self.reached.fetch_max(level, Ordering::Relaxed);
+        if level > Feature::Plain as u32 {
+            self.reached.store(level, Ordering::Relaxed);
+        }
         let before = self.cluster.swap(level, Ordering::Relaxed);
         if before != level {
             tracing::debug!(before, level, "the cluster works at another level");
@@ -117,6 +119,8 @@ mod tests {
         levels.set_cluster(0);
         assert_eq!(levels.cluster(), 1);
         assert!(levels.have_reached(Feature::AtomicObjects));
+        levels.set_cluster(Feature::SharedTokens as u32);
+        assert!(!levels.have_reached(Feature::AtomicObjects), "a downgrade begins");
         assert_eq!((FeatureLevels::new(0).own(), FeatureLevels::new(99).own()), (1, FEATURE_LEVEL));
     }
 }

@@ -115,6 +115,8 @@ impl Cluster {
             .output()
             .with_context(|| format!("running {}; ./x test builds it", by.display()))?;
         if !output.status.success() {
+            // Its processes may run all the same.
+            Command::new(&by).args(["local", "--dir"]).arg(dir.path()).arg("down").output()?;
             bail!("the cluster does not start: {}", String::from_utf8_lossy(&output.stderr));
         }
         let at = |name: &str| dir.path().join(name);

@@ -54,6 +54,7 @@ pub static ALL: &[&Controller] = &[
     &certificates::signer::CONTROLLER,
     &certificates::cleaner::SIGNING_REQUESTS,
     &certificates::cleaner::POD_REQUESTS,
+    &certificates::trust_bundle::CONTROLLER,
     &network::cluster_dns::CONTROLLER,
     &network::node_ipam::CONTROLLER,
     &network::service_cidr::CONTROLLER,

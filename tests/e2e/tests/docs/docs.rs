@@ -15,7 +15,8 @@ use tests_e2e::ports::Ports;
 /// Pages that begin with `./x up`.
 const FROM_THE_START: [&str; 3] = ["README.md", "docs/LOCAL.md", "docs/MEMBERSHIP.md"];
 /// Pages whose commands need a cluster.
-const WITH_A_CLUSTER: [&str; 7] = [
+const WITH_A_CLUSTER: [&str; 8] = [
+    "docs/ADMISSION.md",
     "docs/BACKUPS.md",
     "docs/CLIENTS.md",
     "docs/CONFIGURATION.md",
@@ -46,6 +47,7 @@ fn has(need: &str) -> bool {
         "python3-kubernetes" => "python3 -c 'import kubernetes'".to_owned(),
         // client-go takes minutes to compile.
         "trireme-test-go" => "command -v go && [ -n \"${TRIREME_TEST_GO:-}\" ]".to_owned(),
+        "trireme-test-clients" => "[ -n \"${TRIREME_TEST_CLIENTS:-}\" ]".to_owned(),
         program => format!("command -v {program}"),
     };
     let output = Command::new("sh").args(["-c", &asked]).env("PATH", path_and_peers()).output();
@@ -200,7 +202,7 @@ fn docs_commands_work() {
 /// Every block of commands is run by a test here, and no block of `text` holds commands.
 #[test]
 fn every_command_block_is_run_by_a_test() {
-    let known = ["curl", "helm", "grpcurl", "python3-kubernetes", "trireme-test-go", "etcdctl"];
+    let known = ["curl", "helm", "grpcurl", "python3-kubernetes", "trireme-test-go", "trireme-test-clients", "etcdctl"];
     for page in pages::all() {
         for block in pages::blocks(&page) {
             let at = format!("{page}:{}", block.line);
