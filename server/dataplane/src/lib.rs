@@ -17,4 +17,4 @@ pub use cluster::{Cluster, Resource};
 pub use dataplane::Dataplane;
 pub use local_node::{API_RELAY_PORT, DNS_PORT, LocalNode, POD_LINK_PREFIX, VXLAN_PORT, gateway};
 pub use objects::{Name, Node, Protocol};
-pub use rules::{UdpFrontend, deletion_script};
+pub use rules::{UdpFrontend, deletion_script, probe_script};

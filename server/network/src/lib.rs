@@ -18,7 +18,7 @@ mod watches;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use api_kinds::networking::cidr::Family;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -40,7 +40,8 @@ impl Network {
     /// # Errors
     /// Without `nft` or the privileges for it, or when the node's address is not this machine's.
     pub async fn start(options: Options) -> Result<Self> {
-        nft::tables().await?;
+        let hint = "nftables cannot be used: install the package nftables (1.0.6 or newer), and run with CAP_NET_ADMIN";
+        nft::check("add table ip trireme").await.context(hint)?;
         Netlink::open()?.uplink(options.address).await?;
         let known: Vec<IpAddr> = run_dir::load(run_dir::CLUSTER_DNS)?;
         if known.is_empty() {

@@ -21,7 +21,7 @@ use crate::state::State;
 use crate::watches::Watches;
 use crate::{dns, run_dir, servers};
 
-/// Between two sessions.
+/// After an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Tables and routes that another program has removed are back within this.
 const REPAIR_PERIOD: Duration = Duration::from_secs(10);
@@ -85,11 +85,15 @@ impl<'a> Session<'a> {
                 }
             };
             let has_waited = self.wait_until_listed(&mut watches).await;
-            self.state.commit().await?;
+            let committed = self.state.commit().await;
             if needs_routes || has_waited {
                 self.update_routes().await?;
             }
-            self.publish()?;
+            if let Err(error) = committed.and_then(|()| self.publish()) {
+                // The rules in force stay, and so does the DNS.
+                tracing::error!("the node's network is out of date: {error:#}");
+                sleep(RETRY_PAUSE).await;
+            }
         }
     }
 
@@ -119,7 +123,8 @@ impl<'a> Session<'a> {
             routes.check().await?;
             sandboxes.forget_vanished().await?;
         }
-        self.state.check_tables().await
+        self.state.check_tables().await;
+        Ok(())
     }
 
     async fn update_routes(&mut self) -> Result<()> {

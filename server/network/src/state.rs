@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use parking_lot::RwLock;
-use server_dataplane::{Dataplane, LocalNode};
+use server_dataplane::{Dataplane, LocalNode, probe_script};
 use tokio::sync::{Mutex, watch};
 
 use crate::kernel::{conntrack, nft};
@@ -59,11 +59,11 @@ impl State {
     }
 
     /// Has the next commit load all rules when a table is gone, as after a firewall's `flush ruleset`.
-    pub async fn check_tables(&self) -> Result<()> {
+    pub async fn check_tables(&self) {
+        let script: String = self.node.families().into_iter().map(probe_script).collect();
         let _transaction = self.transaction.lock().await;
-        if !nft::tables().await?.is_superset(&self.node.families()) {
+        if nft::check(&script).await.is_err() {
             self.is_programmed.send_replace(false);
         }
-        Ok(())
     }
 }

@@ -7,7 +7,7 @@ use api_kinds::networking::cidr::{Family, IpNet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ruleset::Entries;
-use super::table::{CLUSTER_SCOPE, LOCAL_SCOPE, keyword};
+use super::table::{CLUSTER_SCOPE, LOCAL_SCOPE, client_key, keyword};
 use crate::objects::Protocol;
 
 /// The bits of a mark below its scope.
@@ -134,7 +134,7 @@ fn assign_slots(old: &[u32], mut members: BTreeSet<u32>) -> Vec<u32> {
 
 /// Adds the chain that chooses an endpoint, which groups of equal size and affinity share. Returns the group's verdict.
 fn add_chooser(group: &Group, entries: &mut Entries) -> String {
-    let (ip, count) = (keyword(group.family), group.endpoints.len());
+    let (client, count) = (client_key(group.family), group.endpoints.len());
     if count == 0 {
         return if group.serving.is_empty() { "goto refuse" } else { "drop" }.to_owned();
     }
@@ -145,10 +145,10 @@ fn add_chooser(group: &Group, entries: &mut Entries) -> String {
             format!("one-of-{count}-for-{seconds}s"),
             vec![
                 "meta mark set ct mark".to_owned(),
-                format!("ct mark set {ip} saddr . meta mark map @affinity"),
-                format!("meta mark . ct mark != @members delete @affinity {{ {ip} saddr . meta mark : ct mark }}"),
+                format!("ct mark set {client} . meta mark map @affinity"),
+                format!("meta mark . ct mark != @members delete @affinity {{ {client} . meta mark : ct mark }}"),
                 format!("meta mark . ct mark != @members ct mark set meta mark . {draw}"),
-                format!("update @affinity {{ {ip} saddr . meta mark timeout {seconds}s : ct mark }}"),
+                format!("update @affinity {{ {client} . meta mark timeout {seconds}s : ct mark }}"),
                 "meta mark set 0".to_owned(),
             ],
         ),

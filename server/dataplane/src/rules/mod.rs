@@ -12,7 +12,7 @@ use balancer::Balancer;
 pub use balancer::UdpFrontend;
 pub(crate) use inputs::Inputs;
 use ruleset::{Entries, Ruleset};
-pub use table::deletion_script;
+pub use table::{deletion_script, probe_script};
 
 use crate::cluster::Outdated;
 use crate::local_node::LocalNode;
