@@ -192,9 +192,16 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
   cargo fmt --all
 }
 
-cmd_bench() { ## bench failover|crash|rolling|api|store|schedule|scale [options]: measure, peers side by side where they can be had
+cmd_bench() { ## bench failover|crash|rolling|api|store|schedule|scale|service [options]: measure, peers side by side where they can be had
+  if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
   compile "${tested[@]}"
   target/release/tests-bench "$@"
+}
+
+cmd_machines() { ## machines test|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
+  has python3 && has ip && has pgrep || apt python3 iproute2 procps
+  case ${1:-} in test | up | bench) build ;; esac
+  tests/machines/main.py "$@"
 }
 
 cmd_sim() { ## sim [--shipped] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown

@@ -6,6 +6,7 @@ mod cluster;
 mod custom_kinds;
 mod devices;
 mod endpoints;
+mod network;
 mod nodes;
 mod quotas;
 mod scheduling;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use server_kubelet::{Kubelet, ServerTls};
+use server_network::Network;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -20,12 +21,14 @@ pub struct Flags {
     #[arg(long)]
     node_ip: Option<IpAddr>,
     /// Remove what a stopped agent has left (containers, mounts, cgroups, links, rules), and exit.
-    #[arg(long)]
+    #[arg(long = "cleanup", alias = "clean-up")]
     pub clean_up: bool,
     #[command(flatten)]
     pub certificates: certificates::Flags,
     #[command(flatten)]
     pub kubelet: server_kubelet::Flags,
+    #[command(flatten)]
+    network: server_network::Flags,
 }
 
 /// Runs the node until `stop` turns true. Its containers go on, unless the machine is shutting down.
@@ -35,6 +38,17 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
     let tls =
         ServerTls { config: Arc::new(certificates).keep_fresh(&client, address)?, identity: crate::pki::tls::subject };
     let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
+    let network = Network::start(server_network::Options {
+        node: name.clone(),
+        address,
+        client: client.clone(),
+        api,
+        flags: flags.network,
+        cni_dirs: flags.kubelet.cni_dirs(),
+        cluster_domain: flags.kubelet.cluster_domain.clone(),
+        resolv_conf: flags.kubelet.resolv_conf.clone(),
+    })
+    .await?;
     let version = format!("v1.37.0-trireme-{}", env!("CARGO_PKG_VERSION"));
     let options = server_kubelet::Options {
         name,
@@ -42,7 +56,7 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
         version,
         flags: flags.kubelet,
         client,
-        cluster_dns: Box::new(Vec::new),
+        cluster_dns: network.cluster_dns(),
     };
     let kubelet = Kubelet::start(options, tls).await?;
     systemd::ready("the node runs");
@@ -58,7 +72,8 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
 
 /// Removes what a stopped agent has left.
 pub async fn clean_up(flags: &Flags) -> Result<()> {
-    server_kubelet::clean_up(&flags.kubelet).await
+    server_kubelet::clean_up(&flags.kubelet).await?;
+    server_network::clean_up(&flags.kubelet.cni_dirs()).await
 }
 
 async fn is_system_stopping() -> bool {
