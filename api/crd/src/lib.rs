@@ -13,6 +13,7 @@ pub mod conversion;
 mod custom_schema;
 mod definition;
 mod json_path;
+mod nesting;
 pub mod openapi;
 mod ownership;
 mod printer;

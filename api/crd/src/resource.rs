@@ -8,7 +8,7 @@ use api_kinds::{Causes, Kind, version};
 use api_schema::openapi::{Dialect, SwaggerFragment};
 use bytes::Bytes;
 
-use crate::{CustomSchema, Printer, openapi, scale};
+use crate::{CustomSchema, Printer, nesting, openapi, scale};
 
 /// An established definition. Only its names are read at first; every other part is compiled when a request needs it.
 pub struct CustomResource {
@@ -124,6 +124,7 @@ impl CustomVersion {
     pub fn validate(&self, new: &Value, old: Option<&Value>, warnings: &mut Vec<String>) -> Causes {
         let mut causes = self.schema().validate(new, old, warnings);
         causes.extend(self.scale().into_iter().flat_map(|paths| scale::validate(paths, new)));
+        causes.extend(nesting::validate(new));
         causes
     }
 

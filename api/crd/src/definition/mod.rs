@@ -15,10 +15,14 @@ use api_kinds::apiextensions::each_version;
 use api_kinds::findings::Findings;
 use api_kinds::path::{Path, has, items};
 
+use crate::nesting;
 use crate::structural::Node;
 
 /// Findings about the schemas of a definition. Versions that are as in the `old` definition were judged before.
 pub fn validate_schemas(crd: &Value, old: Option<&Value>) -> Causes {
+    if let Some(cause) = nesting::validate(crd) {
+        return vec![cause];
+    }
     let mut findings = Findings::default();
     let known = old.map(|old| items(&old["spec"], "versions")).unwrap_or_default();
     each_version(crd, "schema", "validation", |version, at| {

@@ -24,23 +24,34 @@ const CONVERTED_AT_ONCE: usize = 500;
 /// The revision of a continue token that goes on at the newest revision.
 const NEWEST: u64 = 0;
 
+/// How long the pages of one list can be read, as Kubernetes documents it. The history is kept at least as long.
+const TOKEN_LIFETIME_US: i64 = 300_000_000;
+
 /// A `continue` token: the revision of the list, and the last key sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ContinueToken {
     revision: u64,
     after: String,
+    /// `None` lasts until the revision is compacted.
+    expires_us: Option<i64>,
 }
 
 impl ContinueToken {
     fn encode(&self) -> String {
-        URL_SAFE_NO_PAD.encode(json!({"v": "trireme/1", "rv": self.revision, "after": self.after}).to_string())
+        URL_SAFE_NO_PAD.encode(
+            json!({"v": "trireme/1", "rv": self.revision, "after": self.after, "expires": self.expires_us}).to_string(),
+        )
     }
 
     fn decode(token: &str) -> Result<Self, Status> {
         let parsed = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
         let read = parsed.and_then(|value| {
             (value["v"] == "trireme/1").then_some(())?;
-            Some(Self { revision: value["rv"].as_u64()?, after: value["after"].as_str()?.to_owned() })
+            Some(Self {
+                revision: value["rv"].as_u64()?,
+                after: value["after"].as_str()?.to_owned(),
+                expires_us: value["expires"].as_i64(),
+            })
         });
         read.ok_or_else(|| {
             Status::bad_request("invalid continue token: continue key is not valid: it is not one of this cluster's")
@@ -103,7 +114,8 @@ pub(crate) async fn page(
         .as_ref()
         .filter(|_| filter.is_empty())
         .map(|last| snapshot.range(prefix.as_bytes(), Some(last.as_bytes())).count());
-    let next = last.map(|after| ContinueToken { revision: snapshot.revision(), after }.encode());
+    let expires_us = resumed.as_ref().and_then(|token| token.expires_us).or(Some(api.now_us() + TOKEN_LIFETIME_US));
+    let next = last.map(|after| ContinueToken { revision: snapshot.revision(), after, expires_us }.encode());
     Ok(Page { entries, revision: snapshot.revision(), next, remaining })
 }
 
@@ -134,12 +146,16 @@ fn is_exact(query: &Query) -> bool {
 }
 
 async fn at(api: &Api, context: &Context, token: &ContinueToken) -> Result<Snapshot, Status> {
+    let expired = || {
+        Status::token_expired(ContinueToken { revision: NEWEST, after: token.after.clone(), expires_us: None }.encode())
+    };
+    if token.expires_us.is_some_and(|end_us| api.now_us() >= end_us) {
+        return Err(expired());
+    }
     let level = if token.revision == NEWEST { ReadLevel::Linearizable } else { ReadLevel::Exact(token.revision) };
     match api.store.read(level, context.deadline).await {
         Ok(snapshot) => Ok(snapshot),
-        Err(ReadError::Compacted { .. }) => {
-            Err(Status::token_expired(ContinueToken { revision: NEWEST, after: token.after.clone() }.encode()))
-        }
+        Err(ReadError::Compacted { .. }) => Err(expired()),
         Err(error) => Err(Status::reading(&error, Some(token.revision))),
     }
 }
@@ -161,7 +177,8 @@ mod tests {
 
     #[test]
     fn a_token_comes_back_and_another_is_refused() {
-        let token = ContinueToken { revision: 7, after: "/registry/core/pods/default/a".to_owned() };
+        let token =
+            ContinueToken { revision: 7, after: "/registry/core/pods/default/a".to_owned(), expires_us: Some(9) };
         assert_eq!(ContinueToken::decode(&token.encode()).unwrap(), token);
         assert!(ContinueToken::decode("rubbish").is_err());
     }

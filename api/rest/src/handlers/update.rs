@@ -62,16 +62,10 @@ pub(crate) async fn replace(
     let kind = context.kind;
     check_name_and_namespace(context, name, &object)?;
     let pinned = object["metadata"]["resourceVersion"].as_str().is_some_and(|v| !v.is_empty() && v != "0");
-    if !pinned && !kind.strategy.unconditional_update {
-        let cause = api_kinds::Cause {
-            reason: api_kinds::Reason::Invalid,
-            field: "metadata.resourceVersion".to_owned(),
-            message: "Invalid value: 0: must be specified for an update".to_owned(),
-        };
-        // Kubernetes names the resource here, not the kind.
-        return Err(Status::invalid_virtual(kind.group, kind.plural, name, &vec![cause]));
-    }
-    let make = |_: &Value| Ok(object.clone());
+    // A missing object is not found, or created, whatever its resourceVersion.
+    let make = |_: &Value| {
+        if pinned || kind.strategy.unconditional_update { Ok(object.clone()) } else { Err(unversioned(kind, name)) }
+    };
     let creates = kind.strategy.create_on_update && subresource.is_empty();
     match try_run(api, context, name, Change { subresource, make: &make, tracked: false, is_patch: false }).await {
         Err(WriteError::Refused(Refusal::NotFound)) if creates => {
@@ -80,6 +74,16 @@ pub(crate) async fn replace(
         }
         other => other.map_err(|error| error.status(kind, name)),
     }
+}
+
+fn unversioned(kind: &Kind, name: &str) -> Status {
+    let cause = api_kinds::Cause {
+        reason: api_kinds::Reason::Invalid,
+        field: "metadata.resourceVersion".to_owned(),
+        message: "Invalid value: 0: must be specified for an update".to_owned(),
+    };
+    // Kubernetes names the resource here, not the kind.
+    Status::invalid_virtual(kind.group, kind.plural, name, &vec![cause])
 }
 
 /// Updates an object. An update that names no revision is repeated when the object has changed meanwhile.

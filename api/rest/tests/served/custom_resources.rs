@@ -10,7 +10,7 @@ use raft_state::store::Store;
 use serde_json::{Value, json};
 use tests_solo::{FollowerStore, Solo};
 
-use crate::server::{Answer, Server};
+use crate::server::{Answer, Server, Watch};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/services.example.com";
@@ -83,6 +83,9 @@ async fn objects_are_pruned_defaulted_and_validated() {
         create(&server, V1, "b", json!({"size": 10})).await.refusal().2,
         r#"Service.example.com "b" is invalid: spec.size: Invalid value: 10: spec.size in body should be less than or equal to 9"#
     );
+    for (name, code) in [("a", 422), ("b", 404)] {
+        assert_eq!(server.put(&format!("{V1}/{name}"), &json!({"metadata": {"name": name}})).await.code, code);
+    }
     let a = format!("{V1}/a");
     assert_eq!(server.patch(&a, "application/strategic-merge-patch+json", &json!({})).await.code, 415);
     assert_eq!(server.patch(&a, MERGE, &json!({"metadata": 1})).await.code, 422);
@@ -248,4 +251,40 @@ async fn documents_follow_the_definition_to_its_deletion() {
     server.patch(CRD, MERGE, &json!({"metadata": {"finalizers": null}})).await.ok();
     assert_eq!(url().await, Value::Null);
     assert_eq!(server.get("/apis/example.com").await.code, 404);
+}
+
+#[tokio::test]
+async fn the_deepest_object_can_be_read_again() {
+    let server = establish(Server::new().await).await;
+    change_definition(
+        &server,
+        &[("/spec/versions/0/storage", false.into()), ("/spec/versions/1/storage", true.into())],
+    )
+    .await;
+    let nested = |levels| (0..levels).fold(json!(1), |inner, _| json!({"a": inner}));
+    assert_eq!(create(&server, V2, "a", nested(113)).await.code, 422);
+    create(&server, V2, "a", nested(112)).await.ok();
+    server.delete(&format!("{V2}/a"), &json!({})).await.ok();
+}
+
+#[tokio::test]
+async fn a_creation_that_races_with_the_deletion_is_taken_back() {
+    let leader = establish(Server::new().await).await;
+    let follower = FollowerStore::of(leader.store.clone());
+    let server = leader.member(follower.clone(), |_| {}).await;
+    follower.lag_at(leader.store.snapshot());
+    leader.delete(CRD, &json!({})).await.ok();
+    assert_eq!(create(&server, V1, "late", json!({})).await.code, 403);
+    assert_eq!(stored(&leader, "late"), None);
+}
+
+#[tokio::test]
+async fn a_bookmark_in_a_table_has_a_row() {
+    let server = establish(Server::new().await).await;
+    let path =
+        format!("{V1}?watch=true&sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan");
+    let answer =
+        server.open(Method::GET, &path, &[("accept", "application/json;as=Table;g=meta.k8s.io;v=v1")], "").await;
+    let event = Watch::of(answer.into_body(), std::time::Duration::from_secs(5)).next().await.unwrap();
+    assert_eq!(event["object"]["rows"][0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
 }

@@ -162,8 +162,8 @@ fn unions(definition: &Definition) -> Value {
 fn property(owner: &Definition, field: &'static Field, dialect: Dialect) -> Value {
     // Elsewhere, embedded JSON is an object.
     let shape = match (owner.short_name(), field.name()) {
-        ("JSONSchemaProps", "default" | "example") => json!({}),
-        ("JSONSchemaProps", "enum") => json!({"type": "array", "items": {}}),
+        ("JSONSchemaProps", "default" | "example") => any_value(),
+        ("JSONSchemaProps", "enum") => json!({"type": "array", "items": any_value()}),
         _ => shape(&field.ty, dialect),
     };
     let Value::Object(mut facts) = shape else { return shape };
@@ -212,7 +212,7 @@ fn extensions(field: &Field) -> Map<String, Value> {
 fn shape(ty: &Type, dialect: Dialect) -> Value {
     match ty {
         Type::Any => json!({"type": "object"}),
-        Type::Either(..) => json!({}),
+        Type::Either(..) => any_value(),
         Type::String => json!({"type": "string"}),
         Type::Bytes => json!({"type": "string", "format": "byte"}),
         Type::Boolean => json!({"type": "boolean"}),
@@ -227,6 +227,11 @@ fn shape(ty: &Type, dialect: Dialect) -> Value {
         Type::Map(inner) => json!({"type": "object", "additionalProperties": shape(inner, dialect)}),
         Type::Struct(index) => dialect.reference(&Definitions::builtin().at(*index).name),
     }
+}
+
+/// `kubectl explain` fails at an empty schema.
+fn any_value() -> Value {
+    json!({"x-kubernetes-preserve-unknown-fields": true})
 }
 
 fn scalar_schema(scalar: &Type, dialect: Dialect) -> Value {
