@@ -315,13 +315,10 @@ impl Watcher {
         if initial_events_end {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
-        let object = match self.format.form {
-            Form::Table(options) => self.printer.table(options, Vec::new(), metadata, false),
-            Form::Metadata | Form::MetadataList => {
-                json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": metadata})
-            }
-            Form::Plain => json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": metadata}),
-        };
+        let mut object = json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": metadata});
+        if self.format.form != Form::Plain {
+            object = self.shape(object, self.format.form);
+        }
         self.ready.push_back(framed(self.format.encoding, "BOOKMARK", &object));
     }
 }

@@ -128,3 +128,17 @@ async fn a_token_from_before_compaction_offers_another_one() {
     let rest = server.get(&format!("{MAPS}?continue={token}")).await.ok();
     assert_eq!((names(&rest).as_str(), revision(&rest)), ("cccde", revision(&made)));
 }
+
+#[tokio::test]
+async fn a_continue_token_expires_after_five_minutes() {
+    let server = Server::new().await;
+    let at = async |now_us: fn() -> i64, page: &Value| {
+        let member = server.member(server.store.clone(), |config| config.now_us = now_us).await;
+        let token = page["metadata"]["continue"].as_str().unwrap_or_default();
+        member.get(&format!("/api/v1/namespaces?limit=1&continue={token}")).await.json()
+    };
+    let second = at(|| 299_000_000, &at(|| 0, &json!({})).await).await;
+    let expired = at(|| 300_000_000, &second).await;
+    assert_eq!(expired["code"], 410);
+    assert_eq!(at(|| 300_000_000, &expired).await["items"][0]["metadata"]["name"], "kube-public");
+}
