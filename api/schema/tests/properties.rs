@@ -215,7 +215,7 @@ fn strategic_difference(a: &Value, b: &Value) -> Value {
     let (Value::Object(a), Value::Object(b)) = (a, b) else { return b.clone() };
     let mut patch = Map::new();
     let empty = json!([]);
-    let names: std::collections::BTreeSet<&String> = a.keys().chain(b.keys()).collect();
+    let names: std::collections::BTreeSet<_> = a.keys().chain(b.keys()).collect();
     for name in names {
         let (old, new) = (a.get(name), b.get(name));
         let key = match name.as_str() {
