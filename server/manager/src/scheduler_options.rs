@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_rest::outbound::{ClientCertificate, Endpoint};
+use api_rest::outbound::{ClientCertificate, Endpoint, Trust};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde_json::{Value, json};
+use serde_json::Value;
 use server_scheduler::{Config, Extender};
 
 /// A `KubeSchedulerConfiguration`, ready for use.
@@ -37,10 +37,11 @@ impl SchedulerOptions {
 
 fn endpoints(extender: &Extender) -> Result<BTreeMap<String, Endpoint>, String> {
     let tls = &extender.tls_config;
-    let authorities = pem(&tls.ca_data, &tls.ca_file)?;
-    if !tls.server_name.is_empty() {
-        return Err("tlsConfig.serverName: Forbidden: the certificate must name the host of urlPrefix".to_owned());
-    }
+    let trust = match pem(&tls.ca_data, &tls.ca_file)? {
+        Some(bundle) => Trust::Bundle(bundle),
+        None if tls.insecure || extender.enable_https => Trust::Unverified,
+        None => Trust::System,
+    };
     let certificate = match (pem(&tls.cert_data, &tls.cert_file)?, pem(&tls.key_data, &tls.key_file)?) {
         (Some(chain), Some(key)) => ClientCertificate::Pem { chain, key },
         (None, None) => ClientCertificate::None,
@@ -48,12 +49,11 @@ fn endpoints(extender: &Extender) -> Result<BTreeMap<String, Endpoint>, String> 
     };
     let endpoint = |verb: &String| {
         let url = format!("{}/{verb}", extender.url_prefix.trim_end_matches('/'));
-        let config = json!({"url": url, "insecureSkipTLSVerify": tls.insecure || extender.enable_https});
-        let mut endpoint = Endpoint::from_client_config(&config).map_err(|error| format!("urlPrefix: {error}"))?;
-        if let Some(bundle) = &authorities {
-            endpoint = endpoint.with_ca_bundle(bundle.clone());
+        let mut endpoint = Endpoint::from_url(&url).map_err(|error| format!("urlPrefix: {error}"))?;
+        if !tls.server_name.is_empty() {
+            endpoint = endpoint.with_server_name(&tls.server_name);
         }
-        Ok((verb.clone(), endpoint.with_certificate(certificate.clone())))
+        Ok((verb.clone(), endpoint.with_trust(trust.clone()).with_certificate(certificate.clone())))
     };
     [&extender.filter_verb, &extender.prioritize_verb, &extender.preempt_verb, &extender.bind_verb]
         .into_iter()

@@ -19,7 +19,7 @@ const PROMPT_RETRIES: u32 = 2;
 pub struct QueuedPod {
     pub pod: Arc<Pod>,
     /// The pods whose eviction was ordered for it.
-    pub victims: Vec<Arc<Pod>>,
+    pub victims: Arc<[Arc<Pod>]>,
     /// The hash of its last reported failure, and the time.
     pub reported: Option<(u64, i64)>,
     pub failures: u32,
@@ -90,7 +90,7 @@ impl Queue {
             Some(known) => QueuedPod { pod, state: State::Active, ..known },
             None => QueuedPod {
                 pod,
-                victims: Vec::new(),
+                victims: Arc::default(),
                 reported: None,
                 failures: 0,
                 retry_at_us: 0,

@@ -3,6 +3,7 @@
 mod cycle;
 mod diagnosis;
 mod plugin;
+mod plugin_set;
 mod profile;
 mod reservation;
 pub mod score;
@@ -13,5 +14,6 @@ pub use plugin::{
     Check, ClusterEvent, Plugin, Preemption, Prepared, Registration, Rejection, Remedy, Scope, arguments, duration,
     within,
 };
-pub use profile::{Enabled, PluginSet, Profile};
+pub use plugin_set::PluginSet;
+pub use profile::{Enabled, Profile};
 pub use reservation::{Action, Request, Reservation, Step};

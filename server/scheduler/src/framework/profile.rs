@@ -1,6 +1,6 @@
 //! A profile: the plugins that schedule the pods with one `schedulerName`.
 
-use super::{ClusterEvent, Plugin};
+use super::{ClusterEvent, Plugin, PluginSet};
 use crate::cache::Cluster;
 use crate::model::{Pod, PodClass};
 
@@ -24,18 +24,6 @@ pub struct Enabled {
     pub remedies: bool,
     /// 0 when it does not score.
     pub weight: i64,
-}
-
-/// Plugins, by their positions in a profile.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PluginSet(u64);
-
-impl PluginSet {
-    pub const ALL: Self = Self(u64::MAX);
-
-    pub fn with(self, position: usize) -> Self {
-        Self(self.0 | 1 << position)
-    }
 }
 
 impl Profile {

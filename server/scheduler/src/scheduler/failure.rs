@@ -67,14 +67,18 @@ impl Scheduler {
         failure.victims.dedup_by(|a, b| a.key == b.key);
         failure.nominated = Some(node);
         if let Some(queued) = self.queue.entry(&failure.pod).filter(|_| !failure.victims.is_empty()) {
-            queued.victims.clone_from(&failure.victims);
+            queued.victims = failure.victims.clone().into();
         }
     }
 
     pub(super) fn retry_preemption(&mut self, pod: &Pod) {
-        let Some(queued) = self.queue.entry(pod) else { return };
-        queued.victims.clear();
-        if !queued.is_in_flight() {
+        let peers: Vec<_> = pod.class.group.iter().flat_map(|group| self.queue.members(group)).cloned().collect();
+        for waiting in peers.iter().map(Arc::as_ref).chain([pod]) {
+            if let Some(queued) = self.queue.entry(waiting) {
+                queued.victims = Arc::default();
+            }
+        }
+        if self.queue.entry(pod).is_some_and(|queued| !queued.is_in_flight()) {
             self.queue.fail(pod, None, self.now_us);
         }
     }

@@ -141,12 +141,17 @@ impl Scheduler {
     }
 
     fn reject_gang(&mut self, gang: &Gang, members: &[Arc<Pod>], message: &str, plan: Vec<(Arc<Pod>, Preemption)>) {
+        let victims: Arc<[_]> = plan.iter().flat_map(|(_, preemption)| preemption.victims.clone()).collect();
         let mut plan: BTreeMap<_, _> =
             plan.into_iter().map(|(pod, preemption)| (pod.key.clone(), preemption)).collect();
         for member in members {
             let mut failure = Failure::new(member, message.to_owned());
             if let Some(preemption) = plan.remove(&member.key) {
                 self.preempt(&mut failure, preemption);
+            }
+            // A member may count on room that the victims of another one leave.
+            if let Some(queued) = self.queue.entry(member).filter(|_| !victims.is_empty()) {
+                queued.victims = victims.clone();
             }
             self.park(failure, Some(PluginSet::ALL));
         }
