@@ -63,7 +63,7 @@ struct Arguments {
     /// Steps shown of a failing world.
     #[arg(long, default_value_t = 60)]
     steps: usize,
-    /// Prints what members log, filtered as by RUST_LOG: manager=debug.
+    /// Prints what members log, filtered as by RUST_LOG: manager=debug; committed=debug shows every write.
     #[arg(long)]
     log: Option<String>,
     /// Shows a failing world without shrinking it.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_state::{CommandId, Outcome};
 
-use super::checker::{Checker, CommittedEntry};
+use super::checker::{Checker, CommittedEntry, object_writes};
 
 /// The first outcome of each command id.
 #[derive(Default)]
@@ -20,7 +20,8 @@ impl Checker for AppliedOnce {
             let unknown = *outcome == Outcome::Refused(raft_state::Refusal::OutcomeUnknown);
             match first {
                 None => {
-                    effects += usize::from(matches!(outcome, Outcome::Done { .. }));
+                    effects += usize::from(matches!(outcome, Outcome::Done { .. }))
+                        * object_writes(&stamped.command).len().max(1);
                     possible += usize::from(matches!(outcome, Outcome::Txn { .. } | Outcome::LeaseEnded { .. }));
                     self.seen.insert(stamped.id, outcome.clone());
                 }

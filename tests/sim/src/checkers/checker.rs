@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_state::{ApplyResult, Event, Revision, SequencedCommand, Snapshot};
+use raft_state::{ApplyResult, Command, Event, ObjectCommand, Revision, SequencedCommand, Snapshot};
 
 use crate::common::client_history::ClientHistory;
 use crate::common::log_id::LogId;
@@ -40,6 +40,15 @@ pub struct CommittedEntry<'a> {
     pub applied: &'a ApplyResult,
     /// The state after it.
     pub snapshot: &'a Snapshot,
+}
+
+/// The writes of objects in a command. Each takes a revision; the outcome names the first.
+pub fn object_writes(command: &Command) -> &[ObjectCommand] {
+    match command {
+        Command::Object(write) => std::slice::from_ref(write),
+        Command::Objects(writes) => writes,
+        _ => &[],
+    }
 }
 
 /// All that was committed in a world.

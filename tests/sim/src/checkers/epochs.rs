@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_state::{Command, CommandId, Epoch, Outcome};
 
-use super::checker::{Checker, CommittedEntry};
+use super::checker::{Checker, CommittedEntry, object_writes};
 
 /// The current epoch, by the log.
 #[derive(Default)]
@@ -26,8 +26,12 @@ impl Checker for Epochs {
                     }
                     self.current = *epoch;
                 }
-                (Command::Object(command), Outcome::Done { revision }) => {
-                    if let Some(epoch) = command.epoch.filter(|epoch| *epoch != self.current) {
+                (command, Outcome::Done { revision }) => {
+                    if let Some(epoch) = object_writes(command)
+                        .iter()
+                        .filter_map(|write| write.epoch)
+                        .find(|epoch| *epoch != self.current)
+                    {
                         let current = self.current;
                         violations
                             .push(format!("a command of epoch {epoch} took revision {revision} in epoch {current}"));

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Outcome, Refusal, Revision};
+use raft_state::{Action, CommandId, Expect, ObjectCommand, Outcome, Refusal, Revision};
 
-use super::checker::{Checker, CommittedEntry};
+use super::checker::{Checker, CommittedEntry, object_writes};
 
 /// The live keys and their revisions.
 #[derive(Default)]
@@ -33,13 +33,13 @@ impl Checker for Refusals {
             if !self.seen.insert(stamped.id) {
                 continue;
             }
-            if let Command::Object(command) = &stamped.command {
-                self.check(command, outcome, violations);
+            let writes = object_writes(&stamped.command);
+            if !writes.is_empty() {
+                self.check(writes, outcome, violations);
             }
             let revision = match outcome {
-                Outcome::Done { revision } | Outcome::Txn { revision, .. } | Outcome::LeaseEnded { revision, .. } => {
-                    *revision
-                }
+                Outcome::Done { revision } => *revision + writes.len().saturating_sub(1) as u64,
+                Outcome::Txn { revision, .. } | Outcome::LeaseEnded { revision, .. } => *revision,
                 _ => continue,
             };
             while let Some(event) = events.next_if(|event| event.revision <= revision) {
@@ -53,8 +53,8 @@ impl Checker for Refusals {
 }
 
 impl Refusals {
-    fn check(&self, command: &ObjectCommand, outcome: &Outcome, violations: &mut Vec<String>) {
-        let expected = self.expected(command);
+    fn check(&self, writes: &[ObjectCommand], outcome: &Outcome, violations: &mut Vec<String>) {
+        let expected = writes.iter().find_map(|write| self.expected(write));
         let stale = matches!(outcome, Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::OutcomeUnknown));
         let fits = match (&expected, outcome) {
             (None, Outcome::Done { .. }) => true,
@@ -62,7 +62,7 @@ impl Refusals {
             _ => stale,
         };
         if !fits {
-            violations.push(format!("{command:?} came to {outcome:?}, expected was {expected:?} (none: done)"));
+            violations.push(format!("{writes:?} came to {outcome:?}, expected was {expected:?} (none: done)"));
         }
     }
 }
