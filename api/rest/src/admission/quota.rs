@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use api_admission::Operation;
 use api_admission::quota::{Write, charge};
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
+use planted_bugs::planted;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Revision, Snapshot};
 use serde_json::Value;
 
@@ -62,7 +63,8 @@ fn charges(api: &Api, request: &Request<'_>, new: &Value, snapshot: &Snapshot) -
         quota["status"]["used"] = used.to_json();
         let payload =
             codec::encode(&RESOURCE_QUOTA, &quota)?.payload(&RESOURCE_QUOTA, &entry.key, &*api.config.keyring);
-        let (epoch, expect) = (request.context.epoch, Expect::At(entry.mod_revision));
+        let epoch = request.context.epoch;
+        let expect = if planted!(QuotaChargedBlindly) { Expect::Any } else { Expect::At(entry.mod_revision) };
         commands.push(ObjectCommand { key: entry.key.clone(), epoch, expect, action: Action::Put(payload) });
     }
     Ok(commands)

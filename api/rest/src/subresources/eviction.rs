@@ -8,6 +8,7 @@ use api_kinds::selector::Selector;
 use api_kinds::time;
 use axum::response::Response;
 use http::{Method, StatusCode};
+use planted_bugs::planted;
 use raft_state::Snapshot;
 use raft_state::store::ReadLevel;
 use serde_json::{Value, json};
@@ -117,7 +118,9 @@ async fn by_budget(
     }
     let own = Context { kind: &POD_DISRUPTION_BUDGET, identity: Identity::component("eviction"), ..context.clone() };
     let now = time::rfc3339(api.now_us());
-    let make = |budget: &Value| take(budget, name, &now);
+    // A pod that is newer than its entry counts as a successor of the same name, and this master's clock may be behind.
+    let since = now.as_str().max(pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default());
+    let make = |budget: &Value| take(budget, name, since);
     for attempt in 1.. {
         let change = Change { subresource: "status", make: &make, tracked: false, is_patch: false };
         match update::run(api, &own, budget_name, change).await {
@@ -169,6 +172,9 @@ fn take(budget: &Value, pod: &str, now: &str) -> Result<Value, Status> {
     let allowed = count("disruptionsAllowed");
     if allowed <= 0 {
         return Err(exhausted(budget, name));
+    }
+    if planted!(EvictionNotCharged) {
+        return Ok(budget.clone());
     }
     let mut disrupted = status["disruptedPods"].as_object().cloned().unwrap_or_default();
     if disrupted.len() > DISRUPTED_MAX {

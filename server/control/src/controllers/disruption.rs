@@ -50,7 +50,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         events.push(budget.event("Normal", "NoPods", "No matching pods found".to_owned()));
     }
     let status = match expected(view, &budget, &pods, &mut events) {
-        Ok(expected) => judged(&budget, &pods, expected, now.wall_us, &mut events, &mut plan),
+        Ok(expected) => judged(&budget, &pods, expected, now, &mut events, &mut plan),
         Err(why) => {
             let message = format!("Failed to calculate the number of expected pods: {why}");
             events.push(budget.event("Warning", "CalculateExpectedPodCountFailed", message));
@@ -146,26 +146,34 @@ fn scale(view: &View, namespace: &str, owner: &Owner) -> Result<Option<(String, 
     Ok(scale.filter(|scale| scale.uid == owner.uid).map(|scale| (scale.uid, scale.desired)))
 }
 
+/// When this manager first saw each entry of `disruptedPods`, by the steady clock: the entry's own time is another master's.
+type Evictions = BTreeMap<(String, i64), i64>;
+
 /// The status of a budget by the state of its pods.
 fn judged(
     budget: &Workload<'_>,
     pods: &[&Pod],
     expected: Expected,
-    now_us: i64,
+    now: &Now,
     events: &mut Vec<Intent>,
     plan: &mut Plan,
 ) -> Value {
     // Pods that are about to be deleted. A null takes one off the list.
     let told = budget.object["status"]["disruptedPods"].as_object().cloned().unwrap_or_default();
     let mut disrupted: Map<String, Value> = told.keys().map(|name| (name.clone(), Value::Null)).collect();
-    let mut healthy = 0;
+    let (mut healthy, mut observed) = (0, Evictions::new());
     for pod in pods.iter().filter(|pod| !pod.meta.deleting) {
         let since = told.get(&pod.meta.name).map(|at| at.as_str().and_then(time::parse).unwrap_or(0));
         // A StatefulSet makes the next pod under the same name: that one was not evicted.
         let since = since.filter(|since| pod.meta.created_us <= *since);
-        match since.map(|since| since + DELETION_LIMIT_US) {
-            Some(limit) if limit >= now_us => {
-                plan.again_at(limit + 1);
+        let left_us = since.map(|since| {
+            let eviction = (pod.meta.name.clone(), since);
+            let known = now.recall::<Evictions>().and_then(|known| known.get(&eviction));
+            *observed.entry(eviction).or_insert(*known.unwrap_or(&now.steady_us)) + DELETION_LIMIT_US - now.steady_us
+        });
+        match left_us {
+            Some(left_us @ 0..) => {
+                plan.again_at(now.wall_us + left_us + 1);
                 disrupted.insert(pod.meta.name.clone(), told[&pod.meta.name].clone());
                 continue;
             }
@@ -174,6 +182,7 @@ fn judged(
         }
         healthy += i64::from(pod.ready_since_us.is_some());
     }
+    plan.remember(observed);
     // A budget without pods allows nothing: the first ones may come before the next look.
     let allowed = if expected.pods > 0 { (healthy - expected.healthy).max(0) } else { 0 };
     let (status, reason) = if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
@@ -181,7 +190,7 @@ fn judged(
     json!({
         "disruptionsAllowed": allowed, "currentHealthy": healthy, "desiredHealthy": expected.healthy,
         "expectedPods": expected.pods, "observedGeneration": budget.meta.generation, "disruptedPods": disrupted,
-        "conditions": conditions(budget, condition(budget, status, reason, "", now_us)),
+        "conditions": conditions(budget, condition(budget, status, reason, "", now.wall_us)),
     })
 }
 

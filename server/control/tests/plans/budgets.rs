@@ -134,7 +134,9 @@ fn a_pod_that_is_about_to_go_counts_no_more() {
     let check = |since_s: i64, text: &str, expected: (i64, Value, Option<i64>)| {
         let since = time::rfc3339(NOW_US - since_s * 1_000_000);
         let told = json!({"disruptedPods": {"r1": since, "gone": since}});
-        let plan = planned(&[budget(&json!({"minAvailable": 1}), &told), pod(text), pod("r2")], &now());
+        let all = [budget(&json!({"minAvailable": 1}), &told), pod(text), pod("r2")];
+        let plan =
+            planned(&all, &Now { steady_us: since_s * 1_000_000, memory: planned(&all, &now()).memory, ..now() });
         let status = status(&plan);
         let again_s = plan.again_at_us.map(|at| (at - NOW_US) / 1_000_000);
         let found = (status["currentHealthy"].as_i64().unwrap(), status["disruptedPods"].clone(), again_s);
