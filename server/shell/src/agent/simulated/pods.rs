@@ -24,6 +24,9 @@ const WRITES_MAX: usize = 16;
 /// Pause after a list or watch that failed.
 const RETRY: Duration = Duration::from_millis(200);
 
+/// How long a container goes on with its old image: a kubelet, too, needs seconds to stop it and to report that.
+const IMAGE_CHANGE_US: i64 = 3_000_000;
+
 /// What the tasks of a node's pods share.
 struct Node {
     machine: Machine,
@@ -146,6 +149,7 @@ async fn run_pod(node: Arc<Node>, manifest: Manifest, mut updates: mpsc::Unbound
         timers: BTreeMap::new(),
         order: 0,
         retry_at: None,
+        replace_at_us: None,
         script,
         deadline_s,
         exits,
@@ -191,12 +195,21 @@ struct SimulatedPod {
     reported: Value,
     /// When the next step is due without an observation: a pause ends, or a failed write is tried again.
     retry_at: Option<Instant>,
+    /// When the containers whose image has changed start anew.
+    replace_at_us: Option<i64>,
 }
 
 impl SimulatedPod {
-    /// Takes in a change of the pod. A container with another image starts anew.
+    /// Takes in a change of the pod.
     fn update(&mut self, manifest: Manifest) {
         (self.pod, self.deadline_s) = (manifest.pod, manifest.deadline_s);
+        if self.run.containers.iter().zip(&self.pod.spec.containers).any(|(run, spec)| run.image != spec.image) {
+            self.replace_at_us.get_or_insert(now_us() + IMAGE_CHANGE_US);
+        }
+    }
+
+    /// Starts the containers anew that have another image.
+    fn replace_containers(&mut self) {
         let mut replaced = Vec::new();
         for (run, container) in self.run.containers.iter_mut().zip(&self.pod.spec.containers) {
             if run.image != container.image && !self.pod.deleting() {
@@ -276,9 +289,12 @@ impl SimulatedPod {
     /// Takes a step, carries its actions out, and reports what changed.
     async fn advance(&mut self) {
         self.retry_at = None;
+        if self.replace_at_us.take_if(|at_us| *at_us <= now_us()).is_some() {
+            self.replace_containers();
+        }
         let step = self.run.step(&self.pod, now_us());
         let deadline_us = self.deadline_us().filter(|deadline_us| *deadline_us > now_us());
-        if let Some(at_us) = step.again_at_us.into_iter().chain(deadline_us).min() {
+        if let Some(at_us) = step.again_at_us.into_iter().chain(deadline_us).chain(self.replace_at_us).min() {
             let wait = u64::try_from(at_us - now_us()).unwrap_or(0);
             self.retry_at = Some(Instant::now() + Duration::from_micros(wait));
         }
