@@ -1,0 +1,138 @@
+//! `metrics.k8s.io` without metrics-server, for `kubectl top` and autoscalers: a request asks the kubelets that it concerns.
+//!
+//! It is served while a node runs containerd, and gives way to an APIService of its name. Nothing runs in the background.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api_kinds::Kind;
+use api_kinds::core::node::NODE;
+use api_kinds::path::{integer, items, text};
+use api_kinds::pod::POD;
+use axum::body::Body;
+use axum::extract::Request;
+use futures::StreamExt;
+use raft_state::Snapshot;
+use serde_json::{Value, json};
+
+use crate::connect::kubelet_of_node;
+use crate::outbound::read_limited;
+use crate::request::query::Query;
+use crate::storage::codec;
+use crate::storage::selection_predicate::SelectionPredicate;
+use crate::{Api, Status};
+
+/// The name of its APIService.
+pub(super) const NAME: &str = "v1beta1.metrics.k8s.io";
+const VERSION: &str = "metrics.k8s.io/v1beta1";
+/// A node that takes longer is left out of the answer.
+const NODE_LIMIT: Duration = Duration::from_secs(5);
+/// Nodes that are asked at the same time, and the largest summary of each: together they bound a request's memory.
+const PARALLEL: usize = 32;
+const SUMMARY_BYTES_MAX: usize = 4 << 20;
+
+/// The APIService that describes it; `None` while no node has containers to measure.
+pub(super) fn api_service(snapshot: &Snapshot) -> Option<Value> {
+    let runtime = memchr::memmem::Finder::new(r#""containerRuntimeVersion":"containerd:"#);
+    snapshot.range(NODE.key_prefix().as_bytes(), None).find(|entry| runtime.find(&entry.value).is_some())?;
+    Some(json!({
+        "spec": {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "service": {}},
+        "status": {"conditions": [{"type": "Available", "status": "True"}]},
+    }))
+}
+
+/// Answers a GET of a path with its query.
+pub(super) async fn get(api: &Api, target: &str) -> Result<Value, Status> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let path = path.strip_prefix(&format!("/apis/{VERSION}")).ok_or_else(Status::no_such_path)?;
+    let (kind, namespace, name) = match path.split_terminator('/').skip(1).collect::<Vec<_>>()[..] {
+        [] => return Ok(discovery()),
+        ["nodes"] => (&NODE, None, None),
+        ["nodes", name] => (&NODE, None, Some(name)),
+        ["pods"] => (&POD, None, None),
+        ["namespaces", namespace, "pods"] => (&POD, Some(namespace), None),
+        ["namespaces", namespace, "pods", name] => (&POD, Some(namespace), Some(name)),
+        _ => return Err(Status::no_such_path()),
+    };
+    let mut measured = measure(api, kind, select(api, kind, namespace, name, &Query::parse(query)?)?).await;
+    match name {
+        Some(name) => measured.pop().ok_or_else(|| Status::not_found(kind, name)),
+        None => Ok(
+            json!({"apiVersion": VERSION, "kind": format!("{}MetricsList", kind.kind), "metadata": {}, "items": measured}),
+        ),
+    }
+}
+
+fn discovery() -> Value {
+    let resources = [&NODE, &POD].map(|kind| {
+        json!({"name": kind.plural, "singularName": "", "namespaced": kind.namespaced(),
+            "kind": format!("{}Metrics", kind.kind), "verbs": ["get", "list"]})
+    });
+    json!({"apiVersion": "v1", "kind": "APIResourceList", "groupVersion": VERSION, "resources": resources})
+}
+
+/// The node and the shown metadata of each selected object.
+fn select(
+    api: &Api,
+    kind: &'static Kind,
+    namespace: Option<&str>,
+    name: Option<&str>,
+    query: &Query,
+) -> Result<Vec<(String, Value)>, Status> {
+    let mut predicate =
+        SelectionPredicate::parse(kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+    if let Some(name) = name {
+        predicate = predicate.named(name);
+    }
+    let (snapshot, mut selected) = (api.store.snapshot(), Vec::new());
+    let prefix = kind.key_prefix() + &namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
+    for entry in snapshot.range(prefix.as_bytes(), None).filter(|entry| predicate.selects(kind, entry)) {
+        let object = codec::decode(kind, entry)?;
+        let node =
+            if kind.namespaced() { text(&object["spec"], "nodeName") } else { text(&object["metadata"], "name") };
+        let shown = ["name", "namespace", "labels"]
+            .into_iter()
+            .filter_map(|field| Some((field, object["metadata"].get(field)?.clone())));
+        selected.push((node.to_owned(), shown.collect()));
+    }
+    Ok(selected)
+}
+
+async fn measure(api: &Api, kind: &Kind, objects: Vec<(String, Value)>) -> Vec<Value> {
+    let nodes: BTreeSet<_> = objects.iter().map(|(node, _)| node.clone()).collect();
+    let asked = futures::stream::iter(nodes).map(|node| async move {
+        let summary = tokio::time::timeout(NODE_LIMIT, summary(api, &node)).await;
+        (node, summary.ok().flatten().unwrap_or_default())
+    });
+    let summaries: BTreeMap<_, _> = asked.buffer_unordered(PARALLEL).collect().await;
+    objects.iter().filter_map(|(node, metadata)| metrics(kind, metadata, &summaries[node])).collect()
+}
+
+async fn summary(api: &Api, node: &str) -> Option<Value> {
+    let node = codec::decode(&NODE, api.store.snapshot().get(NODE.key("", node).as_bytes())?).ok()?;
+    let request = Request::get("/stats/summary?only_cpu_and_memory=true").body(Body::empty()).ok()?;
+    let answer = api.config.dialer.send(kubelet_of_node(&node).ok()?, request).await.ok()?;
+    serde_json::from_slice(&read_limited(answer.into_body(), SUMMARY_BYTES_MAX).await.ok()?).ok()
+}
+
+/// The NodeMetrics or PodMetrics of an object, from the summary of its node.
+fn metrics(kind: &Kind, metadata: &Value, summary: &Value) -> Option<Value> {
+    let usage = |stats: &Value| {
+        let (nano_cores, bytes) =
+            (integer(&stats["cpu"], "usageNanoCores"), integer(&stats["memory"], "workingSetBytes"));
+        json!({"cpu": format!("{nano_cores}n"), "memory": format!("{}Ki", bytes / 1024)})
+    };
+    // A summary does not say over which time its rates were taken. This is the period of autoscalers.
+    let mut metrics = json!({"apiVersion": VERSION, "kind": format!("{}Metrics", kind.kind), "metadata": metadata,
+        "timestamp": summary.get("node")?["memory"]["time"], "window": "15s"});
+    if kind.namespaced() {
+        let is_it = |pod: &&Value| ["namespace", "name"].iter().all(|field| pod["podRef"][*field] == metadata[*field]);
+        let containers =
+            Some(items(items(summary, "pods").iter().find(is_it)?, "containers")).filter(|all| !all.is_empty())?;
+        metrics["containers"] =
+            containers.iter().map(|stats| json!({"name": stats["name"], "usage": usage(stats)})).collect();
+    } else {
+        metrics["usage"] = usage(&summary["node"]);
+    }
+    Some(metrics)
+}
