@@ -88,7 +88,7 @@ x-node: &node
   tmpfs: ["/run:exec"]
   networks: [trireme]
   command: ["--tls-dir=/tls", "--api=10.231.${TRIREME_NET:-88}.11:6443", "--api=10.231.${TRIREME_NET:-88}.12:6443", "--api=10.231.${TRIREME_NET:-88}.13:6443"]
-  depends_on:
+  depends_on: &node-certified
     node-certs: {condition: service_completed_successfully}
 
 x-issue: &issue
@@ -195,25 +195,32 @@ services:
     networks: [trireme]
     volumes: ["w2-tls:/tls:ro"]
 
-  # The first certificates of the workers with real containers, which renew them themselves.
-  node-certs:
+  # The certificates of the workers with real containers.
+  node-certs: &node-certs
     <<: *issue
     profiles: [containers]
     restart: "no"
-    command: ["certs", "issue", "--authority=/volumes/authority", "--admin=/unused", "--node=worker-3=/volumes/w3", "--node=worker-4=/volumes/w4"]
-    tmpfs: ["/unused:mode=1777"]
+    entrypoint: ["/trireme", "certs", "issue"]
+    command: ["--authority=/volumes/authority", "--admin=/dev/shm/unused", "--node=worker-3=/volumes/w3", "--node=worker-4=/volumes/w4"]
     volumes: ["authority:/volumes/authority", "w3-tls:/volumes/w3", "w4-tls:/volumes/w4"]
     depends_on: *certified
+
+  node-renew:
+    <<: *node-certs
+    restart: unless-stopped
+    entrypoint: ["/trireme", "certs", "issue", "--every-hours=12"]
+    stop_grace_period: 2s
+    depends_on: *node-certified
 
   w3:
     <<: *node
     hostname: worker-3
-    volumes: ["w3-tls:/tls", "w3-data:/var/lib/kubelet"]
+    volumes: ["w3-tls:/tls:ro", "w3-data:/var/lib/kubelet"]
 
   w4:
     <<: *node
     hostname: worker-4
-    volumes: ["w4-tls:/tls", "w4-data:/var/lib/kubelet"]
+    volumes: ["w4-tls:/tls:ro", "w4-data:/var/lib/kubelet"]
 
   # Prints the administrator's kubeconfig, once a master serves: run it, it is not part of the cluster.
   kubeconfig:

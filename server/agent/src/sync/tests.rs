@@ -203,3 +203,40 @@ fn a_failed_probe_restarts_despite_a_clean_exit() {
     world.instance("a0").health.failed = Some(probe::Kind::Liveness);
     assert_eq!(world.settle(), "-a0 +a1");
 }
+
+#[test]
+fn no_order_of_crashes_runs_a_container_twice_or_too_early() {
+    for seed in 0..300_u64 {
+        let mut state = seed;
+        // Knuth's linear congruential generator.
+        let mut below = |limit: usize| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 33) as usize % limit
+        };
+        let policy = ["Always", "OnFailure", "Never"][below(3)];
+        let init = json!([{"name": "s", "restartPolicy": "Always"}, {"name": "i"}]);
+        let mut world = World::new(
+            json!({"restartPolicy": policy, "initContainers": init, "containers": [{"name": "a"}, {"name": "b"}]}),
+        );
+        for _ in 0..40 {
+            world.settle();
+            let alive: Vec<_> = world.observed.instances.iter().filter(|instance| instance.alive()).cloned().collect();
+            let count = |name: &str| alive.iter().filter(|instance| instance.name == name).count();
+            assert!(count("s") <= 1 && count("i") + count("a") <= 1 && count("i") + count("b") <= 1, "seed {seed}");
+            assert!(
+                policy != "Never" || world.observed.history("a").all(|instance| instance.attempt == 0),
+                "seed {seed}"
+            );
+            match (below(8), alive.get(below(3))) {
+                (0, _) => world.observed.sandboxes[0].ready = false,
+                (1, _) => world.observed.mounted = false,
+                (2, _) => world.now_us -= SECOND_US,
+                (_, Some(instance)) => _ = world.exit(&instance.id, below(2) as i32),
+                (_, None) => world.now_us += 60 * SECOND_US,
+            }
+        }
+        world.pod["metadata"]["deletionTimestamp"] = "1970-01-01T00:00:00Z".into();
+        world.settle();
+        assert!(world.observed.released && !world.observed.instances.iter().any(Instance::alive), "seed {seed}");
+    }
+}

@@ -22,6 +22,9 @@ use crate::volumes::{self, Volumes};
 
 /// The least time between a container's stop signal and SIGKILL, as with the kubelet.
 const GRACE_MIN_S: i64 = 2;
+/// `kubectl run -i` attaches to a ready container and misses what it has printed, but shows the log of one that has ended.
+/// So such a container is ready only after the time that the kubelet takes to notice it, in which short commands end.
+const ATTACH_DELAY_S: i64 = 1;
 
 /// What an action has changed that the runtime does not show.
 pub enum Done {
@@ -124,6 +127,9 @@ impl Executor {
         context.runtime.start_container(&id).await.map_err(failed("RunContainerError"))?;
         context.events.normal(pod, "Started", &format!("Started container {name}"));
         context.container_started.notify_one();
+        if is_true(container.spec, "stdinOnce") {
+            sleep(seconds(ATTACH_DELAY_S)).await;
+        }
         if let Some(Err(error)) = handle.unless_ending(self.hook(container, &id, "postStart")).await {
             context.runtime.stop_container(&id, sync::grace_s(pod, observed)).await.map_err(failed("FailedKillPod"))?;
             return Err(failed("FailedPostStartHook")(error));

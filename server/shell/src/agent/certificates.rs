@@ -138,7 +138,7 @@ async fn signed(client: &Client, spec: Value) -> Result<String> {
     let request = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"generateName": "csr-"}, "spec": spec});
     let created = client.create(REQUESTS, &request).await?;
     let (name, mut pause) = (text(&created["metadata"], "name"), POLL_MIN);
-    tracing::info!("waiting for the CertificateSigningRequest {name}");
+    tracing::info!("waiting for the CertificateSigningRequest {name}: a leader with ca.key signs it");
     loop {
         sleep(pause).await;
         let status = client.get(&format!("{REQUESTS}/{name}")).await?["status"].take();

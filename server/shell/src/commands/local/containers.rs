@@ -37,7 +37,7 @@ pub async fn up(layout: &mut Layout) -> Result<()> {
 pub async fn clean_up(layout: &Layout) -> Result<()> {
     if has_run(layout) {
         let mut agent = tokio::process::Command::new(std::env::current_exe()?);
-        let status = agent.args(layout.real_node().args).arg("--clean-up").status().await?;
+        let status = agent.args(layout.real_node().args).arg("--cleanup").status().await?;
         ensure!(status.success(), "the containers of the node {REAL_NODE} could not be removed");
     }
     Ok(())
