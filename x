@@ -192,8 +192,9 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
   cargo fmt --all
 }
 
-cmd_bench() { ## bench failover|crash|rolling|api|store|schedule|scale|service [options]: measure, peers side by side where they can be had
+cmd_bench() { ## bench failover|crash|rolling|api|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
+  if [ "${1:-}" = node ]; then build; exec tests/machines/node_bench.py "${@:2}"; fi
   compile "${tested[@]}"
   target/release/tests-bench "$@"
 }
@@ -215,8 +216,9 @@ chaos_tools() {
   (apt iproute2 faketime) || say "iproute2 and faketime could not be installed: some faults are skipped"
 }
 
-cmd_chaos() { ## chaos [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose]: real processes under real faults, judged
+cmd_chaos() { ## chaos [nodes] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose]: real processes under real faults, judged
   chaos_tools
+  if [ "${1:-}" = nodes ]; then build; exec tests/machines/node_faults.py "${@:2}"; fi
   compile "${tested[@]}"
   target/release/chaos "$@"
 }

@@ -7,8 +7,9 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
     ("rocksdb", &["raft-log"]),
     ("openraft", &["raft-node"]),
     ("bincode", &["raft-log"]),
-    ("axum", &["api-rest", "trireme"]),
-    ("rcgen", &["trireme"]),
+    // A node serves an API of its own, and makes the keys of pods.
+    ("axum", &["api-rest", "server-kubelet", "trireme"]),
+    ("rcgen", &["server-kubelet", "trireme"]),
 ];
 
 /// What a pure crate may not depend on.

@@ -6,6 +6,7 @@
 mod documents;
 mod proxy;
 mod remote;
+mod resource_metrics;
 
 pub(crate) use documents::RemoteDocument;
 pub(crate) use remote::{RemoteApi, for_path, remote_apis};

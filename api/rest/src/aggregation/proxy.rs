@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::header::{ACCEPT, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -12,6 +12,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::remote::{RemoteApi, for_path};
+use super::resource_metrics;
 use crate::loopback::Caller;
 use crate::outbound::{DialError, forward};
 use crate::request::query::query_of;
@@ -25,6 +26,12 @@ impl RemoteApi {
     pub(crate) async fn proxy(&self, api: &Api, identity: &Identity, request: Request) -> Result<Response, Status> {
         self.require_available()?;
         let target = forward::target(request.uri().path(), query_of(&request));
+        if self.is_stand_in() {
+            return match *request.method() {
+                http::Method::GET => Ok(axum::Json(resource_metrics::get(api, &target).await?).into_response()),
+                _ => Err(Status::method_not_allowed()),
+            };
+        }
         let mut request = forward::request(request, &target)?;
         name_user(request.headers_mut(), identity).map_err(Status::internal)?;
         let endpoint = self.endpoint.as_ref().map_err(Status::internal)?;
@@ -47,6 +54,12 @@ impl RemoteApi {
     }
 
     async fn get_as(&self, api: &Api, identity: &Identity, path: &str, timeout: Duration) -> Result<Bytes, DialError> {
+        if self.is_stand_in() {
+            let answer = Box::pin(resource_metrics::get(api, path)).await;
+            return answer
+                .map(|json| json.to_string().into())
+                .map_err(|_| DialError::Status(http::StatusCode::NOT_FOUND));
+        }
         let mut request = Request::get(path).header(ACCEPT, "application/json").body(Body::empty())?;
         name_user(request.headers_mut(), identity)?;
         self.endpoint.as_ref().map_err(DialError::clone)?.fetch(api, request, timeout).await

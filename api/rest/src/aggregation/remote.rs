@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::resource_metrics;
 use crate::Api;
 use crate::outbound::{ClientCertificate, DialError, Endpoint};
 use crate::storage::cached_forms::derived;
@@ -37,6 +38,17 @@ pub(crate) struct RemoteApi {
 impl RemoteApi {
     fn of(entry: &Entry) -> Option<Arc<Self>> {
         derived(entry, || Self::new(serde_json::from_slice(&entry.value).ok()?).map(Arc::new))?.clone()
+    }
+
+    /// The masters' own resource metrics, unless an APIService has their name.
+    fn stand_in(snapshot: &Snapshot) -> Option<Arc<Self>> {
+        let unclaimed = snapshot.get(API_SERVICE.key("", resource_metrics::NAME).as_bytes()).is_none();
+        Self::new(unclaimed.then(|| resource_metrics::api_service(snapshot))??).map(Arc::new)
+    }
+
+    /// Whether it has no stored APIService, and the master answers itself.
+    pub(crate) fn is_stand_in(&self) -> bool {
+        !has(&self.object, "metadata")
     }
 
     fn new(object: Value) -> Option<Self> {
@@ -80,7 +92,11 @@ fn is_builtin(group: &str, version: &str) -> bool {
 
 /// All remote APIs, available or not.
 pub(crate) fn remote_apis(snapshot: &Snapshot) -> Vec<Arc<RemoteApi>> {
-    snapshot.range(API_SERVICE.key_prefix().as_bytes(), None).filter_map(|entry| RemoteApi::of(entry)).collect()
+    snapshot
+        .range(API_SERVICE.key_prefix().as_bytes(), None)
+        .filter_map(|entry| RemoteApi::of(entry))
+        .chain(RemoteApi::stand_in(snapshot))
+        .collect()
 }
 
 /// The remote API that answers for a path of resources, discovery or OpenAPI v3.
@@ -88,8 +104,11 @@ pub(crate) fn for_path(api: &Api, path: &str) -> Option<Arc<RemoteApi>> {
     let mut segments = path.strip_prefix("/openapi/v3").unwrap_or(path).strip_prefix("/apis/")?.split('/');
     let (group, version) =
         segments.next().zip(segments.next()).filter(|(group, version)| !is_builtin(group, version))?;
-    let remote =
-        RemoteApi::of(api.store.snapshot().get(API_SERVICE.key("", &format!("{version}.{group}")).as_bytes())?);
+    let (snapshot, name) = (api.store.snapshot(), format!("{version}.{group}"));
+    let remote = match snapshot.get(API_SERVICE.key("", &name).as_bytes()) {
+        None if name == resource_metrics::NAME => RemoteApi::stand_in(&snapshot),
+        stored => RemoteApi::of(stored?),
+    };
     remote.filter(|remote| remote.group == group)
 }
 

@@ -18,7 +18,7 @@ const DEFAULT_PORT: u16 = 10_250;
 const REFUSAL_BYTES_MAX: usize = 50_000;
 
 /// The kubelet of a Node. Its certificate is not verified, as by kube-apiserver's default: kubelets sign their own.
-pub(super) fn of_node(node: &Value) -> Result<Peer, Status> {
+pub(crate) fn of_node(node: &Value) -> Result<Peer, Status> {
     let (name, status) = (text(&node["metadata"], "name"), &node["status"]);
     if text(&status["nodeInfo"], "containerRuntimeVersion").starts_with("simulated") {
         return Err(Status::not_implemented(format!("not available: {name} is a simulated node, without containers")));

@@ -10,6 +10,7 @@ mod proxy;
 mod route;
 mod streams;
 
+pub(crate) use kubelet::of_node as kubelet_of_node;
 pub(crate) use route::Route;
 
 use axum::extract::Request;

@@ -24,7 +24,8 @@ pub(super) const CONTROLLER: Controller =
     Controller { name: "available-condition", prefixes: &[API_SERVICES], reconcile: |pass| Box::pin(reconcile(pass)) };
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
-    let remotes = remote_apis(&pass.snapshot);
+    let mut remotes = remote_apis(&pass.snapshot);
+    remotes.retain(|remote| !remote.is_stand_in());
     let checks: Vec<_> = remotes.iter().map(|remote| check(&pass, remote)).collect();
     join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
     Ok(remotes.iter().map(|remote| if remote.is_available() { PERIOD } else { PERIOD_UNAVAILABLE }).min())

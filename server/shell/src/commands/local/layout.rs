@@ -359,6 +359,7 @@ impl Layout {
             format!("--ca={}", self.ca().display()),
             format!("--tls-dir={folder}/tls"),
             format!("--root-dir={folder}/kubelet"),
+            format!("--pod-manifest-path={folder}/manifests"),
             format!("--pod-logs-dir={folder}/pod-logs"),
             format!("--cgroup-root=/trireme-{}", self.shape.cluster_id),
             format!("--kubelet-port={}", base_port + 19),
