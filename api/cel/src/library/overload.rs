@@ -178,6 +178,8 @@ impl Overload {
 fn has_type(value: &Val<'_>, ty: &Type) -> bool {
     match (ty, value) {
         (Type::Dyn | Type::Parameter(_), _) => true,
+        // `flatten` leaves items that are no lists as they are.
+        (Type::List(item, _), Val::List(_)) if matches!(**item, Type::List(..)) => true,
         (Type::List(item, _), Val::List(list)) => list.get(0).is_none_or(|first| has_type(&first, item)),
         _ => ty.name() == value.type_name(),
     }
