@@ -11,6 +11,8 @@ use crate::Api;
 
 /// Every kubectl command begins with discovery, and waits so long for a server that hangs.
 const FETCH_LIMIT: Duration = Duration::from_secs(3);
+/// Servers build OpenAPI v2 at the first request for it. kubectl waits 32 s.
+const SWAGGER_LIMIT: Duration = Duration::from_secs(15);
 
 /// A document that remote APIs have a part in.
 #[derive(Clone, Copy)]
@@ -64,7 +66,8 @@ impl RemoteApi {
     }
 
     async fn document(&self, api: &Api, path: &str) -> Option<Value> {
-        serde_json::from_slice(&self.is_available().then(|| self.get(api, path, FETCH_LIMIT))?.await.ok()?).ok()
+        let limit = if path == "/openapi/v2" { SWAGGER_LIMIT } else { FETCH_LIMIT };
+        serde_json::from_slice(&self.is_available().then(|| self.get(api, path, limit))?.await.ok()?).ok()
     }
 
     /// An APIResourceList's resources in the aggregated form. Subresources need no listed parent: custom metrics have none.

@@ -28,8 +28,8 @@ use super::tunnel::{Stream, Tunnel};
 const PROTOCOL: &str = "trireme-tunnel";
 /// A tunnel that is silent for so long is pinged, and closed when it stays silent for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// Agents dial a master that is down once a second. For so long after its start, a master waits for a missing tunnel.
-const STARTUP_GRACE: Duration = Duration::from_secs(3);
+/// For so long after its start, a master waits for a missing tunnel: an agent dials again within 3 s.
+const STARTUP_GRACE: Duration = Duration::from_secs(5);
 /// The windows of HTTP/2: hundreds of clients must stall before they hold up the others.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;

@@ -5,20 +5,22 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use api_rest::Identity;
 use api_rest::outbound::{ClientCertificate, DialError, Dialer, Peer, Tls, Trust};
 use axum::body::Body;
 use http::{Request, Response, header};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::service::TowerToHyperService;
 use raft_state::store::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 
-use super::NetworkDialer;
 use super::front_proxy::FrontProxy;
 use super::tunnel::{Stream, Tunnel};
+use super::{AgentTunnels, NetworkDialer};
 use crate::pki::credentials::MasterIdentity;
 use crate::pki::keyring::Keyring;
 use crate::pki::{CertificateAuthority, CertifiedKey, Subject, tls};
@@ -48,11 +50,13 @@ async fn answer(request: Request<Incoming>, text: String) -> Result<Response<Bod
     if !request.headers().contains_key(header::UPGRADE) {
         return Ok(Response::new(text.into()));
     }
-    tokio::spawn(async {
-        let (mut reader, mut writer) = tokio::io::split(TokioIo::new(hyper::upgrade::on(request).await.unwrap()));
-        tokio::io::copy(&mut reader, &mut writer).await
-    });
+    tokio::spawn(echo(request));
     Ok(Response::builder().status(101).header(header::UPGRADE, "echo").body(Body::empty()).unwrap())
+}
+
+async fn echo(request: Request<Incoming>) -> io::Result<u64> {
+    let (mut reader, mut writer) = tokio::io::split(TokioIo::new(hyper::upgrade::on(request).await.unwrap()));
+    tokio::io::copy(&mut reader, &mut writer).await
 }
 
 fn dialer_to(authority: &CertificateAuthority, serving: &CertifiedKey) -> NetworkDialer {
@@ -127,4 +131,37 @@ async fn an_upgrade_joins_the_client_with_the_server() {
         read.push(client.read_u8().await.unwrap());
     }
     assert!(read.starts_with(b"HTTP/1.1 101"));
+}
+
+/// Asks for a tunnel as a user in `system:nodes`.
+async fn ask_for_tunnel(tunnels: &AgentTunnels, user: &str) -> Response<Incoming> {
+    let router = tunnels.clone().router().layer(axum::Extension(Identity::new(user, vec!["system:nodes".to_owned()])));
+    let (agent, master) = tokio::io::duplex(1 << 16);
+    tokio::spawn(
+        http1::Builder::new().serve_connection(TokioIo::new(master), TowerToHyperService::new(router)).with_upgrades(),
+    );
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(agent)).await.unwrap();
+    tokio::spawn(connection.with_upgrades());
+    let request = Request::get("/trireme/tunnel").header(header::UPGRADE, "trireme-tunnel");
+    sender.send_request(request.body(Body::empty()).unwrap()).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_tunnel_leads_to_the_node_that_opened_it() {
+    let tunnels = AgentTunnels::new();
+    assert_eq!(ask_for_tunnel(&tunnels, "ann").await.status(), 403);
+    let connection = hyper::upgrade::on(ask_for_tunnel(&tunnels, "system:node:n1").await).await.unwrap();
+    let agent = service_fn(|request: Request<Incoming>| async {
+        if request.uri() != "192.0.2.5:80" {
+            return Response::builder().status(502).body(Body::from("connection refused"));
+        }
+        tokio::spawn(echo(request));
+        Ok(Response::new(Body::empty()))
+    });
+    tokio::spawn(http2::Builder::new(TokioExecutor::new()).serve_connection(connection, agent));
+    let mut stream = tunnels.open("n1", "192.0.2.5", 80).await.unwrap().unwrap();
+    stream.write_u8(7).await.unwrap();
+    assert_eq!(stream.read_u8().await.unwrap(), 7);
+    assert_eq!(tunnels.open("n1", "192.0.2.5", 81).await.err().unwrap().to_string(), "connection refused");
+    assert!(tunnels.open("n2", "192.0.2.5", 80).await.unwrap().is_none());
 }
