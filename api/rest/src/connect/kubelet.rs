@@ -20,7 +20,7 @@ const REFUSAL_BYTES_MAX: usize = 50_000;
 /// The kubelet of a Node. Its certificate is not verified, as by kube-apiserver's default: kubelets sign their own.
 pub(crate) fn of_node(node: &Value) -> Result<Peer, Status> {
     let (name, status) = (text(&node["metadata"], "name"), &node["status"]);
-    if text(&status["nodeInfo"], "containerRuntimeVersion").starts_with("simulated") {
+    if is_simulated(node) {
         return Err(Status::not_implemented(format!("not available: {name} is a simulated node, without containers")));
     }
     let address = ADDRESS_TYPES
@@ -36,8 +36,12 @@ pub(crate) fn of_node(node: &Value) -> Result<Peer, Status> {
     Ok(Peer { host: host.to_owned(), port, node: Some(name.to_owned()), tls: Some(tls) })
 }
 
+fn is_simulated(node: &Value) -> bool {
+    text(&node["status"]["nodeInfo"], "containerRuntimeVersion").starts_with("simulated")
+}
+
 /// Sends a request to the kubelet of a pod. Its refusal becomes a Status, and its redirect reaches no client.
-pub(super) async fn send(api: &Api, pod: &Value, request: Request) -> Result<Response, Status> {
+pub(super) async fn send(api: &Api, pod: &Value, subresource: &str, request: Request) -> Result<Response, Status> {
     let Some(name) = pod["spec"]["nodeName"].as_str() else {
         return Err(Status::bad_request(format!(
             "pod {} does not have a host assigned",
@@ -48,6 +52,10 @@ pub(super) async fn send(api: &Api, pod: &Value, request: Request) -> Result<Res
         &NODE,
         api.store.snapshot().get(NODE.key("", name).as_bytes()).ok_or_else(|| Status::not_found(&NODE, name))?,
     )?;
+    if is_simulated(&node) {
+        let why = "this pod runs on a simulated node, without containers";
+        return Err(Status::not_implemented(format!("{subresource} is not available: {why}")));
+    }
     let response = forward::response(api, api.config.dialer.send(of_node(&node)?, request)).await;
     let response = response.map_err(|error| Status::unknown(format!("error dialing backend: {error}")))?;
     let (code, reason) = match response.status().as_u16() {

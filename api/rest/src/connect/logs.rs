@@ -32,7 +32,7 @@ pub(super) async fn serve(api: &Api, context: &Context, name: &str, request: Req
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let asked = forward::request(Request::default(), &forward::target(&path, &kubelet_query(&given)))?;
-    let log = kubelet::send(api, &pod, asked).await?.into_body();
+    let log = kubelet::send(api, &pod, "log", asked).await?.into_body();
     if !watch_websocket::is_requested(&request) {
         return Ok(([(header::CONTENT_TYPE, "text/plain")], log).into_response());
     }

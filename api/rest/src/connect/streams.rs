@@ -36,7 +36,7 @@ pub(super) async fn serve(
     if !request.headers().contains_key(UPGRADE) {
         return Err(Status::bad_request("Upgrade request required"));
     }
-    kubelet::send(api, &pod, forward::request(request, &forward::target(&path, &query))?).await
+    kubelet::send(api, &pod, subresource, forward::request(request, &forward::target(&path, &query))?).await
 }
 
 /// PodExecOptions or PodAttachOptions, and the kubelet's query.
