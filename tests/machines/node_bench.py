@@ -30,6 +30,8 @@ def start_pods(nodes, node, names):
         creations = pool.map(create, names)
         while len(took) < len(names):
             found = json.loads(events.readline())["object"]
+            if found["status"]["phase"] == "Failed":
+                sys.exit(f"a pod has failed: {found['status']}")
             if (name := found["metadata"]["name"]) in created and holds(found):
                 took.setdefault(name, time.monotonic() - created[name])
         list(creations)
@@ -74,7 +76,7 @@ def use_stock_kubelet(nodes, node, kubelet):
     (at / "kubelet.json").write_text(json.dumps({
         "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupRoot": f"/{cgroup}",
         "containerRuntimeEndpoint": "unix:///run/trireme/containerd.sock", "authentication": {"x509": {"clientCAFile": ca}},
-        "failCgroupV1": False, "failSwapOn": False,
+        "failCgroupV1": False, "failSwapOn": False, "evictionHard": {"memory.available": "100Mi"},
     }))
     # The kubelet would set the whole kernel's sysctls. It gets them read-only, and is shown the values that it wants.
     nodes.shell(node, f"""for part in kernel vm; do mount --bind -o ro /proc/sys/$part /proc/sys/$part; done
