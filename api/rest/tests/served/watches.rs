@@ -125,6 +125,7 @@ async fn bookmarks_come_each_minute_and_the_end_when_it_is_due() {
 async fn a_watch_of_a_node_gets_its_own_pods() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
     let server = Server::new().await;
+    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
     let pod = |name: &str, node: &str| json!({"metadata": {"name": name}, "spec": {"nodeName": node, "containers": [{"name": "c", "image": "i"}]}});
     let of_node = |node: &str| format!("/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3D{node}");
     let (mut one, mut two) = (server.watch(&of_node("one")).await, server.watch(&of_node("two")).await);
