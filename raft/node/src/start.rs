@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raft_log::Identity;
 use raft_state::store::{Store, StoreStatus};
@@ -115,7 +116,13 @@ impl Node {
     /// # Errors
     /// As [`Node::start`].
     #[doc(hidden)]
-    pub async fn start_with(config: NodeConfig, hooks: Hooks) -> Result<Arc<Self>, StartError> {
+    // A future is compiled in each crate that polls it, and this one reaches all of openraft. Boxed, it is compiled here alone.
+    #[inline(never)]
+    pub fn start_with(config: NodeConfig, hooks: Hooks) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        Box::pin(Self::start_threads(config, hooks))
+    }
+
+    async fn start_threads(config: NodeConfig, hooks: Hooks) -> Result<Arc<Self>, StartError> {
         config.check().map_err(StartError::Config)?;
         if hooks.environment.is_some() {
             return assemble(config, hooks).await.map(|(node, _)| node);
