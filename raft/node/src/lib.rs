@@ -27,6 +27,7 @@
 //! - errors of the storage or the Raft core end the process; damaged data are never served: the member is fenced, and
 //!   rebuilt from its peers under a new id.
 
+mod burst;
 mod config;
 mod context;
 mod damage;

@@ -306,7 +306,7 @@ impl Node {
         // From here to the outcome applied on this member.
         let span = raft_trace::current().map(|request| Span::child_of(request, "propose"));
         let trace = span.as_ref().map(Span::context);
-        let (first, encoded, outcomes) = self.pending.add(&commands, trace, |ids, commands| {
+        let (first, outcomes) = self.pending.add(&commands, trace, |ids, commands| {
             let encoded = proposal::encode(ids, commands);
             if encoded.len() > limit {
                 return Err(ProposeError::NotApplied(Rejection::TooLarge { bytes: encoded.len(), limit }));
@@ -315,7 +315,7 @@ impl Node {
         })?;
         drop(commands);
         let guard = PendingGuard { pending: &self.pending, first };
-        if !self.proposals.send(first, encoded, trace) {
+        if !self.proposals.send(first).await {
             return Err(guard.stopping());
         }
         match tokio::time::timeout_at(deadline.into(), outcomes).await {
@@ -368,8 +368,11 @@ impl Node {
     async fn wait_applied(
         &self,
         deadline: Instant,
-        enough: impl FnMut(&AppliedState) -> bool,
+        mut enough: impl FnMut(&AppliedState) -> bool,
     ) -> Result<(), ReadError> {
+        if enough(&self.context.applied.borrow()) {
+            return Ok(());
+        }
         let mut applied = self.context.applied.clone();
         let reached = self.within(deadline, applied.wait_for(enough)).await?;
         reached.map(drop).map_err(|_| ReadError::Stopping("the member is stopping".to_owned()))

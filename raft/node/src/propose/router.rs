@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::burst::{self, BurstSender};
 use crate::leader::LeaderView;
 use crate::metrics::{Metrics, increment};
 use crate::peer::connections::Peers;
@@ -22,31 +22,10 @@ const RETRY_AFTER: Duration = Duration::from_millis(5);
 /// A proposal that was accepted, and is not applied here after so long, is sent again.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 
-/// Takes new proposals.
-#[derive(Clone)]
-pub(crate) struct ProposalQueue {
-    id: u64,
-    pending: Arc<PendingProposals>,
-    leader: watch::Receiver<LeaderView>,
-    batch: mpsc::UnboundedSender<QueuedProposal>,
-    results: mpsc::UnboundedSender<(u64, LogResult)>,
-    to_router: mpsc::UnboundedSender<u64>,
-}
+/// Takes new proposals that are pending, by their first sequence number.
+pub(crate) type ProposalQueue = BurstSender<u64>;
 
-impl ProposalQueue {
-    /// Sends a proposal to the leader. While this member leads, the proposal goes straight into the next entry, so that
-    /// no other task has to be woken for it; else the router forwards it. False when this member is stopping.
-    pub(crate) fn send(&self, first: u64, encoded: Bytes, trace: Option<raft_trace::SpanContext>) -> bool {
-        if self.leader.borrow().leader == Some(self.id) {
-            let (results, pending) = (self.results.clone(), Some(self.pending.clone()));
-            let result = ResultSender { ticket: first, results, pending };
-            return self.batch.send(QueuedProposal { encoded, result, trace }).is_ok();
-        }
-        self.to_router.send(first).is_ok()
-    }
-}
-
-/// Routes proposals while this member does not lead, and those that were refused. A proposal may be sent many times;
+/// Routes new proposals, and those that were refused. A proposal may be sent many times;
 /// its ids make sure that it is applied once.
 pub(crate) struct Router {
     id: u64,
@@ -58,7 +37,7 @@ pub(crate) struct Router {
     result_sender: mpsc::UnboundedSender<(u64, LogResult)>,
     results: mpsc::UnboundedReceiver<(u64, LogResult)>,
     /// New proposals, by their first sequence number.
-    new: mpsc::UnboundedReceiver<u64>,
+    new: mpsc::UnboundedReceiver<Vec<u64>>,
     refused: BTreeSet<u64>,
     /// [`RESEND_AFTER`], except in tests.
     resend_after: Duration,
@@ -74,15 +53,7 @@ impl Router {
         metrics: Arc<Metrics>,
     ) -> (Self, ProposalQueue) {
         let (result_sender, results) = mpsc::unbounded_channel();
-        let (to_router, new) = mpsc::unbounded_channel();
-        let queue = ProposalQueue {
-            id,
-            pending: pending.clone(),
-            leader: leader.clone(),
-            batch: batch.clone(),
-            results: result_sender.clone(),
-            to_router,
-        };
+        let (queue, new) = burst::channel();
         let (refused, resend_after) = (BTreeSet::new(), RESEND_AFTER);
         let router =
             Self { id, pending, peers, leader, batch, metrics, result_sender, results, new, refused, resend_after };
@@ -133,7 +104,7 @@ impl Router {
                     if count == 0 {
                         return;
                     }
-                    for first in new.drain(..) {
+                    for first in new.drain(..).flatten() {
                         self.send(&mut route, first);
                     }
                 }
@@ -202,6 +173,7 @@ impl Route {
 mod tests {
     use std::convert::Infallible;
 
+    use bytes::Bytes;
     use raft_state::Command;
 
     use super::*;
@@ -229,8 +201,8 @@ mod tests {
         tokio::spawn(router.run());
         let encode = |_, _: &[Command]| Ok::<_, Infallible>(Bytes::from_static(b"x"));
         let added = pending.add(&[Command::Compact { revision: 1 }], None, encode);
-        let (first, encoded, _outcomes) = added.expect("infallible");
-        assert!(queue.send(first, encoded, None));
+        let (first, _outcomes) = added.expect("infallible");
+        assert!(queue.send(first).await);
         let mut sent = async || tokio::time::timeout(TIMEOUT, queued.recv()).await.ok().flatten();
         // The log accepts it, and its entry is never applied here.
         let proposal = sent().await.expect("it goes into the log");

@@ -11,7 +11,7 @@ pub(crate) mod readiness;
 /// Starts to confirm read indexes, for this member and for followers that ask it.
 pub(crate) fn start(
     context: &Context,
-    pending_reads: mpsc::UnboundedReceiver<PendingRead>,
+    pending_reads: mpsc::UnboundedReceiver<Vec<PendingRead>>,
     is_paused: watch::Receiver<bool>,
 ) {
     let timeout = context.attempt_timeout();

@@ -10,6 +10,7 @@ use planted_bugs::planted;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::burst::{self, BurstSender};
 use crate::leader::LeaderView;
 use crate::metrics::Metrics;
 use crate::peer::acks::SendTime;
@@ -44,22 +45,22 @@ impl PendingRead {
 /// Takes requests for a read index.
 #[derive(Clone)]
 pub(crate) struct ReadIndexQueue {
-    queue: mpsc::UnboundedSender<PendingRead>,
+    queue: BurstSender<PendingRead>,
 }
 
 impl ReadIndexQueue {
-    pub(crate) fn new() -> (Self, mpsc::UnboundedReceiver<PendingRead>) {
-        let (queue, reads) = mpsc::unbounded_channel();
+    pub(crate) fn new() -> (Self, mpsc::UnboundedReceiver<Vec<PendingRead>>) {
+        let (queue, reads) = burst::channel();
         (Self { queue }, reads)
     }
 
     /// Requests the index that a read which begins now must see applied. The sender is dropped when this member stops,
     /// or, with `leader_only`, when it does not lead.
-    pub(crate) fn request(&self, leader_only: bool) -> oneshot::Receiver<u64> {
+    pub(crate) async fn request(&self, leader_only: bool) -> Result<u64, oneshot::error::RecvError> {
         let (index, receiver) = oneshot::channel();
-        // An error: the member stops. It drops the sender, which tells the reader.
-        let _ = self.queue.send(PendingRead { leader_only, index });
-        receiver
+        // A member that stops drops the sender, which tells the reader.
+        self.queue.send(PendingRead { leader_only, index }).await;
+        receiver.await
     }
 }
 
@@ -95,19 +96,19 @@ impl LeaderStream {
 
 impl ReadIndexConfirmer {
     /// Runs until all queues are dropped.
-    pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<PendingRead>) {
+    pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
         let mut pacing = BatchPacing::new(PACING);
         loop {
             if reads.is_empty() {
                 match queue.recv().await {
-                    Some(read) => reads.push(read),
+                    Some(burst) => reads.extend(burst),
                     None => return,
                 }
             }
             pacing.wait().await;
-            while let Ok(read) = queue.try_recv() {
-                reads.push(read);
+            while let Ok(burst) = queue.try_recv() {
+                reads.extend(burst);
             }
             reads.retain(|read| !read.index.is_closed());
             let view = self.leader.borrow_and_update().clone();
@@ -137,8 +138,8 @@ impl ReadIndexConfirmer {
             match confirmed {
                 Some(index) => {
                     if planted!(StaleReadIndex) {
-                        while let Ok(read) = queue.try_recv() {
-                            reads.push(read);
+                        while let Ok(burst) = queue.try_recv() {
+                            reads.extend(burst);
                         }
                     }
                     self.metrics.read_index_us.record_elapsed(started);

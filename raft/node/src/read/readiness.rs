@@ -87,18 +87,18 @@ mod tests {
         let (applied_sender, applied) = watch::channel(AppliedState::default());
         let mut readiness = Readiness::new(read_index, applied);
         assert!(!readiness.check(), "no read has succeeded yet");
-        reads.recv().await.expect("a read").confirm(7);
+        reads.recv().await.expect("a read").remove(0).confirm(7);
         assert!(!readiness.check(), "what the read must see is not applied");
         applied_sender.send_modify(|applied| applied.index = 7);
         becomes_ready(&mut readiness).await;
         readiness.reset();
         assert!(!readiness.check(), "it was out of touch");
         // A read from before the next reset does not count.
-        let before = reads.recv().await.expect("a read");
+        let before = reads.recv().await.expect("a read").remove(0);
         readiness.reset();
         assert!(!readiness.check());
         before.confirm(7);
-        let after = reads.recv().await.expect("another read");
+        let after = reads.recv().await.expect("another read").remove(0);
         assert!(!readiness.check());
         after.confirm(7);
         becomes_ready(&mut readiness).await;

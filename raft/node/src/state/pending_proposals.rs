@@ -65,7 +65,7 @@ impl PendingProposals {
         commands: &[Command],
         trace: Option<SpanContext>,
         encode: impl FnOnce(ProposalIds, &[Command]) -> Result<Bytes, E>,
-    ) -> Result<(u64, Bytes, Outcomes), E> {
+    ) -> Result<(u64, Outcomes), E> {
         let (done, outcomes) = oneshot::channel();
         let count = commands.len();
         let ids = {
@@ -87,9 +87,9 @@ impl PendingProposals {
             }
         };
         if let Some(waiting) = self.table.lock().waiting.get_mut(&ids.first) {
-            waiting.encoded = encoded.clone();
+            waiting.encoded = encoded;
         }
-        Ok((ids.first, encoded, outcomes))
+        Ok((ids.first, outcomes))
     }
 
     /// Removes a proposal that nobody waits for any longer: no log gets it from now on. Returns whether one may have it
