@@ -156,6 +156,9 @@ cmd_test() { ## test: the whole test suite
   cargo test --release --locked --workspace "$@"
   say "bugs planted on purpose, and how long the simulator takes to find each"
   cargo test --locked "${planted[@]}" --test planted -- --nocapture
+  say "the instructions of a create, stage by stage"
+  has valgrind || (apt valgrind) || true
+  target/release/tests-bench instructions
   say "ten power failures of a whole cluster under load"
   target/release/tests-bench crash --crashes 10 --check
   chaos_tools
@@ -192,7 +195,7 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
   cargo fmt --all
 }
 
-cmd_bench() { ## bench failover|crash|rolling|api|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
+cmd_bench() { ## bench failover|crash|rolling|api|instructions|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
   if [ "${1:-}" = node ]; then build; exec tests/machines/node_bench.py "${@:2}"; fi
   compile "${tested[@]}"

@@ -31,6 +31,8 @@ enum Benchmark {
     Rolling(rolling::Args),
     /// Creates, gets, lists, memory and time to bound, compared with kube-apiserver on etcd.
     Api(api::Args),
+    /// The instructions of each stage of a create, counted by callgrind and held to the recorded ones.
+    Instructions(api::instructions::Args),
     /// 50,000 pods onto 5,000 nodes: plain, spread and with affinity; compared with kube-scheduler.
     Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
@@ -46,6 +48,7 @@ fn main() -> anyhow::Result<()> {
             Benchmark::Failover(args) => failover::run(args).await,
             Benchmark::Crash(args) => crash::run(args).await,
             Benchmark::Rolling(args) => rolling::run(args).await,
+            Benchmark::Instructions(args) => api::instructions::run(args).await,
             Benchmark::Api(args) => api::run(args).await,
             Benchmark::Schedule(args) => cluster::schedule::run(args).await,
             Benchmark::Scale(args) => scale::run(args).await,

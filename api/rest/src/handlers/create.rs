@@ -1,5 +1,7 @@
 //! POST: creates an object.
 
+use std::pin::pin;
+
 use api_kinds::{Causes, meta};
 use api_schema::apply::{Writer, apply, managers_of_new};
 use api_schema::{FieldValidation, fill_zero_values};
@@ -10,6 +12,7 @@ use serde_json::Value;
 
 use super::decode;
 use crate::admission::{self, Request};
+use crate::metrics::stage;
 use crate::request::{Context, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json, warning};
@@ -28,7 +31,7 @@ pub(crate) async fn serve(
     incoming: &RequestBody,
     form: Form,
 ) -> Result<Response, Status> {
-    let (object, mut warnings) = decode::sent_object(context, incoming)?;
+    let (object, mut warnings) = stage::DECODE.run(|| decode::sent_object(context, incoming))?;
     let mut written = run(api, context, object).await?;
     warnings.append(&mut written.warnings);
     let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
@@ -149,6 +152,34 @@ fn resolve_namespace(context: &mut Context, object: &mut Value) -> Result<(), St
     Ok(())
 }
 
+/// Replaces what a client has sent of the metadata that the server keeps.
+fn set_system_fields(api: &Api, object: &mut Value, now_us: i64) {
+    let metadata = metadata(object);
+    for field in [
+        "resourceVersion",
+        "selfLink",
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+        "managedFields",
+        "generation",
+    ] {
+        metadata.remove(field);
+    }
+    metadata.insert("uid", api.config.uid().into());
+    metadata.insert("creationTimestamp", api_kinds::time::rfc3339(now_us).into());
+}
+
+fn validate(context: &Context, object: &Value, warnings: &mut Vec<String>) -> Causes {
+    let kind = context.kind;
+    let mut causes = meta::validate(kind, object);
+    if !context.trusted {
+        causes.extend((kind.strategy.validate)(object));
+        causes.extend((kind.strategy.validate_create)(object));
+        causes.extend(context.object_type().validate_by_schema(object, None, warnings));
+    }
+    causes
+}
+
 async fn try_create(
     api: &Api,
     context: &Context,
@@ -165,38 +196,28 @@ async fn try_create(
     }
     let version = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
     let versioned = version.parse::<u64>().is_ok_and(|version| version != 0);
-    {
-        let metadata = metadata(&mut object);
-        for field in [
-            "resourceVersion",
-            "selfLink",
-            "deletionTimestamp",
-            "deletionGracePeriodSeconds",
-            "managedFields",
-            "generation",
-        ] {
-            metadata.shift_remove(field);
-        }
-        metadata.insert("uid".to_owned(), api.config.uid().into());
-        metadata.insert("creationTimestamp".to_owned(), api_kinds::time::rfc3339(now_us).into());
-    }
-    ty.default(&mut object);
+    stage::DEFAULTS.run(|| {
+        set_system_fields(api, &mut object, now_us);
+        ty.default(&mut object);
+    });
     // Before admission and allocation: no manager owns what they add.
-    let managers = managed_fields_of_new(context, &mut object, applied.as_ref(), now_us).map_err(WriteError::Final)?;
+    let managers = stage::MANAGED_FIELDS
+        .run(|| managed_fields_of_new(context, &mut object, applied.as_ref(), now_us))
+        .map_err(WriteError::Final)?;
     let request = Request::create(context, name);
-    let mut warnings = admission::mutate(api, &request, &mut object).await.map_err(WriteError::Final)?;
+    let mut warnings = stage::ADMISSION
+        .run_async(pin!(admission::mutate(api, &request, &mut object)))
+        .await
+        .map_err(WriteError::Final)?;
     // A webhook may have chosen another name.
     let name = object["metadata"]["name"].clone();
     let name = name.as_str().unwrap_or_default();
     let request = Request::create(context, name);
-    ty.default(&mut object);
-    (kind.strategy.prepare_create)(&mut object);
-    let mut causes: Causes = meta::validate(kind, &object);
-    if !context.trusted {
-        causes.extend((kind.strategy.validate)(&object));
-        causes.extend((kind.strategy.validate_create)(&object));
-        causes.extend(ty.validate_by_schema(&object, None, &mut warnings));
-    }
+    stage::DEFAULTS.run(|| {
+        ty.default(&mut object);
+        (kind.strategy.prepare_create)(&mut object);
+    });
+    let causes = stage::VALIDATION.run(|| validate(context, &object, &mut warnings));
     if !causes.is_empty() {
         return Err(WriteError::Final(Status::invalid(kind, name, &causes)));
     }
@@ -204,15 +225,20 @@ async fn try_create(
         let message = "resourceVersion should not be set on objects to be created";
         return Err(WriteError::Final(Status::unknown(message)));
     }
-    warnings.extend(warning::of(context, "", &object, None));
-    warnings.extend(admission::validate(api, &request, &object).await.map_err(WriteError::Final)?);
+    warnings.extend(stage::VALIDATION.run(|| warning::of(context, "", &object, None)));
+    let admitted = stage::ADMISSION.run_async(pin!(admission::validate(api, &request, &object))).await;
+    warnings.extend(admitted.map_err(WriteError::Final)?);
     let allocations = service_allocator::allocate(api, context, &mut object, None).await.map_err(WriteError::Final)?;
     if kind.is_custom() {
         // A default of the status outlives its reset: Kubernetes fills it in at every read.
         ty.default(&mut object);
     }
-    fill_zero_values(ty.schema().map_err(WriteError::Final)?, &mut object);
-    let encoded = custom::encode(api, context, &object, managers.as_deref()).await.map_err(WriteError::Final)?;
+    let schema = ty.schema().map_err(WriteError::Final)?;
+    stage::ENCODE.run(|| fill_zero_values(schema, &mut object));
+    let encoded = stage::ENCODE
+        .run_async(pin!(custom::encode(api, context, &object, managers.as_deref())))
+        .await
+        .map_err(WriteError::Final)?;
     if context.dry_run {
         allocations.release(api, context).await;
         if let Some(entry) = api.store.snapshot().get(context.key(name).as_bytes()) {

@@ -5,6 +5,7 @@
 mod access;
 mod admission;
 mod collector;
+pub(crate) mod stage;
 pub(crate) mod watches;
 
 use std::sync::Arc;
@@ -125,6 +126,7 @@ impl Metrics {
         );
         if let Some(flow_control) = self.flow_control.clone() {
             self.access.register(registry);
+            registry.register_collector(Box::new(stage::StageCollector));
             self.admission.register(registry);
             registry.register_collector(Box::new(StateCollector { store: store.clone(), flow_control }));
         }

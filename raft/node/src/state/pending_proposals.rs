@@ -58,7 +58,7 @@ impl PendingProposals {
         self.boot_id
     }
 
-    /// Adds a proposal: gives its commands ids and encodes them. Returns the first sequence number, the encoding, and
+    /// Adds a proposal: gives its commands ids and encodes them. Returns the first sequence number, and
     /// where the outcomes arrive.
     pub(crate) fn add<E>(
         &self,

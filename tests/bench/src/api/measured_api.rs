@@ -9,6 +9,7 @@ use tests_e2e::Client;
 use super::args::Args;
 use super::binding::{self, pod_spec};
 use super::load::{Meter, load};
+use super::stages::Stages;
 use super::watches;
 use crate::usage;
 
@@ -37,7 +38,11 @@ impl MeasuredApi<'_> {
         let args = self.args;
         self.wait_for_service_account().await?;
         let idle = self.memory()?;
-        let create = self.creates().await.context("create")?;
+        let before = self.stages().await?;
+        let mut create = self.creates().await.context("create")?;
+        if let Some((before, after)) = before.zip(self.stages().await?) {
+            create["stages_us"] = after.since(&before, args.pods).into();
+        }
         self.print("create", &create);
         let get = self.gets().await.context("get")?;
         self.print("get", &get);
@@ -61,6 +66,13 @@ impl MeasuredApi<'_> {
             measured["bound"] = bound;
         }
         Ok(measured)
+    }
+
+    /// Trireme's stages so far. The first clients are connected to one master each.
+    async fn stages(&self) -> Result<Option<Stages>> {
+        let masters = self.clients.get(..self.servers.len()).filter(|_| self.name == "trireme");
+        let Some(masters) = masters else { return Ok(None) };
+        Stages::read(masters, &self.pids()).await.map(Some)
     }
 
     fn print(&self, what: &str, value: &Value) {

@@ -3,8 +3,10 @@
 
 mod args;
 mod binding;
+pub mod instructions;
 pub(crate) mod load;
 mod measured_api;
+mod stages;
 mod table;
 mod watches;
 

@@ -17,13 +17,13 @@ const fn row(label: &'static str, pointer: &'static str, target: Option<f64>) ->
 
 const ROWS: &[Row] = &[
     row("ready after, s", "/ready_s", None),
-    row("creates per second", "/create/per_second", Some(10.0)),
-    row("  server CPU each, µs", "/create/cpu_us", Some(0.1)),
+    row("creates per second", "/create/per_second", Some(12.0)),
+    row("  server CPU each, µs", "/create/cpu_us", Some(0.06)),
     row("  client CPU each, µs", "/create/client_cpu_us", None),
     row("  p50, ms", "/create/p50_ms", None),
     row("  p99, ms", "/create/p99_ms", None),
-    row("gets per second", "/get/per_second", Some(10.0)),
-    row("  server CPU each, µs", "/get/cpu_us", Some(0.1)),
+    row("gets per second", "/get/per_second", Some(12.0)),
+    row("  server CPU each, µs", "/get/cpu_us", Some(0.06)),
     row("  client CPU each, µs", "/get/client_cpu_us", None),
     row("  p50, ms", "/get/p50_ms", None),
     row("  p99, ms", "/get/p99_ms", None),
@@ -32,13 +32,13 @@ const ROWS: &[Row] = &[
     row("  server CPU each, µs", "/list/cpu_us", None),
     row("memory idle, largest API server, MB", "/idle_mb/largest", None),
     row("memory idle, all processes, MB", "/idle_mb/sum", None),
-    row("memory with pods, largest API server, MB", "/loaded_mb/largest", Some(0.125)),
+    row("memory with pods, largest API server, MB", "/loaded_mb/largest", Some(0.1)),
     row("memory with pods, all processes, MB", "/loaded_mb/sum", None),
     row("watched creates per second", "/watch/creates_per_second", None),
     row("watch events per second", "/watch/events_per_second", None),
     row("  server CPU each, µs", "/watch/cpu_us", None),
     row("  watchers cut off", "/watch/cut_off", None),
-    row("Deployment to bound, pods per second", "/bound/per_second", None),
+    row("Deployment to bound, pods per second", "/bound/per_second", Some(20.0)),
     row("  server CPU each, µs", "/bound/cpu_us", None),
     row("with agents: bound per second", "/with_agents/bound_per_second", None),
     row("with agents: running per second", "/with_agents/running_per_second", None),
@@ -60,6 +60,12 @@ pub(super) fn print(ours: &Value, theirs: &Value) {
             ratio.map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}")),
             target.map_or_else(String::new, |target| compare(target, ratio)),
         );
+    }
+    if let Some(stages) = ours["create"]["stages_us"].as_object() {
+        println!("\nserver CPU of a create by stage, µs");
+        for (stage, us) in stages {
+            println!("  {stage:<40}{:>12.1}", us.as_f64().unwrap_or_default());
+        }
     }
     println!();
 }
