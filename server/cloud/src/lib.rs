@@ -11,6 +11,7 @@ mod providers;
 use std::sync::Arc;
 
 use api_rest::Api;
+use futures::future::BoxFuture;
 use raft_state::store::Store;
 
 use cluster::Cluster;
@@ -26,13 +27,16 @@ pub struct Settings {
 }
 
 /// Runs the controllers whenever this member leads, until the future is dropped.
-pub async fn run(store: Arc<dyn Store>, api: Arc<Api>, settings: Settings) {
-    let (mut status, cluster) = (store.status(), Cluster { store, api });
-    let Some(provider) = settings.provider.open(&cluster, settings.pool) else { return };
-    while status.wait_for(|status| status.leads).await.is_ok() {
-        tokio::select! {
-            () = Box::pin(controllers::run(&cluster, &*provider)) => return,
-            _ = status.wait_for(|status| !status.leads) => {}
+#[inline(never)] // Boxed, to be compiled in this crate alone.
+pub fn run(store: Arc<dyn Store>, api: Arc<Api>, settings: Settings) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut status, cluster) = (store.status(), Cluster { store, api });
+        let Some(provider) = settings.provider.open(&cluster, settings.pool) else { return };
+        while status.wait_for(|status| status.leads).await.is_ok() {
+            tokio::select! {
+                () = Box::pin(controllers::run(&cluster, &*provider)) => return,
+                _ = status.wait_for(|status| !status.leads) => {}
+            }
         }
-    }
+    })
 }

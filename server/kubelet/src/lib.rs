@@ -22,6 +22,7 @@ mod volumes;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
+use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -46,24 +47,27 @@ impl Kubelet {
     ///
     /// # Errors
     /// When the port is taken, or runtime or cgroups cannot be used. That no master answers is no error.
-    pub async fn start(options: Options, tls: ServerTls) -> Result<Self> {
-        let (flags, mut tasks) = (&options.flags, JoinSet::new());
-        let listener = TcpListener::bind((options.address, flags.kubelet_port)).await.with_context(|| {
-            format!("listening on {}:{} (--node-ip, --kubelet-port)", options.address, flags.kubelet_port)
-        })?;
-        flags.make_folders()?;
-        if flags.container_runtime_endpoint.is_none() {
-            let containerd = Containerd::new(flags);
-            containerd.start().await?;
-            tasks.spawn(containerd.supervise());
-        }
-        let runtime = Runtime::connect(&flags.runtime_socket()).await?;
-        let context = Arc::new(Context::new(options, runtime, &mut tasks));
-        node::start(&context, &mut tasks)?;
-        tasks.spawn(pods::run(context.clone()));
-        tasks.spawn(server::serve(context.clone(), listener, tls));
-        tasks.spawn(server::tunnel::run(context.clone()));
-        Ok(Self { context, _tasks: tasks })
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn start(options: Options, tls: ServerTls) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(async move {
+            let (flags, mut tasks) = (&options.flags, JoinSet::new());
+            let listener = TcpListener::bind((options.address, flags.kubelet_port)).await.with_context(|| {
+                format!("listening on {}:{} (--node-ip, --kubelet-port)", options.address, flags.kubelet_port)
+            })?;
+            flags.make_folders()?;
+            if flags.container_runtime_endpoint.is_none() {
+                let containerd = Containerd::new(flags);
+                containerd.start().await?;
+                tasks.spawn(containerd.supervise());
+            }
+            let runtime = Runtime::connect(&flags.runtime_socket()).await?;
+            let context = Arc::new(Context::new(options, runtime, &mut tasks));
+            node::start(&context, &mut tasks)?;
+            tasks.spawn(pods::run(context.clone()));
+            tasks.spawn(server::serve(context.clone(), listener, tls));
+            tasks.spawn(server::tunnel::run(context.clone()));
+            Ok(Self { context, _tasks: tasks })
+        })
     }
 
     /// Graceful node shutdown: ends all pods, the critical ones last, and reports that.

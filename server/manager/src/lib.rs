@@ -19,6 +19,7 @@ mod scheduling;
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use informer::Informer;
 use raft_state::{Command, Epoch, Outcome};
 use tokio::sync::watch;
@@ -37,42 +38,45 @@ const EPOCH_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the manager until `stop` turns true: the control loop while this member leads, else an [`Informer`], so that the next
 /// epoch starts with a current view.
-pub async fn run(options: Options, mut stop: watch::Receiver<bool>) {
-    loop {
-        let mut status = options.store.status();
-        // After a start the member replays its log: following those events would cost more than one snapshot later.
-        tokio::select! {
-            biased;
-            caught_up = status.wait_for(|status| status.leads || status.ready) => if caught_up.is_err() { return },
-            () = stopped(&mut stop) => return,
-        }
-        let mut informer = Informer::new(&options);
-        tokio::select! {
-            biased;
-            led = status.wait_for(|status| status.leads) => if led.is_err() { return },
-            () = stopped(&mut stop) => return,
-            () = informer.run(&options) => unreachable!("an informer runs until it is dropped"),
-        }
-        let Some(epoch) = open_epoch(&options).await else { continue };
-        tracing::info!(epoch, "the manager's epoch began");
-        options.metrics.epoch_begins(epoch);
-        let mut status = options.store.status();
-        tokio::select! {
-            biased;
-            reason = control_loop::run(&options, epoch, informer) => tracing::info!(epoch, reason, "the manager's epoch ended"),
-            never = Box::pin(options.api.run_extension_controllers(Some(epoch))) => match never {},
-            _ = status.wait_for(|status| !status.leads) => {
-                tracing::info!(epoch, reason = "this member no longer leads", "the manager's epoch ended");
+#[inline(never)] // Boxed, to be compiled in this crate alone.
+pub fn run(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let mut status = options.store.status();
+            // After a start the member replays its log: following those events would cost more than one snapshot later.
+            tokio::select! {
+                biased;
+                caught_up = status.wait_for(|status| status.leads || status.ready) => if caught_up.is_err() { return },
+                () = stopped(&mut stop) => return,
             }
-            () = stopped(&mut stop) => return,
+            let mut informer = Informer::new(&options);
+            tokio::select! {
+                biased;
+                led = status.wait_for(|status| status.leads) => if led.is_err() { return },
+                () = stopped(&mut stop) => return,
+                () = informer.run(&options) => unreachable!("an informer runs until it is dropped"),
+            }
+            let Some(epoch) = open_epoch(&options).await else { continue };
+            tracing::info!(epoch, "the manager's epoch began");
+            options.metrics.epoch_begins(epoch);
+            let mut status = options.store.status();
+            tokio::select! {
+                biased;
+                reason = control_loop::run(&options, epoch, informer) => tracing::info!(epoch, reason, "the manager's epoch ended"),
+                never = Box::pin(options.api.run_extension_controllers(Some(epoch))) => match never {},
+                _ = status.wait_for(|status| !status.leads) => {
+                    tracing::info!(epoch, reason = "this member no longer leads", "the manager's epoch ended");
+                }
+                () = stopped(&mut stop) => return,
+            }
+            options.metrics.epoch_ends();
+            tokio::select! {
+                biased;
+                () = options.runtime.sleep(EPOCH_PAUSE) => {}
+                () = stopped(&mut stop) => return,
+            }
         }
-        options.metrics.epoch_ends();
-        tokio::select! {
-            biased;
-            () = options.runtime.sleep(EPOCH_PAUSE) => {}
-            () = stopped(&mut stop) => return,
-        }
-    }
+    })
 }
 
 /// Waits until `stop` is true; for ever when its sender is gone.

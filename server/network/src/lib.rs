@@ -20,6 +20,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use api_kinds::networking::cidr::Family;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -39,18 +40,22 @@ impl Network {
     ///
     /// # Errors
     /// Without `nft` or the privileges for it, or when the node's address is not this machine's.
-    pub async fn start(options: Options) -> Result<Self> {
-        let hint = "nftables cannot be used: install the package nftables (1.0.6 or newer), and run with CAP_NET_ADMIN";
-        nft::check("add table ip trireme").await.context(hint)?;
-        Netlink::open()?.uplink(options.address).await?;
-        let known: Vec<IpAddr> = run_dir::load(run_dir::CLUSTER_DNS)?;
-        if known.is_empty() {
-            // The first start since the boot: the node is not ready before its network is.
-            cni::install::remove(&options.cni_dirs)?;
-        }
-        let ((sender, cluster_dns), mut tasks) = (watch::channel(known), JoinSet::new());
-        tasks.spawn(session::supervise(options, sender));
-        Ok(Self { cluster_dns, _tasks: tasks })
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn start(options: Options) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(async move {
+            let hint =
+                "nftables cannot be used: install the package nftables (1.0.6 or newer), and run with CAP_NET_ADMIN";
+            nft::check("add table ip trireme").await.context(hint)?;
+            Netlink::open()?.uplink(options.address).await?;
+            let known: Vec<IpAddr> = run_dir::load(run_dir::CLUSTER_DNS)?;
+            if known.is_empty() {
+                // The first start since the boot: the node is not ready before its network is.
+                cni::install::remove(&options.cni_dirs)?;
+            }
+            let ((sender, cluster_dns), mut tasks) = (watch::channel(known), JoinSet::new());
+            tasks.spawn(session::supervise(options, sender));
+            Ok(Self { cluster_dns, _tasks: tasks })
+        })
     }
 
     /// Gives the present addresses of the cluster's DNS.
