@@ -204,7 +204,7 @@ fn merge_difference(a: &Value, b: &Value) -> Value {
             _ => drop(patch.insert(name.clone(), value.clone())),
         }
     }
-    for name in a.keys().filter(|name| !b.contains_key(*name)) {
+    for name in a.keys().filter(|name| !b.contains_key(name)) {
         patch.insert(name.clone(), Value::Null);
     }
     Value::Object(patch)

@@ -77,7 +77,7 @@ fn differences(ours: &Value, theirs: &Value, path: &str, found: &mut Vec<String>
                     None => found.push(format!("{path}.{name} should be gone")),
                 }
             }
-            for name in theirs.keys().filter(|name| !ours.contains_key(*name)) {
+            for name in theirs.keys().filter(|name| !ours.contains_key(name)) {
                 let added = ADDED.contains(&name.as_str()) || (name == "type" && path.ends_with("hostPath"));
                 let added = added || (name == "type" && path.ends_with("spec"));
                 if !added && !theirs[name].is_null() {
