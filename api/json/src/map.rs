@@ -1,6 +1,5 @@
 //! The fields of an object, in their order: copied on write, and hashed only when they are many.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::{mem, slice};
 
@@ -17,7 +16,7 @@ type Field = (Text, Value);
 
 /// The fields of an object.
 #[derive(Clone)]
-pub struct Map<K = String, V = Value>(Fields, PhantomData<fn() -> (K, V)>);
+pub struct Map(Fields);
 
 #[derive(Clone)]
 enum Fields {
@@ -29,12 +28,12 @@ impl Map {
     /// An object without fields. Allocates nothing.
     #[inline]
     pub const fn new() -> Self {
-        Self(Fields::Listed(EcoVec::new()), PhantomData)
+        Self(Fields::Listed(EcoVec::new()))
     }
 
     /// An object with room for some fields.
     pub fn with_capacity(capacity: usize) -> Self {
-        Self(Fields::Listed(EcoVec::with_capacity(capacity.min(LISTED_MAX))), PhantomData)
+        Self(Fields::Listed(EcoVec::with_capacity(capacity.min(LISTED_MAX))))
     }
 
     /// The number of fields.
@@ -91,11 +90,6 @@ impl Map {
             Fields::Listed(fields) => Some(fields.remove(position).1),
             Fields::Hashed(fields) => Arc::make_mut(fields).shift_remove_index(position).map(|(_, value)| value),
         }
-    }
-
-    /// As [`Map::remove`].
-    pub fn shift_remove(&mut self, name: &str) -> Option<Value> {
-        self.remove(name)
     }
 
     /// Keeps the fields for which `keep` is true.

@@ -1,6 +1,6 @@
 //! APIService (apiregistration.k8s.io/v1): which server answers for a version of a group.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::kind::{age, column, set_status, status};

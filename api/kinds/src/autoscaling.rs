@@ -2,7 +2,7 @@
 
 pub mod v1;
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::kind::{age, column, set_generation, set_status, status};

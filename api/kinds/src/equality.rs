@@ -1,6 +1,6 @@
 //! Semantic equality, as after decoding into Kubernetes' Go types: absent and empty values are equal.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 /// Fields whose Go types are pointers, so that `false`, 0 or `""` says something else than nothing.
 const POINTERS: &[&str] = &[
@@ -67,7 +67,7 @@ pub fn same(a: &Value, b: &Value) -> bool {
     }
 }
 
-fn same_maps(a: &Map<String, Value>, b: &Map<String, Value>) -> bool {
+fn same_maps(a: &Map, b: &Map) -> bool {
     a.iter().all(|(name, value)| match b.get(name).filter(|v| !v.is_null()) {
         Some(other) if value.is_null() => says_nothing(name, other),
         Some(other) if MAPS.contains(&name.as_str()) && is_flat(value) && is_flat(other) => value == other,
@@ -95,7 +95,7 @@ fn says_nothing(name: &str, value: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::equality::same;
 use crate::path::Path;
@@ -212,7 +212,7 @@ impl Findings {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The description of a kind: [`Kind`], and its behaviour at writes, [`Strategy`].
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::Causes;
 use crate::equality::same;
@@ -202,7 +202,7 @@ pub fn set_status(new: &mut Value, status: Value) {
 /// Removes the status of an object that is being created.
 pub fn drop_status(new: &mut Value) {
     if let Value::Object(map) = new {
-        map.shift_remove("status");
+        map.remove("status");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Validation of `metadata`, the same for all kinds (`ValidateObjectMeta` and `ValidateObjectMetaUpdate`).
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::path::{Path, entries, has, integer, is_true, items, text};
@@ -179,7 +179,7 @@ fn managed_fields(metadata: &Value, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
     use crate::core::config_map::CONFIG_MAP;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use serde_json::Value;
+use api_json::Value;
 
 /// A place in an object: `spec.containers[0].resources.limits[cpu]`. A chain on the stack, so that naming a place costs
 /// nothing until a finding is made there.
@@ -123,7 +123,7 @@ pub fn set(value: &mut Value, name: &str, to: Value) {
 
 /// Removes a field, and keeps the order of the others.
 pub fn remove(value: &mut Value, name: &str) -> Option<Value> {
-    value.as_object_mut().and_then(|map| map.shift_remove(name))
+    value.as_object_mut().and_then(|map| map.remove(name))
 }
 
 /// A field that is there, to be changed.

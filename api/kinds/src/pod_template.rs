@@ -1,6 +1,6 @@
 //! Pod templates, as workloads have them.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use crate::findings::Findings;
 use crate::path::{Path, count, items, part, text};

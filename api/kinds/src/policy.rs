@@ -1,6 +1,6 @@
 //! PodDisruptionBudget (policy/v1), and Eviction, which `pods/eviction` takes and nothing is stored under.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::apps::{at_most_all, number_or_percent};
 use crate::findings::Findings;
@@ -80,7 +80,7 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

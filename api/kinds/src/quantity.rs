@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::iter::Sum;
 
-use serde_json::Value;
+use api_json::Value;
 
 use text::{Decimal, FINEST, Parts};
 
@@ -240,7 +240,7 @@ fn rewritten(text: &str, finest: i64) -> Result<Option<String>, QuantityError> {
 /// Rewrites the amounts of a map of resources as Kubernetes writes them back: rounded up to thousandths.
 pub fn canonicalize_list(resources: &mut Value) {
     const MILLI: i64 = -3;
-    for amount in resources.as_object_mut().into_iter().flat_map(serde_json::Map::values_mut) {
+    for amount in resources.as_object_mut().into_iter().flat_map(api_json::Map::values_mut) {
         rewrite(amount, MILLI);
     }
 }

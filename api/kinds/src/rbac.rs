@@ -1,6 +1,6 @@
 //! Roles and their bindings (rbac.authorization.k8s.io/v1): stored and validated, not read by authorization.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, wide};

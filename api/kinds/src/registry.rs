@@ -110,7 +110,7 @@ pub fn partial_update(subresource: &str) -> Option<PartialUpdate> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

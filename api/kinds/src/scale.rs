@@ -1,6 +1,6 @@
 //! Scale (autoscaling/v1), the body of `/scale`: the replicas of a workload. It is not stored.
 
-use serde_json::{Map, Value, json};
+use api_json::{Map, Value, json};
 
 use crate::findings::{Findings, NEGATIVE};
 use crate::path::{Path, integer, set as set_field, text};

@@ -1,6 +1,6 @@
 //! Strategies that several kinds share.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::Strategy;
 use crate::equality::same;
@@ -13,7 +13,7 @@ pub(crate) const SPEC_ONLY: Strategy =
 
 /// A kind with a status, and without a generation.
 pub(crate) const STATUS_ONLY: Strategy = Strategy {
-    prepare_create: |new| set_status(new, serde_json::json!({})),
+    prepare_create: |new| set_status(new, api_json::json!({})),
     prepare_update: keep_status,
     prepare_status: take_status_alone,
     ..Strategy::PLAIN

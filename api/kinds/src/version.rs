@@ -2,7 +2,7 @@
 //! pure conversions, to the stored version and back. Its defaults, rules and columns are those of the stored version,
 //! applied to the converted object.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::{Causes, Cell, Conversion, Kind, Strategy};
 

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr};
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::quoted;
 use crate::names;
@@ -152,7 +152,7 @@ fn read_ip(value: &str) -> Option<(IpAddr, bool)> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Common manifests are valid: defaulting loses nothing that they say, and is idempotent.
 
+use api_json::{Value, json};
 use api_kinds::{Causes, Kind, meta, registry};
-use serde_json::{Value, json};
 
 fn documents(text: &str) -> Vec<Value> {
     serde_saphyr::from_multiple(text).expect("a manifest is YAML")
@@ -159,8 +159,7 @@ fn spoilt_manifests_are_refused_for_the_same_fields() {
     let manifests = documents(include_str!("manifests/extensions.yaml"));
     let mut differences = Vec::new();
     for line in include_str!("mutations.jsonl").lines() {
-        let (kind, pointer, value, expected): (String, String, Value, Vec<String>) =
-            serde_json::from_str(line).unwrap();
+        let (kind, pointer, value, expected): (String, String, Value, Vec<String>) = api_json::from_str(line).unwrap();
         let mut manifest = manifests.iter().find(|manifest| manifest["kind"] == kind).unwrap().clone();
         let (parent, name) = pointer.rsplit_once('/').unwrap();
         match value {

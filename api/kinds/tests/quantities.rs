@@ -1,8 +1,8 @@
 //! Quantities against `quantities.txt`, which says what Kubernetes makes of many texts; and the laws of their arithmetic.
 
+use api_json::json;
 use api_kinds::quantity::{Quantity, QuantityError, canonical, canonicalize_list};
 use proptest::prelude::*;
-use serde_json::json;
 
 #[test]
 fn quantities_are_written_back_as_kubernetes_does() {

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use api_json::{Map, Value, json};
 use api_kinds::core::service::{assign_families, has_cluster_ip, has_node_ports};
 use api_kinds::equality::same;
 use api_kinds::networking::cidr::Family;
 use api_kinds::{Causes, Kind, meta, registry};
-use serde_json::{Map, Value, json};
 
 /// A message without what depends on how Go prints structs, and without differences that are for people only.
 fn plain(message: &str) -> String {
@@ -45,7 +45,7 @@ fn set(object: &mut Value, pointer: &str, value: &Value) {
         Value::Array(items) if name == "-" => items.push(value.clone()),
         Value::Array(items) if value.is_null() => drop(items.remove(name.parse().unwrap())),
         Value::Array(items) => items[name.parse::<usize>().unwrap()] = value.clone(),
-        Value::Object(map) if value.is_null() => drop(map.shift_remove(&name)),
+        Value::Object(map) if value.is_null() => drop(map.remove(&name)),
         other => other[&name] = value.clone(),
     }
 }
@@ -123,12 +123,12 @@ fn take_back(object: &mut Value) {
     }
     let Some(spec) = object["spec"].as_object_mut() else { return };
     if spec.get("clusterIP").is_some_and(|ip| ip == ADDRESS) {
-        spec.shift_remove("clusterIP");
-        spec.shift_remove("clusterIPs");
+        spec.remove("clusterIP");
+        spec.remove("clusterIPs");
     }
     for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
         if port["nodePort"].as_i64().is_some_and(|n| n >= FIRST_NODE_PORT) {
-            port.as_object_mut().unwrap().shift_remove("nodePort");
+            port.as_object_mut().unwrap().remove("nodePort");
         }
     }
 }
@@ -174,7 +174,7 @@ fn replay(bases: &Value, case: &Value) -> Result<(), String> {
     }
     if case["out"].is_object() {
         if let Some(metadata) = object["metadata"].as_object_mut() {
-            metadata.shift_remove("uid");
+            metadata.remove("uid");
         }
         if !same(&object, &case["out"]) {
             return Err(format!("{object}\nis not\n{}", case["out"]));
@@ -188,7 +188,7 @@ const DIFFERENT: &[(&str, &str, &str)] = &[];
 
 #[test]
 fn answers_are_those_of_a_kube_apiserver() {
-    let recorded: Value = serde_json::from_str(include_str!("recorded.json")).unwrap();
+    let recorded: Value = api_json::from_str(include_str!("recorded.json")).unwrap();
     let mut failures = Vec::new();
     for case in recorded["cases"].as_array().unwrap() {
         let id = format!("{} {}", case["base"].as_str().unwrap(), json!([case["old"], case["set"], case["update"]]));

@@ -1,6 +1,7 @@
 //! Bootstrap: the objects that every cluster has. Namespaces, priority classes, default roles and FlowSchemas, the
 //! `kubernetes` Service and its endpoints.
 
+use api_json::{Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::core::namespace::OF_EVERY_CLUSTER;
 use api_kinds::core::service::SERVICE;
@@ -9,9 +10,9 @@ use api_kinds::networking::ip_address::IP_ADDRESS;
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_kinds::scheduling::{PRIORITY_CLASS, SYSTEM_CLASSES, system_class};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use raft_state::store::Member;
 use raft_state::{Action, Command, Expect, ObjectCommand, Snapshot};
-use serde_json::{Value, json};
 
 use crate::access::defaults;
 use crate::loopback::{Address, Caller, Verb};
@@ -24,10 +25,13 @@ const MANAGED_BY: &str = "trireme";
 ///
 /// # Errors
 /// When the store refuses: the term is over, or there is no quorum.
-pub async fn ensure(api: &Api, caller: &Caller, members: &[Member]) -> Result<(), Status> {
-    give_back_claim(api, caller, &service_address(api)).await?;
-    keep(api, caller, members).await?;
-    defaults::ensure_policy(api, caller).await
+#[inline(never)] // Boxed, to be compiled in this crate alone.
+pub fn ensure<'a>(api: &'a Api, caller: &'a Caller, members: &'a [Member]) -> BoxFuture<'a, Result<(), Status>> {
+    Box::pin(async move {
+        give_back_claim(api, caller, &service_address(api)).await?;
+        keep(api, caller, members).await?;
+        defaults::ensure_policy(api, caller).await
+    })
 }
 
 /// Key prefixes whose changes call for [`keep`]: the objects themselves, and the allocation of the Service's address, without which
@@ -52,30 +56,33 @@ fn service_address(api: &Api) -> String {
 ///
 /// # Errors
 /// When the store refuses, or the address of the `kubernetes` Service is still allocated.
-pub async fn keep(api: &Api, caller: &Caller, members: &[Member]) -> Result<(), Status> {
-    for name in OF_EVERY_CLUSTER {
-        create(api, caller, "", "namespaces", "", name, json!({"metadata": {"name": name}})).await?;
-    }
-    defaults::keep_flow_control(api, caller).await?;
-    for class in SYSTEM_CLASSES {
-        create(api, caller, "scheduling.k8s.io", "priorityclasses", "", class.0, system_class(class)).await?;
-    }
-    service_cidr(api, caller).await?;
-    let mut service = json!({
-        "metadata": {"name": "kubernetes", "namespace": "default", "labels": {"component": "apiserver", "provider": "kubernetes"}},
-        "spec": {
-            "type": "ClusterIP", "clusterIP": service_address(api), "sessionAffinity": "None",
-            "ports": [{"name": "https", "port": 443, "protocol": "TCP", "targetPort": 6443}],
-        },
-    });
-    create(api, caller, "", "services", "default", "kubernetes", service.clone()).await?;
-    // With a selector, pods would be taken for masters.
-    service["spec"]["selector"] = Value::Null;
-    let address =
-        Address { group: "", plural: "services", namespace: "default".to_owned(), name: "kubernetes".to_owned() };
-    api.call(caller, &address, Verb::Merge { subresource: "", patch: service, at: None }).await?;
-    write(api, caller, "", "endpoints", endpoints(members)).await?;
-    endpoint_slices(api, caller, members).await
+#[inline(never)] // Boxed, to be compiled in this crate alone.
+pub fn keep<'a>(api: &'a Api, caller: &'a Caller, members: &'a [Member]) -> BoxFuture<'a, Result<(), Status>> {
+    Box::pin(async move {
+        for name in OF_EVERY_CLUSTER {
+            create(api, caller, "", "namespaces", "", name, json!({"metadata": {"name": name}})).await?;
+        }
+        defaults::keep_flow_control(api, caller).await?;
+        for class in SYSTEM_CLASSES {
+            create(api, caller, "scheduling.k8s.io", "priorityclasses", "", class.0, system_class(class)).await?;
+        }
+        service_cidr(api, caller).await?;
+        let mut service = json!({
+            "metadata": {"name": "kubernetes", "namespace": "default", "labels": {"component": "apiserver", "provider": "kubernetes"}},
+            "spec": {
+                "type": "ClusterIP", "clusterIP": service_address(api), "sessionAffinity": "None",
+                "ports": [{"name": "https", "port": 443, "protocol": "TCP", "targetPort": 6443}],
+            },
+        });
+        create(api, caller, "", "services", "default", "kubernetes", service.clone()).await?;
+        // With a selector, pods would be taken for masters.
+        service["spec"]["selector"] = Value::Null;
+        let address =
+            Address { group: "", plural: "services", namespace: "default".to_owned(), name: "kubernetes".to_owned() };
+        api.call(caller, &address, Verb::Merge { subresource: "", patch: service, at: None }).await?;
+        write(api, caller, "", "endpoints", endpoints(members)).await?;
+        endpoint_slices(api, caller, members).await
+    })
 }
 
 /// Creates the ServiceCIDR `kubernetes`, and adds to it what the flags say.
@@ -98,7 +105,7 @@ async fn give_back_claim(api: &Api, caller: &Caller, address: &str) -> Result<()
     let Some(claim) = snapshot.get(key.as_bytes()).filter(|_| snapshot.get(service.as_bytes()).is_none()) else {
         return Ok(());
     };
-    let claimed: Value = serde_json::from_slice(&claim.value).unwrap_or_default();
+    let claimed: Value = api_json::from_slice(&claim.value).unwrap_or_default();
     let parent = &claimed["spec"]["parentRef"];
     if parent["namespace"] != "default" || parent["name"] != "kubernetes" {
         return Ok(());
@@ -125,7 +132,7 @@ async fn endpoint_slices(api: &Api, caller: &Caller, members: &[Member]) -> Resu
     let snapshot = api.store.snapshot();
     let prefix = format!("{}default/kubernetes-", ENDPOINT_SLICE.key_prefix());
     let outlived = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| {
-        let slice: Value = serde_json::from_slice(&entry.value).ok()?;
+        let slice: Value = api_json::from_slice(&entry.value).ok()?;
         let ours = slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] == MANAGED_BY;
         Some(named(&slice)).filter(|name| ours && !names.contains(name))
     });
@@ -240,7 +247,7 @@ pub fn orphaned_allocations(snapshot: &Snapshot) -> Vec<String> {
     let services = SERVICE.key_prefix();
     let used: std::collections::BTreeSet<String> = snapshot
         .range(services.as_bytes(), None)
-        .filter_map(|entry| serde_json::from_slice::<Value>(&entry.value).ok())
+        .filter_map(|entry| api_json::from_slice::<Value>(&entry.value).ok())
         .flat_map(|service| service_allocator::keys_of(&service))
         .collect();
     let addresses = IP_ADDRESS.key_prefix();

@@ -1,7 +1,7 @@
 //! The identity of a client (`user.Info` in Kubernetes).
 
+use api_json::{Value, json};
 use api_kinds::path::{entries, items, text};
-use serde_json::{Value, json};
 
 pub(crate) const ANONYMOUS: &str = "system:anonymous";
 pub(crate) const AUTHENTICATED: &str = "system:authenticated";

@@ -1,11 +1,11 @@
 //! `metav1.Status`: all errors of the API.
 
+use api_json::{Map, Value, json};
 use api_kinds::{Cause, Causes, Kind};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use raft_state::Refusal;
 use raft_state::store::{Interruption, ProposeError, ReadError, Rejection, WatchError};
-use serde_json::{Map, Value, json};
 
 /// The cause of a refusal in a namespace that is being deleted, by which clients know it.
 const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
@@ -19,7 +19,7 @@ pub struct Status {
     pub reason: StatusReason,
     /// For people, and for clients that match on it.
     pub message: String,
-    details: Box<Map<String, Value>>,
+    details: Box<Map>,
     /// The `continue` token of a list that may go on at the newest revision.
     next: Option<String>,
     /// Set when the manager must not simply repeat the write.

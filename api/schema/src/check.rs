@@ -1,8 +1,8 @@
 //! Pruning and type checks: unknown fields are dropped, and values of another type are refused with the words of Go's
 //! decoder, which clients match on.
 
+use api_json::{Map, Text, Value};
 use api_kinds::quantity::{QuantityError, canonical};
-use serde_json::{Map, Text, Value};
 
 use crate::Schema;
 use crate::definitions::{Definition, Definitions, Field, Type};
@@ -157,7 +157,7 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    fn map(&mut self, inner: &'a Type, map: &mut Map<String, Value>) -> Result<(), Mismatch<'a>> {
+    fn map(&mut self, inner: &'a Type, map: &mut Map) -> Result<(), Mismatch<'a>> {
         for (name, item) in map.iter_mut() {
             if item.is_null() {
                 *item = zero(inner);
@@ -171,7 +171,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-fn fits_int32(number: &serde_json::Number) -> bool {
+fn fits_int32(number: &api_json::Number) -> bool {
     number.as_i64().is_some_and(|number| i32::try_from(number).is_ok())
 }
 
@@ -252,7 +252,7 @@ fn go_type(ty: &Type, definitions: &Definitions) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

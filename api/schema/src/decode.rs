@@ -1,6 +1,6 @@
 //! Decoding a request's body into an object of its kind.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::Schema;
 use crate::check::{EmptyValues, shape};

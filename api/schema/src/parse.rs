@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use api_json::{Map, Number, Text, Value};
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_json::{Map, Number, Text, Value};
 
 use crate::parsed::DEPTH_MAX;
 pub use crate::parsed::{Duplicate, ParseError, Parsed};
@@ -18,10 +18,10 @@ pub fn json(body: &[u8]) -> Result<Parsed, ParseError> {
 }
 
 fn json_with(body: &[u8], mut state: JsonState) -> Result<Parsed, String> {
-    let explained = |error: serde_json::Error| crate::go::json_error(body).unwrap_or_else(|| error.to_string());
+    let explained = |error: api_json::Error| crate::go::json_error(body).unwrap_or_else(|| error.to_string());
     // One check of the whole body is cheaper than one for each string.
     let text = str::from_utf8(body).map_err(|error| explained(serde::de::Error::custom(error)))?;
-    let mut deserializer = serde_json::Deserializer::from_str(text);
+    let mut deserializer = api_json::Deserializer::from_str(text);
     let value = ValueSeed(&mut state).deserialize(&mut deserializer).map_err(explained)?;
     deserializer.end().map_err(explained)?;
     Ok(Parsed { value, duplicates: state.duplicates.into_iter().map(Duplicate::Path).collect() })
@@ -177,7 +177,7 @@ pub(crate) fn join_index(index: usize, rest: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

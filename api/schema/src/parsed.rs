@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use serde_json::Value;
+use api_json::Value;
 
 /// Depth beyond which a body is refused, so that no recursion over a value can exhaust the stack.
 pub(crate) const DEPTH_MAX: usize = 128;

@@ -1,12 +1,12 @@
 //! Zero values that Kubernetes stores and shows although nobody set them, because its Go structs encode them.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use crate::Schema;
 use crate::definitions::{Definition, Definitions, Type};
 
 /// Gives a struct everything that every one of its type has.
-pub(crate) fn fill(definitions: &Definitions, definition: &Definition, map: &mut Map<String, Value>) {
+pub(crate) fn fill(definitions: &Definitions, definition: &Definition, map: &mut Map) {
     for place in &definition.zero_fields().written {
         let field = definition.field_at(*place);
         if !map.contains_key(field.name()) {
@@ -23,7 +23,7 @@ pub(crate) fn fill(definitions: &Definitions, definition: &Definition, map: &mut
 }
 
 /// A struct that was given nothing.
-pub(crate) fn zero(definitions: &Definitions, definition: &Definition) -> Map<String, Value> {
+pub(crate) fn zero(definitions: &Definitions, definition: &Definition) -> Map {
     let mut map = Map::new();
     fill(definitions, definition, &mut map);
     map
@@ -44,7 +44,7 @@ pub fn fill_zero_values(schema: Schema<'_>, object: &mut Value) {
     structure(definitions, root, map);
 }
 
-fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map<String, Value>) {
+fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map) {
     for place in &definition.zero_fields().null {
         match map.get_mut(definition.field_at(*place).name()) {
             Some(value) if is_empty(value) => *value = Value::Null,
@@ -78,7 +78,7 @@ fn below(definitions: &Definitions, ty: &Type, value: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
     use crate::{FieldValidation, check};

@@ -1,7 +1,7 @@
 //! Bodies that a real kube-apiserver refused or warned about (`recorded/decode.json`), refused and warned about alike.
 
+use api_json::Value;
 use api_schema::{DecodeError, FieldValidation, Format, Schema, decode, unrecognized};
-use serde_json::Value;
 
 /// Messages where ours is known to differ: literals of numbers are not kept, YAML's line numbers neither, and named string
 /// types are not in the table.
@@ -21,7 +21,7 @@ fn sorted(message: &str) -> Vec<&str> {
 
 #[test]
 fn bodies_are_refused_and_warned_about_as_kubernetes_does() {
-    let cases: Vec<Value> = serde_json::from_str(include_str!("recorded/decode.json")).unwrap();
+    let cases: Vec<Value> = api_json::from_str(include_str!("recorded/decode.json")).unwrap();
     for case in &cases {
         let text = |field: &str| case[field].as_str().unwrap_or_default();
         let schema = Schema::named(text("schema")).unwrap();

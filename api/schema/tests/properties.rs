@@ -1,10 +1,10 @@
 //! Laws of ownership and of patches, over random objects of a few shapes.
 
+use api_json::{Map, Value, json};
 use api_schema::apply::{Writer, apply, resets, track_update, typed};
 use api_schema::patch::{merge, strategic};
 use api_schema::{FieldValidation, Schema, check};
 use proptest::prelude::*;
-use serde_json::{Map, Value, json};
 
 fn pod() -> Schema<'static> {
     Schema::named("io.k8s.api.core.v1.Pod").unwrap()
@@ -87,7 +87,7 @@ prop_compose! {
 fn content(object: &Value) -> Value {
     match object {
         Value::Object(map) => {
-            let kept: Map<String, Value> = map
+            let kept: Map = map
                 .iter()
                 .filter(|(name, _)| *name != "managedFields")
                 .map(|(name, value)| (name.clone(), content(value)))
@@ -255,7 +255,7 @@ fn strategic_difference(a: &Value, b: &Value) -> Value {
     Value::Object(patch)
 }
 
-fn list_difference(patch: &mut Map<String, Value>, name: &str, key: &str, old: &[Value], new: &[Value]) {
+fn list_difference(patch: &mut Map, name: &str, key: &str, old: &[Value], new: &[Value]) {
     let mut items = Vec::new();
     for item in new {
         match old.iter().find(|other| other[key] == item[key]) {

@@ -1,11 +1,11 @@
 //! Protobuf as Go writes it: `recorded/protobuf.json` holds objects in bytes of k8s.io/apimachinery's own serializer, each
 //! with the JSON that Go shows of what it read back from them.
 
+use api_json::{Value, json};
 use api_schema::protobuf::{ReadError, envelope, message, read};
 use api_schema::{FieldValidation, Schema, check};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
 
 /// Without nulls, which no object keeps.
 fn without_nulls(value: &Value) -> Value {
@@ -38,7 +38,7 @@ fn round_trip(object: &Value) -> Value {
 }
 
 fn recorded() -> Vec<(Vec<u8>, Value)> {
-    let recorded: Vec<Value> = serde_json::from_str(include_str!("recorded/protobuf.json")).unwrap();
+    let recorded: Vec<Value> = api_json::from_str(include_str!("recorded/protobuf.json")).unwrap();
     recorded
         .into_iter()
         .map(|case| (STANDARD.decode(case["bytes"].as_str().unwrap()).unwrap(), without_nulls(&case["object"])))
@@ -66,7 +66,7 @@ fn what_is_written_reads_the_same() {
 
 #[test]
 fn objects_of_every_kind_survive_the_round_trip() {
-    let recorded: Value = serde_json::from_str(include_str!("../../kinds/tests/recorded.json")).unwrap();
+    let recorded: Value = api_json::from_str(include_str!("../../kinds/tests/recorded.json")).unwrap();
     let outcomes = recorded["cases"].as_array().unwrap().iter().map(|case| &case["out"]);
     let mut tried = 0;
     for object in recorded["bases"].as_object().unwrap().values().chain(outcomes) {

@@ -1,10 +1,10 @@
 //! Recorded histories of objects on a kube-apiserver (`recorded/`), replayed with this crate: the same managedFields,
 //! fields and errors at every step.
 
+use api_json::Value;
 use api_schema::apply::{ApplyError, Writer, apply, resets, track_update, typed};
 use api_schema::patch::{PatchError, json, merge, strategic};
 use api_schema::{FieldValidation, Schema, check};
-use serde_json::Value;
 
 fn text<'v>(step: &'v Value, field: &str) -> &'v str {
     step[field].as_str().unwrap_or_default()
@@ -15,7 +15,7 @@ fn bare(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(metadata) = object["metadata"].as_object_mut() {
         for name in ["managedFields", "generation", "resourceVersion", "uid", "creationTimestamp", "namespace"] {
-            metadata.shift_remove(name);
+            metadata.remove(name);
         }
     }
     object
@@ -73,7 +73,7 @@ fn differences(ours: &Value, theirs: &Value, path: &str, found: &mut Vec<String>
                     Some(their) => differences(value, their, &format!("{path}.{name}"), found),
                     // Go does not write empty lists and maps.
                     None if value.as_array().is_some_and(Vec::is_empty) => {}
-                    None if value.as_object().is_some_and(serde_json::Map::is_empty) => {}
+                    None if value.as_object().is_some_and(api_json::Map::is_empty) => {}
                     None => found.push(format!("{path}.{name} should be gone")),
                 }
             }
@@ -111,7 +111,7 @@ fn patch(schema: Schema<'_>, step: &Value, object: &mut Value) -> Result<(), Pat
 }
 
 fn replay(recording: &str) {
-    let recording: Value = serde_json::from_str(recording).unwrap();
+    let recording: Value = api_json::from_str(recording).unwrap();
     let schema = Schema::named(text(&recording, "schema")).unwrap();
     let mut live: Option<Value> = None;
     for (at, step) in recording["steps"].as_array().unwrap().iter().enumerate() {
@@ -191,7 +191,7 @@ fn one_write(
         return Ok(new);
     }
     let metadata = new["metadata"].as_object_mut().unwrap();
-    metadata.shift_remove("managedFields");
+    metadata.remove("managedFields");
     if let Some(sent) = step.get("sentManagedFields") {
         metadata.insert("managedFields".to_owned(), sent.clone());
     }

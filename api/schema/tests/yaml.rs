@@ -2,9 +2,9 @@
 //!
 //! A line holds a text, the JSON that came of it or the error, and what strict reading says of it.
 
+use api_json::Value;
 use api_schema::{parse, set_twice};
 use serde::Deserialize;
-use serde_json::Value;
 
 #[derive(Deserialize)]
 struct Recorded {
@@ -35,7 +35,7 @@ fn difference(recorded: &Recorded) -> Option<String> {
 fn texts_are_read_as_kubernetes_reads_them() {
     let mut findings = Vec::new();
     for line in include_str!("recorded/yaml.jsonl").lines() {
-        let recorded: Recorded = serde_json::from_str(line).unwrap();
+        let recorded: Recorded = api_json::from_str(line).unwrap();
         findings.extend(difference(&recorded).map(|difference| format!("{:?}: {difference}", recorded.text)));
     }
     assert!(findings.is_empty(), "{} differences:\n{}", findings.len(), findings.join("\n"));

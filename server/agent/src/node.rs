@@ -1,7 +1,7 @@
 //! The Node object of a node, and its Lease.
 
+use api_json::{Value, json};
 use api_kinds::time::{rfc3339, rfc3339_micro};
-use serde_json::{Value, json};
 
 /// How often a node renews its Lease: a quarter of its duration, as the kubelet.
 pub const LEASE_RENEW_US: i64 = 10_000_000;

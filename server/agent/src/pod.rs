@@ -101,7 +101,7 @@ pub struct PodStatus {
     pub start_time: Option<String>,
     /// All conditions: those of other writers are kept.
     #[serde(default)]
-    pub conditions: Vec<serde_json::Value>,
+    pub conditions: Vec<api_json::Value>,
     /// The containers' restart counts, which survive a restart of the agent.
     #[serde(default)]
     pub container_statuses: Vec<ContainerStatus>,

@@ -1,7 +1,7 @@
 //! The status of a pod, as a node reports it to the API.
 
+use api_json::{Value, json};
 use api_kinds::time::rfc3339;
-use serde_json::{Value, json};
 
 use crate::lifecycle::{ContainerRun, ContainerState, PodRun};
 use crate::pod::Pod;

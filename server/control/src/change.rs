@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use api_json::Value;
 use api_kinds::Kind;
-use serde_json::Value;
 
 use crate::Key;
 use crate::objects::{Meta, Pod};

@@ -4,9 +4,9 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use api_json::{Map, Value, json};
 use api_kinds::Kind;
 use raft_state::Revision;
-use serde_json::{Map, Value, json};
 
 use crate::objects::{Meta, Object};
 use crate::{Memory, Now, Observation};
@@ -120,7 +120,7 @@ pub fn merge_patch(old: &Value, new: &Value) -> Option<Value> {
         let patch = before.get(field).map_or_else(|| Some(value.clone()), |old| merge_patch(old, value))?;
         Some((field.clone(), patch))
     });
-    let patch: Map<String, Value> = removed.chain(changed).collect();
+    let patch: Map = removed.chain(changed).collect();
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 

@@ -8,7 +8,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::Value;
+use api_json::Value;
 
 /// A point in time by both clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

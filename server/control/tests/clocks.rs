@@ -4,8 +4,8 @@
 
 mod driver;
 
+use api_json::{Value, json};
 use api_kinds::time;
-use serde_json::{Value, json};
 use server_control::runner::PlanResult;
 use server_control::{Intent, Moment};
 

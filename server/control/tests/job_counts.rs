@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State};
-use serde_json::{Value, json};
 use server_control::controllers::ALL;
 use server_control::{Intent, Key, Now, Observation, Target, View};
 use tests_solo::TestKeyring;
@@ -195,8 +195,8 @@ impl World {
 
 /// Parses a stored object, without its `resourceVersion`.
 fn read(bytes: &[u8]) -> Value {
-    let mut object: Value = serde_json::from_slice(bytes).unwrap();
-    object["metadata"].as_object_mut().unwrap().shift_remove("resourceVersion");
+    let mut object: Value = api_json::from_slice(bytes).unwrap();
+    object["metadata"].as_object_mut().unwrap().remove("resourceVersion");
     object
 }
 
@@ -208,7 +208,7 @@ fn json_patch(object: &mut Value, patch: &Value) {
     }
     for (field, value) in fields {
         if value.is_null() {
-            object.as_object_mut().unwrap().shift_remove(field);
+            object.as_object_mut().unwrap().remove(field);
         } else {
             json_patch(&mut object[field], value);
         }

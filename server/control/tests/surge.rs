@@ -4,7 +4,7 @@
 
 mod driver;
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::runner::PlanResult;
 use server_control::{Intent, Moment, PendingPlan};
 

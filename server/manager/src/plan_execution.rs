@@ -162,7 +162,7 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         }
         Intent::IssueCertificate { target, at, request, validity_s } => {
             let certificate = executor.runtime.sign(&request, validity_s).map_err(Status::internal)?;
-            let patch = serde_json::json!({"status": {"certificate": certificate}});
+            let patch = api_json::json!({"status": {"certificate": certificate}});
             api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at: Some(at) }).await
         }
         Intent::InOrder(_) | Intent::Get { .. } => Err(Status::internal("a sequence of requests holds writes only")),
@@ -180,7 +180,7 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
             api.call(caller, &address(target), verb).await
         }
         Intent::Finalize { target, finalizers } => {
-            api.call(caller, &address(target), Verb::Finalize(serde_json::json!(finalizers))).await
+            api.call(caller, &address(target), Verb::Finalize(api_json::json!(finalizers))).await
         }
         Intent::Bind { target, uid, node, .. } => api.call(caller, &address(target), Verb::Bind { uid, node }).await,
         Intent::Event { regarding, kind, api_version, uid, severity, reason, message } => {

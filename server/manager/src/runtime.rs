@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use api_json::Value;
 use raft_state::store::BoxFuture;
-use serde_json::Value;
 
 /// Tasks, clocks and keys.
 pub trait Runtime: Send + Sync + 'static {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_json::Value;
 use api_rest::outbound::{ClientCertificate, Endpoint, Trust};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde_json::Value;
 use server_scheduler::{Config, Extender};
 
 /// A `KubeSchedulerConfiguration`, ready for use.

@@ -1,6 +1,6 @@
 //! `WebhookClientConfig`: a webhook is reached by a URL or through a Service.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::names;

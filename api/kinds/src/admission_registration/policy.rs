@@ -1,6 +1,6 @@
 //! What validating and mutating admission policies share, and what their bindings share.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{BASE, FAILURE_POLICIES, STRATEGY, matching};
 use crate::findings::Findings;

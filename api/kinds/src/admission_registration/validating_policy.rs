@@ -1,6 +1,6 @@
 //! ValidatingAdmissionPolicy and its binding.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::matching::require_expression;
 use super::{BASE, policy};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::{BASE, FAILURE_POLICIES, REINVOCATION_POLICIES, STRATEGY, client_config, matching};
 use crate::findings::Findings;

@@ -1,6 +1,6 @@
 //! The annotation that definitions in Kubernetes' own groups need (KEP-2337).
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::Causes;
 use crate::findings::Findings;

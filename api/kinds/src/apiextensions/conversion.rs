@@ -1,6 +1,6 @@
 //! Validation of `spec.conversion`. Findings have the paths of Kubernetes' internal type, as there.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::names;

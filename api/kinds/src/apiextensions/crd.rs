@@ -170,7 +170,7 @@ pub struct Condition {
 impl Crd {
     /// Reads a stored definition.
     pub fn parse(json: &[u8]) -> Option<Self> {
-        serde_json::from_slice(json).ok()
+        api_json::from_slice(json).ok()
     }
 
     /// `<plural>.<group>`
@@ -224,7 +224,7 @@ impl Crd {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::crd::{Crd, CrdVersion, Names};
 use crate::kind::{CustomNames, SCALE, drop_status, keep_all_but_status, keep_status, set_generation, status};

@@ -11,7 +11,7 @@ pub use approval::Approval;
 pub use crd::{Condition, Crd, CrdVersion, Names, PrinterColumn, ScalePaths};
 pub use validate::each_version;
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::kind::{bump_generation, column, keep_status, set_generation, set_status, status, wide};
 use crate::path::{default as default_field, default_text, is_true, items, part, set, text};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::{approval, conversion};
 use crate::findings::{Findings, Shown};

@@ -1,6 +1,6 @@
 //! ControllerRevision: a former template of a StatefulSet or DaemonSet.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::kind::{age, column};

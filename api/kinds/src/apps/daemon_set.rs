@@ -1,6 +1,6 @@
 //! DaemonSet.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{SPEC, STATUS, at_most_all, count, number_or_percent, validate_collisions};
 use crate::equality::same;

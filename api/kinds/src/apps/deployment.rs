@@ -1,6 +1,6 @@
 //! Deployment.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{
     SPEC, at_most_all, bump_generation_with_annotations, count, number_or_percent, validate_collisions, validate_counts,

@@ -6,7 +6,7 @@ pub mod deployment;
 pub mod replica_set;
 pub mod stateful_set;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::{Findings, NEGATIVE};
 use crate::kind::bump_generation;

@@ -1,6 +1,6 @@
 //! ReplicaSet.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{SPEC, count, validate_counts};
 use crate::findings::Findings;

@@ -1,6 +1,6 @@
 //! StatefulSet.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{SPEC, at_most_all, count, number_or_percent, validate_collisions, validate_counts};
 use crate::findings::Findings;

@@ -1,7 +1,7 @@
 //! HorizontalPodAutoscaler in autoscaling/v1: it has one field, for the CPU. Other metrics, the behaviour and the
 //! conditions are annotations there.
 
-use serde_json::{Map, Value, json};
+use api_json::{Map, Value, json};
 
 use crate::Kind;
 use crate::path::{has, items, part, remove, set, text};
@@ -72,7 +72,7 @@ impl Version for V1 {
         version(object, "autoscaling/v2");
         let mut annotations = take_annotations(object);
         let mut annotated = |name: &str| -> Option<Value> {
-            serde_json::from_str(annotations.shift_remove(name)?.as_str().unwrap_or_default()).ok()
+            api_json::from_str(annotations.remove(name)?.as_str().unwrap_or_default()).ok()
         };
         let list = |value: Option<Value>, word: &str| -> Option<Vec<Value>> {
             let Some(Value::Array(metrics)) = value else { return None };
@@ -156,11 +156,10 @@ fn version(object: &mut Value, api_version: &str) {
 }
 
 /// Takes out the annotations that stand for fields.
-fn take_annotations(object: &mut Value) -> Map<String, Value> {
+fn take_annotations(object: &mut Value) -> Map {
     let Some(metadata) = part(object, "metadata") else { return Map::new() };
     let Some(all) = metadata.get_mut("annotations").and_then(Value::as_object_mut) else { return Map::new() };
-    let taken: Map<String, Value> =
-        ANNOTATIONS.iter().filter_map(|name| Some(((*name).to_owned(), all.shift_remove(name)?))).collect();
+    let taken: Map = ANNOTATIONS.iter().filter_map(|name| Some(((*name).to_owned(), all.remove(name)?))).collect();
     if all.is_empty() && !taken.is_empty() {
         remove(metadata, "annotations");
     }
@@ -213,9 +212,9 @@ fn to_v2(metric: &Value, word: &str) -> Value {
 }
 
 /// v1 does not say what is to be reached, but names it. It also writes an empty value beside an average.
-fn type_of_target(target: &mut Map<String, Value>) {
+fn type_of_target(target: &mut Map) {
     if target.contains_key("averageValue") && target.get("value").is_some_and(|value| value == "0") {
-        target.shift_remove("value");
+        target.remove("value");
     }
     let kind = match target {
         _ if target.contains_key("averageUtilization") => "Utilization",
@@ -225,7 +224,7 @@ fn type_of_target(target: &mut Map<String, Value>) {
     target.insert("type".to_owned(), kind.into());
 }
 
-fn convert(metric: &Value, fill: impl Fn(&Value, &mut Map<String, Value>, &[(&str, &str)])) -> Value {
+fn convert(metric: &Value, fill: impl Fn(&Value, &mut Map, &[(&str, &str)])) -> Value {
     let mut converted = Map::new();
     converted.insert("type".to_owned(), metric["type"].clone());
     for (name, parts) in SOURCES.iter().filter(|(name, _)| has(metric, name)) {
@@ -240,12 +239,12 @@ fn convert(metric: &Value, fill: impl Fn(&Value, &mut Map<String, Value>, &[(&st
 fn renamed(value: Value, first: fn(&char) -> char) -> Value {
     match value {
         Value::Object(map) => {
-            let rename = |(name, value): (serde_json::Text, Value)| {
+            let rename = |(name, value): (api_json::Text, Value)| {
                 let mut letters = name.chars();
                 let name: String = letters.next().iter().map(first).chain(letters).collect();
                 (!value.is_null()).then(|| (name, renamed(value, first)))
             };
-            map.into_iter().filter_map(rename).collect::<Map<_, _>>().into()
+            map.into_iter().filter_map(rename).collect::<Map>().into()
         }
         Value::Array(items) => items.into_iter().map(|item| renamed(item, first)).collect(),
         other => other,
@@ -308,7 +307,7 @@ mod tests {
         assert_eq!(v1["status"], json!({"currentCPUUtilizationPercentage": 40}));
         let annotations = &v1["metadata"]["annotations"];
         assert_eq!(annotations["mine"], "x");
-        let metrics: Value = serde_json::from_str(text(annotations, METRICS)).unwrap();
+        let metrics: Value = api_json::from_str(text(annotations, METRICS)).unwrap();
         assert_eq!(metrics[0], json!({"type": "Resource", "resource": {"name": "memory", "targetAverageValue": "1k"}}));
         assert_eq!(
             metrics[3],

@@ -1,6 +1,6 @@
 //! CronJob.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::job;
 use super::schedule::Schedule;
@@ -161,7 +161,7 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

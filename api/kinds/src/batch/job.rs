@@ -1,6 +1,6 @@
 //! Job.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{job_policy, job_status};
 use crate::equality::same;
@@ -94,7 +94,7 @@ fn set_defaults(object: &mut Value) {
 /// A Job without labels has those of its pods.
 fn label_as_template(object: &mut Value) {
     let labels = object["spec"]["template"]["metadata"]["labels"].clone();
-    let bare = object["metadata"]["labels"].as_object().is_none_or(serde_json::Map::is_empty);
+    let bare = object["metadata"]["labels"].as_object().is_none_or(api_json::Map::is_empty);
     if bare && labels.is_object() {
         set(&mut object["metadata"], "labels", labels);
     }

@@ -1,6 +1,6 @@
 //! Validation of a Job's `podFailurePolicy` and `successPolicy`.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::job_indexes;
 use crate::findings::{Findings, Shown};

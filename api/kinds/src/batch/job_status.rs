@@ -4,7 +4,7 @@
 //! and its counters do not decrease. Most rules apply only to changed fields: a change of the spec may have made the others
 //! invalid, until the controller updates them.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::job_indexes;
 use crate::equality::same;
@@ -189,7 +189,7 @@ fn indexes(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

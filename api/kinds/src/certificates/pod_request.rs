@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::x509::{self, Certificate, CertificateRequest, KeyType, X509Error};
 use super::{GROUP, signer};

@@ -1,6 +1,6 @@
 //! CertificateSigningRequest. Its spec never changes; `/approval` writes the decision, `/status` the certificate.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::x509::{self, CertificateRequest};
 use super::{GROUP, signer};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::x509::{self, X509Error};
 use super::{GROUP, signer};

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
+use api_json::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 use x509_parser::oid_registry::OID_SIG_ED25519;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509CertificationRequest};

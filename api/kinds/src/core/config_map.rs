@@ -1,6 +1,6 @@
 //! ConfigMap.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::kind::{age, column};
@@ -78,7 +78,7 @@ pub(super) fn sealed_off(new: &Value, old: &Value, fields: &[&str], findings: &m
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

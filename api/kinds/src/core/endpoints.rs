@@ -1,6 +1,6 @@
 //! Endpoints, the older form of EndpointSlices.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::kind::{age, column};
@@ -158,7 +158,7 @@ pub(crate) fn shorten(all: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

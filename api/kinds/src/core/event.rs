@@ -1,6 +1,6 @@
 //! Event, in core/v1 and as events.k8s.io/v1: two forms of one stored object (the core one).
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::kind::{Conversion, column, wide};

@@ -1,6 +1,6 @@
 //! Lease (coordination.k8s.io/v1).
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::{Findings, NEGATIVE};
 use crate::kind::{age, column};

@@ -1,6 +1,6 @@
 //! LimitRange: defaults and bounds for the resources of pods and claims. `api/admission` applies them.
 
-use serde_json::{Map, Value, json};
+use api_json::{Map, Value, json};
 
 use crate::findings::Findings;
 use crate::path::{Path, count, each_mut, entries, has, items, part, set, text};
@@ -42,7 +42,7 @@ fn set_defaults(limit: &mut Value) {
         return;
     }
     for (to, from) in [("default", "max"), ("defaultRequest", "default"), ("defaultRequest", "min")] {
-        let known: Map<String, Value> = limit[from].as_object().cloned().unwrap_or_default();
+        let known: Map = limit[from].as_object().cloned().unwrap_or_default();
         if !known.is_empty() && !has(limit, to) {
             set(limit, to, json!({}));
         }

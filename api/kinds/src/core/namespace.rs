@@ -1,6 +1,6 @@
 //! Namespace.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::kind::{Subresource, age, column, keep_all_but_status, keep_status, status};

@@ -1,6 +1,6 @@
 //! Node.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::kind::{Subresource, age, column, keep_all_but_status, keep_status, status, wide};

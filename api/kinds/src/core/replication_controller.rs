@@ -1,6 +1,6 @@
 //! ReplicationController, the predecessor of ReplicaSet, with plain label selectors.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::apps::replica_set;
 use crate::findings::Findings;

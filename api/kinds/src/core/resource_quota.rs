@@ -1,6 +1,6 @@
 //! ResourceQuota: limits on the sum of what a namespace holds. `api/admission` counts and enforces them.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, keep_all_but_status, keep_status, status};

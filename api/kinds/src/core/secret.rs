@@ -1,6 +1,6 @@
 //! Secret.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::config_map::{DATA_BYTES_MAX, base64_bytes, sealed_off};
 use crate::findings::Findings;
@@ -41,7 +41,7 @@ const REQUIRED: &[(&str, &[&str])] = &[
 /// `stringData` is write-only: it goes into `data`.
 fn fold(object: &mut Value) {
     let Value::Object(map) = object else { return };
-    let Some(strings) = map.shift_remove("stringData") else { return };
+    let Some(strings) = map.remove("stringData") else { return };
     let Value::Object(strings) = strings else { return };
     if strings.is_empty() {
         return;
@@ -112,7 +112,7 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

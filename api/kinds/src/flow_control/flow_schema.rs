@@ -1,6 +1,6 @@
 //! FlowSchema: which requests belong to which priority level.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{BASE, STRATEGY, default_number};
 use crate::equality::same;

@@ -3,7 +3,7 @@
 pub mod flow_schema;
 pub mod priority_level;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::path::{integer, set};
 use crate::validation::check;

@@ -1,6 +1,6 @@
 //! PriorityLevelConfiguration: a share of the server's concurrency, and what happens to requests beyond it.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{BASE, STRATEGY, default_number};
 use crate::equality::same;

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use api_json::Value;
 pub use ipnet::IpNet;
-use serde_json::Value;
 
 use crate::path::items;
 

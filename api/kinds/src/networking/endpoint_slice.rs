@@ -1,6 +1,6 @@
 //! EndpointSlice (discovery.k8s.io/v1).
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::core::endpoints::{endpoint_ip, protocol, shorten};
 use crate::equality::same;

@@ -1,6 +1,6 @@
 //! Ingress (networking.k8s.io/v1), without a controller: it is stored and validated.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::typed_reference;
 use crate::findings::Findings;

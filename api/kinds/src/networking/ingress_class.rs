@@ -1,6 +1,6 @@
 //! IngressClass (networking.k8s.io/v1).
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::kind::{age, column, set_generation};

@@ -1,7 +1,7 @@
 //! IPAddress (networking.k8s.io/v1, KEP-1880): the allocation of one Service address, so that no two Services have the
 //! same.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::kind::{age, column};

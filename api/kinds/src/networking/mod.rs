@@ -8,7 +8,7 @@ pub mod ip_address;
 pub mod network_policy;
 pub mod service_cidr;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::names;

@@ -1,6 +1,6 @@
 //! NetworkPolicy (networking.k8s.io/v1): stored and validated, not enforced.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::kind::{age, bump_generation, column, set_generation};

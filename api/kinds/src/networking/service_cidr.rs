@@ -1,6 +1,6 @@
 //! ServiceCIDR (networking.k8s.io/v1): a range of Service addresses.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, keep_all_but_status, keep_status, set_status, status};

@@ -1,6 +1,6 @@
 //! Binding, the body of `pods/binding`. It is not stored.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::path::{Path, text};

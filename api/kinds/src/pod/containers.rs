@@ -1,6 +1,6 @@
 //! Validation of containers.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::field_formats::{port_number, pull_policy};
 use super::volumes::Volumes;

@@ -1,6 +1,6 @@
 //! Defaults of a pod's spec (Kubernetes' `SetDefaults_PodSpec` and those of containers, probes and volumes).
 
-use serde_json::{Map, Value, json};
+use api_json::{Map, Value, json};
 
 use crate::path::{default, default_text, each_mut, has, integer, part, set, text};
 use crate::quantity::{canonicalize, canonicalize_list};
@@ -108,7 +108,7 @@ fn canonicalize_resources(resources: &mut Value) {
 /// What is limited and not requested is requested at its limit. In pods only, not in templates.
 fn request_what_is_limited(container: &mut Value) {
     let Some(resources) = part(container, "resources") else { return };
-    let limits: Map<String, Value> = resources["limits"].as_object().cloned().unwrap_or_default();
+    let limits: Map = resources["limits"].as_object().cloned().unwrap_or_default();
     if limits.is_empty() {
         return;
     }

@@ -1,6 +1,6 @@
 //! Validation of a pod's DNS configuration and hostname.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::names;

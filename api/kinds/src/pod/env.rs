@@ -1,6 +1,6 @@
 //! Validation of environment variables and of references to a pod's own fields.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::field_formats::no_backsteps;
 use crate::findings::Findings;

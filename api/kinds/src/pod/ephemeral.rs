@@ -1,7 +1,7 @@
 //! Ephemeral containers (`pods/ephemeralcontainers`, KEP-277), for debugging a running pod. They can be added, not
 //! changed or removed.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::Causes;
 use crate::equality::same;

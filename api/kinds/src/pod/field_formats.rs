@@ -1,6 +1,6 @@
 //! Formats of fields that several parts of a pod spec have: ports, relative paths, user ids, pull policies.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::names;

@@ -22,7 +22,7 @@ mod update;
 mod volumes;
 mod warnings;
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 pub use defaults::pod_spec as default_spec;
 pub(crate) use field_formats::{port_number as check_port_number, port_number_or_name as check_port};
@@ -140,7 +140,7 @@ fn prepare_status(new: &mut Value, old: &Value) {
     if let Some(owners) = old["metadata"].get("ownerReferences") {
         set(&mut new["metadata"], "ownerReferences", owners.clone());
     } else if let Some(metadata) = new["metadata"].as_object_mut() {
-        metadata.shift_remove("ownerReferences");
+        metadata.remove("ownerReferences");
     }
     if let (Some(status), Some(class)) = (new.get_mut("status"), old["status"].get("qosClass")) {
         default(status, "qosClass", || class.clone());

@@ -1,6 +1,6 @@
 //! Validation of volume mounts and devices.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::field_formats::{no_backsteps, relative_path};
 use super::volumes::Volumes;

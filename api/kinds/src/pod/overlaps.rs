@@ -1,6 +1,6 @@
 //! Overlapping paths in projected volumes: the later file wins, or the container does not start.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::quoted;
 use crate::path::{has, items, text};
@@ -42,7 +42,7 @@ pub(super) fn of_volumes(volumes: &[Value], warnings: &mut Warnings) {
         }
         let mut projected = Vec::new();
         for source in items(&volume["projected"], "sources") {
-            if source.as_object().is_none_or(serde_json::Map::is_empty) {
+            if source.as_object().is_none_or(api_json::Map::is_empty) {
                 warnings.say(format!("volume {name} (Projected) has no sources provided"));
             }
             projected.extend(projected_files(source));
@@ -95,7 +95,7 @@ fn projected_files(source: &Value) -> Vec<File> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Table columns of a pod, with the status that `kubectl get pods` shows.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::kind::age;
 use crate::path::{has, integer, is_true, items, text};
@@ -148,7 +148,7 @@ fn gates(pod: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

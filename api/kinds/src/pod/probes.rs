@@ -1,6 +1,6 @@
 //! Validation of probes and lifecycle hooks.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::field_formats::{port_number, port_number_or_name};
 use crate::findings::Findings;

@@ -1,6 +1,6 @@
 //! The quality-of-service class of a pod.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::path::items;
 use crate::quantity::Quantity;
@@ -31,7 +31,7 @@ pub fn class(spec: &Value) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! `pods/resize` (KEP-1287): the processor and memory of a pod change while it runs.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::{qos, spec};
 use crate::Causes;

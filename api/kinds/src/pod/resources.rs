@@ -1,6 +1,6 @@
 //! Validation of resource requests and limits.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::{Findings, NEGATIVE};
 use crate::names;
@@ -18,7 +18,7 @@ pub(super) fn default_pod(spec: &mut Value) {
             (None, Value::Null) => continue,
             (None, limit) => limit.clone(),
         };
-        default(&mut spec["resources"], "requests", || Value::Object(serde_json::Map::new()));
+        default(&mut spec["resources"], "requests", || Value::Object(api_json::Map::new()));
         default(&mut spec["resources"]["requests"], name, || request);
     }
 }
@@ -251,7 +251,7 @@ fn container_claims(resources: &Value, known: &[&str], list: Path<'_>, findings:
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

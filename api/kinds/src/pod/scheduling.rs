@@ -1,6 +1,6 @@
 //! Validation of scheduling constraints: affinity, tolerations, topology spread, gates.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::names;

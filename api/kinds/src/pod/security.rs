@@ -1,6 +1,6 @@
 //! Validation of security contexts.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::field_formats::{id, relative_path};
 use crate::findings::Findings;

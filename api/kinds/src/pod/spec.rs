@@ -1,6 +1,6 @@
 //! Validation of a pod's spec (`ValidatePodSpec` and what is asked of pods alone).
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::containers::{self, PodScope};
 use super::{dns, resources, scheduling, security, volumes};
@@ -156,7 +156,7 @@ fn os(spec: &Value, at: Path<'_>, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
     use crate::pod::POD;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::path::{Path, has, integer, items, text};
@@ -112,7 +112,7 @@ fn addresses(status: &Value, at: Path<'_>, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

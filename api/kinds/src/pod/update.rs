@@ -1,6 +1,6 @@
 //! Validation of a pod's update (`ValidatePodUpdate`).
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::Causes;
 use crate::equality::same;
@@ -168,7 +168,7 @@ fn narrow(munged: &mut Value, old: &Value, at: Path<'_>, findings: &mut Findings
         Some(node) => munged["affinity"]["nodeAffinity"] = node.clone(),
         None => {
             drop(remove(&mut munged["affinity"], "nodeAffinity"));
-            if munged["affinity"].as_object().is_some_and(serde_json::Map::is_empty) && !has(old, "affinity") {
+            if munged["affinity"].as_object().is_some_and(api_json::Map::is_empty) && !has(old, "affinity") {
                 remove(munged, "affinity");
             }
         }
@@ -190,7 +190,7 @@ fn differences(new: &Value, old: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

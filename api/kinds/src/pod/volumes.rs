@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::env::{FILE_FIELDS, field_ref, resource_ref};
 use super::field_formats::{no_backsteps, pull_policy, relative_path};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::overlaps;
 use crate::findings::quoted;

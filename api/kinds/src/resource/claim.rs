@@ -1,6 +1,6 @@
 //! ResourceClaim and ResourceClaimTemplate: requests for devices.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::fields::{self, ITEMS_MAX};
 use super::{BASE, claim_status};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::fields::{self, ITEMS_MAX};
 use crate::findings::Findings;

@@ -1,6 +1,6 @@
 //! Validation of a device in a ResourceSlice.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::capacity;
 use super::fields::{self, ITEMS_MAX};

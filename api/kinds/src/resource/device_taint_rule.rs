@@ -1,6 +1,6 @@
 //! DeviceTaintRule: a taint on all devices that a selector matches.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::{BASE, fields};
 use crate::findings::Findings;

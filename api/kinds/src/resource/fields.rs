@@ -1,6 +1,6 @@
 //! Validation of the fields that several kinds of dynamic resource allocation have.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::names;

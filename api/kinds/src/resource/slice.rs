@@ -1,6 +1,6 @@
 //! ResourceSlice: a part of a pool of devices, as its driver publishes it.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::{BASE, device, fields};
 use crate::findings::Findings;

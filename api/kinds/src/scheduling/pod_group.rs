@@ -1,6 +1,6 @@
 //! PodGroup (scheduling.k8s.io/v1beta1): pods that are scheduled together.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::priority_class::HIGHEST_USER_PRIORITY;
 use crate::findings::Findings;

@@ -1,6 +1,6 @@
 //! PriorityClass (scheduling.k8s.io/v1).
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::findings::Findings;
 use crate::kind::{age, boolean, column, integer, set_generation};

@@ -1,6 +1,6 @@
 //! Workload (scheduling.k8s.io/v1beta1): the templates of an application's pod groups.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::pod_group;
 use crate::findings::Findings;

@@ -1,6 +1,6 @@
 //! The selectors of an aggregated ClusterRole.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::Selector;
 use crate::path::items;

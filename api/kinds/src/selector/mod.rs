@@ -8,7 +8,7 @@ mod parse;
 
 use std::fmt;
 
-use serde_json::Value;
+use api_json::Value;
 
 pub use cluster_role::aggregated_rules;
 pub use field::{FieldTerm, parse_fields};
@@ -179,7 +179,7 @@ impl fmt::Display for Selector {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Validation of `NodeSelector`, which pods and persistent volumes have.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::names;

@@ -1,6 +1,6 @@
 //! Validation and printing of `metav1.LabelSelector` objects.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::Selector;
 use crate::findings::Findings;
@@ -50,7 +50,7 @@ pub fn format_labels(labels: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! PersistentVolumeClaim.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{VOLUME_MODES, access_modes, short_modes};
 use crate::equality::same;

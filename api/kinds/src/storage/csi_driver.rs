@@ -1,6 +1,6 @@
 //! CSIDriver (storage.k8s.io/v1): what a CSI driver needs from Kubernetes.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::CSI_BASE;
 use crate::findings::Findings;

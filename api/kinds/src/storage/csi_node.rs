@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::CSI_BASE;
 use crate::equality::same;

@@ -1,6 +1,6 @@
 //! CSIStorageCapacity (storage.k8s.io/v1): the room that a class has in a part of the cluster.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::{Findings, NEGATIVE};
 use crate::kind::column;

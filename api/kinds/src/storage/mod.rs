@@ -10,7 +10,7 @@ pub mod volume;
 pub mod volume_attachment;
 pub mod volume_attributes_class;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::path::{Path, items};

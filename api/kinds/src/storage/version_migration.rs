@@ -1,6 +1,6 @@
 //! StorageVersionMigration (storagemigration.k8s.io/v1): a request to write every object of a resource anew.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::kind::{column, status};
 use crate::path::text;

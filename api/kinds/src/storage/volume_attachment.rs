@@ -1,6 +1,6 @@
 //! VolumeAttachment (storage.k8s.io/v1): a volume is to be attached to a node.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{CSI_BASE, access_modes};
 use crate::findings::Findings;

@@ -1,6 +1,6 @@
 //! Conditions of a status (`metav1.Condition`).
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::field::Field;
 use crate::findings::{Findings, NEGATIVE};

@@ -5,7 +5,7 @@ mod field;
 
 pub(crate) use field::Field;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::findings::Findings;
 use crate::{Causes, names};

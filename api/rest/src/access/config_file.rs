@@ -12,5 +12,5 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], group: &str, kind: &str) 
     for field in ["apiVersion", "kind", "metadata"] {
         remove(&mut file, field);
     }
-    serde_json::from_value(file).map_err(|error| error.to_string())
+    api_json::from_value(file).map_err(|error| error.to_string())
 }

@@ -1,10 +1,10 @@
 //! Stores the default roles, bindings, FlowSchemas and priority levels, as kube-apiserver does at its start.
 
+use api_json::Value;
 use api_kinds::path::text;
 use api_kinds::rbac::CLUSTER_ROLE;
 use api_kinds::{Kind, registry};
 use futures::future::join_all;
-use serde_json::Value;
 
 use crate::authorization::rbac::default_policy;
 use crate::authorization::rbac::policy::LAST_DEFAULT;

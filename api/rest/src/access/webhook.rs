@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use api_json::Value;
 use bytes::Bytes;
-use serde_json::Value;
 
 use super::options::{ReviewWebhook, Webhook};
 use super::ttl_cache::fingerprint;
@@ -51,7 +51,7 @@ pub(crate) async fn review(
         return Ok(status);
     }
     let answer = tokio::time::timeout_at(deadline.into(), post(api, &asked.webhook, &body)).await;
-    let answer = serde_json::from_slice::<Value>(&answer.map_err(|_| DialError::Timeout)??).unwrap_or_default();
+    let answer = api_json::from_slice::<Value>(&answer.map_err(|_| DialError::Timeout)??).unwrap_or_default();
     let status = answer.get("status").ok_or_else(|| DialError::Transport("the answer is no review".to_owned()))?;
     let ttl = if status[verdict] == true { asked.granted_ttl } else { asked.refused_ttl };
     api.authentication.reviews.insert(key, status.clone(), ttl);

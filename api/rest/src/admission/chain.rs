@@ -1,11 +1,11 @@
 //! Runs the built-in plugins on this member's state, and checks the permissions that they demand.
 
 use api_admission::{Cluster, Outcome, Permission, Refusal, Review};
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::pod::POD;
 use raft_state::store::ReadLevel;
 use raft_state::{Entry, Snapshot};
-use serde_json::Value;
 
 use super::request::Request;
 use crate::authorization::Attributes;

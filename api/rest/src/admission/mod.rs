@@ -14,7 +14,7 @@ pub(crate) use dynamic::expression_warnings;
 pub(crate) use quota::put;
 pub(crate) use request::Request;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::authorization::escalation;
 use crate::{Api, Status};

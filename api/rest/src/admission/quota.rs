@@ -5,10 +5,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use api_admission::Operation;
 use api_admission::quota::{Write, charge};
+use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use planted_bugs::planted;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Revision, Snapshot};
-use serde_json::Value;
 
 use super::chain::current_snapshot;
 use super::request::Request;

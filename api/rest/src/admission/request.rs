@@ -1,7 +1,7 @@
 //! A request, as admission sees it.
 
 use api_admission::{Operation, Refusal};
-use serde_json::Value;
+use api_json::Value;
 
 use crate::Status;
 use crate::request::Context;

@@ -1,9 +1,9 @@
 //! Fields that come from the user and the time of a request. They are set last, so that no webhook changes them.
 
 use api_admission::Operation;
+use api_json::Value;
 use api_kinds::certificates::signing_request;
 use api_kinds::resource::{device_taint_rule, slice};
-use serde_json::Value;
 
 use super::request::Request;
 use crate::Api;

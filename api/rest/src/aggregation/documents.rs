@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_kinds::path::{entries, is_true, items, text};
 use api_schema::Schema;
-use serde_json::{Value, json};
 
 use super::remote::RemoteApi;
 use crate::Api;
@@ -67,12 +67,12 @@ impl RemoteApi {
 
     async fn document(&self, api: &Api, path: &str) -> Option<Value> {
         let limit = if path == "/openapi/v2" { SWAGGER_LIMIT } else { FETCH_LIMIT };
-        serde_json::from_slice(&self.is_available().then(|| self.get(api, path, limit))?.await.ok()?).ok()
+        api_json::from_slice(&self.is_available().then(|| self.get(api, path, limit))?.await.ok()?).ok()
     }
 
     /// An APIResourceList's resources in the aggregated form. Subresources need no listed parent: custom metrics have none.
     fn resources(&self, listed: &[Value]) -> Value {
-        let mut resources = serde_json::Map::new();
+        let mut resources = api_json::Map::new();
         for item in listed {
             let strings = |field| items(item, field).iter().filter(|word| word.is_string()).cloned().collect::<Value>();
             let (group, version) =

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use api_json::Value;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -9,7 +10,6 @@ use bytes::Bytes;
 use http::header::{ACCEPT, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
 
 use super::remote::{RemoteApi, for_path};
 use super::resource_metrics;
@@ -102,6 +102,6 @@ impl Api {
         let answer = remote
             .get_as(self, &caller.identity, path, caller.deadline.saturating_duration_since(Instant::now()))
             .await;
-        serde_json::from_slice(&answer.map_err(forward::unreachable)?).map_err(Status::internal)
+        api_json::from_slice(&answer.map_err(forward::unreachable)?).map_err(Status::internal)
     }
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::Value;
 use api_kinds::api_registration::API_SERVICE;
 use api_kinds::path::{has, integer, items, text};
 use api_kinds::registry::KINDS;
 use raft_state::{Entry, Snapshot};
-use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -37,7 +37,7 @@ pub(crate) struct RemoteApi {
 
 impl RemoteApi {
     fn of(entry: &Entry) -> Option<Arc<Self>> {
-        derived(entry, || Self::new(serde_json::from_slice(&entry.value).ok()?).map(Arc::new))?.clone()
+        derived(entry, || Self::new(api_json::from_slice(&entry.value).ok()?).map(Arc::new))?.clone()
     }
 
     /// The masters' own resource metrics, unless an APIService has their name.

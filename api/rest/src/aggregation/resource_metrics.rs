@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::core::node::NODE;
 use api_kinds::path::{integer, items, text};
@@ -13,7 +14,6 @@ use axum::body::Body;
 use axum::extract::Request;
 use futures::StreamExt;
 use raft_state::Snapshot;
-use serde_json::{Value, json};
 
 use crate::connect::kubelet_of_node;
 use crate::outbound::read_limited;
@@ -112,7 +112,7 @@ async fn summary(api: &Api, node: &str) -> Option<Value> {
     let node = codec::decode(&NODE, api.store.snapshot().get(NODE.key("", node).as_bytes())?).ok()?;
     let request = Request::get("/stats/summary?only_cpu_and_memory=true").body(Body::empty()).ok()?;
     let answer = api.config.dialer.send(kubelet_of_node(&node).ok()?, request).await.ok()?;
-    serde_json::from_slice(&read_limited(answer.into_body(), SUMMARY_BYTES_MAX).await.ok()?).ok()
+    api_json::from_slice(&read_limited(answer.into_body(), SUMMARY_BYTES_MAX).await.ok()?).ok()
 }
 
 /// The NodeMetrics or PodMetrics of an object, from the summary of its node.

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use api_json::{Value, json};
 use api_kinds::path::{each_mut, has, remove, text};
 use api_kinds::time::rfc3339_micro;
 use axum::body::Body;
@@ -14,7 +15,6 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderName, HeaderValue};
 use http_body::{Frame, SizeHint};
-use serde_json::{Value, json};
 
 use super::annotations::Annotations;
 use super::policy::{Detail, Level, Stage};

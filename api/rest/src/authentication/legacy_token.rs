@@ -1,6 +1,7 @@
 //! Tokens in Secrets of the type `kubernetes.io/service-account-token`. They do not expire: one is valid for as long as its
 //! Secret holds it and its account exists.
 
+use api_json::json;
 use api_kinds::Kind;
 use api_kinds::core::secret::SECRET;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
@@ -8,7 +9,6 @@ use api_kinds::path::{has, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use raft_state::Snapshot;
-use serde_json::json;
 
 use super::token_check::{Bearer, TokenCheck, TokenError};
 use crate::storage::cached_forms;

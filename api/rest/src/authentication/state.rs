@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::access::ttl_cache::TtlCache;
 use crate::token::claims::Claims;

@@ -1,7 +1,7 @@
 //! The token webhook: another server answers a TokenReview.
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
-use serde_json::{Value, json};
 
 use super::token_check::{Bearer, TokenCheck, TokenError};
 use crate::Identity;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use api_json::Value;
 use api_kinds::path::{entries, items, text};
 use api_kinds::rbac::{CLUSTER_ROLE, ROLE};
-use serde_json::Value;
 
 use super::attributes::Attributes;
 use super::chain::{authorize, with_policy};

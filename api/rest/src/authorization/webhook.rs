@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
+use api_json::{Value, json};
 use api_kinds::path::{remove, text};
 use api_kinds::selector::{FieldTerm, Operator, Requirement, Selector, parse_fields};
-use serde_json::{Value, json};
 
 use super::attributes::{Attributes, Decision};
 use crate::access::{ReviewWebhook, webhook};

@@ -1,10 +1,10 @@
 //! Finding the kubelet of a pod, and the container that a request means.
 
+use api_json::Value;
 use api_kinds::core::node::NODE;
 use api_kinds::path::{items, text};
 use axum::extract::Request;
 use axum::response::Response;
-use serde_json::Value;
 
 use crate::outbound::service_resolver::port_number;
 use crate::outbound::{ClientCertificate, Peer, Tls, Trust, forward, read_limited};

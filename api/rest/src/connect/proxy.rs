@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
-use serde_json::{Value, json};
 
 use super::kubelet;
 use super::links::Links;

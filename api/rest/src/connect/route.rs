@@ -1,10 +1,10 @@
 //! The paths of connections. Unlike other subresources, a proxy has a path below it.
 
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
 use api_kinds::pod::POD;
-use serde_json::Value;
 
 use crate::request::{Context, Query};
 use crate::storage::{codec, read};

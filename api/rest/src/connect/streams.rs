@@ -1,9 +1,9 @@
 //! `pods/exec`, `pods/attach` and `pods/portforward`.
 
+use api_json::{Value, json};
 use axum::extract::Request;
 use axum::response::Response;
 use http::header::UPGRADE;
-use serde_json::{Value, json};
 
 use super::kubelet;
 use super::parameters::{self, Parameters};

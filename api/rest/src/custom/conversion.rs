@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use api_crd::{CustomVersion, conversion};
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::path::set;
 use api_schema::apply::gvk;
-use serde_json::Value;
 
 use crate::outbound::Endpoint;
 use crate::{Api, Status};
@@ -39,5 +39,5 @@ async fn call(api: &Api, webhook: &Value, to: &Kind, objects: &[Value]) -> Resul
     let review = conversion::review(webhook, &api.config.uid(), to, objects);
     let answer = endpoint.post_json(api, review.to_string().into_bytes(), TIMEOUT).await;
     let answer = answer.map_err(|error| format!("failed: Post \"{endpoint}\": {error}"))?;
-    conversion::converted(&review, &serde_json::from_slice(&answer).map_err(|error| format!("failed: {error}"))?, to)
+    conversion::converted(&review, &api_json::from_slice(&answer).map_err(|error| format!("failed: {error}"))?, to)
 }

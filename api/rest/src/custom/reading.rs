@@ -6,11 +6,11 @@
 use std::sync::{Arc, OnceLock};
 
 use api_crd::CustomVersion;
+use api_json::Value;
 use api_kinds::Kind;
 use parking_lot::Mutex;
 use raft_state::entry::Spliced;
 use raft_state::{Entry, Revision};
-use serde_json::Value;
 
 use super::conversion::convert;
 use crate::request::Context;
@@ -79,7 +79,7 @@ async fn substitute(api: &Api, version: &CustomVersion, entries: Vec<&mut Arc<En
 
 /// An object in the version in which it is stored, by the current schema of that version.
 fn decode(version: &CustomVersion, entry: &Entry) -> Result<Value, Status> {
-    let mut object: Value = serde_json::from_slice(&entry.value).map_err(Status::internal)?;
+    let mut object: Value = api_json::from_slice(&entry.value).map_err(Status::internal)?;
     let own = version.resource().versions().find(|known| known.is_version_of(&object));
     if let Some(own) = own {
         // Embedded metadata that a later schema finds malformed must not make the object unreadable.

@@ -1,8 +1,8 @@
 //! Custom objects on their way to the store.
 
 use api_crd::CustomVersion;
+use api_json::Value;
 use raft_state::{Action, Expect, Revision};
-use serde_json::Value;
 
 use super::conversion::convert;
 use super::definitions::by_plural;

@@ -1,7 +1,7 @@
 //! Aggregated discovery (KEP-3352): all groups with their resources in one document.
 
+use api_json::{Value, json};
 use api_kinds::Kind;
-use serde_json::{Value, json};
 
 use super::catalog::{Group, GroupVersion};
 

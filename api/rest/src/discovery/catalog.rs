@@ -6,12 +6,12 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use api_crd::CustomVersion;
+use api_json::Value;
 use api_kinds::registry::KINDS;
 use api_kinds::{Kind, Scope, version};
 use futures::future::join_all;
 use raft_state::Snapshot;
 use raft_state::store::ReadLevel;
-use serde_json::Value;
 
 use crate::aggregation::{RemoteApi, RemoteDocument, remote_apis};
 use crate::{Api, custom};

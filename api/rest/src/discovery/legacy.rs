@@ -1,10 +1,10 @@
 //! Discovery with one document for each group and version.
 
+use api_json::{Value, json};
 use api_kinds::Kind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
-use serde_json::{Value, json};
 
 use super::catalog::{self, Group, GroupVersion};
 

@@ -9,9 +9,9 @@ pub(crate) mod openid;
 
 pub(crate) use catalog::{REVIEWS, is_builtin_group, local_versions};
 
+use api_json::{Value, json};
 use axum::response::Response;
 use http::{HeaderMap, StatusCode, header};
-use serde_json::{Value, json};
 
 use crate::aggregation::RemoteDocument;
 use crate::request::header::text;

@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::LazyLock;
 
 use api_crd::CustomVersion;
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::path::entries;
 use api_schema::openapi::{self, Dialect, SwaggerFragment, swagger_json, swagger_protobuf};
@@ -14,7 +15,6 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
-use serde_json::{Value, json};
 
 use super::catalog::{self, Group};
 use super::etag;

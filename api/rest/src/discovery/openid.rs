@@ -1,10 +1,10 @@
 //! OpenID Connect discovery: where others find the keys that ServiceAccount tokens are signed with.
 
+use api_json::{Value, json};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderValue, StatusCode, header};
-use serde_json::{Value, json};
 
 use crate::Api;
 use crate::response::typed;

@@ -1,8 +1,8 @@
 //! Publishes how aggregated API servers recognise clients and masters: `kube-system/extension-apiserver-authentication`.
 
+use api_json::json;
 use api_kinds::core::config_map::CONFIG_MAP;
 use api_kinds::path::entries;
-use serde_json::json;
 
 use super::pass::{Controller, Pass, Reconciled};
 use crate::loopback::Verb;

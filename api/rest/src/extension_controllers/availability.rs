@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_kinds::api_registration::API_SERVICE;
 use api_kinds::path::{items, text};
 use api_kinds::time::rfc3339;
 use futures::future::{join_all, select_ok};
-use serde_json::{Value, json};
 
 use super::pass::{API_SERVICES, Controller, Pass, Reconciled};
 use crate::Status;

@@ -12,6 +12,7 @@ mod registration;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::{join_all, select_all};
 use raft_state::store::WatchError;
 use raft_state::{Epoch, Revision};
@@ -35,11 +36,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 impl Api {
     /// Runs the controllers of APIServices and admission policies, until the future is dropped. An API that stores no default
     /// objects, as in simulations, runs none.
-    pub async fn run_extension_controllers(&self, epoch: Option<Epoch>) -> Infallible {
-        if self.config.access.stores_defaults {
-            join_all(ALL.map(|controller| run(self, controller, epoch))).await;
-        }
-        std::future::pending().await
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn run_extension_controllers(&self, epoch: Option<Epoch>) -> BoxFuture<'_, Infallible> {
+        Box::pin(async move {
+            if self.config.access.stores_defaults {
+                join_all(ALL.map(|controller| run(self, controller, epoch))).await;
+            }
+            std::future::pending().await
+        })
     }
 }
 

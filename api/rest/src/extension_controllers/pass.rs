@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::path::text;
 use raft_state::store::BoxFuture;
 use raft_state::{Epoch, Snapshot};
-use serde_json::{Value, json};
 
 use crate::loopback::{Address, Caller, Verb};
 use crate::storage::cached_forms::decoded;

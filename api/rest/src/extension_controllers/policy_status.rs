@@ -1,8 +1,8 @@
 //! Type-checks each generation of a ValidatingAdmissionPolicy, and puts the warnings into its status.
 
+use api_json::json;
 use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY;
 use api_kinds::path::integer;
-use serde_json::json;
 
 use super::pass::{Controller, Pass, Reconciled};
 use crate::admission::expression_warnings;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use api_json::{Value, json};
 use api_kinds::api_registration::API_SERVICE;
 use api_kinds::path::{has, text};
 use futures::future::join_all;
 use raft_state::Snapshot;
-use serde_json::{Value, json};
 
 use super::pass::{API_SERVICES, Controller, Pass, Reconciled, revision};
 use crate::discovery;

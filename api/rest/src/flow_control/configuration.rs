@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::Value;
 use api_kinds::path::{integer, text};
 use http::HeaderValue;
 use parking_lot::Mutex;
 use raft_state::Entry;
-use serde_json::Value;
 use tokio::time::Instant;
 
 use super::flow_schema::{FlowSchema, uid_of};
@@ -109,7 +109,7 @@ impl Index for Configuration {
     fn apply(&mut self, prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
         let Some(entry) = new.or(old) else { return };
         let name = String::from_utf8_lossy(&entry.key[prefix.len()..]).into_owned();
-        let object = new.and_then(|entry| serde_json::from_slice::<Value>(&entry.value).ok());
+        let object = new.and_then(|entry| api_json::from_slice::<Value>(&entry.value).ok());
         if prefix == SCHEMAS {
             self.schemas.retain(|schema| schema.name != name);
             self.schemas.extend(object.map(|object| Arc::new(FlowSchema::read(&object))));
@@ -145,7 +145,7 @@ impl PriorityLevel {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The default FlowSchemas and priority levels of Kubernetes v1.37.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 const LEVEL: &str = "PriorityLevelConfiguration";
 /// Only an object with `true` in this annotation is set back to its default.

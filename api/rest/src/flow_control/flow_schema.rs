@@ -2,12 +2,12 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use api_json::Value;
 use api_kinds::path::{integer, is_true, items, text};
 use http::HeaderValue;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
-use serde_json::Value;
 
 use crate::Identity;
 use crate::authorization::Attributes;

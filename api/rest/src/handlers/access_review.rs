@@ -1,9 +1,9 @@
 //! The reviews of `authorization.k8s.io`: may a user do this, and what may a user do.
 
+use api_json::{Value, json};
 use api_kinds::findings::Findings;
 use api_kinds::path::{Path, has, items, text};
 use api_kinds::selector;
-use serde_json::{Value, json};
 
 use crate::authorization::rbac::rule::Rule;
 use crate::authorization::read_barrier::ReadBarrier;

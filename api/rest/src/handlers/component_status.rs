@@ -1,8 +1,8 @@
 //! ComponentStatus, which `kubectl get cs` shows. The three components are parts of the leader, and healthy while there is one.
 
+use api_json::{Value, json};
 use axum::response::Response;
 use http::StatusCode;
-use serde_json::{Value, json};
 
 use crate::request::Context;
 use crate::response::json as respond;

@@ -2,13 +2,13 @@
 
 use std::pin::pin;
 
+use api_json::Value;
 use api_kinds::{Causes, meta};
 use api_schema::apply::{Writer, apply, managers_of_new};
 use api_schema::{FieldValidation, fill_zero_values};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::{Expect, Refusal};
-use serde_json::Value;
 
 use super::decode;
 use crate::admission::{self, Request};
@@ -137,7 +137,7 @@ fn managed_fields_of_new(
 /// Sets the namespace of the path, or refuses an object with another. A cluster-wide object loses its own.
 fn resolve_namespace(context: &mut Context, object: &mut Value) -> Result<(), Status> {
     if !context.kind.namespaced() {
-        metadata(object).shift_remove("namespace");
+        metadata(object).remove("namespace");
         return Ok(());
     }
     let given = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();

@@ -1,9 +1,9 @@
 //! Decoding request bodies into objects of their kind.
 
+use api_json::{Map, Value};
 use api_kinds::Kind;
 use api_schema::parse::ParseError;
 use api_schema::{FieldValidation, Schema, check, no_object, parse, protobuf, unrecognized};
-use serde_json::{Map, Value};
 
 use crate::Status;
 use crate::request::{Context, ObjectType, RequestBody};

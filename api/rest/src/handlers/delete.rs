@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, begin_deletion};
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::time::rfc3339;
@@ -9,7 +10,6 @@ use api_kinds::{Cause, Kind, Reason};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::{Action, Entry, Expect, Revision};
-use serde_json::{Value, json};
 
 use super::decode;
 use crate::admission::{self, Request};
@@ -287,7 +287,7 @@ fn set_propagation(kind: &Kind, object: &mut Value, options: &DeleteOptions) {
         _ => {}
     }
     if finalizers.is_empty() {
-        metadata.shift_remove("finalizers");
+        metadata.remove("finalizers");
     } else {
         metadata.insert("finalizers".to_owned(), finalizers.into());
     }

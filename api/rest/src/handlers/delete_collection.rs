@@ -1,8 +1,8 @@
 //! DELETE of a collection: all objects that the selectors match.
 
+use api_json::json;
 use axum::response::Response;
 use http::StatusCode;
-use serde_json::json;
 
 use super::delete::{self, DeleteOptions};
 use super::list;

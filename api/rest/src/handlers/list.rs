@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use api_crd::CustomVersion;
+use api_json::{Value, json};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use raft_state::store::{ReadError, ReadLevel};
 use raft_state::{Entry, Snapshot};
-use serde_json::{Value, json};
 
 use crate::request::{Context, Query, list_options};
 use crate::response::list::respond;
@@ -44,7 +44,7 @@ impl ContinueToken {
     }
 
     fn decode(token: &str) -> Result<Self, Status> {
-        let parsed = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
+        let parsed = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| api_json::from_slice::<Value>(&bytes).ok());
         let read = parsed.and_then(|value| {
             (value["v"] == "trireme/1").then_some(())?;
             Some(Self {

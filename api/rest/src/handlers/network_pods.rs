@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::time::Instant;
 
+use api_json::{Value, json};
 use api_kinds::path::{has, is_true, items, text};
 use api_kinds::pod::POD;
 use axum::body::Body;
@@ -14,7 +15,6 @@ use futures::stream;
 use http::StatusCode;
 use raft_state::store::{Cursor, ReadLevel};
 use raft_state::{Entry, Event};
-use serde_json::{Value, json};
 
 use crate::request::Query;
 use crate::response::typed;

@@ -1,5 +1,6 @@
 //! PATCH: JSON patch, merge patch, strategic merge patch, server-side apply.
 
+use api_json::Value;
 use api_kinds::{Cause, Reason};
 use api_schema::apply::{ApplyError, Writer, apply, typed};
 use api_schema::go::text_of;
@@ -8,7 +9,6 @@ use api_schema::{DecodeError, FieldValidation, Schema, parse, set_twice};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::Refusal;
-use serde_json::Value;
 
 use super::create;
 use super::decode;
@@ -85,7 +85,7 @@ async fn create(api: &Api, context: &Context, name: &str, config: &Value) -> Res
     }
     // A resourceVersion is compared with an existing object only.
     let mut config = relevant_part(context.object_type(), config, "");
-    metadata(&mut config).shift_remove("resourceVersion");
+    metadata(&mut config).remove("resourceVersion");
     create::run_applied(api, context, config).await
 }
 
@@ -273,7 +273,7 @@ fn relevant_part(ty: ObjectType<'_>, config: &Value, subresource: &str) -> Value
     };
     match subresource {
         "" if ty.has_plain_status() => {}
-        "" => drop(parts.shift_remove("status")),
+        "" => drop(parts.remove("status")),
         "status" => parts.retain(|part, _| matches!(part.as_str(), "apiVersion" | "kind" | "metadata" | "status")),
         "ephemeralcontainers" => {
             parts.retain(|part, _| matches!(part.as_str(), "apiVersion" | "kind" | "metadata" | "spec"));

@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_schema::{FieldValidation, Schema, check};
 use axum::response::Response;
 use http::StatusCode;
-use serde_json::{Value, json};
 
 use super::{access_review, decode};
 use crate::authentication::bearer_token;

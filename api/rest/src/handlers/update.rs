@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_json::{Map, Value};
 use api_kinds::apiextensions::STORAGE_MIGRATOR;
 use api_kinds::registry::partial_update;
 use api_kinds::{Causes, Kind, meta};
@@ -10,7 +11,6 @@ use api_schema::{Schema, fill_zero_values};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::{Action, Entry, Expect, Refusal};
-use serde_json::{Map, Value};
 
 use super::decode;
 use super::delete::has_no_finalizers;
@@ -137,7 +137,7 @@ async fn try_update(
     match kind.builtin_name() {
         _ if change.tracked => {}
         // These change often, and nobody applies them.
-        "Event" | "Lease" => drop(metadata(&mut new).shift_remove("managedFields")),
+        "Event" | "Lease" => drop(metadata(&mut new).remove("managedFields")),
         _ => track_managed_fields(api, context, schema, change.subresource, &old, &mut new),
     }
     let mut causes = validate(context, change.subresource, &new, &old);
@@ -222,7 +222,7 @@ fn is_unchanged(context: &Context, entry: &Entry, encoded: &EncodedObject, new: 
     if context.kind.sealed && context.manager == STORAGE_MIGRATOR {
         return false;
     }
-    let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).ok();
+    let parsed = |json: &[u8]| api_json::from_slice::<Value>(json).ok();
     let is_current =
         || !context.kind.is_custom() || parsed(&entry.value) == parsed(&encoded.stored_at(entry.mod_revision));
     // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
@@ -233,7 +233,7 @@ fn is_unchanged(context: &Context, entry: &Entry, encoded: &EncodedObject, new: 
 fn differs_only_in_version(new: &Value, old: &Value) -> bool {
     let same = |new: &Value, old: &Value, but: &[&str]| {
         let (Value::Object(new), Value::Object(old)) = (new, old) else { return false };
-        let counted = |fields: &Map<String, Value>| fields.keys().filter(|name| !but.contains(&name.as_str())).count();
+        let counted = |fields: &Map| fields.keys().filter(|name| !but.contains(&name.as_str())).count();
         let mut fields = new.iter().filter(|(name, _)| !but.contains(&name.as_str()));
         counted(new) == counted(old) && fields.all(|(name, value)| old.get(name) == Some(value))
     };
@@ -296,7 +296,7 @@ pub(crate) fn check_name_and_namespace(context: &Context, name: &str, object: &V
 /// Metadata that only the server writes stays as it was.
 fn carry_metadata(old: &Value, new: &mut Value) {
     let metadata = metadata(new);
-    metadata.shift_remove("selfLink");
+    metadata.remove("selfLink");
     for field in [
         "name",
         "namespace",
@@ -309,7 +309,7 @@ fn carry_metadata(old: &Value, new: &mut Value) {
     ] {
         match old["metadata"].get(field) {
             Some(value) => drop(metadata.insert(field.to_owned(), value.clone())),
-            None => drop(metadata.shift_remove(field)),
+            None => drop(metadata.remove(field)),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_schema::protobuf;
 use axum::body::Body;
@@ -13,7 +14,6 @@ use futures::{FutureExt, stream};
 use http::StatusCode;
 use raft_state::store::Cursor;
 use raft_state::{Entry, Event};
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::metrics::watches::OpenWatch;

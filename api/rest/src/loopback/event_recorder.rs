@@ -1,7 +1,7 @@
 //! Event recorder for controllers: equal events are counted in one object, as client-go's recorder does.
 
+use api_json::{Value, json};
 use api_kinds::time::rfc3339;
-use serde_json::{Value, json};
 
 /// An event to report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(super) fn again(old: &Value, now_us: i64) -> Value {
     event["count"] = (old["count"].as_i64().unwrap_or(1) + 1).into();
     event["lastTimestamp"] = rfc3339(now_us).into();
     if let Some(metadata) = event["metadata"].as_object_mut() {
-        metadata.shift_remove("resourceVersion");
+        metadata.remove("resourceVersion");
     }
     event
 }

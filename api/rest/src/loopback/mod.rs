@@ -7,10 +7,11 @@ pub use event_recorder::EventReport;
 
 use std::time::Instant;
 
+use api_json::Value;
 use api_kinds::registry;
 use api_schema::FieldValidation;
+use futures::future::BoxFuture;
 use raft_state::{Epoch, Revision};
-use serde_json::Value;
 
 use crate::handlers::delete::{self, DeleteOptions};
 use crate::handlers::patch::{self, Patch};
@@ -92,53 +93,63 @@ impl Api {
     ///
     /// # Errors
     /// As over HTTP.
-    pub async fn call(&self, caller: &Caller, address: &Address, verb: Verb) -> Result<Revision, Status> {
-        let context = self.context(caller, address)?;
-        let name = &address.name;
-        match verb {
-            Verb::Create(mut object) => {
-                decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
-                create::run(self, &context, object).await.map(|written| written.revision)
-            }
-            Verb::Update(mut object) => {
-                decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
-                let make = |_: &Value| Ok(object.clone());
-                let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
-                update::run(self, &context, name, change).await.map(|written| written.revision)
-            }
-            Verb::Merge { subresource, mut patch, at } => {
-                if let Some(at) = at {
-                    patch["metadata"]["resourceVersion"] = at.to_string().into();
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn call<'a>(
+        &'a self,
+        caller: &'a Caller,
+        address: &'a Address,
+        verb: Verb,
+    ) -> BoxFuture<'a, Result<Revision, Status>> {
+        Box::pin(async move {
+            let context = self.context(caller, address)?;
+            let name = &address.name;
+            match verb {
+                Verb::Create(mut object) => {
+                    decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
+                    create::run(self, &context, object).await.map(|written| written.revision)
                 }
-                let written = match subresource {
-                    "scale" => Box::pin(subresources::patch_scale(self, &context, name, Patch::Merge(patch))).await?,
-                    _ => patch::run(self, &context, name, subresource, &Patch::Merge(patch)).await?,
-                };
-                Ok(written.revision)
+                Verb::Update(mut object) => {
+                    decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
+                    let make = |_: &Value| Ok(object.clone());
+                    let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
+                    update::run(self, &context, name, change).await.map(|written| written.revision)
+                }
+                Verb::Merge { subresource, mut patch, at } => {
+                    if let Some(at) = at {
+                        patch["metadata"]["resourceVersion"] = at.to_string().into();
+                    }
+                    let written = match subresource {
+                        "scale" => {
+                            Box::pin(subresources::patch_scale(self, &context, name, Patch::Merge(patch))).await?
+                        }
+                        _ => patch::run(self, &context, name, subresource, &Patch::Merge(patch)).await?,
+                    };
+                    Ok(written.revision)
+                }
+                Verb::Delete { uid, at, grace_period_s, propagation } => {
+                    let options = DeleteOptions {
+                        grace_period_s,
+                        propagation: propagation.map(str::to_owned),
+                        uid,
+                        resource_version: at.map(|at| at.to_string()),
+                        dry_run: false,
+                    };
+                    delete::run(self, &context, name, &options).await?;
+                    // The delete is applied on this member: its snapshots are without the object.
+                    Ok(self.store.snapshot().revision())
+                }
+                Verb::Bind { uid, node } => {
+                    subresources::bind(self, &context, name, &uid, &node).await.map(|written| written.revision)
+                }
+                Verb::Evict => {
+                    subresources::evict(self, &context, name, &DeleteOptions::default()).await?;
+                    Ok(self.store.snapshot().revision())
+                }
+                Verb::Finalize(finalizers) => {
+                    subresources::finalize(self, &context, name, finalizers).await.map(|written| written.revision)
+                }
             }
-            Verb::Delete { uid, at, grace_period_s, propagation } => {
-                let options = DeleteOptions {
-                    grace_period_s,
-                    propagation: propagation.map(str::to_owned),
-                    uid,
-                    resource_version: at.map(|at| at.to_string()),
-                    dry_run: false,
-                };
-                delete::run(self, &context, name, &options).await?;
-                // The delete is applied on this member: its snapshots are without the object.
-                Ok(self.store.snapshot().revision())
-            }
-            Verb::Bind { uid, node } => {
-                subresources::bind(self, &context, name, &uid, &node).await.map(|written| written.revision)
-            }
-            Verb::Evict => {
-                subresources::evict(self, &context, name, &DeleteOptions::default()).await?;
-                Ok(self.store.snapshot().revision())
-            }
-            Verb::Finalize(finalizers) => {
-                subresources::finalize(self, &context, name, finalizers).await.map(|written| written.revision)
-            }
-        }
+        })
     }
 
     /// The name that an object will have after its creation. It is generated if the object has only a `generateName`.
@@ -150,28 +161,31 @@ impl Api {
     ///
     /// # Errors
     /// As over HTTP.
-    pub async fn report(&self, caller: &Caller, report: &EventReport) -> Result<(), Status> {
-        let name = event_recorder::name(report);
-        let namespace = event_recorder::namespace(report).to_owned();
-        let address = Address { group: "", plural: "events", namespace, name: name.clone() };
-        let context = self.context(caller, &address)?;
-        let now_us = self.now_us();
-        let make = |old: &Value| Ok(event_recorder::again(old, now_us));
-        let exists = self.store.snapshot().get(context.key(&name).as_bytes()).is_some();
-        if exists {
-            let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
-            match update::run(self, &context, &name, change).await {
-                Err(status) if status.reason == StatusReason::NotFound => {}
-                other => return other.map(drop),
-            }
-        }
-        match create::run(self, &context, event_recorder::first(report, now_us)).await {
-            Err(status) if status.reason == StatusReason::AlreadyExists => {
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn report<'a>(&'a self, caller: &'a Caller, report: &'a EventReport) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(async move {
+            let name = event_recorder::name(report);
+            let namespace = event_recorder::namespace(report).to_owned();
+            let address = Address { group: "", plural: "events", namespace, name: name.clone() };
+            let context = self.context(caller, &address)?;
+            let now_us = self.now_us();
+            let make = |old: &Value| Ok(event_recorder::again(old, now_us));
+            let exists = self.store.snapshot().get(context.key(&name).as_bytes()).is_some();
+            if exists {
                 let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
-                update::run(self, &context, &name, change).await.map(drop)
+                match update::run(self, &context, &name, change).await {
+                    Err(status) if status.reason == StatusReason::NotFound => {}
+                    other => return other.map(drop),
+                }
             }
-            other => other.map(drop),
-        }
+            match create::run(self, &context, event_recorder::first(report, now_us)).await {
+                Err(status) if status.reason == StatusReason::AlreadyExists => {
+                    let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
+                    update::run(self, &context, &name, change).await.map(drop)
+                }
+                other => other.map(drop),
+            }
+        })
     }
 
     fn context(&self, caller: &Caller, address: &Address) -> Result<Context, Status> {

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
+use api_json::Value;
 use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, Uri, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use serde_json::Value;
 
 use super::service_resolver::{self, ServicePort};
 use crate::Api;

@@ -2,11 +2,11 @@
 //!
 //! Masters run no service proxy, so they never dial a cluster IP (kube-apiserver's `--enable-aggregator-routing`).
 
+use api_json::{Value, json};
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_kinds::path::{items, text};
 use raft_state::Snapshot;
-use serde_json::{Value, json};
 
 use crate::Api;
 use crate::dialer::{DialError, Peer};

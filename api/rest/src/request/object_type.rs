@@ -1,13 +1,13 @@
 //! The type of the objects of a request: the one place where handlers tell built-in and custom schemas apart.
 
 use api_crd::CustomVersion;
+use api_json::Value;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use api_kinds::path::{integer, set};
 use api_kinds::{Causes, Kind, scale};
 use api_schema::apply::{REPLICAS_PATH, resets};
 use api_schema::parse::Duplicate;
 use api_schema::{DecodeError, FieldValidation, Schema, check, report_strays};
-use serde_json::Value;
 
 use crate::Status;
 

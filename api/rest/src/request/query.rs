@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_schema::FieldValidation;
 use axum::extract::Request;
 use percent_encoding::percent_decode_str;
-use serde_json::{Value, json};
 
 use crate::Status;
 

@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_schema::protobuf;
 use axum::body::Body;
 use axum::response::Response;
@@ -12,7 +13,6 @@ use futures::{StreamExt, stream};
 use http::StatusCode;
 use raft_state::Entry;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::compression::LongBody;
 use super::negotiation::{Encoding, ResponseFormat};
@@ -90,7 +90,7 @@ fn metadata_only(json: &[u8]) -> Value {
     struct Head {
         metadata: Value,
     }
-    json!({"metadata": serde_json::from_slice::<Head>(json).unwrap_or_default().metadata})
+    json!({"metadata": api_json::from_slice::<Head>(json).unwrap_or_default().metadata})
 }
 
 /// The envelope, which says the length of all that follows, and the metadata.

@@ -1,12 +1,12 @@
 //! Content negotiation: the form and encoding of a response, by the Accept header.
 
+use api_json::Value;
 use api_kinds::Kind;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, header};
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use serde_json::Value;
 
 use super::table::{Form, IncludeObject, TableOptions};
 use crate::Status;
@@ -154,7 +154,7 @@ pub(crate) async fn encode(encoding: Encoding, response: Response) -> Response {
     };
     let bytes = match encoding {
         Encoding::Protobuf => {
-            let object: Option<Value> = serde_json::from_slice(&body).ok();
+            let object: Option<Value> = api_json::from_slice(&body).ok();
             object.and_then(|object| api_schema::protobuf::encode(&object)).map(bytes::Bytes::from)
         }
         _ => Some(body.clone()),

@@ -84,12 +84,12 @@ mod tests {
 
     #[test]
     fn text_is_indented_alike_wherever_it_is_cut() {
-        let value = serde_json::json!({"a": [1, {}, [], {"b": null}], "c\\": "{\", :"});
+        let value = api_json::json!({"a": [1, {}, [], {"b": null}], "c\\": "{\", :"});
         let compact = value.to_string();
         for length in 1..compact.len() {
             let mut indenter = Indenter::default();
             let out: Vec<u8> = compact.as_bytes().chunks(length).flat_map(|chunk| indenter.convert(chunk)).collect();
-            assert_eq!(out, serde_json::to_vec_pretty(&value).unwrap());
+            assert_eq!(out, api_json::to_vec_pretty(&value).unwrap());
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Forms of a response: objects, their metadata alone, or a Table.
 
 use api_crd::CustomVersion;
+use api_json::{Map, Value, json};
 use api_kinds::{Column, Kind};
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
 
 use crate::Status;
 use crate::request::{Context, Query};
@@ -56,7 +56,7 @@ impl Form {
         if self == Self::Plain {
             return Ok(bytes);
         }
-        let object: Value = serde_json::from_slice(&bytes).map_err(Status::internal)?;
+        let object: Value = api_json::from_slice(&bytes).map_err(Status::internal)?;
         let value = match self {
             Self::Table(options) => {
                 let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});

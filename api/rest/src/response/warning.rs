@@ -1,8 +1,8 @@
 //! `Warning` headers (RFC 7234), and the warnings of a kind about an object that is accepted.
 
+use api_json::Value;
 use axum::response::Response;
 use http::{HeaderMap, HeaderValue, header};
-use serde_json::Value;
 
 use crate::request::Context;
 

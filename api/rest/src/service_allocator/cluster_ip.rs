@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
+use api_json::{Value, json};
 use api_kinds::core::service::{assign_families, has_cluster_ip};
 use api_kinds::networking::cidr::{Family, IpNet, has_host, host_count, nth, parse_all};
 use api_kinds::networking::ip_address::IP_ADDRESS;
 use api_kinds::path::{items, text};
 use api_kinds::{Cause, Reason};
-use serde_json::{Value, json};
 
 use super::allocations::Allocations;
 use super::ranges::{default_ranges, usable_ranges};
@@ -123,7 +123,7 @@ pub(super) fn keys(service: &Value) -> impl Iterator<Item = String> {
 
 /// Whether a stored IPAddress is this allocator's: users may have their own.
 pub(crate) fn is_cluster_ip(stored: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(stored).is_ok_and(|address| address["metadata"]["labels"][MANAGED_BY] == ALLOCATOR)
+    api_json::from_slice::<Value>(stored).is_ok_and(|address| address["metadata"]["labels"][MANAGED_BY] == ALLOCATOR)
 }
 
 fn addresses(service: &Value) -> Vec<IpAddr> {

@@ -13,7 +13,7 @@ pub(crate) use cluster_ip::is_cluster_ip;
 pub(crate) use node_port::NODE_PORTS;
 pub(crate) use ranges::{api_address, default_service_cidr};
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::request::Context;
 use crate::{Api, Status};

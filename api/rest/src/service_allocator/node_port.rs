@@ -1,8 +1,8 @@
 //! Node ports of Services, and the port for their health check.
 
+use api_json::{Value, json};
 use api_kinds::core::service::{has_health_check, has_node_ports, may_have_node_ports};
 use api_kinds::{Cause, Reason};
-use serde_json::{Value, json};
 
 use super::allocations::{Allocations, DRAWS_MAX};
 use crate::request::Context;
@@ -22,7 +22,7 @@ pub(super) async fn allocate(
 ) -> Result<(), Status> {
     if !may_have_node_ports(service) {
         for port in service["spec"]["ports"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
-            port.shift_remove("nodePort");
+            port.remove("nodePort");
         }
         return Ok(());
     }

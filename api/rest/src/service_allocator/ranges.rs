@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use api_json::{Value, json};
 use api_kinds::networking::cidr::{DEFAULT_SERVICE_RANGE, IpNet, POD_RANGES_ANNOTATION, nth, parse_all};
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_kinds::path::has;
-use serde_json::{Value, json};
 
 use crate::Api;
 use crate::storage::codec::decode;

@@ -4,12 +4,12 @@
 use std::any::Any;
 use std::sync::OnceLock;
 
+use api_json::{Map, Value};
 use api_kinds::Kind;
 use api_schema::{Schema, protobuf};
 use bytes::Bytes;
 use raft_state::Entry;
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
 use super::codec::decode;
 use super::partial_decoder::decode_without_lists;
@@ -55,7 +55,7 @@ struct LabelsOnly {
 #[derive(Default, Deserialize)]
 struct Metadata {
     #[serde(default)]
-    labels: Map<String, Value>,
+    labels: Map,
 }
 
 pub(super) fn forms_of<'e>(kind: &Kind, entry: &'e Entry) -> &'e VersionForms {
@@ -77,11 +77,11 @@ pub(super) fn forms_of<'e>(kind: &Kind, entry: &'e Entry) -> &'e VersionForms {
 
 fn build(kind: &Kind, entry: &Entry) -> VersionForms {
     let boxed = |text: &str| text.to_owned().into_boxed_str();
-    let listed = |labels: &Map<String, Value>| {
+    let listed = |labels: &Map| {
         labels.iter().map(|(key, value)| (boxed(key), boxed(value.as_str().unwrap_or_default()))).collect()
     };
     if kind.selectable.is_empty() && kind.stored_as.is_none() {
-        let labels = serde_json::from_slice(&entry.value).map(|head: LabelsOnly| listed(&head.metadata.labels));
+        let labels = api_json::from_slice(&entry.value).map(|head: LabelsOnly| listed(&head.metadata.labels));
         return VersionForms {
             labels: labels.unwrap_or_default(),
             fields: Vec::new(),
@@ -106,7 +106,7 @@ pub(crate) fn decoded(entry: &Entry) -> &Value {
     entry
         .forms(|_| CachedForms::default())
         .decoded
-        .get_or_init(|| Box::new(serde_json::from_slice(&entry.value).unwrap_or_default()))
+        .get_or_init(|| Box::new(api_json::from_slice(&entry.value).unwrap_or_default()))
 }
 
 /// What a layer above derives from a stored object, made once. There is room for one type: `None` when another one has it.

@@ -1,10 +1,10 @@
 //! Encoding of stored objects: JSON without `resourceVersion`, and the offset where each replica splices it in.
 
+use api_json::{Value, write_string};
 use api_kinds::Kind;
 use api_schema::{FieldValidation, Schema, check, fill_zero_values};
 use bytes::Bytes;
 use raft_state::{Entry, Keyring, Payload};
-use serde_json::{Value, write_string};
 
 use crate::Status;
 
@@ -118,7 +118,7 @@ impl EncodedObject {
 
 /// Decodes a stored object into a version of its kind.
 pub(crate) fn decode(kind: &Kind, entry: &Entry) -> Result<Value, Status> {
-    let mut object: Value = serde_json::from_slice(&entry.value).map_err(Status::internal)?;
+    let mut object: Value = api_json::from_slice(&entry.value).map_err(Status::internal)?;
     if let Some(conversion) = &kind.stored_as {
         (conversion.from_storage)(&mut object);
         normalize(kind, &mut object)?;

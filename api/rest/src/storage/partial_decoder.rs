@@ -3,12 +3,12 @@
 
 use std::fmt;
 
+use api_json::{Map, Text, Value};
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::{Map, Text, Value};
 
 /// Decodes an object; each list in it is `null`. `None` when the bytes are no JSON.
 pub(crate) fn decode_without_lists(bytes: &[u8]) -> Option<Value> {
-    serde_json::from_slice(bytes).ok().map(|WithoutLists(object)| object)
+    api_json::from_slice(bytes).ok().map(|WithoutLists(object)| object)
 }
 
 struct WithoutLists(Value);
@@ -68,8 +68,8 @@ impl<'de> Visitor<'de> for WithoutListsVisitor {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
     use api_kinds::registry;
-    use serde_json::json;
 
     use super::*;
 

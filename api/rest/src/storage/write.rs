@@ -1,9 +1,9 @@
 //! Writing one object: a command to the store, and its result.
 
+use api_json::{Map, Value};
 use api_kinds::Kind;
 use bytes::Bytes;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Refusal, Revision};
-use serde_json::{Map, Value};
 
 use super::codec::EncodedObject;
 use crate::request::Context;
@@ -77,7 +77,7 @@ pub(crate) async fn put(
 }
 
 /// `metadata` of an object, created when it is missing.
-pub(crate) fn metadata(object: &mut Value) -> &mut Map<String, Value> {
+pub(crate) fn metadata(object: &mut Value) -> &mut Map {
     if !object["metadata"].is_object() {
         object["metadata"] = Value::Object(Map::new());
     }

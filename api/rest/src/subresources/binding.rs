@@ -1,10 +1,10 @@
 //! `pods/binding`: sets the node of a pod, once.
 
+use api_json::{Value, json};
 use api_kinds::path::{count, entries, remove, text};
 use axum::response::Response;
 use http::{Method, StatusCode};
 use planted_bugs::planted;
-use serde_json::{Value, json};
 
 use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;

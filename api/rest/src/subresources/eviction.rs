@@ -3,6 +3,7 @@
 //! An eviction is written into the budget's status first, over the revision that allows it. So two evictions at once, through any
 //! masters, cannot take the same allowance.
 
+use api_json::{Value, json};
 use api_kinds::policy::POD_DISRUPTION_BUDGET;
 use api_kinds::selector::Selector;
 use api_kinds::time;
@@ -11,7 +12,6 @@ use http::{Method, StatusCode};
 use planted_bugs::planted;
 use raft_state::Snapshot;
 use raft_state::store::ReadLevel;
-use serde_json::{Value, json};
 
 use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;

@@ -1,8 +1,8 @@
 //! `namespaces/finalize`: sets the finalizers of a namespace's spec. A namespace that is being deleted goes with the last one.
 
+use api_json::Value;
 use axum::response::Response;
 use http::{Method, StatusCode};
-use serde_json::Value;
 
 use crate::handlers::decode;
 use crate::handlers::update::{self, Change};

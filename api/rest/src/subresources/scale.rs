@@ -1,10 +1,10 @@
 //! `/scale`: the replicas of a workload as an autoscaling/v1 Scale, which is read, replaced and patched like an object of its own.
 
+use api_json::Value;
 use api_kinds::scale::SCALE;
 use api_schema::apply::{Writer, show_managers, take_managers, track_update};
 use axum::response::Response;
 use http::{Method, StatusCode};
-use serde_json::Value;
 
 use crate::handlers::decode;
 use crate::handlers::patch::{self, Patch};
@@ -47,7 +47,7 @@ pub(super) async fn serve(
     };
     let written = write(api, context, name, &change).await?;
     warnings.extend(written.warnings);
-    let object: Value = serde_json::from_slice(&written.bytes).map_err(Status::internal)?;
+    let object: Value = api_json::from_slice(&written.bytes).map_err(Status::internal)?;
     Ok(json(StatusCode::OK, context.object_type().scale_of(&object).to_string(), &warnings))
 }
 

@@ -1,5 +1,6 @@
 //! `serviceaccounts/token`: TokenRequest, a token for an account that may be bound to a pod, Secret or node.
 
+use api_json::{Value, json};
 use api_kinds::core::node::NODE;
 use api_kinds::core::secret::SECRET;
 use api_kinds::pod::POD;
@@ -7,7 +8,6 @@ use api_kinds::{Cause, Kind, Reason};
 use axum::response::Response;
 use http::{Method, StatusCode};
 use raft_state::Snapshot;
-use serde_json::{Value, json};
 
 use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;

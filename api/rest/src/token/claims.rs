@@ -1,6 +1,6 @@
 //! The claims of a ServiceAccount token.
 
-use serde_json::{Map, Value, json};
+use api_json::{Map, Value, json};
 
 use super::jwt;
 use super::keys::TokenKeys;

@@ -1,8 +1,8 @@
 //! JSON Web Signatures in their compact form (RFC 7515).
 
+use api_json::{Value, json};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde_json::{Value, json};
 
 use super::keys::{Algorithm, TokenKeys};
 
@@ -32,7 +32,7 @@ impl<'a> Unverified<'a> {
         let (message, signature) = token.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
-        let json = |part| serde_json::from_slice(&decode(part)?).ok();
+        let json = |part| api_json::from_slice(&decode(part)?).ok();
         Some(Self { header: json(header)?, claims: json(claims)?, message, signature: decode(signature)? })
     }
 }

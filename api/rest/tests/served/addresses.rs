@@ -1,8 +1,8 @@
 //! Percent-encoded paths: they name the same resource as plain ones, for every verb. Official clients encode the colon
 //! of `system:…`.
 
+use api_json::json;
 use http::Method;
-use serde_json::json;
 
 use crate::server::Server;
 

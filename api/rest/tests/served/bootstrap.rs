@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use api_json::json;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use raft_state::store::Store;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome};
-use serde_json::json;
 
 use crate::server::Server;
 

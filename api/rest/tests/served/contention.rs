@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use api_json::json;
 use http::StatusCode;
-use serde_json::json;
 use tests_solo::{FollowerStore, Solo};
 
 use crate::server::Server;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use api_json::{Value, json};
 use axum::Router;
 use bytes::Bytes;
 use http::Method;
 use raft_state::store::Store;
-use serde_json::{Value, json};
 use tests_solo::{FollowerStore, Solo};
 
 use crate::server::{Answer, Server, Watch};
@@ -64,7 +64,7 @@ async fn create(server: &Server, path: &str, name: &str, spec: Value) -> Answer 
 
 fn stored(server: &Server, name: &str) -> Option<Value> {
     let key = format!("/registry/example.com/services/default/{name}");
-    serde_json::from_slice(&server.store.snapshot().get(key.as_bytes())?.value).ok()
+    api_json::from_slice(&server.store.snapshot().get(key.as_bytes())?.value).ok()
 }
 
 #[tokio::test]
@@ -165,7 +165,7 @@ async fn a_changed_schema_ends_watches_and_applies_to_reads() {
 
 /// Renames `size` to `count` and back, tries to add a finalizer, and renames the object `bad`.
 fn convert(body: &[u8]) -> String {
-    let mut review: Value = serde_json::from_slice(body).unwrap();
+    let mut review: Value = api_json::from_slice(body).unwrap();
     let request = review["request"].take();
     let (from, to) =
         if request["desiredAPIVersion"] == "example.com/v2" { ("size", "count") } else { ("count", "size") };

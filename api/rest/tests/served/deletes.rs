@@ -1,7 +1,7 @@
 //! Delete options: from the body, or from the query when there is no body.
 
+use api_json::{Value, json};
 use http::Method;
-use serde_json::{Value, json};
 
 use crate::server::Server;
 

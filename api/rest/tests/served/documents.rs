@@ -2,8 +2,8 @@
 
 use std::io::Read;
 
+use api_json::json;
 use http::Method;
-use serde_json::json;
 
 use crate::server::Server;
 

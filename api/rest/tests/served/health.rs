@@ -1,7 +1,7 @@
 //! `/readyz` and `/livez`.
 
+use api_json::json;
 use http::{Method, StatusCode};
-use serde_json::json;
 
 use crate::server::Server;
 

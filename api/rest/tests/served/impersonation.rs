@@ -1,7 +1,7 @@
 //! `kubectl --as`: whom a request is served as, and who may ask for it.
 
+use api_json::{Value, json};
 use http::Method;
-use serde_json::{Value, json};
 
 use crate::server::{Answer, Server};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use api_json::{Value, json};
 use http::StatusCode;
 use raft_state::store::Store;
-use serde_json::{Value, json};
 use tests_solo::{FollowerStore, Solo};
 
 use crate::server::Server;

@@ -1,9 +1,9 @@
 //! Requests and answers in protobuf.
 
+use api_json::{Value, json};
 use api_schema::protobuf::{encode, read};
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
-use serde_json::{Value, json};
 
 use crate::server::Server;
 

@@ -1,8 +1,8 @@
 //! Lists: resourceVersion and its match, limits and continue tokens. The table is Kubernetes' own ("resource versions" in
 //! its API concepts).
 
+use api_json::{Value, json};
 use http::StatusCode;
-use serde_json::{Value, json};
 
 use crate::server::Server;
 

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use api_json::{Value, json};
 use http::Method;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::server::Server;
 
@@ -94,7 +94,7 @@ async fn replay(server: &Server, mut recorded: Recorded) -> Vec<String> {
     let method = Method::from_bytes(recorded.method.as_bytes()).unwrap();
     let body = if recorded.body.is_null() { String::new() } else { recorded.body.to_string() };
     let answer = server.send(method, &recorded.path, &headers, body).await;
-    let mut found = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
+    let mut found = api_json::from_slice(&answer.body).unwrap_or(Value::Null);
     normalise(&mut recorded.answer);
     normalise(&mut found);
     let mut out = Vec::new();
@@ -113,7 +113,7 @@ async fn answers_are_those_of_a_kube_apiserver() {
     let server = Server::new().await;
     let mut findings = Vec::new();
     for (index, line) in text.lines().enumerate() {
-        let recorded: Recorded = serde_json::from_str(line).unwrap();
+        let recorded: Recorded = api_json::from_str(line).unwrap();
         let name = recorded.name.clone();
         let differences = replay(&server, recorded).await;
         findings.extend(differences.into_iter().map(|difference| format!("{}: {name}: {difference}", index + 1)));

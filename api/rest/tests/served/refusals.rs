@@ -1,7 +1,7 @@
 //! What a kube-apiserver 1.37.2 answered to requests that are not quite right, row by row: code and message.
 
+use api_json::{Value, json};
 use http::Method;
-use serde_json::{Value, json};
 
 use crate::server::Server;
 
@@ -35,7 +35,7 @@ async fn check(rows: &[Row<'_>]) {
     for (method, path, media_type, body, code, message) in rows {
         let headers = [("content-type", *media_type)];
         let answer = server.send(method.clone(), path, &headers, (*body).to_owned()).await;
-        let said = match serde_json::from_slice::<Value>(&answer.body) {
+        let said = match api_json::from_slice::<Value>(&answer.body) {
             Ok(status) => status["message"].as_str().unwrap_or_default().to_owned(),
             Err(_) => String::from_utf8_lossy(&answer.body).into_owned(),
         };
@@ -299,7 +299,7 @@ async fn metadata_of_one_are_not_metadata_of_many() {
         let headers = accept(what);
         let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let answer = server.send(Method::GET, &path, &headers, String::new()).await;
-        let body: Value = serde_json::from_slice(&answer.body).unwrap();
+        let body: Value = api_json::from_slice(&answer.body).unwrap();
         match expected {
             Ok(kind) => assert_eq!((answer.code.as_u16(), &body["kind"]), (200, &json!(kind)), "{path} as {what}"),
             Err(message) => {

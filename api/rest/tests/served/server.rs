@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api_json::Value;
 use api_rest::loopback::Caller;
 use api_rest::token::{Algorithm, Issuer, PublicKey, TokenKeys};
 use api_rest::{Api, Config, Identity, Status, bootstrap};
@@ -13,7 +14,6 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use raft_state::store::{Member, Store};
 use raft_state::{Command, Outcome};
-use serde_json::Value;
 use tests_solo::{Solo, TestKeyring};
 use tower::ServiceExt;
 
@@ -236,7 +236,7 @@ impl Server {
 impl Answer {
     #[track_caller]
     pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("no JSON: {:?}", self.body))
+        api_json::from_slice(&self.body).unwrap_or_else(|_| panic!("no JSON: {:?}", self.body))
     }
 
     /// The object, of a request that was granted.
@@ -278,7 +278,7 @@ impl Watch {
         loop {
             if let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.pending.drain(..=end).collect();
-                return Some(serde_json::from_slice(&line).unwrap());
+                return Some(api_json::from_slice(&line).unwrap());
             }
             let frame = tokio::time::timeout(self.patience, self.body.frame()).await.expect("an event")?;
             self.pending.extend_from_slice(&frame.unwrap().into_data().unwrap_or_default());

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_schema::protobuf::read;
 use futures::StreamExt;
 use http::Request;
-use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
@@ -37,7 +37,7 @@ async fn every_event_is_a_message() {
     server.delete(&format!("{MAPS}/a"), &json!({})).await.ok();
     let mut seen = Vec::new();
     for _ in 0..3 {
-        let event: Value = serde_json::from_str(next(&mut socket).await.to_text().unwrap()).unwrap();
+        let event: Value = api_json::from_str(next(&mut socket).await.to_text().unwrap()).unwrap();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         seen.push(format!("{} {}", text(&event["type"]), text(&event["object"]["metadata"]["name"])));
     }
@@ -66,6 +66,6 @@ async fn a_watch_from_the_forgotten_past_says_so() {
     }
     server.compact(last).await;
     let mut socket = watch(&server, "&resourceVersion=1", "application/json").await;
-    let event: Value = serde_json::from_str(next(&mut socket).await.to_text().unwrap()).unwrap();
+    let event: Value = api_json::from_str(next(&mut socket).await.to_text().unwrap()).unwrap();
     assert_eq!((&event["type"], &event["object"]["code"]), (&json!("ERROR"), &json!(410)));
 }

@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
+use api_json::{Value, json};
 use api_rest::token::Issuer;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Method;
 use raft_state::store::Store;
-use serde_json::{Value, json};
 use tests_solo::{FollowerStore, Solo};
 
 use crate::server::Server;
@@ -31,7 +31,7 @@ async fn token(server: &Server, spec: Value) -> String {
 }
 
 fn part(token: &str, index: usize) -> Value {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(index).unwrap()).unwrap()).unwrap()
+    api_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(index).unwrap()).unwrap()).unwrap()
 }
 
 fn header(token: &str) -> Value {

@@ -1,6 +1,6 @@
 //! Warnings about objects that are accepted and dubious.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::server::{Answer, Server};
 

@@ -1,7 +1,7 @@
 //! Watches: initial events, selectors, bookmarks, end.
 
+use api_json::{Value, json};
 use http::Method;
-use serde_json::{Value, json};
 
 use crate::server::{Server, Watch};
 

@@ -1,7 +1,7 @@
 //! Metadata and managedFields after creates, updates and patches.
 
+use api_json::{Value, json};
 use http::Method;
-use serde_json::{Value, json};
 
 use crate::server::{Answer, Server};
 

@@ -1,8 +1,8 @@
 //! Request bodies in YAML: the first document counts, in any encoding. How YAML is read, `api/schema/tests/yaml.rs`
 //! checks.
 
+use api_json::json;
 use http::Method;
-use serde_json::json;
 
 use crate::server::Server;
 

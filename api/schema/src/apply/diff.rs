@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::to_field_set::is_unowned_metadata;
 use super::{FieldSet, path_element};
@@ -72,7 +72,7 @@ impl<'v> OldAndNew<'v, Value> {
         OldAndNew { old: self.old.filter(is_set), new: self.new.filter(is_set) }
     }
 
-    fn maps(self) -> OldAndNew<'v, Map<String, Value>> {
+    fn maps(self) -> OldAndNew<'v, Map> {
         OldAndNew { old: self.old.and_then(Value::as_object), new: self.new.and_then(Value::as_object) }
     }
 }
@@ -110,7 +110,7 @@ impl<'a> Walk<'a> {
     fn fields(
         &self,
         definition: &'a Definition,
-        sides: OldAndNew<'_, Map<String, Value>>,
+        sides: OldAndNew<'_, Map>,
         implied: Implied,
         reset: &[&[&str]],
         level: Level,
@@ -186,7 +186,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn entries(&self, inner: &'a Granularity, sides: OldAndNew<'_, Map<String, Value>>) -> Diff<'a> {
+    fn entries(&self, inner: &'a Granularity, sides: OldAndNew<'_, Map>) -> Diff<'a> {
         let mut diff = Diff::default();
         each_pair(sides, |name, pair| self.entry(inner, name, pair, &mut diff));
         diff.sort();
@@ -253,7 +253,7 @@ fn set_items<'a>(old: &[Value], new: &[Value]) -> Diff<'a> {
 
 /// Calls `visit` for every name of either map. Objects keep their order from write to write: most names are found where the
 /// last one was left.
-fn each_pair(sides: OldAndNew<'_, Map<String, Value>>, mut visit: impl FnMut(&str, OldAndNew<'_, Value>)) {
+fn each_pair(sides: OldAndNew<'_, Map>, mut visit: impl FnMut(&str, OldAndNew<'_, Value>)) {
     let mut shared = 0;
     let old_len = sides.old.map_or(0, Map::len);
     if let Some(new) = sides.new {
@@ -312,7 +312,7 @@ impl<'a, 'v> Matcher<'a, 'v> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

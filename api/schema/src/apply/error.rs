@@ -1,6 +1,6 @@
 //! Errors of server-side apply.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::managers::{Entry, Operation};
 

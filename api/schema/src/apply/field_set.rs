@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use api_json::{Map, Value};
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use serde_json::{Map, Value};
 
 use super::path_element;
 
@@ -209,7 +209,7 @@ pub(super) fn canonical(fields: &Value) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 
@@ -221,7 +221,7 @@ mod tests {
     fn sets_are_read_and_written_alike() {
         let fields = json!({"f:a": {".": {}, "f:b": {}, "f:c": {}}, "f:d": {"k:{\"name\":\"x\"}": {".": {}, "f:e": {}}, "v:1": {}}});
         assert_eq!(set(&fields).to_value(), fields);
-        assert_eq!(serde_json::to_string(&set(&fields)).unwrap(), fields.to_string());
+        assert_eq!(api_json::to_string(&set(&fields)).unwrap(), fields.to_string());
         let expected = [".a", ".a.b", ".a.c", ".d[name=\"x\"]", ".d[=1]", ".d[name=\"x\"].e"];
         assert_eq!(set(&fields).paths(), expected);
         assert_eq!(FieldSet::from_value(&json!({"a": {}})), None);

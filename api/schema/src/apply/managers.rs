@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use api_json::{Map, Value};
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use serde_json::{Map, Value};
 
 use super::{FieldSet, field_set};
 
@@ -239,7 +239,7 @@ pub(super) fn take(object: &mut Value) -> Vec<Value> {
 pub(super) fn put(object: &mut Value, list: Vec<Value>) {
     let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return };
     if list.is_empty() {
-        metadata.shift_remove("managedFields");
+        metadata.remove("managedFields");
     } else {
         metadata.insert("managedFields".to_owned(), Value::Array(list));
     }
@@ -247,7 +247,7 @@ pub(super) fn put(object: &mut Value, list: Vec<Value>) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

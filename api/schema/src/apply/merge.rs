@@ -1,6 +1,6 @@
 //! Merging an applied configuration into the live object.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::path_element;
 use crate::Schema;
@@ -19,13 +19,7 @@ fn structure(definitions: &Definitions, definition: &Definition, live: &mut Valu
     }
 }
 
-fn member(
-    definitions: &Definitions,
-    granularity: &Granularity,
-    fields: &mut Map<String, Value>,
-    name: &str,
-    config: &Value,
-) {
+fn member(definitions: &Definitions, granularity: &Granularity, fields: &mut Map, name: &str, config: &Value) {
     match fields.get_mut(name) {
         Some(live) => value(definitions, granularity, live, config),
         None => drop(fields.insert(name.to_owned(), config.clone())),
@@ -99,7 +93,7 @@ fn merge_lists(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

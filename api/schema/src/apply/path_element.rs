@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use crate::definitions::Key;
 
@@ -83,14 +83,14 @@ pub(super) fn canonical(element: &str) -> Option<String> {
     match sigil {
         "f:" => Some(element.to_owned()),
         "k:" => {
-            let keys: Map<String, Value> = serde_json::from_str(rest).ok()?;
+            let keys: Map = api_json::from_str(rest).ok()?;
             let mut sorted: Vec<_> = keys.iter().collect();
             sorted.sort_unstable_by_key(|(name, _)| *name);
             let parts: Vec<String> =
                 sorted.iter().map(|(name, value)| format!("{}:{value}", Value::from(name.as_str()))).collect();
             Some(format!("k:{{{}}}", parts.join(",")))
         }
-        "v:" => Some(of_value(&serde_json::from_str(rest).ok()?)),
+        "v:" => Some(of_value(&api_json::from_str(rest).ok()?)),
         "i:" => rest.parse::<usize>().ok().map(|_| element.to_owned()),
         _ => None,
     }
@@ -101,7 +101,7 @@ pub(super) fn shown(element: &str) -> String {
     match element.split_at_checked(2) {
         Some(("f:", name)) => format!(".{name}"),
         Some(("k:", keys)) => {
-            let keys: Map<String, Value> = serde_json::from_str(keys).unwrap_or_default();
+            let keys: Map = api_json::from_str(keys).unwrap_or_default();
             let parts: Vec<String> = keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
             format!("[{}]", parts.join(","))
         }
@@ -113,7 +113,7 @@ pub(super) fn shown(element: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

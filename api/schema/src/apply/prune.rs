@@ -1,6 +1,6 @@
 //! Removing fields that a manager applied before and does not apply again, unless another manager owns them.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::to_field_set::{all, with_named_fields};
 use super::{FieldSet, path_element};
@@ -37,7 +37,7 @@ fn without(schema: Schema<'_>, mut object: Value, set: &FieldSet<'_>) -> Value {
     object
 }
 
-fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map<String, Value>, set: &FieldSet<'_>) {
+fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map, set: &FieldSet<'_>) {
     map.retain(|name, value| match (definition.field(name), &definition.additional) {
         (Some(field), _) => stays(definitions, &field.granularity, value, set.child(field.path_element())),
         (None, Some(other)) => stays(definitions, &other.granularity, value, set.child(&path_element::of_entry(name))),
@@ -94,7 +94,7 @@ fn retain_items(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

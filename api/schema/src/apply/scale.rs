@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::FieldSet;
 use super::managers::{self, Entry};
@@ -71,7 +71,7 @@ pub fn take_managers(workload: &mut Value, path: &str, scale: &Value, api_versio
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

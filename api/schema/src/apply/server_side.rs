@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::diff::{Diff, diff};
 use super::managers::{self, Entry, Operation};
@@ -109,7 +109,7 @@ pub fn typed(schema: Schema<'_>, config: &Value) -> Result<Value, ApplyError> {
         shape(Schema::object_meta(), metadata, EmptyValues::Kept).map_err(ApplyError::Inconvertible)?;
     }
     if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.shift_remove("managedFields");
+        metadata.remove("managedFields");
     }
     Ok(config)
 }
@@ -161,7 +161,7 @@ fn conflicts(entries: &[Entry<'_>], versions: &Versions<'_>, changes: &Diff<'_>)
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::super::track_update;
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::{FieldSet, path_element};
 use crate::Schema;
@@ -70,7 +70,7 @@ pub(super) fn all<'a>(schema: Schema<'a>, object: &Value) -> FieldSet<'a> {
     }
 }
 
-fn structure<'a>(definitions: &'a Definitions, definition: &'a Definition, map: &Map<String, Value>) -> FieldSet<'a> {
+fn structure<'a>(definitions: &'a Definitions, definition: &'a Definition, map: &Map) -> FieldSet<'a> {
     let mut set = FieldSet { member: false, children: Vec::with_capacity(map.len()) };
     for (name, value) in map {
         if let Some(field) = definition.field(name) {
@@ -156,7 +156,7 @@ fn step<'d>(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::diff::{Diff, diff};
 use super::managers::{self, Entry, Operation};
@@ -51,7 +51,7 @@ pub fn managers_of_new(schema: Schema<'_>, object: &Value, writer: &Writer<'_>) 
     attribute(&mut entries, diff, &Versions::default(), writer, &time);
     managers::normalize(&mut entries);
     // Our own types serialise, and memory takes any write.
-    serde_json::to_vec(&entries).ok().filter(|_| !entries.is_empty())
+    api_json::to_vec(&entries).ok().filter(|_| !entries.is_empty())
 }
 
 /// The fields of a new object, except zero values that every object of its kind has: they have no owner.
@@ -120,7 +120,7 @@ pub(super) fn attribute<'a>(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

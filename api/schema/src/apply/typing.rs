@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::path_element;
 use crate::Schema;
@@ -107,7 +107,7 @@ impl Walk<'_> {
         }
     }
 
-    fn map_of<'v>(&mut self, value: &'v Value) -> Option<&'v Map<String, Value>> {
+    fn map_of<'v>(&mut self, value: &'v Value) -> Option<&'v Map> {
         if !value.is_null() && !value.is_object() {
             self.fail(&format!("expected map, got &{{{}}}", text_of(value)));
         }
@@ -130,7 +130,7 @@ fn element(field: &Field, at: usize, item: &Value) -> Result<String, String> {
     Err(why.to_owned())
 }
 
-fn by_name(map: &Map<String, Value>) -> Vec<(&serde_json::Text, &Value)> {
+fn by_name(map: &Map) -> Vec<(&api_json::Text, &Value)> {
     let mut fields: Vec<_> = map.iter().collect();
     fields.sort_unstable_by_key(|(name, _)| *name);
     fields
@@ -138,7 +138,7 @@ fn by_name(map: &Map<String, Value>) -> Vec<(&serde_json::Text, &Value)> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The apply configurations of admission policies: merged as in server-side apply, but owned by no manager.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::{merge, path_element, typing};
 use crate::Schema;

@@ -3,8 +3,8 @@
 
 use std::ptr;
 
+use api_json::Value;
 use api_kinds::{Kind, registry};
-use serde_json::Value;
 
 use super::diff::{Diff, diff};
 use super::managers::Entry;
@@ -84,7 +84,7 @@ fn converted(from: &Kind, to: &Kind, mut object: Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::super::{apply, track_update, typed};
     use super::*;

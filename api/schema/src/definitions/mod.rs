@@ -10,7 +10,7 @@ mod zero_fields;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 
-use serde_json::Value;
+use api_json::Value;
 
 pub(crate) use zero_fields::ZeroFields;
 
@@ -477,12 +477,12 @@ mod tests {
         let schema = definitions.named("example.v1.Widget").unwrap();
         let writer =
             crate::apply::Writer { manager: "m", api_version: "example/v1", subresource: "", now_us: 0, reset: &[] };
-        let live = serde_json::json!({"metadata": {}, "kind": "Widget", "parts": [{"name": "a", "size": 1}]});
-        let config = serde_json::json!({"kind": "Widget", "parts": [{"name": "b"}, {"name": "a", "size": 2}]});
+        let live = api_json::json!({"metadata": {}, "kind": "Widget", "parts": [{"name": "a", "size": 1}]});
+        let config = api_json::json!({"kind": "Widget", "parts": [{"name": "b"}, {"name": "a", "size": 2}]});
         let config = crate::apply::typed(schema, &config).unwrap();
         let applied = crate::apply::apply(schema, Some(&live), &config, &writer, true).unwrap();
-        assert_eq!(applied["parts"], serde_json::json!([{"name": "b"}, {"name": "a", "size": 2}]));
-        assert!(crate::apply::typed(schema, &serde_json::json!({"wheels": 4})).is_err());
+        assert_eq!(applied["parts"], api_json::json!([{"name": "b"}, {"name": "a", "size": 2}]));
+        assert!(crate::apply::typed(schema, &api_json::json!({"wheels": 4})).is_err());
     }
 
     #[test]

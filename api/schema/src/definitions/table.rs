@@ -106,7 +106,7 @@ fn field<'a>(mut words: impl Iterator<Item = &'a str>, places: &BTreeMap<&str, u
                 } else if let Some(key) = word.strip_prefix("key=") {
                     field.merge_key = Some(key.into());
                 } else if let Some(default) = word.strip_prefix("default=") {
-                    field.default = serde_json::from_str(default).ok();
+                    field.default = api_json::from_str(default).ok();
                 }
             }
         }
@@ -174,7 +174,7 @@ pub(super) fn resolve(definitions: &mut [Definition]) -> Vec<Granularity> {
         .map(|(place, d)| if d.atomic || d.scalar.is_some() { Granularity::Leaf } else { Granularity::Struct(place) })
         .collect();
     // The keys' defaults stand at the fields of the items.
-    let defaults: Vec<BTreeMap<Box<str>, serde_json::Value>> = definitions
+    let defaults: Vec<BTreeMap<Box<str>, api_json::Value>> = definitions
         .iter()
         .map(|d| d.fields.iter().filter_map(|f| Some((f.name().into(), f.default.clone()?))).collect())
         .collect();
@@ -199,7 +199,7 @@ fn resolve_scalar(ty: &mut Type, scalars: &[Option<Type>]) {
 fn granularity(
     field: &Field,
     granularities: &[Granularity],
-    defaults: &[BTreeMap<Box<str>, serde_json::Value>],
+    defaults: &[BTreeMap<Box<str>, api_json::Value>],
 ) -> Granularity {
     if field.atomic {
         return Granularity::Leaf;

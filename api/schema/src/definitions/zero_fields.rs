@@ -1,6 +1,6 @@
 //! Fields that Go's encoder writes with their zero value: those without `omitempty`, and structs without a pointer.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::{Definition, Field, Type};
 

@@ -2,7 +2,7 @@
 
 mod syntax;
 
-use serde_json::Value;
+use api_json::Value;
 
 pub use syntax::json_error;
 
@@ -99,7 +99,7 @@ pub fn source_of(value: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use api_json::{Map, Value, json};
 use api_kinds::Kind;
-use serde_json::{Map, Value, json};
 
 use super::descriptions;
 use crate::definitions::{Definition, Definitions, Field, ListKind, Type};
@@ -55,7 +55,7 @@ pub fn standard_properties(metadata: &str, dialect: Dialect) -> [(&'static str, 
 }
 
 /// The built-in schemas of kinds, their lists and subresources, and all that they refer to, by name.
-pub(super) fn of_kinds(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
+pub(super) fn of_kinds(kinds: &[&Kind], dialect: Dialect) -> Map {
     let definitions = Definitions::builtin();
     let mut names = BTreeSet::new();
     for kind in kinds {
@@ -149,8 +149,7 @@ fn schema(definition: &'static Definition, dialect: Dialect) -> Value {
 
 fn unions(definition: &Definition) -> Value {
     let unions = definition.unions.iter().map(|union| {
-        let fields: Map<String, Value> =
-            union.fields.iter().map(|(field, value)| (field.to_string(), json!(value))).collect();
+        let fields: Map = union.fields.iter().map(|(field, value)| (field.to_string(), json!(value))).collect();
         match &union.discriminator {
             Some(discriminator) => json!({"discriminator": discriminator, "fields-to-discriminateBy": fields}),
             None => json!({"fields-to-discriminateBy": fields}),
@@ -185,7 +184,7 @@ fn property(owner: &Definition, field: &'static Field, dialect: Dialect) -> Valu
     Value::Object(facts)
 }
 
-fn extensions(field: &Field) -> Map<String, Value> {
+fn extensions(field: &Field) -> Map {
     let mut facts = Map::new();
     let mut put = |name: &str, value: Value| drop(facts.insert(format!("x-kubernetes-{name}"), value));
     match &field.list {

@@ -10,8 +10,8 @@ mod v2;
 pub use components::{Dialect, list_schema_name, standard_properties};
 pub use v2::{SwaggerFragment, swagger_json, swagger_protobuf};
 
+use api_json::{Map, Value, json};
 use api_kinds::Kind;
-use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The version that documents claim.
@@ -97,7 +97,7 @@ mod tests {
             assert_eq!(schema["x-kubernetes-group-version-kind"][0], gvk, "{}", kind.schema);
         }
         let swagger: Value =
-            serde_json::from_slice(&swagger_json(&[&SwaggerFragment::of_builtin(KINDS)]).concat()).unwrap();
+            api_json::from_slice(&swagger_json(&[&SwaggerFragment::of_builtin(KINDS)]).concat()).unwrap();
         let mut found = Vec::new();
         dangling(&swagger, "#/definitions/", &swagger["definitions"], &mut found);
         assert_eq!(found, Vec::<String>::new());

@@ -1,7 +1,7 @@
 //! OpenAPI paths and operations of the kinds.
 
+use api_json::{Map, Value, json};
 use api_kinds::{Kind, Scope, Subresource};
-use serde_json::{Map, Value, json};
 
 use super::components::{Dialect, list_schema_name, subresource_schema};
 
@@ -242,7 +242,7 @@ pub(super) fn placeholders(path: &str) -> Vec<&str> {
 }
 
 /// Writes the paths of a kind as OpenAPI v3.
-pub(super) fn describe(kind: &Kind, group: &str, into: &mut Map<String, Value>) {
+pub(super) fn describe(kind: &Kind, group: &str, into: &mut Map) {
     for (path, operations) in operations(kind, group) {
         let mut item = Map::new();
         for operation in &operations {

@@ -3,7 +3,7 @@
 //! The messages are gnostic's `openapi.v2`; only those fields are named here that [`super::v2`] writes. One writer walks
 //! the JSON document along a table of messages.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use crate::protobuf::wire::{put_bytes, put_fixed64, put_int};
 
@@ -155,7 +155,7 @@ pub(super) fn encode(document: &Value) -> Vec<u8> {
     out
 }
 
-fn write(message: &Message, object: &Map<String, Value>, out: &mut Vec<u8>) {
+fn write(message: &Message, object: &Map, out: &mut Vec<u8>) {
     for (name, number, shape) in message.fields {
         if let Some(value) = object.get(name) {
             put(*number, shape, value, out);
@@ -244,7 +244,7 @@ fn requirement(value: &Value) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
     use crate::openapi::{SwaggerFragment, swagger_json};
@@ -284,7 +284,7 @@ mod tests {
     fn nothing_of_the_document_is_lost() {
         let mut found = Vec::new();
         let chunks = swagger_json(&[&SwaggerFragment::of_builtin(api_kinds::registry::KINDS)]);
-        unplaced(&DOCUMENT, &serde_json::from_slice(&chunks.concat()).unwrap(), "", &mut found);
+        unplaced(&DOCUMENT, &api_json::from_slice(&chunks.concat()).unwrap(), "", &mut found);
         found.sort();
         found.dedup();
         assert_eq!(found, Vec::<String>::new());

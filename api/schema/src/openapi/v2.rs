@@ -5,9 +5,9 @@
 
 use std::sync::OnceLock;
 
+use api_json::{Map, Value, json};
 use api_kinds::Kind;
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
 
 use super::components::{Dialect, of_kinds};
 use super::paths::{Action, Operation, operations, placeholders};
@@ -41,7 +41,7 @@ impl SwaggerFragment {
     fn protobuf(&self) -> Bytes {
         let encode = || {
             let json = [&b"{\"paths\":{"[..], &self.paths, b"},\"definitions\":{", &self.definitions, b"}}"].concat();
-            Bytes::copy_from_slice(&proto::encode(&serde_json::from_slice(&json).unwrap_or_default()))
+            Bytes::copy_from_slice(&proto::encode(&api_json::from_slice(&json).unwrap_or_default()))
         };
         self.protobuf.get_or_init(encode).clone()
     }

@@ -1,6 +1,6 @@
 //! JSON patch (RFC 6902).
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::PatchError;
 
@@ -22,13 +22,13 @@ pub fn apply(target: &mut Value, patch: &Value) -> Result<(), PatchError> {
     if operations.len() > OPERATIONS_MAX {
         return Err(PatchError::TooLarge { max: OPERATIONS_MAX, found: operations.len() });
     }
-    *target = serde_json::patched(target, patch).map_err(|error| PatchError::DoesNotApply(error.to_string()))?;
+    *target = api_json::patched(target, patch).map_err(|error| PatchError::DoesNotApply(error.to_string()))?;
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

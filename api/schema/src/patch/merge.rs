@@ -1,6 +1,6 @@
 //! JSON merge patch (RFC 7386).
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::PatchError;
 
@@ -30,7 +30,7 @@ fn merge(target: &mut Value, patch: &Value) {
     let Value::Object(fields) = target else { return };
     for (name, change) in changes {
         if change.is_null() {
-            fields.shift_remove(name);
+            fields.remove(name);
         } else if change.is_object() {
             merge(fields.entry(name.clone()).or_insert(Value::Null), change);
         } else {
@@ -41,7 +41,7 @@ fn merge(target: &mut Value, patch: &Value) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

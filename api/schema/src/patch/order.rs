@@ -1,7 +1,7 @@
 //! The order of a merged list: items that the patch names are in its order, the others stay where they are among those
 //! that both have.
 
-use serde_json::Value;
+use api_json::Value;
 
 /// Whether two items are the same one: by merge key, or by value without one.
 pub(super) fn same(a: &Value, b: &Value, merge_key: Option<&str>) -> bool {

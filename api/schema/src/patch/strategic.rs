@@ -3,7 +3,7 @@
 //! Directives: `$patch: replace|delete|merge`, `$retainKeys`, `$deleteFromPrimitiveList/<field>`,
 //! `$setElementOrder/<field>` (sig-api-machinery/strategic-merge-patch.md).
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::PatchError;
 use super::order::{normalize, same};
@@ -37,13 +37,8 @@ struct Merge<'a> {
 
 impl<'a> Merge<'a> {
     /// Merges into a struct, or into a map when there is no definition.
-    fn map(
-        &self,
-        definition: Option<&'a Definition>,
-        target: &mut Map<String, Value>,
-        mut patch: Map<String, Value>,
-    ) -> Result<(), PatchError> {
-        if let Some(directive) = patch.shift_remove(DIRECTIVE) {
+    fn map(&self, definition: Option<&'a Definition>, target: &mut Map, mut patch: Map) -> Result<(), PatchError> {
+        if let Some(directive) = patch.remove(DIRECTIVE) {
             match directive.as_str() {
                 Some("replace") => {
                     *target = plain_map(patch);
@@ -63,7 +58,7 @@ impl<'a> Merge<'a> {
             if let Some(list) = name.strip_prefix(DELETE_FROM) {
                 delete_primitives(target.get_mut(list), &change)?;
             } else if change.is_null() {
-                target.shift_remove(&name);
+                target.remove(&name);
             } else {
                 self.member(definition, target, name.into(), change)?;
             }
@@ -72,15 +67,10 @@ impl<'a> Merge<'a> {
     }
 
     /// Merges the lists that come with an order, and puts them into it.
-    fn orders(
-        &self,
-        definition: Option<&'a Definition>,
-        target: &mut Map<String, Value>,
-        patch: &mut Map<String, Value>,
-    ) -> Result<(), PatchError> {
+    fn orders(&self, definition: Option<&'a Definition>, target: &mut Map, patch: &mut Map) -> Result<(), PatchError> {
         let directives: Vec<_> = patch.keys().filter(|name| name.starts_with(ORDER)).cloned().collect();
         for directive in directives {
-            let Some(Value::Array(order)) = patch.shift_remove(&directive) else {
+            let Some(Value::Array(order)) = patch.remove(&directive) else {
                 return Err(PatchError::Malformed("invalid patch format of setElementOrder list".to_owned()));
             };
             let name = &directive[ORDER.len()..];
@@ -88,11 +78,11 @@ impl<'a> Merge<'a> {
                 let owner = definition.map_or("map", Definition::short_name);
                 PatchError::Failed(format!("unable to find api field in struct {owner} for the json field {name:?}"))
             })?;
-            let changes = match patch.shift_remove(name) {
+            let changes = match patch.remove(name) {
                 Some(Value::Array(changes)) => Some(changes),
                 None => None,
                 Some(Value::Null) => {
-                    target.shift_remove(name);
+                    target.remove(name);
                     continue;
                 }
                 Some(other) => return Err(not_a_list(&other)),
@@ -120,7 +110,7 @@ impl<'a> Merge<'a> {
     fn member(
         &self,
         definition: Option<&'a Definition>,
-        target: &mut Map<String, Value>,
+        target: &mut Map,
         name: String,
         change: Value,
     ) -> Result<(), PatchError> {
@@ -171,7 +161,7 @@ impl<'a> Merge<'a> {
         let mut named = Vec::with_capacity(changes.len());
         for change in changes {
             let Value::Object(mut fields) = change else { return Err(not_a_map(&change)) };
-            match fields.shift_remove(DIRECTIVE) {
+            match fields.remove(DIRECTIVE) {
                 None => named.push(fields),
                 Some(directive) => match directive.as_str() {
                     Some("replace") => replace = true,
@@ -201,8 +191,8 @@ impl<'a> Merge<'a> {
 }
 
 /// Keeps only the fields that the patch wants retained (members of a union, mostly).
-fn retain_keys(target: &mut Map<String, Value>, patch: &mut Map<String, Value>) -> Result<(), PatchError> {
-    let Some(keys) = patch.shift_remove(RETAIN_KEYS) else { return Ok(()) };
+fn retain_keys(target: &mut Map, patch: &mut Map) -> Result<(), PatchError> {
+    let Some(keys) = patch.remove(RETAIN_KEYS) else { return Ok(()) };
     let malformed = || PatchError::Malformed("invalid patch format of retainKeys".to_owned());
     let keys = keys.as_array().ok_or_else(malformed)?;
     let retained = |name: &str| keys.iter().any(|key| key == name);
@@ -258,7 +248,7 @@ fn keyed(change: Value, key: &str) -> Result<Value, PatchError> {
     Err(PatchError::Failed(format!("map: {} does not contain declared merge key: {key}", text_of(&change))))
 }
 
-fn unknown_directive(directive: Value, mut patch: Map<String, Value>) -> PatchError {
+fn unknown_directive(directive: Value, mut patch: Map) -> PatchError {
     let shown = text_of(&directive);
     patch.insert(DIRECTIVE.to_owned(), directive);
     PatchError::Failed(format!("unknown patch type: {shown} in map: {}", text_of(&Value::Object(patch))))
@@ -285,7 +275,7 @@ fn plain_items(items: Vec<Value>) -> Vec<Value> {
     items.into_iter().filter(|item| item.get(DIRECTIVE).is_none()).map(plain).collect()
 }
 
-fn plain_map(map: Map<String, Value>) -> Map<String, Value> {
+fn plain_map(map: Map) -> Map {
     let is_directive = |name: &str| {
         name == DIRECTIVE || name == RETAIN_KEYS || name.starts_with(DELETE_FROM) || name.starts_with(ORDER)
     };
@@ -297,7 +287,7 @@ fn plain_map(map: Map<String, Value>) -> Map<String, Value> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Protobuf to JSON.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::envelope::{is_enveloped, open};
 use super::error::ReadError;
@@ -45,13 +45,7 @@ struct Reader {
 
 impl Reader {
     /// Adds a message's fields to an object.
-    fn message(
-        &self,
-        index: usize,
-        bytes: &[u8],
-        into: &mut Map<String, Value>,
-        depth: usize,
-    ) -> Result<(), ReadError> {
+    fn message(&self, index: usize, bytes: &[u8], into: &mut Map, depth: usize) -> Result<(), ReadError> {
         if depth > DEPTH_MAX {
             return Err(ReadError::Depth);
         }
@@ -72,13 +66,7 @@ impl Reader {
         Ok(())
     }
 
-    fn field(
-        &self,
-        slot: &Slot,
-        piece: Piece<'_>,
-        into: &mut Map<String, Value>,
-        depth: usize,
-    ) -> Result<(), ReadError> {
+    fn field(&self, slot: &Slot, piece: Piece<'_>, into: &mut Map, depth: usize) -> Result<(), ReadError> {
         if let Some(index) = slot.inline {
             let Piece::Bytes(bytes) = piece else { return Err(ReadError::Layout) };
             return self.message(index, bytes, into, depth + 1);
@@ -188,7 +176,7 @@ fn embedded(bytes: &[u8]) -> Result<Value, ReadError> {
     match field(bytes, 1)? {
         Some(Piece::Bytes(raw)) if is_enveloped(raw) => read(raw, None),
         Some(Piece::Bytes(raw)) if !raw.is_empty() => {
-            serde_json::from_slice(raw).map_err(|error| ReadError::Json(error.to_string()))
+            api_json::from_slice(raw).map_err(|error| ReadError::Json(error.to_string()))
         }
         _ => Ok(Value::Null),
     }

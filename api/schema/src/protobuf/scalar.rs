@@ -1,8 +1,8 @@
 //! Scalars on the wire. Times, quantities and ports are messages there.
 
+use api_json::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 
 use super::error::ReadError;
 use super::wire::{Piece, field, put_bytes, put_int, text};

@@ -1,6 +1,6 @@
 //! JSON to protobuf.
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use super::envelope::envelope;
 use super::scalar;
@@ -86,7 +86,7 @@ pub fn list_item(length: usize) -> Vec<u8> {
     out
 }
 
-fn write(messages: &Messages, index: usize, map: &Map<String, Value>, out: &mut Vec<u8>) {
+fn write(messages: &Messages, index: usize, map: &Map, out: &mut Vec<u8>) {
     for slot in messages.at(index) {
         if let Some(inline) = slot.inline {
             let mut inner = Vec::new();

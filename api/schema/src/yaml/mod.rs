@@ -9,7 +9,7 @@ mod scalar;
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value};
+use api_json::{Map, Value};
 
 use self::document::{Content, Document, Scalar};
 use self::scalar::Resolved;
@@ -140,7 +140,7 @@ impl<'d, 'text> Decoder<'d, 'text> {
     }
 
     /// Puts the fields of a mapping into a map, in their order: a merge overrides what stands before it.
-    fn fill(&mut self, map: &mut Map<String, Value>, pairs: &'d [(usize, usize)]) -> Result<(), String> {
+    fn fill(&mut self, map: &mut Map, pairs: &'d [(usize, usize)]) -> Result<(), String> {
         let document = self.document;
         for (key, value) in pairs {
             let Content::Scalar(scalar) = &document.nodes[document.anchored(*key)].content else {
@@ -163,7 +163,7 @@ impl<'d, 'text> Decoder<'d, 'text> {
     }
 
     /// `<<`: the fields of another mapping, or of several, of which the first counts most.
-    fn merge(&mut self, map: &mut Map<String, Value>, from: usize) -> Result<(), String> {
+    fn merge(&mut self, map: &mut Map, from: usize) -> Result<(), String> {
         let document = self.document;
         if let Content::Sequence(several) = &document.nodes[from].content {
             return several.iter().rev().try_for_each(|one| self.merge_one(map, *one));
@@ -171,7 +171,7 @@ impl<'d, 'text> Decoder<'d, 'text> {
         self.merge_one(map, from)
     }
 
-    fn merge_one(&mut self, map: &mut Map<String, Value>, from: usize) -> Result<(), String> {
+    fn merge_one(&mut self, map: &mut Map, from: usize) -> Result<(), String> {
         self.spend(from)?;
         let document = self.document;
         let anchored = document.anchored(from);
@@ -190,7 +190,7 @@ impl<'d, 'text> Decoder<'d, 'text> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

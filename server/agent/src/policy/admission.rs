@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_json::Value;
 use api_kinds::path::{entries, integer, is_true, items, text};
 use api_kinds::pod::qos_class;
-use serde_json::Value;
 
 use crate::spec::containers;
 use crate::spec::limits::{Amounts, add, amounts, is_critical, pod_amounts};
@@ -161,7 +161,7 @@ fn clash(a: &Value, b: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

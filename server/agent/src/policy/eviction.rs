@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use api_json::Value;
 use api_kinds::path::{integer, items, text};
 use api_kinds::quantity::Quantity;
-use serde_json::Value;
 
 use crate::spec::containers;
 use crate::spec::limits::{amounts, is_critical, pod_amounts};
@@ -156,7 +156,7 @@ fn evicted(message: String) -> Kill {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The containers of a pod: their roles, and when they restart.
 
+use api_json::Value;
 use api_kinds::path::{items, text};
-use serde_json::Value;
 
 /// The role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

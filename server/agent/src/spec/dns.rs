@@ -1,7 +1,7 @@
 //! Name resolution in a pod: its host name, `/etc/hosts` and `resolv.conf`.
 
+use api_json::Value;
 use api_kinds::path::{is_true, items, text};
-use serde_json::Value;
 
 use super::containers::texts;
 
@@ -135,7 +135,7 @@ fn append(list: &mut Vec<String>, more: Vec<String>, limit: usize) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! The downward API: fields and resources of a pod, as its containers read them.
 
+use api_json::Value;
 use api_kinds::path::{entries, text};
 use api_kinds::quantity::Quantity;
-use serde_json::Value;
 
 use super::containers;
 

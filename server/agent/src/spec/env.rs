@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_json::Value;
 use api_kinds::path::{has, integer, is_true, items, text};
-use serde_json::Value;
 
 use super::downward::Downward;
 use super::projection::{Reference, SourceKind, Sources};
@@ -164,7 +164,7 @@ fn service_links(service: &Value) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

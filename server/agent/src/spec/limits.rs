@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use api_json::Value;
 use api_kinds::path::{entries, integer};
 use api_kinds::pod::qos_class;
 use api_kinds::quantity::Quantity;
-use serde_json::Value;
 
 use super::containers::{self, Role};
 
@@ -163,7 +163,7 @@ impl Limits {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! The manifest of a static pod. No master sees it before it runs, so the node defaults and validates it.
 
+use api_json::{Value, json};
 use api_kinds::path::{default_text, remove, text};
 use api_kinds::pod::POD;
 use api_schema::{FieldValidation, Format, Schema, decode, fill_zero_values};
-use serde_json::{Value, json};
 
 /// The pod of a manifest in YAML or JSON, on a node.
 ///

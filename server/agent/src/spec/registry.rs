@@ -1,7 +1,7 @@
 //! Logins for image registries, from a pod's `imagePullSecrets`.
 
+use api_json::{Value, json};
 use api_kinds::path::entries;
-use serde_json::{Value, json};
 
 use super::projection::SourceKind;
 
@@ -12,7 +12,7 @@ const DEFAULT_HOST: &str = "docker.io";
 pub fn logins(image: &str, secrets: &[Value]) -> Vec<Value> {
     let mut found = Vec::new();
     for data in secrets.iter().map(|secret| SourceKind::Secret.data(secret)) {
-        let parsed = |key: &str| serde_json::from_slice::<Value>(data.get(key)?).ok();
+        let parsed = |key: &str| api_json::from_slice::<Value>(data.get(key)?).ok();
         let config = parsed(".dockerconfigjson").unwrap_or_else(|| json!({"auths": parsed(".dockercfg")}));
         let matching = entries(&config, "auths").filter(|(pattern, _)| matches(pattern, image));
         found.extend(matching.map(|(pattern, login)| (pattern.len(), login.clone())));

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_json::Value;
 use api_kinds::path::{integer, text};
 use api_kinds::time;
-use serde_json::Value;
 
 use super::probe::Health;
 use crate::spec::containers;

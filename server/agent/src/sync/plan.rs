@@ -1,7 +1,7 @@
 //! The next actions for a pod.
 
+use api_json::Value;
 use api_kinds::path::{items, text};
-use serde_json::Value;
 
 use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
 use super::progress::Progress;

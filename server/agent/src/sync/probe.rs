@@ -1,7 +1,7 @@
 //! Probes: when results in a row become a verdict, and what verdicts make of an instance.
 
+use api_json::Value;
 use api_kinds::path::{has, integer, is_true, text};
-use serde_json::Value;
 
 use crate::spec::containers::Container;
 

@@ -1,7 +1,7 @@
 //! How far a pod has come: the questions that both its plan and its status ask.
 
+use api_json::Value;
 use api_kinds::path::{has, text};
-use serde_json::Value;
 
 use super::observed::{Instance, Observed, State};
 use crate::spec::containers::{self, Container, Role};

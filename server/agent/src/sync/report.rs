@@ -1,9 +1,9 @@
 //! The status of a pod with real containers.
 
+use api_json::{Value, json};
 use api_kinds::path::{has, is_true, items, remove, set, text};
 use api_kinds::pod::qos_class;
 use api_kinds::time::rfc3339;
-use serde_json::{Value, json};
 
 use super::observed::{Instance, Observed, State, Target};
 use super::progress::Progress;

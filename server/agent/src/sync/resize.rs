@@ -1,7 +1,7 @@
 //! In-place resize: a pod's desired resources, those that the node has granted, and those in force.
 
+use api_json::Value;
 use api_kinds::path::{each_mut, text};
-use serde_json::Value;
 
 use super::observed::{Instance, Observed};
 use crate::spec::containers;

@@ -1,7 +1,7 @@
 //! Pods through their lives, against a runtime that does at once what it is told.
 
+use api_json::{Value, json};
 use api_kinds::path::text;
-use serde_json::{Value, json};
 
 use super::*;
 use crate::spec::containers;

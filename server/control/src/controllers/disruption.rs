@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use api_json::{Map, Value, json};
 use api_kinds::equality::same;
 use api_kinds::pod::POD;
 use api_kinds::policy::POD_DISRUPTION_BUDGET;
 use api_kinds::time;
-use serde_json::{Map, Value, json};
 
 use super::ownership::Workload;
 use super::scale::Scale;
@@ -160,7 +160,7 @@ fn judged(
 ) -> Value {
     // Pods that are about to be deleted. A null takes one off the list.
     let told = budget.object["status"]["disruptedPods"].as_object().cloned().unwrap_or_default();
-    let mut disrupted: Map<String, Value> = told.keys().map(|name| (name.clone(), Value::Null)).collect();
+    let mut disrupted: Map = told.keys().map(|name| (name.clone(), Value::Null)).collect();
     let (mut healthy, mut observed) = (0, Evictions::new());
     for pod in pods.iter().filter(|pod| !pod.meta.deleting) {
         let since = told.get(&pod.meta.name).map(|at| at.as_str().and_then(time::parse).unwrap_or(0));

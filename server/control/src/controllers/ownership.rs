@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
 use api_kinds::pod::POD;
 use api_kinds::selector::Selector;
-use serde_json::{Value, json};
 
 use crate::objects::{Meta, Pod};
 use crate::view::id_of;

@@ -2,8 +2,8 @@
 //!
 //! The pod failure policy of a Job tells by it that a pod did not fail by its own fault.
 
+use api_json::{Value, json};
 use api_kinds::pod::POD;
-use serde_json::{Value, json};
 
 use crate::objects::{Pod, conditions};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};

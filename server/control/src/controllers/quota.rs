@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_admission::quota::{Resources, abandoned_at_us, counts, depends_on_content, usage};
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use api_kinds::path::{entries, text};
 use api_kinds::quantity::Quantity;
 use raft_state::{Entry, Revision};
-use serde_json::{Value, json};
 
 use crate::intent::merge_patch;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
@@ -84,7 +84,7 @@ impl Count {
         }
         let mut ends_at_us = None;
         let own = last.and_then(|last| last.known.get(&entry.mod_revision).cloned()).unwrap_or_else(|| {
-            let object: Value = serde_json::from_slice(&entry.value).unwrap_or_default();
+            let object: Value = api_json::from_slice(&entry.value).unwrap_or_default();
             ends_at_us = abandoned_at_us(&object).filter(|at| *at > now.wall_us);
             Arc::new(usage(&self.quota, &self.hard, kind, &object, now.wall_us))
         });

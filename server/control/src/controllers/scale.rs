@@ -1,8 +1,8 @@
 //! The subresource `scale` of a workload of any kind, read from the view.
 
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::path::{integer, text};
-use serde_json::{Value, json};
 
 use crate::{Key, View};
 

@@ -1,8 +1,8 @@
 //! The list `status.conditions` of an object.
 
+use api_json::Value;
 use api_kinds::path::items;
 use api_kinds::time;
-use serde_json::Value;
 
 /// All conditions of an object.
 pub fn of(object: &Value) -> &[Value] {

@@ -29,7 +29,7 @@ struct EventJson<'a> {
 impl EventTime {
     /// Parses a stored Event; `None` when the bytes are not one.
     pub fn read(bytes: &[u8], revision: Revision) -> Option<Self> {
-        let EventJson { metadata, last_timestamp } = serde_json::from_slice(bytes).ok()?;
+        let EventJson { metadata, last_timestamp } = api_json::from_slice(bytes).ok()?;
         let meta = Meta::of(metadata, revision);
         let last_us = last_timestamp.as_deref().and_then(time::parse).unwrap_or(meta.created_us);
         Some(Self { meta, last_us })

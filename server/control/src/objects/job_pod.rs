@@ -133,7 +133,7 @@ fn at(text: Option<&str>) -> Option<i64> {
 impl JobPod {
     /// Parses a stored pod; `None` when the bytes are not one.
     pub fn read(bytes: &[u8]) -> Option<Self> {
-        let pod: JobPodJson<'_> = serde_json::from_slice(bytes).ok()?;
+        let pod: JobPodJson<'_> = api_json::from_slice(bytes).ok()?;
         let annotations = &pod.metadata.annotations;
         let number = |text: &Option<String>| {
             let number = text.as_ref().and_then(|text| text.parse::<i32>().ok());
@@ -177,7 +177,7 @@ fn ended_us(pod: &JobPodJson<'_>) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use api_json::{Value, json};
 
     use super::*;
 

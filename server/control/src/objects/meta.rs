@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
+use api_json::{Value, json};
 use api_kinds::time;
 use raft_state::Revision;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::Labels;
 use crate::Key;
@@ -114,7 +114,7 @@ struct ObjectJson<'a> {
 impl Meta {
     /// Parses the metadata in an object's bytes, and skips the rest.
     pub fn read_bytes(bytes: &[u8], revision: Revision) -> Option<Self> {
-        let object: ObjectJson<'_> = serde_json::from_slice(bytes).ok()?;
+        let object: ObjectJson<'_> = api_json::from_slice(bytes).ok()?;
         Some(Self::of(object.metadata, revision))
     }
 

@@ -1,7 +1,7 @@
 //! The fields of a Node that several controllers read.
 
+use api_json::Value;
 use api_kinds::path::items;
-use serde_json::Value;
 
 /// The label with a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";

@@ -1,7 +1,7 @@
 //! A cached object together with its kind and metadata.
 
+use api_json::Value;
 use api_kinds::Kind;
-use serde_json::Value;
 
 use super::Meta;
 

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use api_json::Value;
 use api_kinds::path::text;
 use api_kinds::time;
 use raft_state::Revision;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::pod_claims::{PodClaims, ResourceClaimJson, VolumeJson};
 use super::{JOB_TRACKING, JobPod, Meta, meta};
@@ -246,7 +246,7 @@ struct ContainerStatus {
 impl Pod {
     /// Parses a stored pod; `None` when the bytes are not one.
     pub fn read(bytes: &[u8], revision: Revision) -> Option<Self> {
-        let PodJson { metadata, spec, status } = serde_json::from_slice(bytes).ok()?;
+        let PodJson { metadata, spec, status } = api_json::from_slice(bytes).ok()?;
         let ready = status.conditions.iter().find(|c| c.kind == "Ready" && c.status == "True");
         let phase = match &*status.phase {
             "Running" => Phase::Running,
@@ -326,7 +326,7 @@ impl Pod {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

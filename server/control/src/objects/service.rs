@@ -1,7 +1,7 @@
 //! The labels by which the view's indexes join Services and pods, each as `Key::new(namespace, "label=value")`.
 
+use api_json::Value;
 use api_kinds::path::entries;
-use serde_json::Value;
 
 use super::Pod;
 use crate::Key;

@@ -1,7 +1,7 @@
 //! The fields that PersistentVolumes and their claims have in common, and the references between them.
 
+use api_json::Value;
 use api_kinds::path::text;
-use serde_json::Value;
 
 use crate::Key;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use api_json::Value;
 use api_kinds::selector::Selector;
-use serde_json::Value;
 
 use super::Meta;
 
@@ -123,7 +123,7 @@ pub fn amount(value: &Value, replicas: i64, up: bool) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::path::{items, text};
-use serde_json::Value;
 
 use crate::Key;
 use crate::objects::{Pod, node, service, storage};

@@ -12,10 +12,10 @@ pub use kinds::{KindId, id_of};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use api_json::Value;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
 use raft_state::{Entry, Event, Revision, Snapshot};
-use serde_json::Value;
 use server_scheduler::{Daemon, Node};
 
 use self::cached_kinds::{has_relevant_metadata, is_parsed};
@@ -233,7 +233,7 @@ impl View {
             // Controllers need only the metadata.
             return Meta::read_bytes(bytes, revision).map(Arc::new);
         }
-        let object: Value = serde_json::from_slice(bytes).ok()?;
+        let object: Value = api_json::from_slice(bytes).ok()?;
         let meta = Arc::new(Meta::read(&object, revision));
         if kind.is(&apps::replica_set::REPLICA_SET) {
             self.replica_sets.insert(key.clone(), Arc::new(ReplicaSet::read(object, meta.clone())));
@@ -417,7 +417,7 @@ impl View {
     /// A complete object, read from the state: for kinds that are not cached.
     pub fn read_object(&self, kind: &'static Kind, key: &Key) -> Option<Value> {
         let entry = self.snapshot.get(kind.key(&key.namespace, &key.name).as_bytes())?;
-        serde_json::from_slice(&entry.value).ok()
+        api_json::from_slice(&entry.value).ok()
     }
 
     /// The stored objects of any kind in a namespace, or in all when `namespace` is empty: from the state, not parsed.
@@ -429,7 +429,7 @@ impl View {
 
     /// As [`View::entries`], parsed.
     pub fn read_list(&self, kind: &Kind, namespace: &str) -> impl Iterator<Item = (Key, Value)> + use<> {
-        self.entries(kind, namespace).filter_map(|(key, entry)| Some((key, serde_json::from_slice(&entry.value).ok()?)))
+        self.entries(kind, namespace).filter_map(|(key, entry)| Some((key, api_json::from_slice(&entry.value).ok()?)))
     }
 
     /// The objects with an owner of this UID.

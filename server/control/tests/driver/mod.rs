@@ -1,7 +1,7 @@
 //! Drives the controllers' work queues without a manager: applies changes, and returns plans.
 
+use api_json::Value;
 use raft_state::Revision;
-use serde_json::Value;
 use server_control::{Runner, View};
 use tests_solo::event;
 

@@ -1,8 +1,8 @@
 //! Aggregated roles, token Secrets, bootstrap tokens.
 
+use api_json::{Value, json};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
 use server_control::controllers::ALL;
 use server_control::{Intent, Now};
 

@@ -1,7 +1,7 @@
 //! Tests of the HorizontalPodAutoscaler controller, with given answers of the metrics APIs.
 
+use api_json::{Value, json};
 use api_kinds::time;
-use serde_json::{Value, json};
 use server_control::{Intent, Key, Now};
 
 use super::{NOW_US, plan, view};

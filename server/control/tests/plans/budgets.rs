@@ -1,7 +1,7 @@
 //! PodDisruptionBudgets: how many pods may go, and why.
 
+use api_json::{Value, json};
 use api_kinds::time;
-use serde_json::{Value, json};
 use server_control::{Intent, Key, Now, Plan};
 
 use super::{NOW_US, plan, view};

@@ -1,7 +1,7 @@
 //! Tests of the CronJob controller and the TTL controller.
 
+use api_json::{Value, json};
 use api_kinds::time;
-use serde_json::{Value, json};
 use server_control::{Intent, Key, Now, Plan};
 
 use super::{plan, view};

@@ -1,6 +1,6 @@
 //! DaemonSets: which nodes have a pod, and how pods are replaced.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::{Intent, Key, Now, Plan};
 
 use super::{NOW_US, plan, view};

@@ -1,6 +1,6 @@
 //! Deployments: what a new ReplicaSet begins with, what becomes of those that are there, and how they are told apart.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::Intent;
 
 use super::{plans, view};

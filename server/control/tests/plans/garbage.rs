@@ -1,6 +1,6 @@
 //! The garbage collector: who goes, who stays, and who waits for whom.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::Intent;
 
 use super::{plans, view};

@@ -1,6 +1,6 @@
 //! Tests of the Job controller: creation and deletion of pods, counting, and conditions.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::{Intent, Key, Now, Plan};
 
 use super::{NOW_US, plan, view};

@@ -20,8 +20,8 @@ mod stateful_sets;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api_json::Value;
 use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State};
-use serde_json::Value;
 use server_control::controllers::ALL;
 use server_control::{Intent, Key, Now, Plan, View};
 use tests_solo::TestKeyring;

@@ -1,6 +1,6 @@
 //! Endpoints that people write, and the EndpointSlices that mirror them.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::Intent;
 
 use super::{plans, view};

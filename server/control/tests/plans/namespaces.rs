@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use api_json::{Value, json};
 use api_kinds::time;
-use serde_json::{Value, json};
 use server_control::{Intent, Key, Now, Plan};
 
 use super::{NOW_US, plan, view};

@@ -1,6 +1,6 @@
 //! Tests of the pod garbage collector.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::{Intent, Key, Now};
 
 use super::{plan, plans, view};

@@ -1,6 +1,6 @@
 //! Tests of the work queues.
 
-use serde_json::json;
+use api_json::json;
 use server_control::runner::PlanResult;
 use server_control::{Moment, Runner};
 

@@ -1,6 +1,6 @@
 //! `kube-root-ca.crt`: made where it is missing, and set right where somebody changed it.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::Intent;
 
 use super::{AUTHORITY, plans, view};

@@ -1,6 +1,6 @@
 //! StatefulSets: in which order pods come and go, what they are made of, and whose their claims are.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_control::{Intent, Key, Now};
 
 use super::{NOW_US, plan, view};
@@ -377,7 +377,7 @@ fn a_pod_that_is_ready_serves_after_its_time() {
 fn pods_with_the_names_of_a_set_are_taken_in() {
     let loose = |name: &str| {
         let (mut key, mut object) = pod("0b");
-        object["metadata"].as_object_mut().unwrap().shift_remove("ownerReferences");
+        object["metadata"].as_object_mut().unwrap().remove("ownerReferences");
         object["metadata"]["name"] = name.into();
         key.truncate(key.len() - 3);
         (format!("{key}{name}"), object)
@@ -392,7 +392,7 @@ fn pods_with_the_names_of_a_set_are_taken_in() {
     all[3].1["metadata"]["labels"]["app"] = "other".into();
     let found = intents(&all);
     assert!(matches!(&found[..], [Intent::Patch { patch, .. }] if patch["metadata"]["ownerReferences"] == json!([])));
-    all[3].1["metadata"].as_object_mut().unwrap().shift_remove("ownerReferences");
+    all[3].1["metadata"].as_object_mut().unwrap().remove("ownerReferences");
     assert_eq!(steps(&all), Vec::<String>::new());
     // One that is being deleted takes in nothing.
     let mut all = objects(set(1, "b", &json!({})), &[]);

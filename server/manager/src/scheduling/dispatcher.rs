@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_rest::loopback::{Address, EventReport, Verb};
 use api_rest::{Status, StatusReason};
 use futures::future::{join, join_all};
 use raft_state::Revision;
-use serde_json::{Value, json};
 use server_scheduler::{
     Action, Binding, Consultation, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes,
 };

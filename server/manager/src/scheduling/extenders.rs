@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_json::{Text, Value, json};
 use api_kinds::path::text;
-use serde_json::{Text, Value, json};
 use server_scheduler::{Advice, Consultation, Extender, Pod, Preemption, Question, Resource};
 
 use crate::options::Options;
@@ -113,7 +113,7 @@ impl<'a> Client<'a> {
         let endpoint = self.options.scheduler.endpoint(self.position, verb);
         let body = endpoint.post_json(&self.options.api, args.to_string().into_bytes(), self.config.timeout).await;
         let answer: Value =
-            serde_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
+            api_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
         match field(&answer, "Error").as_str() {
             None | Some("") => Ok(answer),
             Some(error) => Err(failed(&error)),
@@ -144,7 +144,7 @@ impl<'a> Client<'a> {
 
 /// The current form of an object.
 pub(super) fn read(options: &Options, resource: Resource, key: &str) -> Option<Value> {
-    serde_json::from_slice(&options.store.snapshot().get(format!("{}{key}", resource.prefix()).as_bytes())?.value).ok()
+    api_json::from_slice(&options.store.snapshot().get(format!("{}{key}", resource.prefix()).as_bytes())?.value).ok()
 }
 
 /// Of a pod that is gone by now, its names: extenders do not expect null.

@@ -1,6 +1,6 @@
 //! Attaching and detaching CSI volumes.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::volumes::{claim, mounting, volume};

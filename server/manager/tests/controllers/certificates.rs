@@ -1,6 +1,6 @@
 //! The cleaner of certificate requests. Approver and signer need real keys: `tests/e2e/tests/kubernetes/admission.rs`.
 
-use serde_json::json;
+use api_json::json;
 
 use crate::cluster::Cluster;
 

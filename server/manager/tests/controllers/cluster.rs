@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_kinds::registry;
 use api_rest::loopback::{Address, Caller, Verb};
@@ -10,7 +11,6 @@ use api_rest::outbound::{Dialer, NoNetwork};
 use api_rest::token::{PublicKey, TokenKeys};
 use api_rest::{Api, Config, Identity};
 use raft_state::store::{BoxFuture, Store};
-use serde_json::{Value, json};
 use server_manager::{Options, Runtime, SchedulerOptions};
 use tests_solo::{Solo, TestKeyring};
 use tokio::sync::watch;
@@ -167,7 +167,7 @@ impl Cluster {
         let Address { group, plural, namespace, .. } = address(plural);
         let prefix = format!("/registry/{}/{plural}/{namespace}", if group.is_empty() { "core" } else { group });
         let snapshot = self.options.store.snapshot();
-        snapshot.range(prefix.as_bytes(), None).map(|entry| serde_json::from_slice(&entry.value).unwrap()).collect()
+        snapshot.range(prefix.as_bytes(), None).map(|entry| api_json::from_slice(&entry.value).unwrap()).collect()
     }
 
     pub(crate) fn names(&self, plural: &str) -> Vec<String> {

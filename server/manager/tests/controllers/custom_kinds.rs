@@ -1,6 +1,6 @@
 //! The controllers that work on every kind, with a custom one.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::cluster::Cluster;
 

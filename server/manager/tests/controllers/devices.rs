@@ -1,6 +1,6 @@
 //! ResourceClaims from their creation to their release, and tainted devices.
 
-use serde_json::json;
+use api_json::json;
 
 use crate::cluster::Cluster;
 

@@ -1,6 +1,6 @@
 //! Subnets of nodes, and ranges of Services.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::cluster::Cluster;
 

@@ -1,7 +1,7 @@
 //! Nodes that fail, and their pods.
 
+use api_json::{Value, json};
 use api_kinds::path::items;
-use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 

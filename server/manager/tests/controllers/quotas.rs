@@ -1,6 +1,6 @@
 //! The ResourceQuota controller.
 
-use serde_json::json;
+use api_json::json;
 
 use crate::cluster::Cluster;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_rest::outbound::InProcess;
 use axum::extract::Path;
 use axum::routing::post;
 use axum::{Json, Router};
-use serde_json::{Value, json};
 use server_manager::SchedulerOptions;
 
 use crate::cluster::Cluster;

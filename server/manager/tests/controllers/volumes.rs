@@ -1,6 +1,6 @@
 //! Binding, provisioning, reclaiming, expansion and protection of volumes.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::cluster::{Cluster, with_spec};
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_rest::outbound::InProcess;
 use axum::Router;
 use axum::routing::get;
-use serde_json::{Value, json};
 use server_manager::SchedulerOptions;
 
 use crate::cluster::{Cluster, with_spec};

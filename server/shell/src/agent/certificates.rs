@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::ServerConfig;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::sleep;
 

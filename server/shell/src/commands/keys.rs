@@ -57,7 +57,7 @@ pub async fn run(args: Args) -> Result<()> {
 }
 
 async fn check_masters(client: &Client, keyring: &Keyring) -> Result<()> {
-    let ClusterReport { mut members, .. } = serde_json::from_value(client.get(cluster::PATH).await?)?;
+    let ClusterReport { mut members, .. } = api_json::from_value(client.get(cluster::PATH).await?)?;
     members.retain(|member| member.report.as_ref().is_none_or(|report| report.keyring != keyring.fingerprint()));
     let names: Vec<String> = members.into_iter().map(|member| member.name).collect();
     ensure!(names.is_empty(), "not running with this secrets.key: {}; restart with it first", names.join(", "));
@@ -67,7 +67,7 @@ async fn check_masters(client: &Client, keyring: &Keyring) -> Result<()> {
 async fn reencrypt(client: &Client) -> Result<()> {
     let mut progress = Progress::default();
     loop {
-        let next = serde_json::from_value(client.create(reencryption::PATH, &serde_json::to_value(&progress)?).await?)?;
+        let next = api_json::from_value(client.create(reencryption::PATH, &api_json::to_value(&progress)?).await?)?;
         if progress == next {
             say!("{} objects are encrypted under the active key", progress.count);
             return Ok(());

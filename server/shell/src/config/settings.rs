@@ -10,11 +10,11 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use api_json::Value;
 use api_schema::yaml::{self, PlainScalars};
 use clap::error::ContextKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command};
-use serde_json::Value;
 
 /// Names the file on every command that runs a process.
 pub const FLAG: &str = "config";

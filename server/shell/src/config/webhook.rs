@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use api_json::Value;
 use api_kinds::path::{items, text};
 use api_rest::access::Webhook;
 use api_rest::outbound::{ClientCertificate, Endpoint};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde_json::Value;
 
 /// Reads the current context. Files that it names lie relative to it.
 pub(super) fn read(path: &Path) -> Result<Webhook> {

@@ -42,7 +42,7 @@ async fn list(State(store): State<Arc<dyn Store>>) -> Json<Vec<String>> {
 pub async fn fetch(address: SocketAddr, tls: &Arc<ClientConfig>, limit: Duration) -> Option<Vec<String>> {
     let answer = tokio::time::timeout(limit, request(address, tls)).await.ok()?.ok()?;
     let (head, body) = answer.split_once("\r\n\r\n")?;
-    head.starts_with("HTTP/1.1 200").then(|| serde_json::from_str(body).ok())?
+    head.starts_with("HTTP/1.1 200").then(|| api_json::from_str(body).ok())?
 }
 
 async fn request(address: SocketAddr, tls: &Arc<ClientConfig>) -> std::io::Result<String> {

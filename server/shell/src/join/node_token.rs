@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Result, bail};
+use api_json::{Value, json};
 use rand::distr::{Alphanumeric, SampleString};
-use serde_json::{Value, json};
 
 use super::token::fingerprint;
 use super::{JoinError, dial};

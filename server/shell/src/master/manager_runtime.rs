@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use api_json::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use raft_state::store::BoxFuture;
-use serde_json::Value;
 use server_manager::Runtime;
 
 use crate::pki::request_signer::RequestSigner;

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use api_json::Value;
 use api_kinds::certificates::x509::{AlternativeName, CertificateRequest};
 use api_kinds::path::items;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType, SigningKey};
-use serde_json::Value;
 
 use super::authority::CertificateAuthority;
 use super::certificates::CertificateInfo;

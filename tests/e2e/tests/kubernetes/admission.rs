@@ -61,7 +61,6 @@ async fn observe(cluster: &Cluster, client: &Client, from: &str, leader: usize) 
         alive.push(name);
         ensure!(alive.len() <= PLACES, "the quota is exceeded: {alive:?}");
         created += 1;
-        println!("{created} created, {} exist", alive.len());
         if created == CREATIONS + 1 {
             cluster.kill(&format!("m{}", leader + 1))?;
         }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_rest::StatusReason;
 use api_rest::loopback::{Address, Verb};
 use bytes::Bytes;
 use raft_state::{Revision, Snapshot};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use server_agent::node::Machine;
 use server_agent::{Action, Observation, PodRun, pod, status};
 
@@ -99,7 +99,7 @@ impl Node {
         let verb = match snapshot.get(key.as_bytes()) {
             None => Verb::Create(self.object()),
             Some(entry) => {
-                let node: Value = serde_json::from_slice(&entry.value).unwrap_or_default();
+                let node: Value = api_json::from_slice(&entry.value).unwrap_or_default();
                 let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
                 if conditions.any(|c| c["type"] == "Ready" && c["status"] == "True") {
                     return;
@@ -129,7 +129,7 @@ impl Node {
             if self.read.get(&entry.key).is_some_and(|(revision, _)| *revision == entry.mod_revision) {
                 continue;
             }
-            let value: Value = serde_json::from_slice(&entry.value).unwrap_or_default();
+            let value: Value = api_json::from_slice(&entry.value).unwrap_or_default();
             let is_ours = value["spec"]["nodeName"] == self.machine.name.as_str();
             let spec = is_ours.then(|| pod::Pod::deserialize(&value).ok()).flatten();
             let uid = spec.as_ref().map(|spec| spec.metadata.uid.clone());

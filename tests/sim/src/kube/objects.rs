@@ -1,8 +1,8 @@
 //! Kubernetes objects in the log, as far as checkers and nodes read them.
 
+use api_json::Value;
 use raft_state::Event;
 use serde::Deserialize;
-use serde_json::Value;
 
 /// The prefix of pods' keys.
 pub const PODS: &[u8] = b"/registry/core/pods/";
@@ -64,7 +64,7 @@ pub struct Object {
 
 /// The object of an event, when its key has this prefix and its value can be decoded.
 pub fn object(event: &Event, prefix: &[u8]) -> Option<Object> {
-    event.entry.key.starts_with(prefix).then(|| serde_json::from_slice(&event.entry.value).ok())?
+    event.entry.key.starts_with(prefix).then(|| api_json::from_slice(&event.entry.value).ok())?
 }
 
 impl Object {

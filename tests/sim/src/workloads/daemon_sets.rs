@@ -1,7 +1,7 @@
 //! A DaemonSet that is rolled, with or without a surge, and loses pods.
 
+use api_json::json;
 use raft_state::Snapshot;
-use serde_json::json;
 
 use super::scenario::{Call, PODS, Resource, Scenario};
 use crate::common::rng::Rng;

@@ -1,8 +1,8 @@
 //! Users evict the pods of a ReplicaSet with a disruption budget, through all members at once.
 
+use api_json::json;
 use api_rest::loopback::Verb;
 use raft_state::Snapshot;
-use serde_json::json;
 
 use super::scenario::{Call, Resource, Scenario};
 use crate::common::rng::Rng;

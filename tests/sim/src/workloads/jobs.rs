@@ -1,7 +1,7 @@
 //! Jobs, plain and indexed, whose pods succeed, fail or are deleted. None is retried: a backoff would outlast the world.
 
+use api_json::json;
 use raft_state::Snapshot;
-use serde_json::json;
 
 use super::scenario::{Call, Resource, Scenario};
 use crate::common::rng::Rng;

@@ -1,7 +1,7 @@
 //! Users create and delete pods under a quota, through all members at once.
 
+use api_json::json;
 use raft_state::Snapshot;
-use serde_json::json;
 
 use super::scenario::{Call, PODS, Resource, Scenario};
 use crate::common::rng::Rng;

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_rest::StatusReason;
 use api_rest::loopback::{Address, Verb};
 use raft_state::{Event, Snapshot};
-use serde_json::{Value, json};
 
 use crate::common::cluster::Cluster;
 use crate::common::rng::Rng;
@@ -133,7 +133,7 @@ impl Scenario {
 
     pub fn list(&self, resource: Resource, snapshot: &Snapshot) -> std::vec::IntoIter<Object> {
         let prefix = self.prefix(resource);
-        let objects = snapshot.range(&prefix, None).filter_map(|entry| serde_json::from_slice(&entry.value).ok());
+        let objects = snapshot.range(&prefix, None).filter_map(|entry| api_json::from_slice(&entry.value).ok());
         objects.collect::<Vec<_>>().into_iter()
     }
 

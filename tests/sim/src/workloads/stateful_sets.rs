@@ -1,8 +1,8 @@
 //! A StatefulSet that is scaled and rolled, and loses pods. Its claims compete for local volumes, through the binder or
 //! through the scheduler.
 
+use api_json::json;
 use raft_state::Snapshot;
-use serde_json::json;
 
 use super::scenario::{Call, Resource, Scenario};
 use crate::common::rng::Rng;

@@ -1,6 +1,6 @@
 //! How a Service is exposed: its type, and the addresses and ports that follow from it.
 
-use serde_json::Value;
+use api_json::Value;
 
 use crate::path::{is_true, items, text};
 

@@ -1,6 +1,6 @@
 //! The IP families of a Service. They are no defaults: as its addresses, they depend on the cluster, and no field manager owns them.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::exposure::{is_headless, kind};
 use super::validate::SPEC;

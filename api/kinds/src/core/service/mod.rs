@@ -12,7 +12,7 @@ pub use exposure::{
 };
 pub use families::assign_families;
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use self::exposure::{is_reachable_from_outside, kind};
 use crate::kind::{column, keep_all_but_status, set_generation, status, wide};
@@ -40,7 +40,7 @@ pub static SERVICE: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             if let Some(metadata) = object["metadata"].as_object_mut() {
-                metadata.shift_remove("generation");
+                metadata.remove("generation");
             }
             set(object, "status", json!({"loadBalancer": {}}));
             families::prepare(object, None);

@@ -1,6 +1,6 @@
 //! Table columns of a Service.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::exposure::kind;
 use crate::Cell;
@@ -51,7 +51,7 @@ fn external(object: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Updates of a Service: allocated fields that are kept or released, and immutable ones.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::exposure::{
     has_cluster_ip, has_health_check, is_headless, is_reachable_from_outside, kind, may_have_node_ports,
@@ -20,7 +20,7 @@ pub(super) fn prepare(new: &mut Value, old: &Value) {
     if kind(new) != "LoadBalancer"
         && let Some(status) = part(new, "status")
     {
-        set(status, "loadBalancer", serde_json::json!({}));
+        set(status, "loadBalancer", api_json::json!({}));
     }
 }
 
@@ -33,7 +33,7 @@ fn keep_allotted(new: &mut Value, old: &Value) {
         // Only the older of the two fields was changed.
         let address = new["spec"]["clusterIP"].clone();
         if new["spec"]["clusterIPs"][0] != address {
-            set(&mut new["spec"], "clusterIPs", serde_json::json!([address]));
+            set(&mut new["spec"], "clusterIPs", api_json::json!([address]));
         }
     }
     if may_have_node_ports(new) && may_have_node_ports(old) {
@@ -133,7 +133,7 @@ fn addresses(new: &Value, old: &Value, findings: &mut Findings) {
     let (after, before) = (items(new, "clusterIPs"), items(old, "clusterIPs"));
     let at = SPEC.field("clusterIPs");
     if after.is_empty() && !before.is_empty() {
-        findings.invalid(at.index(0), &serde_json::json!([]), "primary clusterIP can not be unset");
+        findings.invalid(at.index(0), &api_json::json!([]), "primary clusterIP can not be unset");
     }
     for (index, (after, before)) in after.iter().zip(before).enumerate() {
         if after != before {
@@ -148,7 +148,7 @@ fn addresses(new: &Value, old: &Value, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::super::SERVICE;
     use super::*;

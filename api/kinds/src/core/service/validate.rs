@@ -1,6 +1,6 @@
 //! Validation of a Service.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::exposure::{has_health_check, is_headless, is_reachable_from_outside, kind};
 use crate::core::endpoints::{endpoint_ip, protocol};

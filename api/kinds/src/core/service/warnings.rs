@@ -1,6 +1,6 @@
 //! Warnings about Services.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::exposure::{has_cluster_ip, is_headless, kind};
 use super::validate::SPEC;
@@ -59,7 +59,7 @@ pub(super) fn service(service: &Value) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! One phase of dynamic admission for one request.
 
+use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;
 use parking_lot::Mutex;
 use raft_state::Snapshot;
-use serde_json::Value;
 
 use crate::admission::request::Request;
 use crate::storage::cached_forms::{decoded, derived};

@@ -2,13 +2,13 @@
 
 use api_cel::Type;
 use api_crd::CustomVersion;
+use api_json::{Text, Value};
 use api_kinds::admission_registration::mutating_policy::MUTATING_ADMISSION_POLICY;
 use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY;
 use api_kinds::path::text;
 use api_kinds::selector::Selector;
 use api_kinds::{Kind, registry};
 use raft_state::Snapshot;
-use serde_json::{Text, Value};
 
 use super::attempt::{Attempt, Phase};
 use super::compiler::Compiler;

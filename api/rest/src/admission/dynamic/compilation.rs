@@ -1,9 +1,9 @@
 //! Validation of the kinds that hold CEL: their expressions must compile.
 
 use api_cel::{DeviceSelector, Type};
+use api_json::Value;
 use api_kinds::findings::Findings;
 use api_kinds::path::Path;
-use serde_json::Value;
 
 use super::compiler::Compiler;
 use super::policy::Policy;

@@ -1,8 +1,8 @@
 //! Compiles the expressions of one configuration, and collects their faults.
 
 use api_cel::{Env, Program, Type};
+use api_json::{Text, Value};
 use api_kinds::path::{Path, items, text};
-use serde_json::{Text, Value};
 
 /// An expression with its source, which messages quote.
 pub(super) struct Expression {

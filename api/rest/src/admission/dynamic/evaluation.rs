@@ -1,7 +1,7 @@
 //! Runs expressions over a request.
 
 use api_cel::{AccessCheck, Activation, Authorizer, Budget, Decision, EvalError, Program, Val};
-use serde_json::{Text, Value};
+use api_json::{Text, Value};
 
 use super::attempt::Attempt;
 use super::compiler::Expression;

@@ -1,11 +1,11 @@
 //! Which requests a webhook, a policy or a binding applies to: rules, and selectors of namespaces and objects.
 
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::path::{items, text};
 use api_kinds::registry::KINDS;
 use api_kinds::selector::Selector;
-use serde_json::Value;
 
 use super::attempt::Attempt;
 use super::review::operation_name;

@@ -21,8 +21,8 @@ mod webhook_call;
 
 pub(crate) use type_checking::expression_warnings;
 
+use api_json::Value;
 use futures::future::join_all;
-use serde_json::Value;
 
 use self::attempt::{Attempt, EXEMPT_GROUP, Phase};
 use super::request::Request;

@@ -3,7 +3,7 @@
 //! Policies run, then webhooks. If one of them changed the object, there is a second round: of the built-in plugins, and of each
 //! policy and webhook with `reinvocationPolicy: IfNeeded` that has not seen the latest object.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::attempt::Attempt;
 use super::binding::{self, BoundPolicy};

@@ -1,6 +1,6 @@
 //! MutatingAdmissionPolicy: expressions yield apply configurations or JSON patches.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::binding::BoundPolicy;
 use super::evaluation::Variables;

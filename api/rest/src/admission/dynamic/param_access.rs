@@ -1,8 +1,8 @@
 //! A policy can quote its parameters in messages, so its author and the author of a binding must be allowed to read them.
 
+use api_json::Value;
 use api_kinds::path::{has, text};
 use api_kinds::registry;
-use serde_json::Value;
 
 use super::binding::find_kind;
 use crate::admission::request::Request;

@@ -1,8 +1,8 @@
 //! Compiled admission policies, validating and mutating.
 
 use api_cel::{Env, Program, Type};
+use api_json::{Text, Value};
 use api_kinds::path::{Path, has, text};
-use serde_json::{Text, Value};
 
 use super::compiler::{Compiler, Expression};
 use super::matcher::Matcher;

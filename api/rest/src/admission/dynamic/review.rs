@@ -2,11 +2,11 @@
 
 use api_admission::Operation;
 use api_crd::CustomVersion;
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::path::{remove, set};
 use api_schema::{FieldValidation, Schema, fill_zero_values};
-use serde_json::{Value, json};
 
 use super::attempt::Attempt;
 use crate::admission::request::Request;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_cel::Type;
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use api_kinds::path::items;
 use api_kinds::registry::KINDS;
 use api_schema::{Definition, Definitions, Schema};
 use raft_state::Snapshot;
-use serde_json::{Value, json};
 
 use super::binding::find_kind;
 use super::compiler::Compiler;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_json::{Value, json};
 use api_kinds::path::items;
-use serde_json::{Value, json};
 
 use super::attempt::Attempt;
 use super::binding::{self, BoundPolicy};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use api_cel::Type;
+use api_json::{Text, Value};
 use api_kinds::path::{Path, items, text};
-use serde_json::{Text, Value};
 
 use super::attempt::Attempt;
 use super::compiler::{Compiler, Expression};

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use api_json::{Value, json};
 use api_kinds::path::{entries, has, is_true, items, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
 
 use super::attempt::{Attempt, Phase};
 use super::evaluation::Variables;
@@ -128,8 +128,8 @@ async fn exchange(webhook: &Webhook, review: &Review<'_>) -> Result<Value, Strin
         .post_json(api, body.into(), timeout)
         .await
         .map_err(|error| format!("failed to call webhook: Post \"{endpoint}\": {error}"))?;
-    let answer: Value = serde_json::from_slice(&answer)
-        .map_err(|error| format!("failed to call webhook: json parse error: {error}"))?;
+    let answer: Value =
+        api_json::from_slice(&answer).map_err(|error| format!("failed to call webhook: json parse error: {error}"))?;
     match fault(&answer, &uid, phase, webhook.is_beta) {
         Some(fault) => Err(format!("received invalid webhook response: {fault}")),
         None => Ok(answer["response"].clone()),
@@ -163,7 +163,7 @@ fn decode_patch(response: &Value) -> Result<Value, String> {
     let patch = STANDARD
         .decode(encoded.replace(['\r', '\n'], ""))
         .ok()
-        .and_then(|json| serde_json::from_slice::<Value>(&json).ok());
+        .and_then(|json| api_json::from_slice::<Value>(&json).ok());
     patch
         .filter(|patch| patch.is_array() || patch.is_null())
         .ok_or_else(|| "received undecodable patch in webhook response".to_owned())

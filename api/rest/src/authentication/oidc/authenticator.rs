@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::Value;
 use api_kinds::path::text;
-use serde_json::Value;
 
 use super::configuration::{Issuer, Provider};
 use super::mapping::strings;
@@ -67,5 +67,5 @@ async fn fetch(api: &Api, issuer: &Issuer, url: &str) -> Result<Value, String> {
     let endpoint =
         issuer.certificate_authority.iter().map(|pem| pem.clone().into()).fold(endpoint, Endpoint::with_ca_bundle);
     let body = endpoint.get(api, "*/*", FETCH_LIMIT).await.map_err(|error| format!("{url}: {error}"))?;
-    serde_json::from_slice(&body).map_err(|error| format!("{url}: {error}"))
+    api_json::from_slice(&body).map_err(|error| format!("{url}: {error}"))
 }

@@ -1,8 +1,8 @@
 //! CEL in the authentication configuration, compiled when the file is read.
 
 use api_cel::{Budget, CALL_COST_MAX, Env, Program, Type, Val};
+use api_json::Value;
 use serde::{Deserialize, Deserializer, de};
-use serde_json::Value;
 
 /// An expression over one variable: `claims` unless it says otherwise.
 pub(super) struct Expression {

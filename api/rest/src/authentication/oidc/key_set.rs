@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::Value;
 use api_kinds::path::{has, text};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::token::jwt::Unverified;

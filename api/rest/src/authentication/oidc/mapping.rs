@@ -1,8 +1,8 @@
 //! From the claims of a token to a user, and the rules for both.
 
+use api_json::{Value, json};
 use api_kinds::path::default;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::expression::Expression;
 use crate::Identity;

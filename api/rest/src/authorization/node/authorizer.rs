@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
+use api_json::Value;
 use raft_state::Snapshot;
-use serde_json::Value;
 
 use super::graph::Graph;
 use crate::authorization::attributes::{Attributes, Decision};
@@ -111,5 +111,5 @@ pub(crate) fn decide(graph: &LazyIndex<Graph>, snapshot: &Snapshot, node: &str, 
 
 fn stored(snapshot: &Snapshot, a: Attributes<'_>) -> Option<Value> {
     let kind = api_kinds::registry::by_plural(a.group, a.plural)?;
-    serde_json::from_slice(&snapshot.get(kind.key(a.namespace, a.name).as_bytes())?.value).ok()
+    api_json::from_slice(&snapshot.get(kind.key(a.namespace, a.name).as_bytes())?.value).ok()
 }

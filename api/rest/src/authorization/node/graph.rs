@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::Occupied;
 
+use api_json::Value;
 use api_kinds::path::{has, text};
 use raft_state::Entry;
-use serde_json::Value;
 
 use super::references;
 use crate::storage::lazy_index::Index;
@@ -43,7 +43,7 @@ impl Index for Graph {
     fn apply(&mut self, prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
         let counts = if prefix == PODS { &mut self.to_nodes } else { &mut self.to_claims };
         let edges = |entry: Option<&Entry>| {
-            let object: Value = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
+            let object: Value = entry.and_then(|entry| api_json::from_slice(&entry.value).ok()).unwrap_or_default();
             if prefix == PODS { edges_of_pod(&object) } else { edges_of_volume(&object) }
         };
         for edge in edges(new) {

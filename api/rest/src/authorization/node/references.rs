@@ -1,7 +1,7 @@
 //! The objects that pods and PersistentVolumes refer to.
 
+use api_json::Value;
 use api_kinds::path::{has, items, text};
-use serde_json::Value;
 
 /// Resource and name of every object that a pod needs of its namespace. Names may be empty or repeated.
 pub(super) fn of_pod(pod: &Value) -> Vec<(&'static str, String)> {

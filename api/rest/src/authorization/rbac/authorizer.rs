@@ -83,7 +83,7 @@ mod tests {
     use std::hint::black_box;
     use std::time::{Duration, Instant};
 
-    use serde_json::json;
+    use api_json::json;
 
     use super::*;
 

@@ -4,10 +4,10 @@
 //! `into=<its name>`; `role=<name>` names the role of a binding, where that is not the binding's own name. Indented lines
 //! follow: subjects, `<kind> [<namespace>/]<name>`, or rules, `<verbs> <paths>` or `<verbs> <groups> <resources> [<names>]`.
 
+use api_json::{Value, json};
 use api_kinds::path::{entries, items, text};
 use api_kinds::rbac::ROLE;
 use api_kinds::selector::aggregated_rules;
-use serde_json::{Value, json};
 
 use super::policy::DEFAULT_LABEL;
 use super::rule::{Rule, uncovered};

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use api_json::Value;
 use api_kinds::path::{items, text};
 use raft_state::Entry;
-use serde_json::Value;
 
 use super::rule::Rule;
 use crate::Identity;
@@ -125,7 +125,7 @@ impl Index for Policy {
     ];
 
     fn apply(&mut self, _prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
-        let decode = |entry: &Entry| serde_json::from_slice::<Value>(&entry.value).ok();
+        let decode = |entry: &Entry| api_json::from_slice::<Value>(&entry.value).ok();
         self.generation += 1;
         if let Some(old) = old.and_then(decode) {
             self.remove(&old);

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use api_json::{Value, json};
 use api_kinds::path::items;
-use serde_json::{Value, json};
 
 use crate::authorization::attributes::Attributes;
 

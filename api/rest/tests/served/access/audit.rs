@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_rest::access::{Audit, AuditLog};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
 use super::{DEFAULT, server};
 
@@ -22,7 +22,7 @@ struct Events(Mutex<Vec<Value>>);
 
 impl AuditLog for Events {
     fn record(&self, line: &str) -> std::io::Result<()> {
-        self.0.lock().push(serde_json::from_str(line)?);
+        self.0.lock().push(api_json::from_str(line)?);
         Ok(())
     }
 }

@@ -1,11 +1,11 @@
 //! Static tokens, bootstrap tokens, tokens in Secrets, front proxies, and clients without credentials.
 
+use api_json::{Value, json};
 use api_rest::access::FrontProxy;
 use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{Method, Request};
-use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::{DEFAULT, server};

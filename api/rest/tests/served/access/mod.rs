@@ -8,8 +8,8 @@ mod oidc;
 mod rbac;
 mod webhooks;
 
+use api_json::{Value, json};
 use api_rest::access::AccessOptions;
-use serde_json::{Value, json};
 
 use crate::server::{Answer, Server};
 

@@ -1,6 +1,6 @@
 //! The Node authorizer.
 
-use serde_json::json;
+use api_json::json;
 
 use super::{DEFAULT, server};
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_rest::access::AuthenticationConfiguration;
 use api_rest::outbound::InProcess;
 use axum::{Json, Router};
@@ -11,7 +12,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use parking_lot::Mutex;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
-use serde_json::{Value, json};
 
 use super::server;
 

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use api_json::json;
 use http::Method;
 use raft_state::store::Store;
-use serde_json::json;
 use tests_solo::FollowerStore;
 
 use super::{DEFAULT, RBAC, binding, bindings, server};

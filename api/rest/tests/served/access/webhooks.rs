@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_rest::access::{AccessOptions, Audit, ReviewWebhook, Webhook};
 use api_rest::outbound::{ClientCertificate, InProcess};
 use axum::{Json, Router};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
 use super::{DEFAULT, audit, server};
 use crate::server::Server;

@@ -1,10 +1,10 @@
 //! Aggregated APIs.
 
+use api_json::{Value, json};
 use axum::response::Redirect;
 use axum::routing::get;
 use axum::{Json, Router};
 use http::Method;
-use serde_json::{Value, json};
 
 use super::{assert_answer, dialling, echo, run_controllers, service, until};
 use crate::server::Server;

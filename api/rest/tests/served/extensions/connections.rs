@@ -1,11 +1,11 @@
 //! Logs, streams and proxies.
 
+use api_json::json;
 use axum::Router;
 use axum::response::{Html, Redirect};
 use axum::routing::get;
 use futures::StreamExt;
 use http::Method;
-use serde_json::json;
 
 use super::{MERGE, assert_answer, dialling, echo, service};
 use crate::server::Server;

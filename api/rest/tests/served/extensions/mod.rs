@@ -7,10 +7,10 @@ mod webhooks;
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_rest::outbound::{InProcess, Peer};
 use axum::extract::Request;
 use axum::{Json, Router};
-use serde_json::{Value, json};
 
 use crate::server::{Answer, Server};
 

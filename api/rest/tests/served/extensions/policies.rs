@@ -1,7 +1,7 @@
 //! Admission policies in CEL.
 
+use api_json::{Value, json};
 use http::Method;
-use serde_json::{Value, json};
 
 use super::{CONFIG_MAPS, REGISTRATION, assert_answer, create_config_map, merged, rules, run_controllers, until};
 use crate::server::Server;

@@ -1,12 +1,12 @@
 //! Admission webhooks.
 
+use api_json::{Value, json};
 use axum::extract::Path;
 use axum::response::Redirect;
 use axum::routing::post;
 use axum::{Json, Router};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
 
 use super::{CONFIG_MAPS, MERGE, REGISTRATION, assert_answer, create_config_map, dialling, merged, rules};
 use crate::server::{Answer, Server};
@@ -108,7 +108,7 @@ async fn reviews_describe_deletions_and_connections() {
     let server = server().await;
     create_config_map(&server).await.ok();
     register(&server, "validating", "show", json!({"rules": rules("*/*")})).await.ok();
-    let shown = |answer: Answer| serde_json::from_str::<Value>(answer.refusal().2.split_once(": ").unwrap().1).unwrap();
+    let shown = |answer: Answer| api_json::from_str::<Value>(answer.refusal().2.split_once(": ").unwrap().1).unwrap();
     let deletion = shown(server.delete(&format!("{CONFIG_MAPS}/c"), &json!({"dryRun": ["All"]})).await);
     let expected = json!({
         "operation": "DELETE", "name": "c", "namespace": "default", "dryRun": true, "userInfo": {"username": "admin"},

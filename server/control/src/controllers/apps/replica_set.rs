@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::apps::replica_set::REPLICA_SET;
 use api_kinds::pod::POD;
 use planted_bugs::planted;
-use serde_json::{Value, json};
 
 use crate::controllers::ownership::{from_template, managed_by, own, report_refusal};
 use crate::intent::CREATED_NAME;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
-use serde_json::{Value, json};
 
 use crate::controllers::ownership::{Workload, managed_by};
 use crate::objects::Meta;
@@ -38,7 +38,7 @@ impl Revision {
     pub(super) fn template(&self) -> Value {
         let mut template = self.object["data"]["spec"]["template"].clone();
         if let Some(fields) = template.as_object_mut() {
-            fields.shift_remove("$patch");
+            fields.remove("$patch");
         }
         template
     }

@@ -1,12 +1,12 @@
 //! The bootstrap signer: signs the kubeconfig in `kube-public/cluster-info` with each bootstrap token, so that a joining node
 //! can trust it.
 
+use api_json::{Value, json};
 use api_kinds::core::config_map::CONFIG_MAP;
 use api_kinds::path::entries;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
-use serde_json::{Value, json};
 
 use super::bootstrap_token::{BootstrapToken, PREFIX};
 use crate::intent::merge_patch;

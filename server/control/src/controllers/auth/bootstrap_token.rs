@@ -1,10 +1,10 @@
 //! The Secrets that hold bootstrap tokens.
 
+use api_json::Value;
 use api_kinds::core::secret::SECRET;
 use api_kinds::path::text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 
 use crate::{Change, Key, View};
 

@@ -1,9 +1,9 @@
 //! The condition `Dangling` of a FlowSchema: whether its priority level is missing.
 
+use api_json::json;
 use api_kinds::flow_control::flow_schema::FLOW_SCHEMA;
 use api_kinds::flow_control::priority_level::PRIORITY_LEVEL_CONFIGURATION;
 use api_kinds::path::text;
-use serde_json::json;
 
 use crate::objects::conditions;
 use crate::view::id_of;

@@ -2,10 +2,10 @@
 //!
 //! All roles share one key and are not cached: they change rarely, and in bursts.
 
+use api_json::{Value, json};
 use api_kinds::path::items;
 use api_kinds::rbac::CLUSTER_ROLE;
 use api_kinds::selector::aggregated_rules;
-use serde_json::{Value, json};
 
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};

@@ -1,12 +1,12 @@
 //! Token Secrets: one of the type `kubernetes.io/service-account-token` gets a token of its account, and ends with that.
 
+use api_json::json;
 use api_kinds::core::secret::SECRET;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
 use api_kinds::path::text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use memchr::memmem::Finder;
-use serde_json::json;
 
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use api_json::Value;
 use api_kinds::path::{integer, items, text};
 use api_kinds::quantity::Quantity;
-use serde_json::Value;
 
 const SECOND_US: i64 = 1_000_000;
 /// `--horizontal-pod-autoscaler-downscale-stabilization`

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::path::{items, text};
@@ -9,7 +10,6 @@ use api_kinds::quantity::Quantity;
 use api_kinds::selector::Selector;
 use api_kinds::time;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
 
 use crate::View;
 use crate::controllers::scale::{Scale, resource_name};

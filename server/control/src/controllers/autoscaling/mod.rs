@@ -10,10 +10,10 @@ mod pods;
 mod proposal;
 mod status;
 
+use api_json::json;
 use api_kinds::autoscaling::HORIZONTAL_POD_AUTOSCALER;
 use api_kinds::path::{integer, items, text};
 use api_kinds::selector::Selector;
-use serde_json::json;
 
 use self::behavior::{Behavior, History};
 use self::proposal::{Proposal, Workload};

@@ -1,8 +1,8 @@
 //! The pods of an autoscaled workload: whose samples count, and what they request.
 
+use api_json::Value;
 use api_kinds::path::{items, text};
 use api_kinds::time;
-use serde_json::Value;
 
 use super::metrics_api::{Sample, milli};
 use crate::objects::conditions;

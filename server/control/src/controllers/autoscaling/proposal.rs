@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
+use api_json::{Value, json};
 use api_kinds::path::{items, remove, text};
 use api_kinds::pod::POD;
 use api_kinds::quantity::Quantity;
-use serde_json::{Value, json};
 
 use super::metrics_api::{self, Samples, Source, milli};
 use super::pods;

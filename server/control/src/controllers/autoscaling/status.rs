@@ -1,9 +1,9 @@
 //! The status of a HorizontalPodAutoscaler and its warnings, gathered during a cycle.
 
+use api_json::{Value, json};
 use api_kinds::equality::same;
 use api_kinds::path::entries;
 use api_kinds::time;
-use serde_json::{Value, json};
 
 use crate::objects::{Object, conditions};
 use crate::{Intent, Now, Target};

@@ -3,12 +3,12 @@
 //! The name and an annotation of a Job contain its scheduled time. So there is only one Job for each time, and a new leader
 //! recognises a Job whose creation was not recorded in the CronJob's status.
 
+use api_json::{Value, json};
 use api_kinds::batch::cron_job::CRON_JOB;
 use api_kinds::batch::job::JOB;
 use api_kinds::batch::schedule::Schedule;
 use api_kinds::path::{has, is_true, items, remove, set, text};
 use api_kinds::time::{self, Zone};
-use serde_json::{Value, json};
 
 use super::job::finished;
 use crate::intent::merge_patch;

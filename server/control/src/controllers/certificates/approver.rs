@@ -1,9 +1,9 @@
 //! Approves the client certificates of kubelets, for requesters who may create `certificatesigningrequests/nodeclient`, or
 //! `selfnodeclient` to renew their own.
 
+use api_json::json;
 use api_kinds::certificates::signer::KUBELET_CLIENT;
 use api_kinds::certificates::signing_request::is;
-use serde_json::json;
 
 use super::{profiles, request};
 use crate::{Controller, Intent, Key, Plan, Target, View};

@@ -1,9 +1,9 @@
 //! What each of the cluster's signers accepts.
 
+use api_json::Value;
 use api_kinds::certificates::signer::{CLIENT, KUBELET_SERVING};
 use api_kinds::certificates::x509::{AlternativeName, CertificateRequest};
 use api_kinds::path::{items, text};
-use serde_json::Value;
 
 /// Masters trust the same authority on their peer port, and know each other by names with these beginnings.
 const RESERVED: [&str; 2] = ["trireme:", "trireme-peer"];

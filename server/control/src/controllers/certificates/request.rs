@@ -1,8 +1,8 @@
 //! What approver and signer share about a CertificateSigningRequest.
 
+use api_json::{Value, json};
 use api_kinds::certificates::signing_request::{CERTIFICATE_SIGNING_REQUEST, is};
 use api_kinds::path::{items, text};
-use serde_json::{Value, json};
 
 use crate::objects::Object;
 use crate::{Change, Key, View};

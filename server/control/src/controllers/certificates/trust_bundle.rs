@@ -1,8 +1,8 @@
 //! Publishes the cluster's authority as the ClusterTrustBundle of the signer `kubernetes.io/kube-apiserver-serving`.
 
+use api_json::json;
 use api_kinds::certificates::trust_bundle::CLUSTER_TRUST_BUNDLE;
 use api_kinds::certificates::x509;
-use serde_json::json;
 
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 

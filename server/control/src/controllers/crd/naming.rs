@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use api_json::to_value;
 use api_kinds::apiextensions::{Approval, CUSTOM_RESOURCE_DEFINITION, Crd, Names};
-use serde_json::to_value;
 
 use super::status::StatusPatch;
 use crate::{Change, Controller, Key, Now, Plan, View};

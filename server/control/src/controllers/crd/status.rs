@@ -1,8 +1,8 @@
 //! A change to the status of a definition.
 
+use api_json::{Map, Value, json, to_value};
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Condition, Crd};
 use api_kinds::time;
-use serde_json::{Map, Value, json, to_value};
 
 use crate::{Intent, Key, Now, View};
 

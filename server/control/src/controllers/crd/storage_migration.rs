@@ -3,13 +3,13 @@
 //! An empty patch does that: the API stores an object anew when its stored form is outdated. Afterwards the definition of a custom
 //! resource lists one stored version, and the others may be removed from it.
 
+use api_json::json;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd, STORAGE_MIGRATOR};
 use api_kinds::path::text;
 use api_kinds::storage::version_migration::STORAGE_VERSION_MIGRATION;
 use api_kinds::{Kind, registry, time};
 use raft_state::{Entry, Revision};
 use serde::Deserialize;
-use serde_json::json;
 
 use super::status::StatusPatch;
 use crate::objects::{Object, conditions};
@@ -155,5 +155,5 @@ fn is_stored_as(kind: &Kind, entry: &Entry) -> bool {
     struct TypeMeta {
         api_version: String,
     }
-    serde_json::from_slice(&entry.value).is_ok_and(|found: TypeMeta| found.api_version == kind.api_version())
+    api_json::from_slice(&entry.value).is_ok_and(|found: TypeMeta| found.api_version == kind.api_version())
 }

@@ -1,10 +1,10 @@
 //! The ResourceClaims of a pod: created from its templates, recorded in its status, and reserved for it when it was bound
 //! without the scheduler.
 
+use api_json::json;
 use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
 use api_kinds::resource::claim::{RESOURCE_CLAIM, RESOURCE_CLAIM_TEMPLATE};
-use serde_json::json;
 
 use crate::controllers::ownership::from_template;
 use crate::objects::{Object, Pod};

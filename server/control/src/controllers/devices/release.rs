@@ -1,8 +1,8 @@
 //! The release of ResourceClaims: pods that have ended lose their reservations, and a claim without any loses its devices.
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_kinds::resource::claim::RESOURCE_CLAIM;
-use serde_json::{Value, json};
 
 use super::pod_claims::POD_CLAIM_NAME;
 use crate::objects::{Object, Pod};

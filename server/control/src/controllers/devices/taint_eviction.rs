@@ -1,12 +1,12 @@
 //! Device taint eviction: deletes the pods whose devices have a NoExecute taint that their claims do not tolerate.
 
+use api_json::Value;
 use api_kinds::path::text;
 use api_kinds::pod::POD;
 use api_kinds::resource::claim::RESOURCE_CLAIM;
 use api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE;
 use api_kinds::resource::slice::RESOURCE_SLICE;
 use api_kinds::time;
-use serde_json::Value;
 
 use super::taints;
 use crate::controllers::pod_disruption;

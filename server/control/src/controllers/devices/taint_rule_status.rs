@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use api_json::{Value, json};
 use api_kinds::path::{integer, items, text};
 use api_kinds::resource::claim::RESOURCE_CLAIM;
 use api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE;
 use api_kinds::resource::slice::RESOURCE_SLICE;
-use serde_json::{Value, json};
 
 use super::taints;
 use crate::objects::{Object, conditions};

@@ -1,10 +1,10 @@
 //! The taints of allocated devices: from their driver's ResourceSlices, and from DeviceTaintRules.
 
+use api_json::Value;
 use api_kinds::path::{items, text};
 use api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE;
 use api_kinds::resource::slice::RESOURCE_SLICE;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::objects::{Pod, Toleration};
 use crate::{Index, Key, View};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_json::{Value, json};
 use api_kinds::core::node::NODE;
 use api_kinds::path::{integer, items, remove, text};
-use serde_json::{Value, json};
 
 use crate::objects::{Object, Pod, node};
 use crate::{Key, View};

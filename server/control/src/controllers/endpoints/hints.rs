@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use api_json::Value;
 use api_kinds::core::node::NODE;
 use api_kinds::path::text;
 use api_kinds::quantity::Quantity;
-use serde_json::Value;
 
 use super::backends::{Backend, Family};
 use crate::objects::{Object, node};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use api_json::{Map, Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use serde_json::{Map, Value, json};
 
 use super::slices::{MANAGED_BY, SERVICE_NAME};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
@@ -171,7 +171,7 @@ fn slice(endpoints: &Value, family: &str, ports: &Value, there: Vec<Value>) -> V
     let mut labels = map("labels");
     labels.insert(SERVICE_NAME.to_owned(), metadata["name"].clone());
     labels.insert(MANAGED_BY.to_owned(), MIRRORING.into());
-    let annotations: Map<String, Value> =
+    let annotations: Map =
         map("annotations").into_iter().filter(|(name, _)| !OWN_ANNOTATIONS.contains(&name.as_str())).collect();
     let name = metadata["name"].as_str().unwrap_or_default();
     let mut slice = json!({

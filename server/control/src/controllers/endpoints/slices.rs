@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use api_json::{Value, json};
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_kinds::path::{items, text};
-use serde_json::{Value, json};
 
 use super::backends::{self, Backend, Family};
 use crate::controllers::ownership::managed_by;

@@ -1,8 +1,8 @@
 //! The Endpoints object of a Service: the addresses of its primary family, for clients that read no EndpointSlices.
 
+use api_json::{Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::path::{items, remove};
-use serde_json::{Value, json};
 
 use super::backends::{self, Backend};
 use crate::intent::merge_patch;

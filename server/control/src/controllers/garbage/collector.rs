@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use api_json::json;
 use api_kinds::Kind;
 use planted_bugs::planted;
-use serde_json::json;
 
 use crate::objects::{FOREGROUND, Meta, ORPHAN};
 use crate::view::{ObjectRef, OwnerLookup};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_json::{Value, json};
 use api_kinds::{Kind, time};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::View;
 use crate::objects::conditions::set;
@@ -37,7 +37,7 @@ pub(super) fn conditions(view: &View, name: &str, namespace: &Value, now_us: i64
     let mut kinds: BTreeMap<KindId, Remainder> = BTreeMap::new();
     let mut finalizers: BTreeMap<String, usize> = BTreeMap::new();
     for ((id, _), entry) in view.in_namespace(name) {
-        let Ok(Left { metadata }) = serde_json::from_slice(&entry.value) else { continue };
+        let Ok(Left { metadata }) = api_json::from_slice(&entry.value) else { continue };
         let kind = kinds.entry(id).or_default();
         let ends_us = metadata.deletion_timestamp.as_deref().and_then(time::parse);
         kind.objects += 1;

@@ -1,9 +1,9 @@
 //! A namespace that is being deleted loses its content, then itself. While it waits, its conditions say what for.
 
+use api_json::{Value, json};
 use api_kinds::core::event::EVENT;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::pod::POD;
-use serde_json::{Value, json};
 
 use super::conditions::conditions;
 use crate::objects::Meta;

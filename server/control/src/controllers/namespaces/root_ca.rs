@@ -1,8 +1,8 @@
 //! A ConfigMap `kube-root-ca.crt` in every namespace, so that pods know whom to trust.
 
+use api_json::json;
 use api_kinds::core::config_map::CONFIG_MAP;
 use api_kinds::core::namespace::NAMESPACE;
-use serde_json::json;
 
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
@@ -49,7 +49,7 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     // What is there beside the one certificate is taken out.
     let mut patched = data;
     for name in held["data"].as_object().into_iter().flatten().map(|(name, _)| name).filter(|name| *name != "ca.crt") {
-        patched[name] = serde_json::Value::Null;
+        patched[name] = api_json::Value::Null;
     }
     let patch = json!({"metadata": {"uid": uid, "annotations": {DESCRIPTION: note}}, "data": patched});
     plan.push(Intent::Patch { target, at, patch });

@@ -1,8 +1,8 @@
 //! A ServiceAccount `default` in every namespace.
 
+use api_json::json;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
-use serde_json::json;
 
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};

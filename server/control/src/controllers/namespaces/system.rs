@@ -1,7 +1,7 @@
 //! Namespaces that every cluster has come back when they were deleted (`kube-node-lease` can be).
 
+use api_json::json;
 use api_kinds::core::namespace::{NAMESPACE, OF_EVERY_CLUSTER};
-use serde_json::json;
 
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};

@@ -1,10 +1,10 @@
 //! The Service `kube-dns`, from the first node on that runs containers. It has no endpoints: each node answers its own pods.
 
+use api_json::json;
 use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::cidr::{nth, parse_all};
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
-use serde_json::json;
 
 use super::node_ipam::runs_containers;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use api_json::{Value, json};
 use api_kinds::core::node::NODE;
 use api_kinds::networking::cidr::{
     DEFAULT_POD_RANGE, IpNet, POD_RANGES_ANNOTATION, node_prefix_len, nth, overlap, parse_all,
 };
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_kinds::path::{items, text};
-use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{Change, Controller, Key, Now, Plan, View};

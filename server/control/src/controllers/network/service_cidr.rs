@@ -1,11 +1,11 @@
 //! The ServiceCIDR controller: a deleted range stays for as long as a Service has an address that no other range holds.
 
+use api_json::json;
 use api_kinds::networking::cidr::{IpNet, has_host, parse_all};
 use api_kinds::networking::ip_address::IP_ADDRESS;
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_kinds::path::{has, items};
 use api_kinds::time::rfc3339;
-use serde_json::json;
 
 use crate::objects::Object;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};

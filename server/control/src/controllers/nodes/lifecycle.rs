@@ -1,11 +1,11 @@
 //! The node lifecycle controller: a node that stops renewing its Lease becomes Unknown, its taints follow its conditions,
 //! and its pods stop being ready with it.
 
+use api_json::{Value, json};
 use api_kinds::core::lease::LEASE;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
 use api_kinds::time;
-use serde_json::{Value, json};
 
 use super::taints;
 use crate::controllers::pod_disruption::conditions_with;

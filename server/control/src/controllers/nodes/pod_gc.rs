@@ -1,8 +1,8 @@
 //! The pod garbage collector: deletes pods whose end no kubelet will report, and finished pods when there are too many.
 
+use api_json::json;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
-use serde_json::json;
 
 use crate::controllers::pod_disruption;
 use crate::objects::{Pod, node};

@@ -1,8 +1,8 @@
 //! Taint eviction: pods leave a node whose NoExecute taints they do not tolerate, or have tolerated long enough.
 
+use api_json::Value;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
-use serde_json::Value;
 
 use crate::controllers::pod_disruption;
 use crate::objects::{Toleration, node};

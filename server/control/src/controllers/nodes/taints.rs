@@ -1,8 +1,8 @@
 //! The taints that stand for the conditions of a node.
 
+use api_json::{Value, json};
 use api_kinds::path::text;
 use api_kinds::time;
-use serde_json::{Value, json};
 
 use crate::objects::{conditions, node};
 

@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use api_json::json;
 use api_kinds::core::node::NODE;
-use serde_json::json;
 
 use crate::{Change, Controller, Key, Now, Plan, View};
 

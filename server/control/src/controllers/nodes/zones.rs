@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use api_json::{Value, json};
 use api_kinds::core::node::NODE;
-use serde_json::{Value, json};
 
 use super::taints;
 use crate::objects::{Object, node};

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_json::{Value, json};
 use api_kinds::core::node::NODE;
 use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
@@ -13,7 +14,6 @@ use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::csi_driver::CSI_DRIVER;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
 use api_kinds::storage::volume_attachment::VOLUME_ATTACHMENT;
-use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::matching::is_reserved_for;

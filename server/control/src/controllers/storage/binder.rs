@@ -3,12 +3,12 @@
 //! The volume's `claimRef` is written first, at the revision that was read, so that no two claims get one volume. Each later
 //! write follows from what is stored: a new leader completes a binding that the last one began.
 
+use api_json::json;
 use api_kinds::equality::same;
 use api_kinds::path::text;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::storage_class::STORAGE_CLASS;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
-use serde_json::json;
 
 use super::annotations::{
     BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, PROVISIONER, SELECTED_NODE,

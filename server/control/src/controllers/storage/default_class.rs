@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
+use api_json::json;
 use api_kinds::core::node::NODE;
 use api_kinds::storage::storage_class::STORAGE_CLASS;
-use serde_json::json;
 
 use super::local_path;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};

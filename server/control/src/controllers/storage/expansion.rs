@@ -2,10 +2,10 @@
 //!
 //! A local folder has no size, so its volume and claim take the new one at once. Other volumes wait for their CSI resizer.
 
+use api_json::json;
 use api_kinds::path::text;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
-use serde_json::json;
 
 use super::annotations::PROVISIONED_BY;
 use super::local_path;

@@ -3,12 +3,12 @@
 //! It does no I/O. The volume is a `hostPath` that the kubelet creates at the first mount, and an annotation on the Node
 //! tells the agent to remove the folder of a deleted volume.
 
+use api_json::{Value, json};
 use api_kinds::core::node::NODE;
 use api_kinds::path::{has, items, text};
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::storage_class::STORAGE_CLASS;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
-use serde_json::{Value, json};
 
 use super::annotations::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
 use super::matching;

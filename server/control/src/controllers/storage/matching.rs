@@ -1,10 +1,10 @@
 //! Which PersistentVolume satisfies a claim, and which one does so best.
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_kinds::quantity::Quantity;
 use api_kinds::selector::Selector;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
-use serde_json::{Value, json};
 
 use crate::objects::Object;
 use crate::objects::storage::{claim_of, class_name};

@@ -1,10 +1,10 @@
 //! Storage object in use protection: finalizers that keep a deleted object while another one uses it.
 
+use api_json::json;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
 use api_kinds::storage::volume_attributes_class::VOLUME_ATTRIBUTES_CLASS;
 use api_kinds::time;
-use serde_json::json;
 
 use crate::objects::{Object, Pod, conditions, storage};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};

@@ -2,11 +2,11 @@
 //!
 //! The view holds volumes and claims at one revision: a claim that a volume names by UID and that the view lacks is deleted.
 
+use api_json::json;
 use api_kinds::path::text;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
 use api_kinds::time;
-use serde_json::json;
 
 use super::annotations::{BOUND_BY_CONTROLLER, PROVISIONED_BY};
 use super::{local_path, matching};

@@ -1,8 +1,8 @@
 //! What a simulated node reads from a pod's spec beside its lifecycle: the deadline, and which containers cannot run.
 
+use api_json::Value;
 use api_kinds::path::{items, text};
 use serde::Deserialize;
-use serde_json::Value;
 use server_agent::Pod;
 
 /// The tags that no simulated registry has, so that a stuck rollout can be tried out.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_kinds::path::entries;
-use serde_json::{Value, json};
 use server_agent::node::{LEASE_NAMESPACE, LEASE_RENEW_US, Machine};
 
 use super::addresses::{node_address, pod_address};

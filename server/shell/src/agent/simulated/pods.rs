@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_json::{Value, json};
 use api_kinds::path::{each_mut, text};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use server_agent::lifecycle::ContainerState;
 use server_agent::node::Machine;
 use server_agent::{Action, Observation, Pod, PodRun, status};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use api_client::{Client, Options, Tls};
+use api_json::Value;
 use api_schema::parse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 
 use crate::commands::local::Layout;
 use crate::pki::CertifiedKey;

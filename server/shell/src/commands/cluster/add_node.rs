@@ -1,8 +1,8 @@
 //! `trireme cluster add-node`: makes a token, and prints the command that a machine joins with.
 
 use anyhow::{Context, Result};
+use api_json::json;
 use api_kinds::time::rfc3339;
-use serde_json::json;
 
 use crate::client::{Client, Options};
 use crate::commands::output::Output;
@@ -16,7 +16,7 @@ pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
         .create("/api/v1/namespaces/kube-system/secrets", &token.secret(&expiration))
         .await
         .context("making a token")?;
-    let masters: Vec<String> = serde_json::from_value(client.get("/trireme/masters").await?)?;
+    let masters: Vec<String> = api_json::from_value(client.get("/trireme/masters").await?)?;
     let command = format!("trireme agent --api={} --token={token}", masters.join(" --api="));
     if !output
         .value(&json!({"token": token.to_string(), "expiration": expiration, "masters": masters, "command": command}))

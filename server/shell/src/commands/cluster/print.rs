@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api_client::v1;
 use api_client::v1::cluster_member::Kind;
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::commands::output::Output;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use api_json::json;
 use raft_node::Survivor;
-use serde_json::json;
 
 use crate::commands::output::Output;
 use crate::pki::keyring::Keyring;
@@ -99,7 +99,7 @@ fn explain(survivor: &Survivor, output: Output) {
     say!("Clients list again: the revision leaps by {}, and watches before it end.", raft_node::REVISION_BUMP);
 }
 
-fn value(survivor: &Survivor) -> serde_json::Value {
+fn value(survivor: &Survivor) -> api_json::Value {
     json!({
         "clusterID": survivor.cluster_id,
         "name": survivor.member.name,

@@ -146,7 +146,7 @@ impl Layout {
             bail!("no cluster in {} (./x up makes one)", dir.display());
         }
         let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        let shape = serde_json::from_str(&text).with_context(|| format!("{} is damaged", path.display()))?;
+        let shape = api_json::from_str(&text).with_context(|| format!("{} is damaged", path.display()))?;
         Ok(Self { dir: fs::canonicalize(dir)?, shape })
     }
 
@@ -213,7 +213,7 @@ impl Layout {
     pub fn save(&self) -> Result<()> {
         let path = self.dir.join("cluster.json");
         let partial = path.with_extension("partial");
-        fs::write(&partial, format!("{}\n", serde_json::to_string_pretty(&self.shape)?))
+        fs::write(&partial, format!("{}\n", api_json::to_string_pretty(&self.shape)?))
             .with_context(|| format!("writing {}", partial.display()))?;
         fs::rename(&partial, &path).with_context(|| format!("writing {}", path.display()))
     }

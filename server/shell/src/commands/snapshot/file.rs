@@ -6,10 +6,10 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use api_json::Value;
 use raft_backup::{Contents, Error, Reader, WrappedKeys, etcd};
 use raft_state::Payload;
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::backups::{BackupTarget, ChunkReader, S3Args, location};
 
@@ -69,7 +69,7 @@ pub(super) struct Count {
 
 /// The summary of a backup file as JSON, with the file's path.
 pub(super) fn of_file(path: &Path, summary: &BackupSummary) -> Result<Value> {
-    let mut value = serde_json::to_value(summary)?;
+    let mut value = api_json::to_value(summary)?;
     value["file"] = path.display().to_string().into();
     Ok(value)
 }

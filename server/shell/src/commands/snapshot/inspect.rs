@@ -21,7 +21,7 @@ pub(super) struct Args {
 /// When it is damaged, with the place.
 pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
     let summary = file::open(&args.file, &args.s3).await?.summary;
-    if !output.value(&serde_json::to_value(&summary)?) {
+    if !output.value(&api_json::to_value(&summary)?) {
         print(&summary);
     }
     Ok(())

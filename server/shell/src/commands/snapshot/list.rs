@@ -1,7 +1,7 @@
 //! `trireme snapshot list`: shows the scheduled backups at a target.
 
 use anyhow::Result;
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::backups::{BackupTarget, Location, S3Args, StoredBackup};
 use crate::commands::output::Output;

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use api_json::json;
 use api_kinds::registry::KINDS;
 use raft_backup::{Contents, RevisionBump};
 use raft_node::RestoredState;
 use raft_state::store::Member;
 use raft_state::{Keyring as _, Payload};
-use serde_json::json;
 
 use super::file::CheckedBackup;
 use crate::backups::S3Args;

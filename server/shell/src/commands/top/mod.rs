@@ -6,7 +6,7 @@ mod view;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use serde_json::Value;
+use api_json::Value;
 
 use crate::client::{Client, kubeconfig};
 use crate::endpoints::monitoring::cluster::{self, ClusterReport};
@@ -65,7 +65,7 @@ pub async fn run(args: Args) -> Result<()> {
 async fn fetch(client: &Client) -> Result<(ClusterReport, NodeCounts)> {
     let seen = client.get(cluster::PATH).await.context("asking for the cluster")?;
     let listed = client.get("/api/v1/nodes").await.context("asking for the nodes")?;
-    Ok((serde_json::from_value(seen)?, count(&listed)))
+    Ok((api_json::from_value(seen)?, count(&listed)))
 }
 
 fn count(list: &Value) -> NodeCounts {

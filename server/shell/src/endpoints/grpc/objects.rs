@@ -1,5 +1,6 @@
 //! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same filters and handlers.
 
+use api_json::{RawValue, Value, json};
 use api_proto::v1;
 use api_proto::v1::patch_object_request::Type as PatchType;
 use axum::Router;
@@ -9,7 +10,6 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use http::Method;
 use serde::Deserialize;
-use serde_json::{RawValue, Value, json};
 use tonic::{Request, Response, Status};
 
 use super::rest_call::{RestCall, failure, invalid, read};
@@ -186,5 +186,5 @@ fn object(json: Bytes) -> Result<v1::Object, Status> {
 }
 
 fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Status> {
-    serde_json::from_slice(json).map_err(|error| Status::internal(format!("the API's answer cannot be read: {error}")))
+    api_json::from_slice(json).map_err(|error| Status::internal(format!("the API's answer cannot be read: {error}")))
 }

@@ -2,13 +2,13 @@
 
 use std::time::Instant;
 
+use api_json::Value;
 use api_proto::v1;
 use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderValue, Method, header};
-use serde_json::Value;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 use url::form_urlencoded::byte_serialize;
@@ -84,8 +84,8 @@ impl RestCall {
             return Ok(response);
         }
         let body = read(response).await?;
-        let plain = |_| serde_json::json!({"message": String::from_utf8_lossy(&body).trim()});
-        Err(failure(code.as_u16().into(), &serde_json::from_slice(&body).unwrap_or_else(plain)))
+        let plain = |_| api_json::json!({"message": String::from_utf8_lossy(&body).trim()});
+        Err(failure(code.as_u16().into(), &api_json::from_slice(&body).unwrap_or_else(plain)))
     }
 }
 

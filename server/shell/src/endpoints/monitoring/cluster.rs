@@ -103,5 +103,5 @@ async fn report_of(master: &MasterStatus, member: Member, asked: &ClusterQuery) 
 
 async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, client::Error> {
     let value = client.get(path).await?;
-    serde_json::from_value(value).map_err(|error| client::Error::Malformed(error.to_string()))
+    api_json::from_value(value).map_err(|error| client::Error::Malformed(error.to_string()))
 }

@@ -146,5 +146,5 @@ pub async fn fetch(address: SocketAddr, ca: &Path, stem: &Path) -> Result<Master
     let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
     let pair = CertifiedKey::read(stem)?;
     let client = Client::new(client::Options::new(vec![address.to_string()], ca_pem, pair.cert_pem, pair.key_pem))?;
-    Ok(serde_json::from_value(client.get(PATH).await?)?)
+    Ok(api_json::from_value(client.get(PATH).await?)?)
 }

@@ -7,10 +7,10 @@ mod status;
 mod template;
 mod update;
 
+use api_json::Value;
 use api_kinds::apps::daemon_set::DAEMON_SET;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
-use serde_json::Value;
 use server_scheduler::Fit;
 
 use self::set::{Changes, Places, Set};

@@ -1,6 +1,6 @@
 //! What people see of a DaemonSet.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 use server_scheduler::Fit;
 
 use super::set::{Places, Set};

@@ -1,7 +1,7 @@
 //! The pod of a node.
 
+use api_json::json;
 use api_kinds::pod::POD;
-use serde_json::json;
 use server_scheduler::tolerations;
 
 use super::set::{POD_GENERATION, Set, TEMPLATE_GENERATION};

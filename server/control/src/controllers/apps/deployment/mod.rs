@@ -5,9 +5,9 @@ mod scaling;
 mod status;
 mod version;
 
+use api_json::{Map, Value, json};
 use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::apps::replica_set::REPLICA_SET;
-use serde_json::{Map, Value, json};
 
 use self::status::NewSet;
 use self::version::{DESIRED, MAX, REVISION, Version, bounds, scaled};
@@ -144,7 +144,7 @@ fn owner(deployment: &Deployment) -> Value {
 fn same_template(deployment: &Deployment, set: &ReplicaSet) -> bool {
     let mut theirs = set.object["spec"]["template"].clone();
     if let Some(labels) = theirs["metadata"]["labels"].as_object_mut() {
-        labels.shift_remove(HASH);
+        labels.remove(HASH);
     }
     theirs == deployment.object["spec"]["template"]
 }
@@ -163,7 +163,7 @@ fn template_hash(deployment: &Deployment) -> String {
     name
 }
 
-fn annotations(deployment: &Deployment, revision: i64) -> Map<String, Value> {
+fn annotations(deployment: &Deployment, revision: i64) -> Map {
     let mut annotations = deployment.object["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
     annotations.retain(|name, _| !OWN.contains(&name.as_str()));
     annotations.insert(REVISION.to_owned(), revision.to_string().into());

@@ -1,9 +1,9 @@
 //! The status of a Deployment: its counts, and the conditions that `kubectl rollout status` and `kubectl wait` read.
 
+use api_json::{Value, json};
 use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::path::{entries, integer, text};
 use api_kinds::time;
-use serde_json::{Value, json};
 
 use super::version::Version;
 use crate::objects::{Deployment, conditions};

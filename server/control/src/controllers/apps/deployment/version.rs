@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use api_json::json;
 use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::apps::replica_set::REPLICA_SET;
-use serde_json::json;
 
 use crate::objects::{Deployment, Pod, ReplicaSet};
 use crate::{Intent, Plan, Target, View};

@@ -1,11 +1,11 @@
 //! The storage of a StatefulSet's pods: a PersistentVolumeClaim for each ordinal and each template, which outlives the pod. Who owns
 //! a claim, by `persistentVolumeClaimRetentionPolicy`, decides with whom it goes.
 
+use api_json::{Value, json};
 use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
-use serde_json::{Value, json};
 
 use super::set::{Member, Set};
 use crate::controllers::ownership::{managed_by, own};

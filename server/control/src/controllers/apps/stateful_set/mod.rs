@@ -9,10 +9,10 @@ mod status;
 mod template;
 mod update;
 
+use api_json::json;
 use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::pod::POD;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
-use serde_json::json;
 
 use self::set::{Member, POD_INDEX, POD_NAME, Set, is_ready, revision_of};
 use super::revisions::{self, History};

@@ -1,8 +1,8 @@
 //! A StatefulSet as the parts of its controller see it, and its pods.
 
+use api_json::Value;
 use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::pod::POD;
-use serde_json::Value;
 
 use crate::controllers::apps::revisions;
 use crate::controllers::ownership::Workload;

@@ -1,6 +1,6 @@
 //! What people see of a StatefulSet.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use super::set::{Member, Set, is_ready, revision_of};
 use crate::controllers::apps::revisions::History;

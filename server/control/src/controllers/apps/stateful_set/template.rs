@@ -1,8 +1,8 @@
 //! The pod of an ordinal.
 
+use api_json::{Value, json};
 use api_kinds::pod::POD;
 use planted_bugs::planted;
-use serde_json::{Value, json};
 
 use super::set::{POD_INDEX, POD_NAME, Set};
 use super::{claims, status};

@@ -1,6 +1,6 @@
 //! Rolling updates: which pods of an earlier revision make room for one of the newest, the last ordinal first.
 
-use serde_json::Value;
+use api_json::Value;
 
 use super::set::{Member, Set, revision_of};
 use crate::Plan;

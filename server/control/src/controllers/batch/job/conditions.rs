@@ -1,8 +1,8 @@
 //! The conditions of a Job.
 
+use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_kinds::time;
-use serde_json::{Value, json};
 
 /// The condition of a type, if its status is True.
 pub(super) fn find<'a>(conditions: &'a [Value], kind: &str) -> Option<&'a Value> {

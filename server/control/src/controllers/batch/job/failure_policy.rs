@@ -1,7 +1,7 @@
 //! `spec.podFailurePolicy`: which failed pods count, and which fail their index or the Job.
 
+use api_json::Value;
 use api_kinds::path::{has, items, text};
-use serde_json::Value;
 
 use super::spec::Job;
 use crate::objects::{JobPod, Pod};

@@ -1,7 +1,7 @@
 //! The finalizer that keeps a pod until its Job has counted it.
 
+use api_json::{Value, json};
 use api_kinds::pod::POD;
-use serde_json::{Value, json};
 
 use crate::objects::{JOB_TRACKING, Pod};
 use crate::{Intent, Target};

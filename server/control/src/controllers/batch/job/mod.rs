@@ -18,8 +18,8 @@ mod spec;
 mod status;
 mod tracking;
 
+use api_json::json;
 use api_kinds::batch::job::JOB;
-use serde_json::json;
 
 pub(crate) use conditions::finished;
 pub(crate) use orphan_pods::CONTROLLER as ORPHAN_PODS;

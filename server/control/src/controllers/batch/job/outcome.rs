@@ -1,8 +1,8 @@
 //! The outcome of a Job: whether it completes or fails, and the reason.
 
+use api_json::Value;
 use api_kinds::path::{has, items, text};
 use api_kinds::time;
-use serde_json::Value;
 
 use super::conditions;
 use super::failure_policy::{self, FailureAction};

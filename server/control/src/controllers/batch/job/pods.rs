@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_json::{Value, json};
 use api_kinds::path::items;
 use api_kinds::pod::POD;
-use serde_json::{Value, json};
 
 use super::backoff;
 use super::failure_policy::{self, FailureAction};

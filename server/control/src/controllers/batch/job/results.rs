@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use api_json::Value;
 use api_kinds::path::{integer, items, text};
-use serde_json::Value;
 
 use super::failure_policy::{self, FailureAction};
 use super::finalizer::is_tracked;

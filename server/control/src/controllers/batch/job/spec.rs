@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
+use api_json::{Value, json};
 use api_kinds::batch::job::JOB;
 use api_kinds::path::{has, integer, is_true, text};
 use api_kinds::selector::Selector;
-use serde_json::{Value, json};
 
 use crate::objects::{Meta, Phase, Pod};
 use crate::{Intent, Target};

@@ -1,8 +1,8 @@
 //! The status of a Job, and the events about its state.
 
+use api_json::{Value, json};
 use api_kinds::path::{has, remove, set};
 use api_kinds::time;
-use serde_json::{Value, json};
 
 use super::conditions;
 use super::finalizer::{is_tracked, untrack};

@@ -1,7 +1,7 @@
 //! Error responses and their reasons, dry runs, finalizers, preconditions.
 
+use api_json::{Value, json};
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
 
 use crate::server::Server;
 

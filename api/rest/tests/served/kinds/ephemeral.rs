@@ -1,6 +1,6 @@
 //! `pods/ephemeralcontainers`, as `kubectl debug` uses it.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::server::Server;
 

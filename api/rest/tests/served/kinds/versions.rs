@@ -1,7 +1,7 @@
 //! One object in two versions: HorizontalPodAutoscalers as autoscaling/v1 and v2.
 
+use api_json::{Value, json};
 use http::Method;
-use serde_json::{Value, json};
 
 use crate::server::Server;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use api_json::{Value, json};
 use raft_state::store::Store;
-use serde_json::{Value, json};
 use tests_solo::{FollowerStore, Solo};
 
 use crate::server::Server;

@@ -1,7 +1,7 @@
 //! Events in both versions, core/v1 and events.k8s.io/v1, with every verb.
 
+use api_json::json;
 use http::StatusCode;
-use serde_json::json;
 
 use crate::server::Server;
 

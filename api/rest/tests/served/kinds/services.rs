@@ -1,6 +1,6 @@
 //! Node ports of Services.
 
-use serde_json::{Value, json};
+use api_json::{Value, json};
 
 use crate::server::Server;
 

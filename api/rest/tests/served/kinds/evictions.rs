@@ -1,7 +1,7 @@
 //! `pods/eviction` and budgets: who may go, and what the others are told.
 
+use api_json::{Value, json};
 use http::StatusCode;
-use serde_json::{Value, json};
 
 use crate::server::{Answer, Server};
 
