@@ -147,13 +147,15 @@ tested=(--release -p trireme -p tests-bench -p jepsen)
 # With the planted bugs in crates of ours, compiled lightly and once for simulator and black box; what they stand on is as before.
 planted=(--release -p trireme -p tests-sim --features "trireme/planted-bugs,tests-sim/planted-bugs")
 for crate in raft-{state,log,backup,node} api-rest server-{control,agent,manager,scheduler,etcd} trireme; do
-  planted+=(--config "profile.release.package.$crate.opt-level=1")
+  planted+=(--config "profile.release.package.$crate.opt-level=1" --config "profile.release.package.$crate.debug=false")
 done
 
 cmd_test() { ## test: the whole test suite
   ensure_toolchain
   compile "${tested[@]}"
-  cargo test --release --locked --workspace "$@"
+  export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
+  # Futures that are not optimised need more stack.
+  RUST_MIN_STACK=$((16 << 20)) cargo test --release --locked --workspace "$@"
   say "bugs planted on purpose, and how long the simulator takes to find each"
   cargo test --locked "${planted[@]}" --test planted -- --nocapture
   say "the instructions of a create, stage by stage"
