@@ -6,11 +6,11 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use cpu_time::ThreadTime;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
-use rustix::time::{ClockId, clock_gettime};
 
 /// One run in so many is timed, for a thread's clock costs a system call. A prime, so that a stage that a create enters
 /// several times is timed at each place.
@@ -58,17 +58,13 @@ impl Stage {
 
     fn time(&self, work: &mut dyn FnMut()) {
         let run = self.runs.fetch_add(1, Ordering::Relaxed) + 1;
-        let begun = run.is_multiple_of(SAMPLE_EVERY.into()).then(thread_time);
+        let begun = run.is_multiple_of(SAMPLE_EVERY.into()).then(ThreadTime::now);
         (self.frame)(work);
         if let Some(begun) = begun {
-            let estimate = thread_time().saturating_sub(begun) * SAMPLE_EVERY;
+            let estimate = begun.elapsed() * SAMPLE_EVERY;
             self.nanoseconds.fetch_add(estimate.as_nanos().try_into().unwrap_or(0), Ordering::Relaxed);
         }
     }
-}
-
-fn thread_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 /// Collector for a Prometheus registry.

@@ -26,6 +26,7 @@ use crate::net::connection_task::{CallExecutor, ConnectionTask};
 use crate::net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use crate::net::rewrite::authority::AuthorityRewriter;
 use crate::pki::{CertifiedKey, tls};
+use crate::process::units;
 use crate::traces::TraceSampler;
 
 /// The group that may use the port where it asks for certificates.
@@ -205,7 +206,7 @@ impl LocalMember for EtcdMember {
     fn memory_bytes(&self) -> u64 {
         let pages = std::fs::read_to_string("/proc/self/statm").ok();
         let resident = pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok());
-        resident.unwrap_or(0) * rustix::param::page_size() as u64
+        resident.unwrap_or(0) * units::page_bytes()
     }
 
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {

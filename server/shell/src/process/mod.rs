@@ -4,3 +4,4 @@ pub mod audit_file;
 pub mod clock;
 pub mod shutdown;
 pub mod systemd;
+pub mod units;

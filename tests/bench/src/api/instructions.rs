@@ -135,7 +135,7 @@ fn stage_of(function: &str) -> Option<String> {
     match function.as_str() {
         "raft_state::apply::State::apply" => Some("apply"),
         "raft_log::state::StateStore::write" => Some("write_state"),
-        other => other.strip_prefix(API_STAGES).filter(|name| !name.contains([':', '\'']) && *name != "thread_time"),
+        other => other.strip_prefix(API_STAGES).filter(|name| !name.contains([':', '\''])),
     }
     .map(str::to_owned)
 }

@@ -11,6 +11,7 @@ use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 
 use crate::pki::certificates::ActiveCertificates;
+use crate::process::units;
 
 /// What the kernel counts for this process; 0 where it does not say.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -35,7 +36,7 @@ pub struct ProcessUsage {
 /// Reads `/proc/self`.
 pub fn usage() -> ProcessUsage {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let mut usage = parse_stat(&stat, ticks(), rustix::param::page_size() as u64).unwrap_or_default();
+    let mut usage = parse_stat(&stat, ticks(), units::page_bytes()).unwrap_or_default();
     usage.started_at += booted_at();
     usage.open_fds = std::fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
     usage.max_fds = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(0);
@@ -43,7 +44,7 @@ pub fn usage() -> ProcessUsage {
 }
 
 fn ticks() -> f64 {
-    rustix::param::clock_ticks_per_second() as f64
+    units::ticks_per_second() as f64
 }
 
 /// `/proc/self/stat`; `started_at` counts from the machine's start.
