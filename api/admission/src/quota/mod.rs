@@ -11,3 +11,6 @@ pub use pod_usage::abandoned_at_us;
 pub use usage::{counts, depends_on_content, usage};
 
 pub use crate::resources::Resources;
+
+/// An annotation of a quota: the number of its charges whose objects are still being written. A count would overlook them.
+pub const PENDING_CHARGES: &str = "trireme.io/pending-charges";

@@ -2,13 +2,14 @@
 //! room for it. So no two writes take the same room, through whichever masters, and a write that fails takes none.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use api_admission::Operation;
-use api_admission::quota::{Write, charge};
+use api_admission::quota::{PENDING_CHARGES, Write, charge};
 use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use planted_bugs::planted;
-use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Revision, Snapshot};
+use raft_state::{Action, Command, Entry, Expect, ObjectCommand, Outcome, Revision, Snapshot};
 
 use super::chain::current_snapshot;
 use super::request::Request;
@@ -48,12 +49,50 @@ pub(super) fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<
     }
 }
 
+/// A changed quota, to be written over the version that it was made from.
+struct Charge {
+    over: Arc<Entry>,
+    quota: Value,
+}
+
+impl Charge {
+    fn command(&self, api: &Api, request: &Request<'_>) -> Result<ObjectCommand, WriteError> {
+        let key = self.over.key.clone();
+        let encoded = codec::encode(&RESOURCE_QUOTA, &self.quota).map_err(WriteError::OnSnapshot)?;
+        let action = Action::Put(encoded.payload(&RESOURCE_QUOTA, &key, &*api.config.keyring));
+        let expect = if planted!(QuotaChargedBlindly) { Expect::Any } else { Expect::At(self.over.mod_revision) };
+        Ok(ObjectCommand { key, epoch: request.context.epoch, expect, action })
+    }
+
+    fn is_outdated(&self, api: &Api) -> bool {
+        api.store.snapshot().get(&self.over.key).is_none_or(|quota| quota.mod_revision != self.over.mod_revision)
+    }
+
+    /// Writes the quota alone, with a change to its number of pending charges. Returns false when it has changed.
+    async fn write_apart(mut self, api: &Api, request: &Request<'_>, change: i64) -> Result<bool, WriteError> {
+        let metadata = write::metadata(&mut self.quota);
+        let mut annotations =
+            metadata.remove("annotations").and_then(|all| all.as_object().cloned()).unwrap_or_default();
+        let before = annotations.remove(PENDING_CHARGES).and_then(|count| count.as_str()?.parse::<i64>().ok());
+        if let pending @ 1.. = before.unwrap_or(0).saturating_add(change) {
+            annotations.insert(PENDING_CHARGES, pending.to_string().into());
+        }
+        if !annotations.is_empty() {
+            metadata.insert("annotations", annotations.into());
+        }
+        match propose(api, request, Command::Object(self.command(api, request)?)).await {
+            Err(WriteError::Refused(_)) if self.is_outdated(api) => Ok(false),
+            outcome => outcome.map(|_| true),
+        }
+    }
+}
+
 /// The updates of the quotas that a write uses more of.
-fn charges(api: &Api, request: &Request<'_>, new: &Value, snapshot: &Snapshot) -> Result<Vec<ObjectCommand>, Status> {
+fn charges(api: &Api, request: &Request<'_>, new: &Value, snapshot: &Snapshot) -> Result<Vec<Charge>, Status> {
     let write = Write { kind: request.context.kind, subresource: request.subresource, new, old: request.old };
-    let mut commands = Vec::new();
+    let mut charges = Vec::new();
     if !write.may_consume() || !api.config.admission.is_enabled("ResourceQuota") {
-        return Ok(commands);
+        return Ok(charges);
     }
     for entry in snapshot.range(RESOURCE_QUOTA.key(&request.context.namespace, "").as_bytes(), None) {
         let mut quota = codec::decode(&RESOURCE_QUOTA, entry)?;
@@ -61,13 +100,9 @@ fn charges(api: &Api, request: &Request<'_>, new: &Value, snapshot: &Snapshot) -
             continue;
         };
         quota["status"]["used"] = used.to_json();
-        let payload =
-            codec::encode(&RESOURCE_QUOTA, &quota)?.payload(&RESOURCE_QUOTA, &entry.key, &*api.config.keyring);
-        let epoch = request.context.epoch;
-        let expect = if planted!(QuotaChargedBlindly) { Expect::Any } else { Expect::At(entry.mod_revision) };
-        commands.push(ObjectCommand { key: entry.key.clone(), epoch, expect, action: Action::Put(payload) });
+        charges.push(Charge { over: entry.clone(), quota });
     }
-    Ok(commands)
+    Ok(charges)
 }
 
 /// Tries until the quotas refuse the object or stand still for one commit. The deadline of the request bounds that.
@@ -85,33 +120,59 @@ async fn put_charged(
         };
         let charges = charges.map_err(WriteError::OnSnapshot)?;
         if !(api.config.all_know_atomic_writes)() {
-            match charge_apart(api, request, charges).await? {
-                true => return propose(api, request, Command::Object(put)).await,
-                false => continue,
+            match put_apart(api, request, charges, &put).await? {
+                Some(revision) => return Ok(revision),
+                None => continue,
             }
         }
-        let commands = std::iter::once(&put).chain(&charges).cloned().collect();
+        let quotas = charges.iter().map(|charge| charge.command(api, request));
+        let commands = std::iter::once(Ok(put.clone())).chain(quotas).collect::<Result<Vec<_>, _>>()?;
         match propose(api, request, Command::Objects(commands)).await {
-            Err(WriteError::Refused(_)) if charges.iter().any(|charge| is_outdated(api, charge)) => {}
+            Err(WriteError::Refused(_)) if charges.iter().any(|charge| charge.is_outdated(api)) => {}
             outcome => return outcome,
         }
     }
 }
 
-/// While a master of an earlier build is a member, quotas are charged before the object is written, as kube-apiserver does.
-/// Returns false when one of them has changed.
-async fn charge_apart(api: &Api, request: &Request<'_>, charges: Vec<ObjectCommand>) -> Result<bool, WriteError> {
+/// While a master of an earlier build may be a member, quotas are charged before the object is written, and their charges are
+/// pending in between. Returns `None` when one of them has changed.
+async fn put_apart(
+    api: &Api,
+    request: &Request<'_>,
+    charges: Vec<Charge>,
+    put: &ObjectCommand,
+) -> Result<Option<Revision>, WriteError> {
+    let (wanted, mut charged) = (charges.len(), Vec::new());
     for charge in charges {
-        match propose(api, request, Command::Object(charge.clone())).await {
-            Err(WriteError::Refused(_)) if is_outdated(api, &charge) => return Ok(false),
-            outcome => outcome?,
-        };
+        let key = charge.over.key.clone();
+        if !charge.write_apart(api, request, 1).await? {
+            break;
+        }
+        charged.push(key);
     }
-    Ok(true)
+    let outcome = match charged.len() == wanted {
+        true => propose(api, request, Command::Object(put.clone())).await.map(Some),
+        false => Ok(None),
+    };
+    // A write without an outcome may still be applied.
+    if !matches!(outcome, Err(WriteError::Final(_))) {
+        for key in charged {
+            settle(api, request, &key).await;
+        }
+    }
+    outcome
 }
 
-fn is_outdated(api: &Api, charge: &ObjectCommand) -> bool {
-    api.store.snapshot().get(&charge.key).is_none_or(|quota| Expect::At(quota.mod_revision) != charge.expect)
+/// Ends a pending charge. If that fails, the quota controller ends it later.
+async fn settle(api: &Api, request: &Request<'_>, key: &[u8]) {
+    loop {
+        let Some(over) = api.store.snapshot().get(key).cloned() else { return };
+        let Ok(quota) = codec::decode(&RESOURCE_QUOTA, &over) else { return };
+        let written = Charge { over, quota }.write_apart(api, request, -1).await;
+        if !matches!(written, Ok(false)) {
+            return;
+        }
+    }
 }
 
 /// Queues behind this master's other writes to the same quotas, with which a race would only waste commits.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_admission::quota::{Resources, abandoned_at_us, counts, depends_on_content, usage};
+use api_admission::quota::{PENDING_CHARGES, Resources, abandoned_at_us, counts, depends_on_content, usage};
 use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
@@ -23,6 +23,9 @@ pub(super) static CONTROLLER: Controller = Controller::new("resourcequota-contro
 /// The pause after a count, for each object in it: a namespace of 10,000 pods is counted twice a second at most.
 const PAUSE_PER_OBJECT_US: i64 = 50;
 
+/// No request lasts longer: a charge that is still pending belongs to a master that has died.
+const PENDING_LIMIT_US: i64 = 60_000_000;
+
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let defines_kind = change.is(&CUSTOM_RESOURCE_DEFINITION);
     if !change.kind.namespaced() && !defines_kind {
@@ -37,6 +40,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     // From the state and not from the cache: the quota and the objects must be of one revision.
     let Some(quota) = view.read_object(&RESOURCE_QUOTA, key) else { return Plan::default() };
+    if quota["metadata"]["annotations"][PENDING_CHARGES].is_string() {
+        return await_charges(key, &quota, now);
+    }
     let last = now.recall::<Count>().filter(|last| last.quota["spec"] == quota["spec"]);
     if let Some(pause_us) = last.map(|last| last.pause_until_us - now.steady_us).filter(|left| *left > 0) {
         return Plan { again_at_us: Some(now.wall_us + pause_us), memory: now.memory.clone(), ..Plan::default() };
@@ -44,6 +50,29 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let count = Count::of(view, quota, last, now);
     let mut plan = Plan { again_at_us: count.changes_at_us, ..Plan::of(count.status_update(key)) };
     plan.remember(count);
+    plan
+}
+
+/// A version of a quota with pending charges, and since when it is known, by the steady clock.
+struct Pending {
+    at: Option<Revision>,
+    since_us: i64,
+}
+
+/// Counts nothing while charged objects are on their way.
+fn await_charges(key: &Key, quota: &Value, now: &Now) -> Plan {
+    let at: Option<Revision> = text(&quota["metadata"], "resourceVersion").parse().ok();
+    let since_us = now.recall::<Pending>().filter(|last| last.at == at).map_or(now.steady_us, |last| last.since_us);
+    let mut plan = Plan::default();
+    match since_us + PENDING_LIMIT_US - now.steady_us {
+        left_us @ 1.. => plan.again_at_us = Some(now.wall_us + left_us),
+        _ => plan.push(Intent::Patch {
+            target: Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name),
+            at,
+            patch: json!({"metadata": {"annotations": {PENDING_CHARGES: null}}}),
+        }),
+    }
+    plan.remember(Pending { at, since_us });
     plan
 }
 

@@ -62,5 +62,7 @@ async fn a_lagging_master_cannot_take_room_that_is_gone() {
         assert_eq!(create(&server, "b", "").await, 201);
         assert_eq!(create(&lagging, "c", "").await, 403);
         assert_eq!((server.get(&format!("{SECRETS}/c")).await.code.as_u16(), used(&server).await), (404, json!(["2"])));
+        let quota = server.get("/api/v1/namespaces/default/resourcequotas/small").await.ok();
+        assert!(quota["metadata"]["annotations"].is_null(), "no charge is left pending");
     }
 }
