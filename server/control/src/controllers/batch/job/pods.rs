@@ -228,7 +228,7 @@ fn annotate_failures(job: &Job<'_>, before: Option<&Pod>, annotations: &mut Valu
 fn add_index_variable(spec: &mut Value) {
     const NAME: &str = "JOB_COMPLETION_INDEX";
     for list in ["initContainers", "containers"] {
-        for container in spec[list].as_array_mut().into_iter().flatten() {
+        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             if items(container, "env").iter().any(|variable| variable["name"] == NAME) {
                 continue;
             }
