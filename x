@@ -164,6 +164,9 @@ cmd_test() { ## test: the whole test suite
   say "ten power failures of a whole cluster under load"
   target/release/tests-bench crash --crashes 10 --check
   chaos_tools
+  say "real containers and their network, on two nodes"
+  if [ "$(id -u)" = 0 ] && unshare --net --mount true; then cmd_machines test port_forward_curl local_cluster HostGateway
+  else say "SKIPPED: nodes are namespaces, which only root can make"; fi
   say "half a minute of faults on three masters, and half a minute on five"
   target/release/chaos --minutes 1 --seed 1
   say "bugs planted on purpose, and how long the black box takes to find each"

@@ -27,6 +27,10 @@ mod tests {
         for group in entries.filter(|path| path.is_dir()) {
             for file in std::fs::read_dir(group).expect("a folder of tests").flatten() {
                 let path = file.path();
+                // A folder is a module of a test beside it.
+                if path.is_dir() {
+                    continue;
+                }
                 let row = format!("path = \"{}\"", path.strip_prefix(folder).expect("below it").display());
                 assert!(manifest.contains(&row), "Cargo.toml has no [[test]] with {row}");
                 count += 1;

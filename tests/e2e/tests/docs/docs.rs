@@ -30,9 +30,11 @@ const APART: [&str; 2] = ["docs/BACKUPS.md", "docs/ETCD.md"];
 /// Folders of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 
-/// The blocks of commands that need neither a cluster of their own nor docker.
+/// The blocks of commands that need neither a cluster of their own nor containers.
 fn blocks(page: &str) -> Vec<Block> {
-    let is_ordinary = |block: &Block| block.language == "sh" && !block.needs("apart") && !block.needs("docker");
+    let is_ordinary = |block: &Block| {
+        block.language == "sh" && !["apart", "docker", "containers"].iter().any(|need| block.needs(need))
+    };
     pages::blocks(page).into_iter().filter(is_ordinary).collect()
 }
 
@@ -214,19 +216,21 @@ fn every_command_block_is_run_by_a_test() {
                         let is_run = match need.as_str() {
                             "apart" => APART.contains(&page.as_str()),
                             "docker" => page == pages::CONTAINERS,
+                            // tests/machines/test_node.py has these commands, with an image that is made there.
+                            "containers" => page == "README.md",
                             need => known.contains(&need),
                         };
                         assert!(is_run, "{at}: no test runs what needs {need}");
                     }
                 }
-                "text" => {
+                "text" | "yaml" => {
                     let commands =
                         ["$ ", "./x ", "trireme ", "kubectl ", "docker ", "docker-compose ", "cargo ", "etcdctl "];
                     let is_command = |line: &&str| commands.iter().any(|command| line.starts_with(command));
                     let command = block.text.lines().find(is_command);
                     assert!(command.is_none(), "{at}: a command that no test runs: {command:?}");
                 }
-                other => panic!("{at}: a block is `sh` or `text`, not {other:?}"),
+                other => panic!("{at}: a block is `sh`, `text` or `yaml`, not {other:?}"),
             }
         }
     }

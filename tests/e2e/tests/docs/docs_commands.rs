@@ -10,9 +10,12 @@ use tests_e2e::cluster::binary;
 use tests_e2e::pages::{self, root};
 
 /// The program that `./x` runs for a command, with its first arguments.
-fn program_of(command: &str) -> Option<(PathBuf, Vec<String>)> {
+fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String>)> {
     let beside = |name: &str| binary().with_file_name(name);
     match command {
+        // Scripts of tests/machines.
+        "machines" => None,
+        "bench" | "chaos" if matches!(first, Some("node" | "nodes" | "service")) => None,
         "bench" => Some((beside("tests-bench"), Vec::new())),
         "chaos" => Some((beside("chaos"), Vec::new())),
         "sim" => Some((beside("sim"), Vec::new())),
@@ -56,7 +59,7 @@ fn check(at: &str, line: &str) {
         "./x" => {
             let Some(command) = words.first().cloned() else { return };
             assert!(script.contains(&format!("cmd_{command}()")), "{at}: there is no ./x {command}");
-            if let Some((program, before)) = program_of(&command) {
+            if let Some((program, before)) = program_of(&command, words.get(1).map(String::as_str)) {
                 check_help(at, &program, &[before, words[1..].to_vec()].concat());
             }
         }

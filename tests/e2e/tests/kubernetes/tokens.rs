@@ -69,7 +69,7 @@ async fn oidc_client_verifies_a_service_account_token() -> Result<()> {
     ensure!(!verified && said.contains("401"), "the keys are not public by default: {said}");
     let name = "system:service-account-issuer-discovery";
     let binding = json!({
-        "metadata": {"name": name}, "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name},
+        "metadata": {"name": "oidc"}, "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name},
         "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:unauthenticated"}],
     });
     client.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await?.success()?;
