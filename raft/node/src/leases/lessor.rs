@@ -185,8 +185,11 @@ impl Lessor {
                 waiting.push(request);
             }
             waiting.retain(|request| !request.leader_only && !request.reply.is_closed());
-            if !waiting.is_empty() && self.ask_leader(waiting).await.is_none() {
-                let _ = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await;
+            if !waiting.is_empty()
+                && self.ask_leader(waiting).await.is_none()
+                && let Ok(Err(_)) = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await
+            {
+                return false;
             }
             if status.borrow().leads {
                 return true;

@@ -153,7 +153,10 @@ impl ReadIndexConfirmer {
                 None => {
                     // A follower asks again by itself, and perhaps another member.
                     reads.retain(|read| !read.leader_only);
-                    let _ = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await;
+                    if let Ok(Err(_)) = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await {
+                        // Raft has stopped.
+                        return;
+                    }
                 }
             }
         }
