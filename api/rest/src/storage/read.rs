@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use api_kinds::Kind;
+use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use raft_state::Snapshot;
 use raft_state::store::{ReadError, ReadLevel};
 
@@ -33,6 +35,7 @@ pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact:
     };
     let read = tokio::time::timeout_at(deadline.into(), api.store.read(level, deadline)).await;
     match read {
+        Ok(Ok(snapshot)) if requested.is_none() && !is_defined(context.kind, &snapshot) => Err(Status::no_such_path()),
         Ok(Ok(snapshot)) => Ok(snapshot),
         Ok(Err(error)) => Err(Status::reading(&error, requested)),
         Err(_) => {
@@ -40,6 +43,12 @@ pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact:
             Err(Status::reading(&ReadError::DeadlineExceeded { current }, requested))
         }
     }
+}
+
+/// Whether a snapshot has a kind. The router may have found a custom one in an older snapshot.
+fn is_defined(kind: &Kind, snapshot: &Snapshot) -> bool {
+    let key = || CUSTOM_RESOURCE_DEFINITION.key("", &format!("{}.{}", kind.plural, kind.group));
+    !kind.is_custom() || snapshot.get(key().as_bytes()).is_some()
 }
 
 /// The query's `resourceVersion` as a number.
