@@ -8,12 +8,12 @@ use serde_json::{Error, Result};
 use crate::map::Map;
 use crate::value::Value;
 
-/// Reads a typed struct from a value.
+/// Reads a typed struct from a value, as from its text: unlike `deserialize(&value)` it reads maps with numbers as keys too.
 ///
 /// # Errors
 /// When the value is not of the type's shape.
 pub fn from_value<T: DeserializeOwned>(value: Value) -> Result<T> {
-    T::deserialize(&value)
+    serde_json::from_value(serde_json::to_value(value)?)
 }
 
 fn fields(map: &Map) -> impl Iterator<Item = (BorrowedStrDeserializer<'_, Error>, &Value)> {

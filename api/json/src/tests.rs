@@ -82,3 +82,9 @@ fn the_macro_takes_expressions_as_names_and_values() {
     assert_eq!(value.pointer("c"), None);
     assert_eq!(json!({"a": 1, "b": 2}), json!({"b": 2, "a": 1}));
 }
+
+#[test]
+fn maps_with_numbers_as_keys_are_read_back() {
+    let map = std::collections::BTreeMap::from([(2u64, 7u64)]);
+    assert_eq!(from_value(to_value(&map).unwrap()).ok(), Some(map));
+}
