@@ -14,8 +14,6 @@ use tests_sim::workloads::ALL;
 const MODEL_SEEDS_MAX: u64 = 1000;
 /// The same for real worlds.
 const REAL_SEEDS_MAX: u64 = 1000;
-/// The same for real worlds with a kill in a snapshot install: one in five is killed at the decisive point.
-const INSTALL_SEEDS_MAX: u64 = 100;
 /// The same for worlds with managers and nodes, each of which takes a third of a second.
 const MANAGERS_SEEDS_MAX: u64 = 100;
 
@@ -43,7 +41,7 @@ fn real_worlds_find_their_planted_bugs() {
 fn real_worlds_with_a_kill_in_an_install_find_their_planted_bugs() {
     let kind = WorldKind::Real(Path::new(env!("CARGO_BIN_EXE_sim")));
     let overrides = PlanOverrides { kill_in_install: true, ..PlanOverrides::default() };
-    find_bugs(kind, INSTALL_SEEDS_MAX, &overrides, |finders| finders.install);
+    find_bugs(kind, REAL_SEEDS_MAX, &overrides, |finders| finders.install);
 }
 
 #[test]

@@ -340,6 +340,8 @@ impl World {
         process.run(now_us, machine.rate_ppm);
         if machine.crash_points.was_killed() {
             self.killed_in_install = Some(id);
+            // From here snapshots are as rare as in production: the next one would mend what the kill has left.
+            self.settings.limits.snapshot_log_bytes = raft_node::Limits::default().snapshot_log_bytes;
             let power = self.rng.permille(500);
             self.crash(id, power);
             self.start(id);
