@@ -53,7 +53,8 @@ run_tests() { xargs -r -d '\n' -n 1 -P "$1" bash -c 'run_test "$1"' _; }
 kill_leaders() {
   local name pid
   while read -r -t "$kill_every_s"; [ $? -gt 128 ]; do
-    read -r name pid _ < <("$trireme" local status --dir "$dir" | grep ' leader, ') || continue
+    read -r name pid _ < <("$trireme" local status --dir "$dir" | grep ' leader, ') ||
+      { echo "no leader to kill" >&2; continue; }
     echo "killing $name"
     kill -KILL "$pid"
     # Time for the others to notice, and to elect one of themselves.
