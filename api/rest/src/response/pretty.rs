@@ -1,10 +1,10 @@
-//! Indented JSON, for `?pretty=true` and for clients whose output people read. It is indented while it streams.
+//! Indented JSON, for `?pretty=true`. It is indented while it streams.
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::TryStreamExt;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, USER_AGENT};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 
 use crate::authorization::request_info::{RequestInfo, parameter};
 use crate::request::header::text;
@@ -13,16 +13,11 @@ use crate::request::query::query_of;
 /// Deeper levels are indented no further: an answer must not grow with the square of an object's depth.
 const DEPTH_MAX: usize = 32;
 
-/// Whether the objects that answer a request are to be indented, by kube-apiserver's rule.
+/// Whether the objects that answer a request are to be indented. Unlike kube-apiserver, not for curl unasked: scripts
+/// match the compact form.
 pub(crate) fn is_wanted(request: &Request, path: &str) -> bool {
-    let is_for_people = match parameter(query_of(request), "pretty") {
-        Some(value) => value == "1" || value.eq_ignore_ascii_case("true"),
-        None => {
-            let agent = text(request.headers(), USER_AGENT);
-            ["curl", "Wget", "Mozilla/5.0"].iter().any(|name| agent.starts_with(name))
-        }
-    };
-    is_for_people && {
+    let asked = parameter(query_of(request), "pretty");
+    asked.is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true")) && {
         let info = RequestInfo::new(request.method(), path, query_of(request));
         info.attributes().is_resource() && !info.attributes().is_long_running()
     }
