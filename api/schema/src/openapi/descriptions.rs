@@ -57,6 +57,7 @@ pub(super) fn of_field(owner: &str, field: &'static str) -> Option<&'static str>
 mod tests {
     use super::*;
     use crate::Schema;
+    use crate::definitions::Definitions;
 
     #[test]
     fn everything_described_exists() {
@@ -67,38 +68,18 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_has_a_description() {
-        for kind in api_kinds::registry::KINDS {
-            assert!(of_type(kind.schema).is_some(), "{}", kind.schema);
+    fn every_type_and_field_has_a_description() {
+        let mut missing = Vec::new();
+        for definition in Definitions::builtin().all() {
+            if of_type(&definition.name).is_none_or(str::is_empty) {
+                missing.push(definition.name.to_string());
+            }
+            for field in definition.fields() {
+                if of_field(&definition.name, field.name()).is_none_or(str::is_empty) {
+                    missing.push(format!("{}.{}", definition.name, field.name()));
+                }
+            }
         }
-        let whole = [
-            "core.v1.Pod",
-            "core.v1.Container",
-            "core.v1.Probe",
-            "core.v1.Service",
-            "core.v1.ServiceSpec",
-            "core.v1.ServicePort",
-            "core.v1.ConfigMap",
-            "core.v1.Secret",
-            "core.v1.ServiceAccount",
-            "core.v1.Namespace",
-            "core.v1.Node",
-            "core.v1.NodeSpec",
-            "core.v1.Event",
-            "coordination.v1.LeaseSpec",
-            "discovery.v1.EndpointSlice",
-            "apps.v1.DeploymentSpec",
-            "apps.v1.DeploymentStatus",
-            "apps.v1.ReplicaSetSpec",
-            "apps.v1.ReplicaSetStatus",
-        ];
-        for name in whole {
-            let schema = Schema::named(&format!("io.k8s.api.{name}")).unwrap();
-            let unsaid = schema.root.fields().iter().map(crate::definitions::Field::name);
-            let unsaid: Vec<&str> = unsaid.filter(|field| of_field(&schema.root.name, field).is_none()).collect();
-            // Fields of the newest Kubernetes version.
-            let unsaid: Vec<&str> = unsaid.into_iter().filter(|field| *field != "restartPolicyRules").collect();
-            assert_eq!(unsaid, Vec::<&str>::new(), "{name}");
-        }
+        assert!(missing.is_empty(), "descriptions.txt lacks {missing:#?}");
     }
 }
