@@ -330,18 +330,15 @@ impl Cluster {
         name
     }
 
-    /// Writes 300 objects, and more until the leader has purged them from its log: a member that rejoins then needs a
-    /// snapshot.
+    /// Writes 300 objects, and more until all that run have purged them from their logs: a member that rejoins then
+    /// needs a snapshot, whoever leads.
     pub async fn fill(&self, leader: u64, names: &str) {
         let node = self.node(leader).clone();
-        let (built, purged) = (node.metrics().snapshots_built.load(Ordering::Relaxed), node.raft_status().purged_index);
         for n in 0..300 {
             create(&node, &format!("{names}{n}"), Instant::now() + TIMEOUT).await.expect("a write");
         }
-        let deadline = Instant::now() + TIMEOUT;
-        while node.metrics().snapshots_built.load(Ordering::Relaxed) < built + 2
-            || node.raft_status().purged_index == purged
-        {
+        let (written, deadline) = (node.raft_status().applied_index, Instant::now() + TIMEOUT);
+        while self.running().any(|member| member.raft_status().purged_index < written) {
             assert!(Instant::now() < deadline, "no snapshot was made");
             self.create_one(leader).await;
         }
