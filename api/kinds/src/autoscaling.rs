@@ -109,8 +109,8 @@ fn validate(object: &Value) -> Causes {
             name => findings.names(at.field(field), name, names::path_segment(name)),
         }
     }
-    if !text(&spec["scaleTargetRef"], "apiVersion").contains('/') {
-        let version = text(&spec["scaleTargetRef"], "apiVersion");
+    let version = text(&spec["scaleTargetRef"], "apiVersion");
+    if !version.contains('/') && spec["scaleTargetRef"]["kind"] != "ReplicationController" {
         findings.invalid(at.field("apiVersion"), version, "apiVersion must specify API group");
     }
     let list = SPEC.field("metrics");
@@ -235,6 +235,8 @@ mod tests {
             cells(&object, 0)[..4],
             [json!("Deployment/web"), json!("cpu: <unknown>/80%"), json!("1"), json!(5)]
         );
+        object["spec"]["scaleTargetRef"] = json!({"apiVersion": "v1", "kind": "ReplicationController", "name": "web"});
+        assert_eq!(validate(&object), [], "the one kind of the core group that scales");
         object["spec"]["maxReplicas"] = json!(0);
         let found: Vec<String> = validate(&object).iter().map(ToString::to_string).collect();
         assert_eq!(

@@ -69,6 +69,24 @@ impl DecodeError {
     pub fn of_kind(&self, version: &str, kind: &str) -> String {
         format!("{kind} in version {version:?} cannot be handled as a {kind}: {self}")
     }
+
+    /// The message for the result of a strategic merge patch, which Kubernetes converts from maps and does not decode.
+    pub fn of_conversion(&self) -> String {
+        let message = self.to_string();
+        let found = match message.strip_prefix("json: cannot unmarshal ").and_then(|rest| rest.split(' ').next()) {
+            Some("number") => "int64",
+            Some("array") => "slice",
+            Some("object") => "map",
+            Some(same) => same,
+            None => return message,
+        };
+        match message.rsplit(' ').next() {
+            Some(wanted) if wanted.starts_with("map[") => format!("cannot restore map from {found}"),
+            Some(wanted) if wanted.starts_with("[]") => format!("cannot restore slice from {found}"),
+            // The decoder's message names the field, which the converter's does not.
+            _ => message,
+        }
+    }
 }
 
 /// The message of the Status for a body that is no object at all. Of YAML nothing is shown: a
@@ -214,6 +232,17 @@ mod tests {
             error.of_kind("v1", "Pod"),
             "Pod in version \"v1\" cannot be handled as a Pod: strict decoding error: unknown field \"spec.foo\", duplicate field \"spec.nodeName\""
         );
+    }
+
+    #[test]
+    fn a_conversion_fails_in_other_words() {
+        for (body, expected) in [
+            (r#"{"metadata":{"labels":"a"}}"#, "cannot restore map from string"),
+            (r#"{"spec":{"containers":{}}}"#, "cannot restore slice from map"),
+        ] {
+            let error = decode(pod(), body.as_bytes(), Format::Json, FieldValidation::Warn).unwrap_err();
+            assert_eq!(error.of_conversion(), expected);
+        }
     }
 
     #[test]

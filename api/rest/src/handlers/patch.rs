@@ -5,7 +5,7 @@ use api_kinds::{Cause, Reason};
 use api_schema::apply::{ApplyError, Writer, apply, typed};
 use api_schema::go::text_of;
 use api_schema::patch::{PatchError, json as json_patch, merge, strategic};
-use api_schema::{DecodeError, FieldValidation, Schema, parse, set_twice};
+use api_schema::{FieldValidation, Schema, parse, set_twice};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::Refusal;
@@ -221,8 +221,8 @@ impl Patch {
         let warnings = ty.prune(&mut new, &[], validation).map_err(|error| {
             let mut patched = old.clone();
             match (self, self.patch_value(schema, &mut patched)) {
-                (Self::Strategic(patch), _) => invalid_result(&text_of(patch), &error),
-                (_, Ok(())) => invalid_result(&patched.to_string(), &error),
+                (Self::Strategic(patch), _) => invalid_result(&text_of(patch), &error.of_conversion()),
+                (_, Ok(())) => invalid_result(&patched.to_string(), &error.to_string()),
                 (_, Err(status)) => status,
             }
         })?;
@@ -249,7 +249,7 @@ impl Patch {
 }
 
 /// 422 for a patch whose result does not fit the schema, in Kubernetes' words.
-fn invalid_result(shown: &str, error: &DecodeError) -> Status {
+fn invalid_result(shown: &str, error: &str) -> Status {
     let finding = format!("Invalid value: {shown:?}: {error}");
     Status::unprocessable(format!(" \"\" is invalid: patch: {finding}")).cause("FieldValueInvalid", &finding, "patch")
 }

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::TryStreamExt;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, USER_AGENT};
 
 use crate::authorization::request_info::{RequestInfo, parameter};
 use crate::request::header::text;
@@ -13,11 +13,16 @@ use crate::request::query::query_of;
 /// Deeper levels are indented no further: an answer must not grow with the square of an object's depth.
 const DEPTH_MAX: usize = 32;
 
-/// Whether the objects that answer a request are to be indented. Unlike kube-apiserver, not for curl unasked: scripts
-/// match the compact form.
+/// Whether the objects that answer a request are to be indented.
+///
+/// kube-apiserver indents everything for curl. Scripts for Trireme match objects in their compact form, so only
+/// SubjectAccessReviews are, of which scripts for Kubernetes match `"allowed": true`.
 pub(crate) fn is_wanted(request: &Request, path: &str) -> bool {
-    let asked = parameter(query_of(request), "pretty");
-    asked.is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true")) && {
+    let is_asked = match parameter(query_of(request), "pretty") {
+        Some(value) => value == "1" || value.eq_ignore_ascii_case("true"),
+        None => path.ends_with("/subjectaccessreviews") && text(request.headers(), USER_AGENT).starts_with("curl"),
+    };
+    is_asked && {
         let info = RequestInfo::new(request.method(), path, query_of(request));
         info.attributes().is_resource() && !info.attributes().is_long_running()
     }

@@ -7,6 +7,7 @@
 mod diff;
 mod error;
 mod field_set;
+mod last_applied;
 mod managers;
 mod merge;
 mod path_element;

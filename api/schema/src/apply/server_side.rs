@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use api_json::Value;
 
 use super::diff::{Diff, diff};
+use super::last_applied;
 use super::managers::{self, Entry, Operation};
 use super::merge::merge;
 use super::prune::prune;
@@ -61,7 +62,8 @@ pub fn apply(
 
     let changes = diff(schema, live, &merged, writer.reset);
     let versions = Versions::of(schema, &entries, live, &merged, writer);
-    let conflicts = if force { Vec::new() } else { conflicts(&entries, &versions, &changes) };
+    let inherited = live.and_then(|live| last_applied::inherited(schema, live, writer)).unwrap_or_default();
+    let conflicts = if force { Vec::new() } else { conflicts(&entries, &versions, &changes, &inherited) };
     if !conflicts.is_empty() {
         return Err(ApplyError::Conflicts(conflicts));
     }
@@ -86,6 +88,7 @@ pub fn apply(
     managers::normalize(&mut entries);
     let list = managers::assemble(managers::write(&entries), stored.to_vec());
     managers::put(&mut merged, list);
+    last_applied::record(&mut merged, config, writer);
     Ok(merged)
 }
 
@@ -150,10 +153,16 @@ fn dropped<'a>(
     prune(schema, merged, last, &owned)
 }
 
-fn conflicts(entries: &[Entry<'_>], versions: &Versions<'_>, changes: &Diff<'_>) -> Vec<Conflict> {
+fn conflicts(
+    entries: &[Entry<'_>],
+    versions: &Versions<'_>,
+    changes: &Diff<'_>,
+    inherited: &FieldSet<'_>,
+) -> Vec<Conflict> {
     let mut conflicts = Vec::new();
     for entry in entries {
-        let contested = entry.fields.intersection(&versions.for_entry(entry, changes).written);
+        let mut contested = entry.fields.intersection(&versions.for_entry(entry, changes).written);
+        contested.subtract(inherited);
         conflicts.extend(contested.paths().into_iter().map(|field| Conflict::new(entry, field)));
     }
     conflicts
@@ -253,6 +262,19 @@ mod tests {
         assert_eq!(claim(&forced, "kubectl-client-side-apply").unwrap()["f:spec"].get("f:replicas"), None);
         // The loser no longer owns it: the winner may go on changing it.
         assert!(applied(Some(&forced), &config(3, "i"), "kubectl", 3).is_ok());
+    }
+
+    #[test]
+    fn kubectl_takes_over_what_it_applied_on_the_client_side() {
+        let key = "kubectl.kubernetes.io/last-applied-configuration";
+        let mut live = config(5, "i");
+        live["metadata"]["annotations"] = json!({key: config(1, "i").to_string()});
+        track_update(deployment(), None, &mut live, &writer("kubectl-client-side-apply", 1));
+        let next = applied(Some(&live), &config(5, "j"), "kubectl", 2).unwrap();
+        assert_eq!(next["metadata"]["annotations"][key], format!("{}\n", config(5, "j")));
+        assert!(applied(Some(&live), &config(5, "j"), "another", 2).is_err());
+        let scaled_since = applied(Some(&live), &config(1, "j"), "kubectl", 2).unwrap_err().to_string();
+        assert!(scaled_since.contains("1 conflict") && scaled_since.ends_with(".spec.replicas"), "{scaled_since}");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod components;
 mod descriptions;
+mod parameters;
 mod paths;
 mod proto;
 mod v2;

@@ -4,6 +4,7 @@ use api_json::{Map, Value, json};
 use api_kinds::{Kind, Scope, Subresource};
 
 use super::components::{Dialect, list_schema_name, subresource_schema};
+use super::parameters::description;
 
 const LIST_PARAMETERS: [(&str, &str); 10] = [
     ("allowWatchBookmarks", "boolean"),
@@ -249,7 +250,8 @@ pub(super) fn describe(kind: &Kind, group: &str, into: &mut Map) {
             item.insert(operation.method().to_owned(), v3_operation(operation));
         }
         let named = placeholders(&path).into_iter().map(|name| {
-            json!({"name": name, "in": "path", "required": true, "schema": {"type": "string", "uniqueItems": true}})
+            let schema = json!({"type": "string", "uniqueItems": true});
+            json!({"name": name, "in": "path", "description": description(name), "required": true, "schema": schema})
         });
         let parameters = named.chain([query("pretty", "string")]);
         item.insert("parameters".to_owned(), Value::Array(parameters.collect()));
@@ -258,7 +260,7 @@ pub(super) fn describe(kind: &Kind, group: &str, into: &mut Map) {
 }
 
 fn query(name: &str, ty: &str) -> Value {
-    json!({"name": name, "in": "query", "schema": {"type": ty, "uniqueItems": true}})
+    json!({"name": name, "in": "query", "description": description(name), "schema": {"type": ty, "uniqueItems": true}})
 }
 
 fn v3_operation(operation: &Operation<'_>) -> Value {

@@ -10,6 +10,7 @@ use api_kinds::Kind;
 use bytes::Bytes;
 
 use super::components::{Dialect, of_kinds};
+use super::parameters::description;
 use super::paths::{Action, Operation, operations, placeholders};
 use super::{VERSION, group_path, proto};
 
@@ -100,7 +101,8 @@ fn head() -> Value {
 }
 
 fn parameter(name: &str, place: &str, ty: &str) -> Value {
-    let mut parameter = json!({"name": name, "in": place, "type": ty, "uniqueItems": true});
+    let mut parameter =
+        json!({"name": name, "in": place, "description": description(name), "type": ty, "uniqueItems": true});
     if place == "path" {
         parameter["required"] = json!(true);
     }
