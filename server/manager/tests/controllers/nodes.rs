@@ -31,6 +31,16 @@ fn each_zone_evicts_one_node_in_ten_seconds() {
 }
 
 #[test]
+fn a_node_that_never_reports_is_unknown_after_a_minute() {
+    let cluster = Cluster::new();
+    cluster.create("nodes/mute", json!({}));
+    cluster.pass(55);
+    assert_eq!(cluster.get("nodes/mute")["status"]["conditions"], Value::Null);
+    cluster.pass(10);
+    assert_eq!(cluster.condition("nodes/mute", "Ready"), "Unknown NodeStatusNeverUpdated");
+}
+
+#[test]
 fn evictions_stop_when_most_nodes_fall_silent() {
     let cluster = cluster_of(&["a1", "a2", "a3", "a4"]);
     ["a1", "a2", "a3"].iter().for_each(|node| cluster.set_ready(node, "Unknown"));

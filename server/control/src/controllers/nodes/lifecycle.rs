@@ -20,6 +20,9 @@ pub(crate) static POD_READINESS: Controller = Controller::new("node-controller",
 /// How long a node may be silent (`--node-monitor-grace-period`).
 const GRACE_US: i64 = 50_000_000;
 
+/// How long a new node may take to report for the first time (`--node-startup-grace-period`).
+const STARTUP_GRACE_US: i64 = 60_000_000;
+
 const LEASE_NAMESPACE: &str = "kube-node-lease";
 
 /// The conditions that the kubelet reports. Others have writers of their own.
@@ -35,7 +38,7 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(node) = view.object(&NODE, key) else { return plan };
-    if is_silent(view, node, now, &mut plan) && node::readiness(node.json).is_some_and(|ready| ready != "Unknown") {
+    if is_silent(view, node, now, &mut plan) && node::readiness(node.json) != Some("Unknown") {
         plan.push(node.set_status(json!({"conditions": unknown(node.json, now.wall_us)})));
         plan.push(node.normal("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name)));
         return plan;
@@ -49,14 +52,20 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-/// Whether a node has given no sign of life for the grace period. A node without an agent has no Lease: its status stands.
+/// Whether a node has given no sign of life for the grace period. A status that was written for a node without an agent, and so
+/// without a Lease, stands.
 fn is_silent(view: &View, node: Object<'_>, now: &Now, plan: &mut Plan) -> bool {
-    let Some(lease) = view.get(&LEASE, &Key::new(LEASE_NAMESPACE, &node.meta.name)) else { return false };
-    let renewed = lease["spec"]["renewTime"].as_str();
+    let lease = view.get(&LEASE, &Key::new(LEASE_NAMESPACE, &node.meta.name));
+    let grace_us = match (lease, node::readiness(node.json)) {
+        (_, None) => STARTUP_GRACE_US,
+        (Some(_), _) => GRACE_US,
+        (None, _) => return false,
+    };
+    let renewed = lease.and_then(|lease| lease["spec"]["renewTime"].as_str());
     let reported = conditions::find(node.json, "Ready").and_then(|ready| ready["lastHeartbeatTime"].as_str());
     // Both are stamped by the node's clock, which may be wrong, as ours may: that one of them changed is what counts.
     let observation = now.observe([renewed, reported].map(Option::unwrap_or_default).join(" "));
-    plan.again_at_us = now.until(&observation, GRACE_US);
+    plan.again_at_us = now.until(&observation, grace_us);
     plan.observation = Some(observation);
     plan.again_at_us.is_none()
 }
@@ -71,6 +80,13 @@ fn unknown(node: &Value, now_us: i64) -> Vec<Value> {
         condition["reason"] = "NodeStatusUnknown".into();
         condition["message"] = "Kubelet stopped posting node status.".into();
         condition["lastTransitionTime"] = time::rfc3339(now_us).into();
+    }
+    for kind in OF_KUBELET.into_iter().filter(|kind| conditions::find(node, kind).is_none()) {
+        all.push(json!({
+            "type": kind, "status": "Unknown", "reason": "NodeStatusNeverUpdated",
+            "message": "Kubelet never posted node status.",
+            "lastHeartbeatTime": node["metadata"]["creationTimestamp"], "lastTransitionTime": time::rfc3339(now_us),
+        }));
     }
     all
 }

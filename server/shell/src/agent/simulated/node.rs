@@ -79,7 +79,13 @@ async fn heartbeat(machine: &Machine, number: u32, uid: &str, client: &Client, c
             tracing::warn!(node = machine.name, %error, "cannot renew the lease");
         }
         match client.get(&format!("/api/v1/nodes/{}", machine.name)).await {
-            Ok(node) if is_ready(&node) => tend_volumes(machine, &node, client).await,
+            Ok(node) if is_ready(&node) => {
+                tend_volumes(machine, &node, client).await;
+                if let Some(patch) = extended_resources(&node) {
+                    // Repeated at the next heartbeat.
+                    drop(client.merge(&format!("/api/v1/nodes/{}/status", machine.name), &patch).await);
+                }
+            }
             Ok(_) => drop(report(machine, client).await),
             Err(error) if error.code() == 404 => drop(register(machine, number, client).await),
             Err(error) => tracing::warn!(node = machine.name, %error, "cannot read the node"),
@@ -102,6 +108,17 @@ async fn tend_volumes(machine: &Machine, node: &Value, client: &Client) {
     }
 }
 
+/// The patch that makes allocatable what users have added to the capacity, and no longer what they have removed.
+fn extended_resources(node: &Value) -> Option<Value> {
+    let (status, mut changes) = (&node["status"], Value::Null);
+    for (name, _) in entries(status, "capacity").chain(entries(status, "allocatable")) {
+        if name.contains('/') && status["allocatable"][name] != status["capacity"][name] {
+            changes[name] = status["capacity"][name].clone();
+        }
+    }
+    (!changes.is_null()).then(|| json!({"status": {"allocatable": changes}}))
+}
+
 async fn renew(machine: &Machine, uid: &str, client: &Client) -> Result<Value, Error> {
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases");
     let lease = machine.lease(uid, now_us());
@@ -115,4 +132,17 @@ fn is_ready(node: &Value) -> bool {
     node["status"]["conditions"]
         .as_array()
         .is_some_and(|all| all.iter().any(|c| c["type"] == "Ready" && c["status"] == "True"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extended_resources_follow_the_capacity() {
+        let status = json!({"capacity": {"cpu": "2", "a.io/new": "1"}, "allocatable": {"cpu": "1", "a.io/gone": "1"}});
+        let patch = extended_resources(&json!({"status": status})).unwrap();
+        assert_eq!(patch["status"]["allocatable"], json!({"a.io/new": "1", "a.io/gone": null}));
+        assert_eq!(extended_resources(&json!({"status": {"capacity": {"cpu": "2"}}})), None);
+    }
 }
