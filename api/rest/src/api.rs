@@ -9,6 +9,8 @@ use crate::audit::buffer::AuditBuffer;
 use crate::authentication::state::AuthenticationState;
 use crate::authorization::state::AuthorizationState;
 use crate::flow_control::configuration::FlowControl;
+use crate::storage::lazy_index::LazyIndex;
+use crate::storage::pods_by_node::PodsByNode;
 use crate::storage::watch_index::WatchIndex;
 use crate::{Config, Metrics};
 
@@ -22,6 +24,7 @@ pub struct Api {
     pub(crate) audit: AuditBuffer,
     pub(crate) flow_control: Arc<FlowControl>,
     pub(crate) watch_index: WatchIndex,
+    pub(crate) pods_by_node: LazyIndex<PodsByNode>,
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
     /// Writes that are charged to quotas take turns, by the hash of their namespace. Each queue counts its turns.
@@ -41,6 +44,7 @@ impl Api {
             audit: AuditBuffer::default(),
             flow_control,
             watch_index: WatchIndex::default(),
+            pods_by_node: LazyIndex::default(),
             bootstrapped: AtomicBool::new(false),
             quota_queues: Default::default(),
         })

@@ -102,7 +102,8 @@ pub(crate) async fn page(
     let after = resumed.as_ref().map(|token| token.after.as_bytes());
     let limit = if query.limit == 0 { usize::MAX } else { query.limit };
     // One more than the page tells whether there is a next one.
-    let (stored, wanted) = (snapshot.range(prefix.as_bytes(), after), limit.saturating_add(1));
+    let wanted = limit.saturating_add(1);
+    let stored = api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), after);
     let mut entries = match context.custom() {
         Some(version) => Box::pin(select_custom(api, version, stored, filter, wanted)).await?,
         None => stored.filter(|entry| filter.selects(context.kind, entry)).take(wanted).cloned().collect(),

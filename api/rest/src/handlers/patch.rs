@@ -133,7 +133,7 @@ fn read_configuration(
     let (api_version, named) = (config["apiVersion"].as_str(), config["kind"].as_str());
     if api_version.is_none_or(str::is_empty) || named.is_none_or(str::is_empty) {
         let gvk = api_schema::apply::gvk(&config);
-        return Err(Status::unknown(format!("invalid object type: {gvk}")));
+        return Err(Status::bad_request(format!("invalid object type: {gvk}")));
     }
     decode::check_kind(ty.kind, &config)?;
     let warnings = duplicates(context, &parsed.duplicates)?;

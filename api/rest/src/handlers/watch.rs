@@ -150,7 +150,8 @@ async fn beginning(
     let mut initial: Vec<Arc<Entry>> = Vec::new();
     if with_state {
         let prefix = context.prefix();
-        initial.extend(snapshot.range(prefix.as_bytes(), None).cloned());
+        initial
+            .extend(api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), None).cloned());
         if let Some(version) = context.custom() {
             Box::pin(custom::serve_all(api, version, initial.iter_mut().collect())).await?;
         }

@@ -30,6 +30,16 @@ struct State<T> {
 impl<T: Index> LazyIndex<T> {
     /// The index at the snapshot's revision, or a later one. The guard must be dropped before the next call.
     pub(crate) fn read(&self, snapshot: &Snapshot) -> MappedRwLockReadGuard<'_, T> {
+        RwLockReadGuard::map(self.caught_up(snapshot), |state| &state.index)
+    }
+
+    /// The index of just this snapshot's objects; `None` when another reader has brought it further.
+    pub(crate) fn read_exact(&self, snapshot: &Snapshot) -> Option<MappedRwLockReadGuard<'_, T>> {
+        RwLockReadGuard::try_map(self.caught_up(snapshot), |state| state.reflects(snapshot).then_some(&state.index))
+            .ok()
+    }
+
+    fn caught_up(&self, snapshot: &Snapshot) -> RwLockReadGuard<'_, State<T>> {
         let mut state = self.0.read();
         if state.is_behind(snapshot) {
             drop(state);
@@ -39,16 +49,18 @@ impl<T: Index> LazyIndex<T> {
             }
             state = RwLockWriteGuard::downgrade(writer);
         }
-        RwLockReadGuard::map(state, |state| &state.index)
+        state
     }
 }
 
 impl<T: Index> State<T> {
     fn is_behind(&self, snapshot: &Snapshot) -> bool {
+        snapshot.revision() > self.revision && !self.reflects(snapshot)
+    }
+
+    fn reflects(&self, snapshot: &Snapshot) -> bool {
         let mut resources = T::PREFIXES.iter().zip(&self.entries);
-        snapshot.revision() > self.revision
-            && (self.entries.is_empty()
-                || resources.any(|(prefix, known)| !snapshot.resource(prefix.as_bytes()).is_same(known)))
+        !self.entries.is_empty() && resources.all(|(prefix, known)| snapshot.resource(prefix.as_bytes()).is_same(known))
     }
 
     fn catch_up(&mut self, snapshot: &Snapshot) {

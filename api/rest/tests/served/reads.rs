@@ -142,3 +142,23 @@ async fn a_continue_token_expires_after_five_minutes() {
     assert_eq!(expired["code"], 410);
     assert_eq!(at(|| 300_000_000, &expired).await["items"][0]["metadata"]["name"], "kube-public");
 }
+
+#[tokio::test]
+async fn a_nodes_pods_are_listed_now_in_pages_and_in_the_past() {
+    let (server, pods) = (Server::new().await, "/api/v1/namespaces/default/pods");
+    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await;
+    for (name, node) in [("a", "n1"), ("b", "n10"), ("c", "n1"), ("d", "")] {
+        let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});
+        server.post(pods, &json!({"metadata": {"name": name}, "spec": spec})).await.ok();
+    }
+    let list =
+        async |path: &str, more: &str| server.get(&format!("{path}?fieldSelector=spec.nodeName=n1{more}")).await.ok();
+    let first = list(pods, "&limit=1").await;
+    let rest = format!("&continue={}", first["metadata"]["continue"].as_str().unwrap());
+    assert_eq!([names(&first), names(&list(pods, &rest).await)], ["a", "c"]);
+    server.delete(&format!("{pods}/c"), &json!({"gracePeriodSeconds": 0})).await.ok();
+    server.post(&format!("{pods}/d/binding"), &json!({"metadata": {"name": "d"}, "target": {"name": "n1"}})).await.ok();
+    assert_eq!(names(&list("/api/v1/pods", "").await), "ad");
+    assert_eq!(names(&list("/api/v1/namespaces/kube-system/pods", "").await), "");
+    assert_eq!(names(&list(pods, &rest).await), "c");
+}

@@ -110,7 +110,7 @@ async fn objects_that_were_meant_for_another_place() {
             400,
             "name in URL does not match name in Eviction object",
         ),
-        (Method::PATCH, &new, APPLY, r#"{"kind":"ConfigMap"}"#, 500, "invalid object type: /, Kind=ConfigMap"),
+        (Method::PATCH, &new, APPLY, r#"{"kind":"ConfigMap"}"#, 400, "invalid object type: /, Kind=ConfigMap"),
         (
             Method::PATCH,
             &new,
