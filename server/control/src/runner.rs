@@ -80,6 +80,8 @@ pub struct Runner {
     blocked: BTreeMap<Item, BTreeSet<Item>>,
     /// Items that wait until the view includes this revision.
     awaiting: BTreeMap<Item, Revision>,
+    /// Keys that are ready once the view has reached a revision.
+    deferred: BTreeSet<(Revision, Item)>,
     /// By the steady clock: a wall clock that jumps neither wakes a key early nor lets it sleep.
     timers: BTreeSet<(i64, Item)>,
     /// The time of each item in `timers`. The earliest is enough: its reconciliation plans the later ones again.
@@ -111,6 +113,7 @@ impl Runner {
             in_flight_counts: vec![0; ALL.len()],
             blocked: BTreeMap::new(),
             awaiting: BTreeMap::new(),
+            deferred: BTreeSet::new(),
             timers: BTreeSet::new(),
             timer_of: BTreeMap::new(),
             failures: BTreeMap::new(),
@@ -200,7 +203,11 @@ impl Runner {
             self.timer_of.remove(&item);
             self.wake(item);
         }
-        let mut skipped: Vec<Item> = Vec::new();
+        while self.deferred.first().is_some_and(|(revision, _)| *revision <= self.view.revision())
+            && let Some((_, item)) = self.deferred.pop_first()
+        {
+            self.wake(item);
+        }
         let mut found = None;
         self.has_more = false;
         for turn in 0.. {
@@ -209,8 +216,8 @@ impl Runner {
                 break;
             }
             let Some(item) = self.pop_ready() else { break };
-            if self.is_outdated(&item) {
-                skipped.push(item);
+            if let Some(revision) = self.awaited(&item) {
+                self.deferred.insert((revision, item));
                 continue;
             }
             self.awaiting.remove(&item);
@@ -220,8 +227,8 @@ impl Runner {
                 self.blocked.entry(other.clone()).or_default().insert(item);
                 continue;
             }
-            if dependencies.iter().any(|other| self.is_outdated(other)) {
-                skipped.push(item);
+            if let Some(revision) = dependencies.iter().filter_map(|other| self.awaited(other)).max() {
+                self.deferred.insert((revision, item));
                 continue;
             }
             self.reconciled[item.0] += 1;
@@ -237,7 +244,6 @@ impl Runner {
             found = Some(PendingPlan { controller, row: item.0, key: item.1, plan });
             break;
         }
-        self.ready.extend(skipped);
         found
     }
 
@@ -250,9 +256,9 @@ impl Runner {
         self.ready.take(&item.clone())
     }
 
-    /// Whether the view does not yet include the writes for a key.
-    fn is_outdated(&self, item: &Item) -> bool {
-        self.awaiting.get(item).is_some_and(|revision| *revision > self.view.revision())
+    /// The revision of a key's last write, if the view lacks it.
+    fn awaited(&self, item: &Item) -> Option<Revision> {
+        self.awaiting.get(item).copied().filter(|revision| *revision > self.view.revision())
     }
 
     /// The items that a key depends on.
@@ -310,6 +316,7 @@ impl Runner {
             depths[row].reconciled = std::mem::take(reconciled);
         }
         self.ready.iter().chain(self.blocked.values().flatten()).for_each(|(row, _)| depths[*row].ready += 1);
+        self.deferred.iter().for_each(|(_, (row, _))| depths[*row].ready += 1);
         self.in_flight.iter().for_each(|(row, _)| depths[*row].in_flight += 1);
         self.timers.iter().for_each(|(_, (row, _))| depths[*row].timed += 1);
         self.failures.keys().for_each(|(row, _)| depths[*row].failing += 1);

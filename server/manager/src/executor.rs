@@ -7,11 +7,17 @@ use api_rest::loopback::Caller;
 use api_rest::{Api, Identity, Status, WriteFailure};
 use raft_state::Epoch;
 use server_control::Moment;
+use server_control::controllers::ALL;
+use tokio::sync::Semaphore;
 
 use super::{Metrics, Options, Runtime};
 
 /// The timeout of a request. It covers several elections, so that only a request without a quorum runs into it.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The most requests that one controller, or the scheduler, has in flight. They share log entries; but a client's write waits
+/// behind all of them.
+pub(super) const REQUESTS_MAX: usize = 256;
 
 /// Sends requests in one epoch.
 pub(super) struct Executor {
@@ -19,6 +25,8 @@ pub(super) struct Executor {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) epoch: Epoch,
+    /// A permit for each request in flight, by the controller's row.
+    pub(super) permits: Vec<Semaphore>,
     /// The origin of the steady clock.
     begun: Instant,
 }
@@ -27,7 +35,8 @@ impl Executor {
     pub(super) fn new(options: &Options, epoch: Epoch) -> Self {
         let (api, runtime, metrics) = (options.api.clone(), options.runtime.clone(), options.metrics.clone());
         let begun = runtime.now();
-        Self { api, runtime, metrics, epoch, begun }
+        let permits = ALL.iter().map(|_| Semaphore::new(REQUESTS_MAX)).collect();
+        Self { api, runtime, metrics, epoch, permits, begun }
     }
 
     /// The current time by both clocks.

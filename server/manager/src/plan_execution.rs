@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
-use futures::stream::{FuturesUnordered, StreamExt};
+use futures::stream::{self, StreamExt};
 use server_control::intent::CREATED_NAME;
 use server_control::runner::PlanResult;
 use server_control::{Answers, Intent, PendingPlan, Refusal, Target};
 use tokio::sync::mpsc;
 
 use super::completion::Completion;
-use super::executor::{Executor, epoch_end};
+use super::executor::{Executor, REQUESTS_MAX, epoch_end};
 
 fn address(target: Target) -> Address {
     Address { group: target.group, plural: target.plural, namespace: target.namespace, name: target.name }
@@ -39,7 +39,9 @@ struct Sent {
 }
 
 /// Sends the intents of a group in order, up to the first error: events report only what succeeded.
-async fn send_group(executor: &Executor, caller: &Caller, component: &str, group: Vec<Intent>) -> Sent {
+async fn send_group(executor: &Executor, row: usize, component: &str, group: Vec<Intent>) -> Sent {
+    let _permit = executor.permits[row].acquire().await;
+    let caller = executor.caller(component);
     let mut revision = 0;
     let mut created = None;
     for mut intent in group {
@@ -57,7 +59,7 @@ async fn send_group(executor: &Executor, caller: &Caller, component: &str, group
             Intent::Delete { .. } => "delete",
             _ => "update",
         };
-        match send(executor, caller, component, intent).await {
+        match Box::pin(send(executor, &caller, component, intent)).await {
             Ok(written) => revision = revision.max(written),
             Err(status) => return Sent { revision, error: Some((verb, status)) },
         }
@@ -87,15 +89,17 @@ pub(super) async fn execute_plan(
     let (reads, writes) = pending.plan.intents.into_iter().partition(|intent| matches!(intent, Intent::Get { .. }));
     let answers = read(&executor, &caller, reads).await;
     let groups = group_events(writes);
-    let mut calls: FuturesUnordered<_> =
-        groups.into_iter().map(|group| send_group(&executor, &caller, pending.controller.name, group)).collect();
+    let calls = stream::iter(groups).map(|group| send_group(&executor, pending.row, pending.controller.name, group));
+    let mut calls = calls.buffer_unordered(REQUESTS_MAX);
     let mut result = PlanResult { answers, ..PlanResult::default() };
     let mut ended = None;
     let mut is_obsolete = false;
-    while let Some(Sent { revision, error }) = calls.next().await {
+    while ended.is_none()
+        && let Some(Sent { revision, error }) = calls.next().await
+    {
         result.revision = result.revision.max(revision);
         let Some((verb, status)) = error else { continue };
-        ended = ended.or_else(|| epoch_end(&status));
+        ended = epoch_end(&status);
         let class = ErrorClass::of(&status);
         is_obsolete |= class == ErrorClass::Obsolete;
         result.failed |= class != ErrorClass::Obsolete;

@@ -11,15 +11,11 @@ use tokio::sync::mpsc;
 
 use self::dispatcher::Dispatcher;
 use crate::completion::Completion;
-use crate::executor::Executor;
+use crate::executor::{Executor, REQUESTS_MAX};
 use crate::options::Options;
 
-/// The most pods tried in one run: their bindings share log entries.
-const PODS_MAX: usize = 512;
 /// The longest run: between two runs the control loop applies events and runs the controllers.
 const RUN_MAX: Duration = Duration::from_millis(20);
-/// The most pods with requests in flight, their events included: each holds some memory.
-const IN_FLIGHT_MAX: usize = 2048;
 
 /// The scheduler of an epoch.
 pub(crate) struct Scheduling {
@@ -42,11 +38,11 @@ impl Scheduling {
 
     /// Runs the scheduler, and spawns the tasks that carry out its decisions.
     pub(crate) fn run(&mut self) {
-        if self.in_flight >= IN_FLIGHT_MAX {
+        if self.in_flight >= REQUESTS_MAX {
             return;
         }
         let Executor { runtime, metrics, .. } = &*self.dispatcher.executor;
-        let (start, now, mut turns) = (runtime.now(), self.dispatcher.executor.moment(), 0..PODS_MAX);
+        let (start, now, mut turns) = (runtime.now(), self.dispatcher.executor.moment(), 0..REQUESTS_MAX);
         let may_go_on = || turns.next().is_some_and(|turn| turn == 0 || runtime.now() < start + RUN_MAX);
         let Decisions { bindings, failures, writes, consultation, gangs } =
             self.scheduler.schedule(now.steady_us, now.wall_us, may_go_on);
@@ -72,6 +68,6 @@ impl Scheduling {
 
     /// When [`Scheduling::run`] has work without an event or a completion, by the steady clock.
     pub(crate) fn next_wake(&self) -> Option<i64> {
-        self.scheduler.next_wake().filter(|_| self.in_flight < IN_FLIGHT_MAX)
+        self.scheduler.next_wake().filter(|_| self.in_flight < REQUESTS_MAX)
     }
 }

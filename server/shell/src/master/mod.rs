@@ -260,7 +260,7 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
     }
     if let Some(manager) = api.manager {
         tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));
-        tasks.spawn_manager(|stop| server_manager::run(manager, stop));
+        tasks.spawn_manager(|stop| server_manager::run(manager, stop))?;
     }
     let reason = tokio::select! {
         () = shutdown::requested(&mut stop) => ExitReason::Signal,

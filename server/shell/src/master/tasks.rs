@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use raft_node::Node;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -17,12 +18,25 @@ const QUORUM_LIMIT: Duration = Duration::from_secs(2);
 pub(super) struct Tasks {
     servers: Vec<JoinHandle<()>>,
     manager: Option<JoinHandle<()>>,
+    manager_threads: Threads,
     /// Tasks that may be aborted.
     background: JoinSet<()>,
     /// Stops the servers.
     stop_servers: watch::Sender<bool>,
     /// Stops the manager.
     stop_manager: watch::Sender<bool>,
+}
+
+/// A runtime that a task of another one may drop.
+#[derive(Default)]
+struct Threads(Option<Runtime>);
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
 impl Tasks {
@@ -34,12 +48,17 @@ impl Tasks {
         self.servers.push(tokio::spawn(server(self.stop_servers.subscribe())));
     }
 
-    /// Starts the manager, which gets a receiver that turns true when it has to stop.
-    pub(super) fn spawn_manager<F>(&mut self, manager: impl FnOnce(watch::Receiver<bool>) -> F)
+    /// Starts the manager, which gets a receiver that turns true when it has to stop. It has threads of its own: on the
+    /// API's, clients' requests would queue behind the hundreds of tasks of a rollout.
+    pub(super) fn spawn_manager<F>(&mut self, manager: impl FnOnce(watch::Receiver<bool>) -> F) -> Result<()>
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.manager = Some(tokio::spawn(manager(self.stop_manager.subscribe())));
+        let runtime =
+            Builder::new_multi_thread().thread_name("manager").enable_all().build().context("the manager's threads")?;
+        self.manager = Some(runtime.spawn(manager(self.stop_manager.subscribe())));
+        self.manager_threads = Threads(Some(runtime));
+        Ok(())
     }
 
     /// Starts a task that is aborted when the master exits.

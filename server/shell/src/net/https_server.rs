@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use axum::Router;
+use axum::body::Body;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
 
+use super::drained_body::DrainedBody;
 use super::graceful_shutdown::{self, LastAnswer, first_bytes};
 use super::rewrite::long_uri::{self, LongUriRewriter};
 use super::tcp;
@@ -77,7 +79,10 @@ async fn connection(
             }
             long_uri::restore(&mut request);
             api_rest::plain_path(&mut request);
-            request.map(axum::body::Body::new)
+            match request.version() {
+                http::Version::HTTP_11 => request.map(|body| Body::new(DrainedBody(Body::new(body)))),
+                _ => request.map(Body::new),
+            }
         })
         .map_response(move |mut response| {
             last_answer.mark(&mut response);
@@ -167,6 +172,18 @@ mod tests {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.expect("an end with close_notify");
         answer
+    }
+
+    #[tokio::test]
+    async fn a_refusal_before_the_body_keeps_the_connection() {
+        let server = Server::start().await;
+        let mut stream = server.connect(b"http/1.1").await;
+        stream.write_all(b"POST / HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n").await.unwrap();
+        let mut refusal = [0; 12];
+        stream.read_exact(&mut refusal).await.unwrap();
+        assert_eq!(&refusal, b"HTTP/1.1 405");
+        stream.write_all(b"{}GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
+        assert!(last_answer(&mut stream).await.ends_with("here"));
     }
 
     #[tokio::test]

@@ -119,7 +119,7 @@ async fn deploy(client: &Client, pods: usize, until_running: bool) -> Result<Tim
             format!("no event for too long: {} pods are bound, {} running", bound.len(), running.len())
         })??;
         // A server may end a watch that has fallen behind: the client lists and watches again.
-        let Some(line) = line else {
+        let Some(line) = line.filter(|line| !line.starts_with(br#"{"type":"ERROR""#)) else {
             events = client.watch(path).await?;
             continue;
         };

@@ -11,8 +11,9 @@ use crate::usage;
 const METRIC: &str = "trireme_create_cpu_seconds_total{stage=\"";
 
 /// Threads by the beginning of their names, and what they do. The first ones run the counted stages too.
-const THREADS: [(&str, &str); 5] = [
-    ("tokio", "TLS, HTTP/2, filters, views"),
+const THREADS: [(&str, &str); 6] = [
+    ("tokio", "TLS, HTTP/2, filters"),
+    ("manager", "views and controllers"),
     ("raft", "Raft and its peers"),
     ("log", "writing and syncing the log"),
     ("apply", "apply"),

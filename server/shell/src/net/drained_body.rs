@@ -1,0 +1,50 @@
+//! The body of a request over HTTP/1.1, which is read to its end even if the request is answered without it.
+//!
+//! hyper closes a connection on which a body is left unread, without a word in the answer: the client's next request would fail.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Limited};
+use hyper::body::{Body, Frame, SizeHint};
+
+/// A longer or slower rest costs the client its connection. The size is that of Go's server.
+const REST_BYTES_MAX: usize = 256 << 10;
+const REST_LIMIT: Duration = Duration::from_secs(5);
+
+/// A body whose rest is read when it is dropped.
+pub struct DrainedBody(pub axum::body::Body);
+
+impl Body for DrainedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.0).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
+    }
+}
+
+impl Drop for DrainedBody {
+    fn drop(&mut self) {
+        if !self.0.is_end_stream()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let mut rest = Limited::new(std::mem::take(&mut self.0), REST_BYTES_MAX);
+            let drain = async move { while let Some(Ok(_)) = rest.frame().await {} };
+            runtime.spawn(async { tokio::time::timeout(REST_LIMIT, drain).await });
+        }
+    }
+}
