@@ -17,6 +17,9 @@ const BACKOFF_MIN_US: i64 = 5_000;
 /// The longest backoff: a failure that lasts costs one attempt a minute.
 const BACKOFF_MAX_US: i64 = 60_000_000;
 
+/// When the wall clock has gained so much on the steady one, all timers fire: some stand for a time of day.
+const CLOCK_JUMP_US: i64 = 1_000_000;
+
 /// The most objects listed, and keys examined, in one call of [`Runner::next`]: the scheduler runs between two calls.
 const PAGE_MAX: usize = 1024;
 /// The most plans of one controller in flight: enough for their writes to share log entries. Each controller has its own, so
@@ -94,6 +97,8 @@ pub struct Runner {
     initial_list: InitialList,
     /// Whether the last call of [`Runner::next`] stopped at its limit.
     has_more: bool,
+    /// Wall time less steady time, when a plan was asked for last.
+    clock_offset_us: Option<i64>,
 }
 
 /// The progress of listing all objects at the start of an epoch.
@@ -121,6 +126,7 @@ impl Runner {
             reconciled: vec![0; ALL.len()],
             initial_list: InitialList::NotStarted,
             has_more: false,
+            clock_offset_us: None,
         }
     }
 
@@ -192,14 +198,13 @@ impl Runner {
         self.timers.insert((steady_us, item));
     }
 
-    /// The next plan with requests to send. Keys without any are skipped, up to a limit in one call.
-    pub fn next(&mut self, now: Moment) -> Option<PendingPlan> {
-        self.list_next_page();
-        while let Some((at, item)) = self.timers.first().cloned() {
-            if at > now.steady_us {
-                break;
-            }
-            self.timers.pop_first();
+    /// Wakes the keys whose time or revision has come.
+    fn wake_due(&mut self, now: Moment) {
+        let offset_us = now.wall_us - now.steady_us;
+        let has_jumped = self.clock_offset_us.replace(offset_us).is_some_and(|last| offset_us - last > CLOCK_JUMP_US);
+        while self.timers.first().is_some_and(|(at, _)| has_jumped || *at <= now.steady_us)
+            && let Some((_, item)) = self.timers.pop_first()
+        {
             self.timer_of.remove(&item);
             self.wake(item);
         }
@@ -208,6 +213,12 @@ impl Runner {
         {
             self.wake(item);
         }
+    }
+
+    /// The next plan with requests to send. Keys without any are skipped, up to a limit in one call.
+    pub fn next(&mut self, now: Moment) -> Option<PendingPlan> {
+        self.list_next_page();
+        self.wake_due(now);
         let mut found = None;
         self.has_more = false;
         for turn in 0.. {

@@ -10,7 +10,7 @@ pub struct Behaviour {
     #[arg(long, default_value_t = 20)]
     pub start_delay_ms: u64,
     /// From running to ready, milliseconds. Annotation: ready-delay-ms.
-    #[arg(long, default_value_t = 20)]
+    #[arg(long, default_value_t = 0)]
     pub ready_delay_ms: u64,
     /// From SIGTERM to the end, milliseconds (never longer than the grace). Annotation: stop-delay-ms.
     #[arg(long, default_value_t = 100)]
@@ -30,7 +30,7 @@ impl Default for Behaviour {
     fn default() -> Self {
         Self {
             start_delay_ms: 20,
-            ready_delay_ms: 20,
+            ready_delay_ms: 0,
             stop_delay_ms: 100,
             node_cpu: "16".to_owned(),
             node_memory: "64Gi".to_owned(),
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn annotations_override_the_flags() {
-        let behaviour = Behaviour::default();
+        let behaviour = Behaviour { ready_delay_ms: 20, ..Behaviour::default() };
         let annotations: BTreeMap<String, String> =
             [("start-delay-ms", "5"), ("exit-code", "3"), ("ready-delay-ms", "soon")]
                 .map(|(k, v)| (format!("simulated.trireme.io/{k}"), v.to_owned()))

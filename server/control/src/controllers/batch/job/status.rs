@@ -107,7 +107,9 @@ fn finish(
     if !outcome.is_success {
         return events.push(job.event("Warning", outcome.event_reason(), outcome.message.clone()));
     }
-    set(status, "completionTime", time::rfc3339(now.wall_us).into());
+    // The leader that started it may have had a clock that was ahead, and the API refuses an end before the start.
+    let started_us = status["startTime"].as_str().and_then(time::parse).unwrap_or(0);
+    set(status, "completionTime", time::rfc3339(now.wall_us.max(started_us)).into());
     if job.completions.is_some_and(|completions| results.succeeded > completions) {
         let message = "Too many succeeded pods running after completion count reached";
         events.push(job.event("Warning", "TooManySucceededPods", message.to_owned()));
