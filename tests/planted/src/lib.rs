@@ -95,8 +95,11 @@ mod tests {
         for bug in ALL {
             assert_eq!(Bug::named(bug.name()), Some(*bug));
             let finders = bug.finders();
-            let is_found =
-                finders.model || finders.real || finders.install || finders.managers.is_some() || finders.jepsen;
+            let is_found = finders.model
+                || finders.real
+                || finders.script.is_some()
+                || finders.managers.is_some()
+                || finders.jepsen;
             assert!(is_found, "no test looks for {}", bug.name());
         }
         let of_sim = ALL.iter().filter(|bug| bug.finders().model || bug.finders().managers.is_some()).count();

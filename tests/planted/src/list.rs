@@ -7,19 +7,20 @@ pub struct Finders {
     pub model: bool,
     /// The simulator, in worlds over raft/node as it ships.
     pub real: bool,
-    /// The simulator, in real worlds with a kill in a snapshot install.
-    pub install: bool,
+    /// The simulator, in real worlds with this script.
+    pub script: Option<&'static str>,
     /// The simulator, in model worlds with managers and nodes that run this workload.
     pub managers: Option<&'static str>,
     /// The black-box test, `jepsen`.
     pub jepsen: bool,
 }
 
-const NONE: Finders = Finders { model: false, real: false, install: false, managers: None, jepsen: false };
+const NONE: Finders = Finders { model: false, real: false, script: None, managers: None, jepsen: false };
 const MODEL: Finders = Finders { model: true, ..NONE };
 const REAL: Finders = Finders { real: true, ..NONE };
 const SIM: Finders = Finders { model: true, real: true, ..NONE };
-const INSTALL: Finders = Finders { install: true, ..NONE };
+const INSTALL: Finders = Finders { script: Some("kill-in-install"), ..NONE };
+const LATE_ANSWERS: Finders = Finders { script: Some("late-answers"), ..NONE };
 const DEPLOYMENTS: Finders = Finders { managers: Some("deployments"), ..NONE };
 const STATEFUL_SETS: Finders = Finders { managers: Some("stateful_sets"), ..NONE };
 const JOBS: Finders = Finders { managers: Some("jobs"), ..NONE };
@@ -70,7 +71,7 @@ bugs! {
     LogTruncatedTooFar, SIM, "a follower that resolves a conflict cuts entries that were committed";
     StaleFollowerRead, ALL_STORES, "a linearizable read is answered from the member's current state, however stale";
     StaleReadIndex, ALL_STORES, "a read takes the index of a round that began before it";
-    OldAnswerConfirms, REAL, "a read is confirmed by openraft's acknowledgements alone, among which late ones count as new";
+    OldAnswerConfirms, LATE_ANSWERS, "a read is confirmed by openraft's acknowledgements alone, among which late ones count as new";
     SnapshotIndexFromMemory, SIM, "a snapshot claims an index newer than what it holds";
     OutdatedSnapshotOffered, INSTALL, "a snapshot from before the log begins counts as the current one";
     WindowNotInSnapshot, SIM, "outcomes of retried commands are not loaded with a snapshot";

@@ -57,9 +57,9 @@ struct Arguments {
     /// Ends faults and workloads then.
     #[arg(long)]
     length_us: Option<u64>,
-    /// With --shipped: kills a member while it installs a snapshot, and then lets it lead.
-    #[arg(long)]
-    kill_in_install: bool,
+    /// With --shipped: these faults in place of the seed's.
+    #[arg(long, value_parser = real::scripts::ALL.iter().map(|script| script.name).collect::<Vec<_>>())]
+    script: Option<String>,
     /// Steps shown of a failing world.
     #[arg(long, default_value_t = 60)]
     steps: usize,
@@ -132,9 +132,8 @@ fn overrides(arguments: &Arguments) -> Result<PlanOverrides> {
         let row = row.with_context(|| format!("there is no workload {name}"))?;
         clients.get_or_insert_with(Vec::new).push((row, count.parse()?));
     }
-    let (without, length_us, kill_in_install) =
-        (arguments.without.clone(), arguments.length_us, arguments.kill_in_install);
-    Ok(PlanOverrides { without, clients, length_us, kill_in_install })
+    let (without, length_us, script) = (arguments.without.clone(), arguments.length_us, arguments.script.clone());
+    Ok(PlanOverrides { without, clients, length_us, script })
 }
 
 fn replay(arguments: &Arguments, seed: u64, bug: Option<Bug>) -> Result<bool> {

@@ -12,8 +12,8 @@ pub struct PlanOverrides {
     pub clients: Option<Vec<(usize, u64)>>,
     /// When faults and workloads end, microseconds; `None` leaves it as drawn.
     pub length_us: Option<u64>,
-    /// In a real world, a member is killed while it installs a snapshot, and then leads. Some seeds plan this by themselves.
-    pub kill_in_install: bool,
+    /// The script of a real world, by name; `None` leaves it as drawn.
+    pub script: Option<String>,
 }
 
 impl PlanOverrides {
@@ -49,8 +49,8 @@ impl PlanOverrides {
         if let Some(length_us) = self.length_us {
             arguments.extend(["--length-us".to_owned(), length_us.to_string()]);
         }
-        if self.kill_in_install {
-            arguments.push("--kill-in-install".to_owned());
+        if let Some(script) = &self.script {
+            arguments.extend(["--script".to_owned(), script.clone()]);
         }
         arguments
     }

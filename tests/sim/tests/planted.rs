@@ -4,8 +4,9 @@
 
 use std::path::Path;
 
-use planted_bugs::{Bug, Finders};
+use planted_bugs::Finders;
 use tests_sim::overrides::PlanOverrides;
+use tests_sim::real::scripts;
 use tests_sim::sweep::Sweep;
 use tests_sim::sweep::world_kind::WorldKind;
 use tests_sim::workloads::ALL;
@@ -14,6 +15,8 @@ use tests_sim::workloads::ALL;
 const MODEL_SEEDS_MAX: u64 = 1000;
 /// The same for real worlds.
 const REAL_SEEDS_MAX: u64 = 1000;
+/// The same for real worlds with the script that is made for the bug.
+const SCRIPT_SEEDS_MAX: u64 = 100;
 /// The same for worlds with managers and nodes, each of which takes a third of a second.
 const MANAGERS_SEEDS_MAX: u64 = 100;
 
@@ -22,10 +25,6 @@ fn find_bugs(kind: WorldKind<'_>, seeds: u64, overrides: &PlanOverrides, wanted:
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut missed = Vec::new();
     for bug in planted_bugs::ALL.iter().copied().filter(|bug| wanted(bug.finders())) {
-        if bug == Bug::OldAnswerConfirms {
-            println!("{:<28} SKIPPED: none of the first {seeds} worlds shows it (tests/planted/README.md)", bug.name());
-            continue;
-        }
         let sweep = Sweep { kind, from: 1, seeds, until: None, threads, bug: Some(bug), overrides, progress: None };
         match sweep.run().failed {
             Some((seed, property)) => println!("{:<28} after {seed:>4} worlds: {property}", bug.name()),
@@ -42,10 +41,12 @@ fn real_worlds_find_their_planted_bugs() {
 }
 
 #[test]
-fn real_worlds_with_a_kill_in_an_install_find_their_planted_bugs() {
+fn real_worlds_with_scripts_find_their_planted_bugs() {
     let kind = WorldKind::Real(Path::new(env!("CARGO_BIN_EXE_sim")));
-    let overrides = PlanOverrides { kill_in_install: true, ..PlanOverrides::default() };
-    find_bugs(kind, REAL_SEEDS_MAX, &overrides, |finders| finders.install);
+    for script in scripts::ALL {
+        let overrides = PlanOverrides { script: Some(script.name.to_owned()), ..PlanOverrides::default() };
+        find_bugs(kind, SCRIPT_SEEDS_MAX, &overrides, |finders| finders.script == Some(script.name));
+    }
 }
 
 #[test]

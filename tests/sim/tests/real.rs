@@ -10,8 +10,8 @@ use tests_sim::sweep::world_kind::WorldKind;
 
 /// So many worlds, or as many as begin within this time.
 const WORLDS: u64 = 250;
-/// The same with a kill in a snapshot install: each of the five crash points some ten times.
-const INSTALLS: u64 = 50;
+/// Worlds with each script.
+const SCRIPTED: u64 = 50;
 const FOR: Duration = Duration::from_secs(20);
 
 fn real() -> WorldKind<'static> {
@@ -34,13 +34,22 @@ fn real_worlds_have_no_findings() {
 
 #[test]
 fn real_worlds_survive_a_kill_in_a_snapshot_install() {
+    survive("kill-in-install");
+}
+
+#[test]
+fn real_worlds_survive_late_answers() {
+    survive("late-answers");
+}
+
+fn survive(script: &str) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let (kind, until) = (real(), Some(Instant::now() + FOR));
-    let overrides = &PlanOverrides { kill_in_install: true, ..PlanOverrides::default() };
-    let sweep = Sweep { kind, from: 1, seeds: INSTALLS, until, threads, bug: None, overrides, progress: None };
+    let overrides = &PlanOverrides { script: Some(script.to_owned()), ..PlanOverrides::default() };
+    let sweep = Sweep { kind, from: 1, seeds: SCRIPTED, until, threads, bug: None, overrides, progress: None };
     let result = sweep.run();
     println!("{} worlds, {} writes", result.worlds, result.totals.writes);
-    assert_eq!(result.failed, None, "replay it: ./x sim --shipped --kill-in-install SEED");
+    assert_eq!(result.failed, None, "replay it: ./x sim --shipped --script {script} SEED");
     assert!(result.worlds > 5 && result.totals.writes > result.worlds * 20);
 }
 

@@ -4,6 +4,7 @@
 pub mod manager;
 pub mod node;
 pub mod objects;
+mod pod_worker;
 pub mod user;
 
 use std::sync::Arc;

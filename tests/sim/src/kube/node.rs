@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_json::{Value, json};
+use api_kinds::path::text;
 use api_rest::StatusReason;
 use api_rest::loopback::{Address, Verb};
 use bytes::Bytes;
 use raft_state::{Revision, Snapshot};
-use serde::Deserialize;
 use server_agent::node::Machine;
-use server_agent::{Action, Observation, PodRun, pod, status};
 
 use super::objects::PODS;
+use super::pod_worker::PodWorker;
 use super::user::{NAMESPACE, User, address};
 use crate::common::clock::wall_us;
 use crate::common::cluster::Cluster;
@@ -27,30 +27,15 @@ pub const CORES: &str = "1";
 pub const REQUEST: &str = "250m";
 /// The label and the taint that keep a node for one scenario.
 pub const POOL_LABEL: &str = "pool";
-/// How many of a thousand containers fail, of those that run to an end.
-const FAILURES_PERMILLE: u64 = 150;
 /// The longest time between two reads of the pods.
 const READ_INTERVAL_US: u64 = 60_000;
-/// The longest time that starting, getting ready and stopping take each.
-const STEP_US: u64 = 100_000;
-
-/// A pod on this node.
-struct Pod {
-    spec: pod::Pod,
-    run: PodRun,
-    /// Observations of its containers to come, with their times.
-    pending: Vec<(u64, Observation)>,
-    reported: Value,
-    /// Whether its containers end by themselves.
-    is_batch: bool,
-}
 
 struct Node {
     user: User,
     machine: Machine,
     /// The scenario that it is kept for, whose namespace has the same name.
     pool: Option<&'static str>,
-    pods: BTreeMap<String, Pod>,
+    pods: BTreeMap<String, PodWorker>,
     /// The revision at which each pod was read, and its uid when it is on this node.
     read: BTreeMap<Bytes, (Revision, Option<String>)>,
     /// The newest revision that was read: older snapshots are skipped.
@@ -131,18 +116,9 @@ impl Node {
             }
             let value: Value = api_json::from_slice(&entry.value).unwrap_or_default();
             let is_ours = value["spec"]["nodeName"] == self.machine.name.as_str();
-            let spec = is_ours.then(|| pod::Pod::deserialize(&value).ok()).flatten();
-            let uid = spec.as_ref().map(|spec| spec.metadata.uid.clone());
-            if let Some(spec) = spec {
-                let run = || PodRun::new(&spec, wall_us());
-                let pod = self.pods.entry(spec.metadata.uid.clone()).or_insert_with(|| Pod {
-                    run: run(),
-                    spec: spec.clone(),
-                    pending: vec![(0, Observation::Networked { ip: "10.2.0.1".to_owned() })],
-                    reported: Value::Null,
-                    is_batch: value["spec"]["restartPolicy"] == "Never",
-                });
-                pod.spec = spec;
+            let uid = is_ours.then(|| text(&value["metadata"], "uid").to_owned());
+            if let Some(uid) = &uid {
+                self.pods.entry(uid.clone()).or_default().pod = value;
             }
             self.read.insert(entry.key.clone(), (entry.mod_revision, uid));
         }
@@ -155,35 +131,13 @@ impl Node {
     async fn advance(&mut self, uid: &str) {
         let now_us = self.user.cluster.clock.now_us();
         let Some(pod) = self.pods.get_mut(uid) else { return };
-        pod.observe_due(now_us);
-        let step = pod.run.step(&pod.spec, wall_us());
-        let mut is_over = false;
-        for action in step.actions {
-            let in_us = self.user.rng.between(1_000, STEP_US);
-            match action {
-                Action::Start { container, .. } => {
-                    let ready_us = in_us + self.user.rng.between(1_000, STEP_US);
-                    pod.pending.push((now_us + in_us, Observation::Started { container: container.clone() }));
-                    if pod.is_batch {
-                        let exit_code = self.user.rng.permille(FAILURES_PERMILLE).into();
-                        let exited = Observation::Exited { container: container.clone(), exit_code };
-                        pod.pending.push((now_us + ready_us + STEP_US, exited));
-                    }
-                    pod.pending.push((now_us + ready_us, Observation::Ready { container, ready: true }));
-                }
-                Action::Stop { container, .. } => {
-                    pod.pending.clear();
-                    pod.pending.push((now_us + in_us, Observation::Exited { container, exit_code: 0 }));
-                }
-                Action::Remove => is_over = true,
-            }
-        }
+        pod.advance(now_us, &mut self.user.rng);
         let namespace = self.pool.unwrap_or(NAMESPACE).to_owned();
-        let target = Address { namespace, ..address("", "pods", &pod.spec.metadata.name) };
-        let status = status::report(&pod.spec, &pod.run, &self.machine.address, wall_us());
-        let verb = if is_over {
+        let target = Address { namespace, ..address("", "pods", text(&pod.pod["metadata"], "name")) };
+        let status = pod.status(&self.machine.address);
+        let verb = if pod.is_over() {
             Verb::Delete { uid: Some(uid.to_owned()), at: None, grace_period_s: Some(0), propagation: None }
-        } else if status == pod.reported || pod.spec.finished() {
+        } else if status == pod.reported {
             return;
         } else {
             let patch = json!({"metadata": {"uid": uid}, "status": status.clone()});
@@ -197,18 +151,7 @@ impl Node {
             Some(Err(error)) if matches!(error.reason, StatusReason::NotFound | StatusReason::Conflict) => {
                 pod.reported = status
             }
-            _ => pod.run.removal_failed(),
-        }
-    }
-}
-
-impl Pod {
-    /// Delivers the observations that are due.
-    fn observe_due(&mut self, now_us: u64) {
-        self.pending.sort_by_key(|(at_us, _)| *at_us);
-        while self.pending.first().is_some_and(|(at_us, _)| *at_us <= now_us) {
-            let (_, observation) = self.pending.remove(0);
-            self.run.observe(observation, wall_us());
+            _ => {}
         }
     }
 }

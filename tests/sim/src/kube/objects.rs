@@ -23,6 +23,8 @@ pub struct Meta {
     pub uid: String,
     /// `generation`: counts changes of the spec.
     pub generation: i64,
+    /// `creationTimestamp`
+    pub creation_timestamp: Option<String>,
     /// `deletionTimestamp`: set once deletion was requested.
     pub deletion_timestamp: Option<String>,
     /// `ownerReferences`

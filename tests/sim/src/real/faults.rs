@@ -17,7 +17,7 @@ pub static ALL: &[Fault<World>] = &[
     Fault { name: "power of all", begin: power_of_all, end: restart },
     Fault { name: "restart one", begin: quick_restart, end: restart },
     Fault { name: "kill in an install", begin: kill_in_install, end: restart },
-    Fault { name: "who was killed leads", begin: killed_leads, end: |_, _| {} },
+    Fault { name: "who was killed leads", begin: killed_leads, end: two_join },
     Fault { name: "halves", begin: halves, end: |w, _| w.network.restore() },
     Fault { name: "one way", begin: one_way, end: |w, _| w.network.restore() },
     Fault { name: "leader alone", begin: leader_alone, end: |w, _| w.network.restore() },
@@ -31,6 +31,7 @@ pub static ALL: &[Fault<World>] = &[
     Fault { name: "disk hangs", begin: disk_hangs, end: reset_disks },
     Fault { name: "membership", begin: membership, end: membership_at_end },
     Fault { name: "transfer", begin: transfer, end: transfer_at_end },
+    Fault { name: "late answers", begin: late_answers, end: |w, _| w.network.restore() },
 ];
 
 fn random_machine(world: &World, rng: &mut Rng) -> Option<u64> {
@@ -72,12 +73,15 @@ fn kill_in_install(world: &mut World, rng: &mut Rng, _: u64) {
     }
 }
 
-/// The member that was killed last in an install becomes the leader, and members join that need a snapshot.
+/// The member that was killed last in an install becomes the leader.
 fn killed_leads(world: &mut World, rng: &mut Rng, _: u64) {
     let Some(id) = world.killed_in_install.and_then(|id| world.status(id)).map(|status| status.id) else {
         return;
     };
     world.administer(rng, move |node| async move { node.transfer(id, deadline()).await });
+}
+
+fn two_join(world: &mut World, _: &mut Rng) {
     if world.ids().len() < world.settings.members as usize + 2 {
         world.join();
         world.join();
@@ -117,6 +121,16 @@ fn leader_alone(world: &mut World, _: &mut Rng, _: u64) {
     let Some(leader) = world.leader() else { return };
     let others: Vec<u64> = world.ids().into_iter().filter(|id| *id != leader).collect();
     cut_between(world, &[leader], &others);
+}
+
+/// Nobody hears the leader any more, and it hears the others so late that they have another leader by then.
+fn late_answers(world: &mut World, rng: &mut Rng, _: u64) {
+    let Some(leader) = world.leader() else { return };
+    let delay_us = rng.between(300_000, 800_000);
+    for other in world.ids().into_iter().filter(|id| *id != leader) {
+        world.network.cut(leader, other);
+        world.network.delay(other, leader, delay_us);
+    }
 }
 
 fn bridge(world: &mut World, rng: &mut Rng, _: u64) {

@@ -15,6 +15,7 @@ pub mod machine;
 pub mod network;
 pub mod plan;
 pub mod run;
+pub mod scripts;
 pub mod settings;
 pub mod state_files;
 pub mod store;

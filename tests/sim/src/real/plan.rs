@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use raft_node::{Autopilot, Compaction, Limits, Timing};
 
-use super::faults;
 use super::settings::Settings;
+use super::{faults, scripts};
 use crate::common::fault::ScheduledFault;
 use crate::common::link::LinkConditions;
 use crate::common::rng::Rng;
@@ -66,28 +66,18 @@ impl Plan {
         let workloads = workloads::draw(&mut rng.fork(1), |_| true);
         let mut plan = Self { settings, faults: Vec::new(), workloads, length_us };
         plan.draw_faults(&mut rng.fork(2));
-        if overrides.kill_in_install || rng.fork(3).permille(150) {
-            plan.draw_install(&mut rng.fork(4));
+        let mut script_rng = rng.fork(3);
+        let script = scripts::ALL.iter().find(|script| match &overrides.script {
+            Some(name) => script.name == name,
+            None => script_rng.permille(script.chance_permille),
+        });
+        if let Some(script) = script {
+            plan.faults = (script.draw)(&mut script_rng, &mut plan.settings.limits);
+            let end_us = plan.faults.last().map_or(0, |last| last.at_us + last.length_us);
+            plan.length_us = end_us + script_rng.between(50_000, 500_000);
         }
         overrides.apply(&mut plan.faults, &mut plan.workloads, &mut plan.length_us);
         plan
-    }
-
-    /// One member is down until it needs a snapshot, is killed while it installs it, and leads when members join that
-    /// need one. Independent faults combine to this too seldom.
-    fn draw_install(&mut self, rng: &mut Rng) {
-        self.settings.limits.snapshot_log_bytes = rng.between(4_000, 12_000);
-        self.settings.limits.keep_log_bytes = rng.between(0, 500);
-        let (down_us, killed_at_us) = (rng.between(1_500_000, 2_500_000), rng.between(3_000_000, 5_000_000));
-        let leads_at_us = killed_at_us + rng.between(300_000, 700_000);
-        self.length_us = leads_at_us + rng.between(50_000, 500_000);
-        let faults =
-            [("kill in an install", killed_at_us - down_us, down_us), ("who was killed leads", leads_at_us, 0)];
-        let faults = faults.into_iter().filter_map(|(name, at_us, length_us)| {
-            let kind = faults::ALL.iter().position(|fault| fault.name == name)?;
-            Some(ScheduledFault { at_us, length_us, kind, seed: rng.draw() })
-        });
-        self.faults = faults.collect();
     }
 
     fn draw_faults(&mut self, rng: &mut Rng) {

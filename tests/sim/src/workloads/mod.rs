@@ -2,6 +2,7 @@
 
 pub mod bank;
 mod compaction;
+mod cron_jobs;
 mod daemon_sets;
 pub mod deployments;
 mod epochs;
@@ -75,6 +76,7 @@ pub static ALL: &[Workload] = &[
     scenario!(jobs, 2),
     scenario!(evictions, 4),
     scenario!(quotas, 4),
+    scenario!(cron_jobs, 1),
 ];
 
 /// Whether one of these rows needs managers.

@@ -130,6 +130,8 @@ struct Connections {
     held: BTreeMap<(u64, u64), VecDeque<SentFrame>>,
     /// Links that are cut, and since when.
     cut: BTreeMap<(u64, u64), u64>,
+    /// Links that are slower than the others, and by how much.
+    delayed_us: BTreeMap<(u64, u64), u64>,
     last_us: BTreeMap<(u64, u64, u64), u64>,
     /// Established connections: from, to, lane.
     established: BTreeMap<(u64, u64, usize), ()>,
@@ -155,6 +157,7 @@ impl Network {
             queue: BTreeMap::new(),
             held: BTreeMap::new(),
             cut: BTreeMap::new(),
+            delayed_us: BTreeMap::new(),
             last_us: BTreeMap::new(),
             established: BTreeMap::new(),
             listeners: BTreeMap::new(),
@@ -216,10 +219,16 @@ impl Network {
         connections.cut.entry((from, to)).or_insert(now_us);
     }
 
+    /// Slows the link from one machine to another, in this direction, until all links are restored.
+    pub fn delay(&self, from: u64, to: u64, by_us: u64) {
+        self.lock().delayed_us.insert((from, to), by_us);
+    }
+
     /// Restores all links. Frames that were held arrive a little later.
     pub fn restore(&self) {
         let mut connections = self.lock();
         connections.cut.clear();
+        connections.delayed_us.clear();
         let held = std::mem::take(&mut connections.held);
         for frames in held.into_values() {
             for (stream, direction, frame) in frames {
@@ -407,7 +416,7 @@ impl Connections {
             return;
         }
         let (low, high) = self.links.delay_us;
-        let mut at_us = self.now_us + self.rng.between(low, high);
+        let mut at_us = self.now_us + self.rng.between(low, high) + self.delayed_us.get(&link).unwrap_or(&0);
         if silent {
             // Keep-alive pings get no answer either.
             return self.push(self.now_us + KEEP_ALIVE_US, number, Direction::ToClient, Frame::Reset);

@@ -1,0 +1,45 @@
+//! Scripts: faults in an order to which independent ones combine too seldom. One row each in [`ALL`].
+
+use raft_node::Limits;
+
+use super::faults;
+use crate::common::fault::ScheduledFault;
+use crate::common::rng::Rng;
+
+/// What takes the place of a plan's faults.
+pub struct Script {
+    /// As the command line names it.
+    pub name: &'static str,
+    /// How many of a thousand worlds have it.
+    pub chance_permille: u64,
+    /// Draws the faults, and sets the limits that they need.
+    pub draw: fn(&mut Rng, &mut Limits) -> Vec<ScheduledFault>,
+}
+
+/// One row each.
+pub static ALL: &[Script] = &[
+    Script { name: "kill-in-install", chance_permille: 150, draw: kill_in_install },
+    Script { name: "late-answers", chance_permille: 30, draw: late_answers },
+];
+
+/// One member is down until it needs a snapshot, is killed while it installs it, and leads when members join that need one.
+fn kill_in_install(rng: &mut Rng, limits: &mut Limits) -> Vec<ScheduledFault> {
+    limits.snapshot_log_bytes = rng.between(4_000, 12_000);
+    limits.keep_log_bytes = rng.between(0, 500);
+    let (down_at_us, down_us) = (rng.between(1_500_000, 2_500_000), rng.between(1_500_000, 2_500_000));
+    let leads_at_us = down_at_us + down_us + rng.between(600_000, 1_000_000);
+    vec![
+        fault("kill in an install", down_at_us, down_us, rng),
+        fault("who was killed leads", leads_at_us, 300_000, rng),
+    ]
+}
+
+/// One leader after the other is deposed while the answers to its last entries are on their way.
+fn late_answers(rng: &mut Rng, _: &mut Limits) -> Vec<ScheduledFault> {
+    (0..4).map(|round| fault("late answers", 800_000 + round * 1_400_000, 880_000, rng)).collect()
+}
+
+fn fault(name: &str, at_us: u64, length_us: u64, rng: &mut Rng) -> ScheduledFault {
+    let kind = faults::ALL.iter().position(|fault| fault.name == name).expect("a fault's name");
+    ScheduledFault { at_us, length_us, kind, seed: rng.draw() }
+}
