@@ -1,7 +1,13 @@
 #!/usr/bin/env bash
-# build.sh VERSION FILE: builds Kubernetes' e2e.test from the Go module proxy. It takes 20 to 30 CPU-minutes.
+# Prints the path of Kubernetes' e2e.test. If there is none, builds it from the Go module proxy.
 set -euo pipefail
-version=$1 output=$(realpath -m "$2")
+version=v1.37.2
+output=$(realpath -m "${E2E_TEST:-${XDG_CACHE_HOME:-$HOME/.cache}/trireme/e2e-$version.test}")
+echo "$output"
+[ ! -x "$output" ] || exit 0
+exec >&2
+command -v go >/dev/null || { echo "trireme: Go is needed to build e2e.test; or name one in E2E_TEST"; exit 2; }
+echo "trireme: building e2e.test once (20 to 30 CPU-minutes; kept as $output)"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"

@@ -2,9 +2,7 @@
 # Runs tests of Kubernetes' e2e suite, by name, against a cluster that is up. docs/CONFORMANCE.md has the options.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-version=v1.37.2
 trireme=${TRIREME_BIN:-target/release/trireme}
-e2e_test=${E2E_TEST:-${XDG_CACHE_HOME:-$HOME/.cache}/trireme/e2e-$version.test}
 list=api dir=.trireme kubeconfig='' results=target/conformance jobs=4 kill_every_s=0
 
 die() { echo "trireme: $*" >&2; exit 2; }
@@ -28,11 +26,7 @@ done
 kubeconfig=$(realpath -m "${kubeconfig:-$dir/kubeconfig}")
 kubectl=$(command -v kubectl) || die "kubectl is not installed"
 "$kubectl" --kubeconfig "$kubeconfig" get --raw /readyz >/dev/null || die "no cluster answers: start one with ./x up"
-if [ ! -x "$e2e_test" ]; then
-  command -v go >/dev/null || die "Go is needed to build e2e.test; or name one in E2E_TEST"
-  echo "trireme: building e2e.test once (20 to 30 CPU-minutes; kept as $e2e_test)" >&2
-  "$here/build.sh" "$version" "$e2e_test"
-fi
+e2e_test=$("$here/build.sh")
 
 # Takes "NUMBER:NAME". A name that selects no test fails, as does a test that skips.
 run_test() {

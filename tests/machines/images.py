@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+from functools import partial
 from pathlib import Path
 
 from packages import cached, library_path, run, unpack
@@ -45,7 +46,8 @@ def install(names, root):
     variables = {"PATH": os.defpath, "LD_LIBRARY_PATH": library_path(root)}
     listed = subprocess.run(["ldd", *root.glob("usr/*bin/*")], capture_output=True, text=True, env=variables).stdout
     for library in set(re.findall(r"\s(/\S+) \(0x", listed)):
-        if not library.startswith(str(root)):
+        # A package's own link may be absolute: a copy would write through it, into this machine.
+        if not library.startswith(str(root)) and not os.path.lexists(root / library[1:]):
             (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(library, root / library[1:])
 
@@ -92,17 +94,17 @@ def kubernetes_source():
     return Path(json.loads(run("go", "mod", "download", "-json", f"k8s.io/kubernetes@v{KUBERNETES}", cwd="/"))["Dir"])
 
 
-def compile_agnhost(program):
+def compile_go(package, program):
     # Kubernetes' go.mod names folders that its module lacks. They are published as modules, with 0 as the major version.
     staged = re.findall(r"(k8s.io/\S+) => \./staging", (kubernetes_source() / "go.mod").read_text())
     replaced = "".join(f"replace {module} => {module} v0{KUBERNETES[1:]}\n" for module in staged)
     write(program.parent / "go.mod", f"module images\nrequire k8s.io/kubernetes v{KUBERNETES}\n{replaced}")
-    run("go", "build", "-mod=mod", "-ldflags=-s -w", "-o", program, "k8s.io/kubernetes/test/images/agnhost",
+    run("go", "build", "-mod=mod", "-ldflags=-s -w", "-o", program, package,
         cwd=program.parent, env={**os.environ, "CGO_ENABLED": "0"})
 
 
 def agnhost(root):
-    shutil.copy(cached("agnhost", compile_agnhost), root)
+    shutil.copy(cached("agnhost", partial(compile_go, "k8s.io/kubernetes/test/images/agnhost")), root)
     (root / "agnhost-2").symlink_to("agnhost")
     (root / "uploads").mkdir()
     for name in ("localhost.crt", "localhost.key"):
@@ -110,6 +112,15 @@ def agnhost(root):
     write(root / "etc/passwd", PASSWD + "user-defined-in-image:x:1000:1000:::/bin/sh\n")
     groups = "user-defined-in-image:x:1000:\ngroup-defined-in-image:x:50000:user-defined-in-image\n"
     write(root / "etc/group", GROUP + groups)
+
+
+def sample_apiserver(root):
+    shutil.copy(cached("sample-apiserver", partial(compile_go, "k8s.io/sample-apiserver")), root)
+
+
+def etcd(root):
+    install("etcd-server", root)
+    (root / "usr/local").symlink_to(".")
 
 
 def nautilus(root):
@@ -134,11 +145,13 @@ IMAGES = {
     "nonroot": ([busybox], {"Cmd": ["sh"], "User": "1234"}),
     "nonewprivs": ([busybox, nonewprivs], {"Cmd": ["/nnp"]}),
     "nginx": ([busybox, nginx], {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"}),
-    "redis": ([busybox, redis], {"Cmd": ["redis-server", "--protected-mode", "no"], "WorkingDir": "/data"}),
+    "redis": ([busybox, network_tools, redis], {"Entrypoint": ["redis-server"], "Cmd": ["--protected-mode", "no"], "WorkingDir": "/data"}),
     "glibc-dns-testing": ([busybox, network_tools], {"Cmd": ["sh"]}),
     "agnhost": (AGNHOST, {"Entrypoint": ["/agnhost"], "Cmd": ["pause"]}),
     "nautilus": (AGNHOST + [nautilus], {"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]}),
     "kitten": (AGNHOST + [kitten], {"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]}),
+    "sample-apiserver": ([busybox, sample_apiserver], {"Entrypoint": ["/sample-apiserver"]}),
+    "etcd": ([busybox, etcd], {"Cmd": ["etcd"]}),
     "traefik": ([busybox, traefik], {"Entrypoint": ["/traefik"]}),
 }
 

@@ -9,6 +9,7 @@ import unittest
 sys.dont_write_bytecode = True
 
 import bench
+import conformance
 import images
 from cluster import BINARY, TREE, Cluster
 
@@ -35,6 +36,11 @@ def arguments():
     measure = verbs.add_parser("bench", help="measure the service proxy")
     measure.add_argument("--services", type=int, nargs="+", default=[10, 10_000])
     measure.add_argument("--changes", type=int, default=300)
+    suite = verbs.add_parser("conformance", help="run Kubernetes' own tests, on a cluster of their own")
+    variant = suite.add_mutually_exclusive_group()
+    variant.add_argument("--kubelet", type=os.path.abspath, help="runs in place of the agents")
+    variant.add_argument("--faults", type=int, metavar="SECONDS", help="kill the leader so often, and agent or containerd")
+    suite.add_argument("options", nargs=argparse.REMAINDER, help="the list, then options of ./x conformance")
     return parser.parse_args()
 
 
@@ -61,6 +67,8 @@ def main():
             unittest.main(None, argv=["test", "discover", "-v", f"-s{TREE}/tests/machines", *chosen], warnings="ignore")
         case "bench":
             bench.main(sorted(args.services), args.changes)
+        case "conformance":
+            sys.exit(conformance.main(args.options, args.kubelet, args.faults))
         case "images":
             for name in args.names:
                 images.build(name)

@@ -4,13 +4,14 @@ import contextlib
 import http.client
 import json
 import os
+import re
 import socket
 import subprocess
 import time
 from pathlib import Path
 
 from case import running_cluster
-from cluster import NODES, Cluster, wait_for
+from cluster import BINARY, NODES, Cluster, wait_for
 
 CORE = "/api/v1/namespaces/default"
 CTR = "ctr --address /run/trireme/containerd.sock --namespace k8s.io"
@@ -76,6 +77,10 @@ class Nodes(Cluster):
     def kubectl(self, *arguments, variables=None, **options):
         return subprocess.run(self.inside("lan", "kubectl", *arguments), env={**self.variables, **(variables or {})},
                               capture_output=True, timeout=120, **options)
+
+    def leader(self):
+        status = lambda: self.shell("lan", f"{BINARY} cluster status || true")
+        return wait_for("a leader", lambda: re.search(r"\b(m\d)\b.*\bleader\b", status()))[1]
 
     def restart(self, name, change):
         """Starts a process again, with the command that `change` makes of its present one."""

@@ -12,8 +12,8 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from cluster import BINARY, FRONT_DOOR
 from node_api import CTR, Nodes, holds, pod
+from stock_kubelet import use_stock_kubelet
 
 IMAGE = "localhost/trireme/pause:1"
 
@@ -65,30 +65,6 @@ def measure_containerd(nodes, pods):
     return f"| {pods / (time.monotonic() - begun):.1f} | | |"
 
 
-def use_stock_kubelet(nodes, node, kubelet):
-    """Replaces a node's agent by a kubelet, on the same containerd and pod network."""
-    at, ca, cgroup = nodes.folder / node, f"{nodes.folder}/trust/ca.crt", f"{nodes.cgroup}-{node}"
-    (at / "kubeconfig").write_text(json.dumps({
-        "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
-        "clusters": [{"name": "c", "cluster": {"server": "https://%s:%d" % FRONT_DOOR, "certificate-authority": ca}}],
-        "users": [{"name": "u", "user": {"client-certificate": f"{at}/tls/{node}.crt", "client-key": f"{at}/tls/{node}.key"}}],
-    }))
-    (at / "kubelet.json").write_text(json.dumps({
-        "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupRoot": f"/{cgroup}",
-        "containerRuntimeEndpoint": "unix:///run/trireme/containerd.sock", "authentication": {"x509": {"clientCAFile": ca}},
-        "failCgroupV1": False, "failSwapOn": False, "evictionHard": {"memory.available": "100Mi"},
-    }))
-    # The kubelet would set the whole kernel's sysctls. It gets them read-only, and is shown the values that it wants.
-    nodes.shell(node, f"""for part in kernel vm; do mount --bind -o ro /proc/sys/$part /proc/sys/$part; done
-        show() {{ echo $2 >/run/sysctl-$2; mount --bind /run/sysctl-$2 /proc/sys/$1; }}
-        show vm/overcommit_memory 1; show kernel/panic 10; show kernel/panic_on_oops 1
-        for hierarchy in $(findmnt -nlo TARGET -t cgroup,cgroup2); do mkdir -p $hierarchy/{cgroup}; done""")
-    nodes.restart(node, lambda command: [BINARY, "network", *(word for word in command[2:] if "cgroup" not in word)])
-    nodes.define("kubelet", node, kubelet, f"--config={at}/kubelet.json", f"--kubeconfig={at}/kubeconfig")
-    found = nodes.until(f"/api/v1/nodes/{node}", lambda found: holds(found) and "trireme" not in found["status"]["nodeInfo"]["kubeletVersion"])
-    return found["status"]["nodeInfo"]["kubeletVersion"]
-
-
 def main():
     parser = argparse.ArgumentParser(prog="./x bench node", description=__doc__)
     parser.add_argument("--pods", type=int, default=100, choices=range(1, 108), metavar="1..107")
@@ -98,7 +74,7 @@ def main():
     with Nodes.running() as nodes:
         print(f"| trireme agent | {measure(nodes, 'n1', 'n1', args)} |", flush=True)
         if kubelet.exists():
-            print(f"| kubelet {use_stock_kubelet(nodes, 'n2', kubelet)} | {measure(nodes, 'n2', 'kubelet', args)} |", flush=True)
+            print(f"| kubelet {use_stock_kubelet(nodes, 'n2', kubelet)} | {measure(nodes, 'n2', 'kubelet-n2', args)} |", flush=True)
         print(f"| containerd by ctr | {measure_containerd(nodes, args.pods)} |")
     if not kubelet.exists():
         print("SKIPPED: the stock kubelet is not in TRIREME_PEERS")

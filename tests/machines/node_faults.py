@@ -10,13 +10,12 @@ import collections
 import glob
 import itertools
 import random
-import re
 import sys
 import time
 
 sys.dont_write_bytecode = True
 
-from cluster import BINARY, NODES
+from cluster import NODES
 from node_api import Nodes, container, holds, pod
 
 ORPHAN_SECONDS = 10
@@ -37,8 +36,7 @@ def containerd_killed(run, node):
 
 
 def leader_killed(run, _node):
-    status = run.nodes.shell("lan", f"{BINARY} cluster status")
-    leader = re.search(r"\b(m\d)\b.*\bleader\b", status)[1]
+    leader = run.nodes.leader()
     run.nodes.kill(leader)
     run.nodes.until("pods", bool)
     yield

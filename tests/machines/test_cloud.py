@@ -1,14 +1,19 @@
 """The cloud controller manager with the provider of docs/examples/cloud-provider, which makes `lan` the cloud's router."""
 
 import json
-import sys
 
 from case import PORT, Case
 from cluster import LAN, NODES, TREE, wait_for
+from images import install
 from packages import cached, run
 
 EXAMPLE = TREE / "docs/examples/cloud-provider"
-SOCKET = "unix:///run/cloud.sock"
+SOCKET = "unix:///run/cloud/socket"
+
+
+def python_with_grpc(root):
+    install("iproute2 libc6", root)
+    run("micromamba", "create", "--yes", "--prefix", root / "python", "--channel", "conda-forge", "grpcio-tools")
 
 
 class ProviderOutOfProcess(Case):
@@ -18,10 +23,8 @@ class ProviderOutOfProcess(Case):
     def test_instances_routes_and_balancers(self):
         self.assertIn("uninitialized", self.taints("n1"))
         self.set_instances(n1="RUNNING", n2="RUNNING")
-        libraries = cached("grpc", lambda to: run(sys.executable, "-m", "pip", "install", "--target", to, "grpcio-tools"))
         self.cluster.shell("lan", "echo 1 >/proc/sys/net/ipv4/ip_forward")
-        self.cluster.define("cloud", "lan", "env", f"PYTHONPATH={libraries}:{TREE}/server/cloud/proto", sys.executable,
-                            EXAMPLE / "provider.py", SOCKET, self.cluster.folder / "instances.json", LAN)
+        self.start_provider()
         for node in NODES:
             self.eventually(lambda: "RouteCreated" in str(self.api.get(f"nodes/{node}", "status.conditions")), True)
         self.assertEqual(self.api.get("nodes/n1", "spec.providerID"), "router://n1")
@@ -43,6 +46,26 @@ class ProviderOutOfProcess(Case):
         self.set_instances(n1="RUNNING")
         self.eventually(lambda: self.api.get("nodes/n2"), None)
         self.eventually(lambda: self.n2.ip in self.cluster.shell("lan", "ip route"), False)
+
+    def start_provider(self):
+        """Runs it in a container of its own, which shares the router's network."""
+        shared = {"/app": EXAMPLE, "/proto": TREE / "server/cloud/proto", "/run/cloud": "/run/cloud",
+                  "/instances.json": self.cluster.folder / "instances.json"}
+        mounts = [{"destination": to, "source": str(source), "options": ["bind"]} for to, source in shared.items()]
+        mounts += [{"destination": to, "type": kind, "source": kind} for to, kind in [("/proc", "proc"), ("/dev", "tmpfs")]]
+        (self.cluster.folder / "config.json").write_text(json.dumps({
+            "ociVersion": "1.0.2", "mounts": mounts,
+            "root": {"path": str(cached("python-with-grpc", python_with_grpc)), "readonly": True},
+            "linux": {"namespaces": [{"type": kind} for kind in ("pid", "mount", "ipc", "uts")],
+                      "cgroupsPath": f"/{self.cluster.cgroup}-cloud"},
+            "process": {
+                "args": ["/python/bin/python", "/app/provider.py", SOCKET, "/instances.json", LAN],
+                "cwd": "/", "env": ["PATH=/bin", "PYTHONPATH=/proto"],
+                "capabilities": dict.fromkeys(["bounding", "permitted", "effective"], ["CAP_NET_ADMIN", "CAP_NET_BIND_SERVICE"]),
+            },
+        }))
+        self.cluster.shell("lan", "mkdir /run/cloud")
+        self.cluster.define("cloud", "lan", "runc", "run", "--bundle", self.cluster.folder, "cloud")
 
     def taints(self, node):
         return str(self.api.get(f"nodes/{node}", "spec.taints"))
