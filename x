@@ -207,15 +207,28 @@ cmd_bench() { ## bench failover|crash|rolling|api|instructions|store|node|schedu
   target/release/tests-bench "$@"
 }
 
-cmd_machines() { ## machines test|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
+cmd_machines() { ## machines test|conformance|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
-  case ${1:-} in test | up | bench) build ;; esac
+  case ${1:-} in test | conformance | up | bench) build ;; esac
   tests/machines/main.py "$@"
 }
 
 cmd_sim() { ## sim [--shipped] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown
   compile --release -p trireme -p tests-sim --bin sim
   target/release/sim "$@"
+}
+
+cmd_fuzz() { ## fuzz cel|decoding|patches|protobuf|schemas|selectors [SECONDS]: a parser under libFuzzer, for a minute or so long
+  [ "${1:-mod}" != mod ] && [ -f "tests/fuzz/src/targets/$1.rs" ] || die "name a target: ./x help lists them"
+  ensure_toolchain
+  local host coverage=(-Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares})
+  host=$(rustc --print host-tuple)
+  # With --target, build scripts are not instrumented. The dev profile makes an overflow a panic.
+  RUSTFLAGS="-Copt-level=1 -Cdebug-assertions -Cpasses=sancov-module ${coverage[*]}" \
+    compile --target "$host" --target-dir target/fuzz -p tests-fuzz --features libfuzzer
+  mkdir -p "target/fuzz/$1/corpus"
+  cd "target/fuzz/$1"
+  "../$host/debug/fuzz" -timeout=10 -max_total_time="${2:-60}" corpus
 }
 
 # What some faults need; without it they are skipped.

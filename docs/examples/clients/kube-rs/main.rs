@@ -3,13 +3,14 @@
 //! In a Cargo.toml: `kube = { version = "5", features = ["runtime"] }`, `k8s-openapi = { version = "0.29", features =
 //! ["v1_37"] }`, `futures`, `serde_json`, `anyhow` and `tokio`.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use futures::StreamExt;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{Api, DeleteParams, Patch, PatchParams};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use kube::runtime::wait::await_condition;
 use kube::runtime::{WatchStreamExt, reflector, watcher};
-use kube::{Client, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use serde_json::json;
 
 #[tokio::main]
@@ -49,9 +50,41 @@ pub async fn run(client: Client) -> Result<()> {
         Err(kube::Error::Api(status)) if status.code == 409 => println!("a conflict, as it should be"),
         other => anyhow::bail!("expected a conflict, not {other:?}"),
     }
-    maps.delete("greeting", &DeleteParams::default()).await?;
+    patch_every_way(&maps).await?;
+    delete_every_way(&maps).await?;
+
+    let page = ListParams::default().labels("example=kube-rs").limit(1);
+    let token = maps.list(&page).await?.metadata.continue_.context("the orphan fills the first page")?;
+    ensure!(maps.list(&page.continue_token(&token)).await?.items[0].name_any() == "greeting");
+    maps.delete_collection(&DeleteParams::default(), &ListParams::default().labels("example=kube-rs")).await?;
 
     let deployments: Api<Deployment> = Api::all(client);
     println!("{} Deployments in all namespaces", deployments.list(&Default::default()).await?.items.len());
+    Ok(())
+}
+
+async fn patch_every_way(maps: &Api<ConfigMap>) -> Result<()> {
+    let params = PatchParams::default();
+    maps.patch("greeting", &params, &Patch::Merge(json!({"data": {"a": "1"}}))).await?;
+    maps.patch("greeting", &params, &Patch::Strategic(json!({"data": {"b": "2"}}))).await?;
+    let operations = serde_json::from_value(json!([{"op": "remove", "path": "/data/text"}]))?;
+    let patched = maps.patch("greeting", &params, &Patch::<()>::Json(operations)).await?;
+    ensure!(json!(patched.data) == json!({"a": "1", "b": "2"}));
+    Ok(())
+}
+
+async fn delete_every_way(maps: &Api<ConfigMap>) -> Result<()> {
+    let create = async |metadata: serde_json::Value| {
+        anyhow::Ok(maps.create(&PostParams::default(), &serde_json::from_value(json!({"metadata": metadata}))?).await?)
+    };
+    for (params, stays) in
+        [(DeleteParams::background(), false), (DeleteParams::foreground(), false), (DeleteParams::orphan(), true)]
+    {
+        let owner = create(json!({"name": "owner"})).await?.owner_ref(&());
+        create(json!({"name": "dependent", "labels": {"example": "kube-rs"}, "ownerReferences": [owner]})).await?;
+        maps.delete("owner", &params).await?;
+        await_condition(maps.clone(), "owner", |found: Option<&ConfigMap>| found.is_none()).await?;
+        await_condition(maps.clone(), "dependent", |found: Option<&ConfigMap>| found.is_some() == stays).await?;
+    }
     Ok(())
 }

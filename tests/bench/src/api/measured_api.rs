@@ -10,10 +10,11 @@ use super::args::Args;
 use super::binding::{self, pod_spec};
 use super::load::{Meter, load};
 use super::stages::Stages;
-use super::watches;
+use super::{custom, watches};
 use crate::usage;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
+const POD_TYPE: &str = r#""apiVersion":"v1","kind":"Pod""#;
 
 /// The number of lists, of which the fastest counts.
 const LISTS: usize = 5;
@@ -36,10 +37,11 @@ impl MeasuredApi<'_> {
     /// When an answer is an error.
     pub(super) async fn measure(&self) -> Result<Value> {
         let args = self.args;
-        self.wait_for_service_account().await?;
+        // Pods are refused until the namespace has its ServiceAccount.
+        self.wait_for("/api/v1/namespaces/default/serviceaccounts/default").await?;
         let idle = self.memory()?;
         let before = self.stages().await?;
-        let mut create = self.creates().await.context("create")?;
+        let mut create = self.creates(PODS, POD_TYPE, args.pods).await.context("create")?;
         if let Some((before, after)) = before.zip(self.stages().await?) {
             create["stages_us"] = after.since(&before, args.pods).into();
         }
@@ -65,6 +67,10 @@ impl MeasuredApi<'_> {
             self.print("Deployment to bound", &bound);
             measured["bound"] = bound;
         }
+        custom::define(&self.clients[0]).await?;
+        self.wait_for(custom::OBJECTS).await?;
+        measured["create_custom"] = self.creates(custom::OBJECTS, custom::TYPE, args.pods.div_ceil(2)).await?;
+        self.print("create custom objects", &measured["create_custom"]);
         Ok(measured)
     }
 
@@ -83,29 +89,29 @@ impl MeasuredApi<'_> {
         self.servers.iter().map(|(_, pid)| *pid).collect()
     }
 
-    /// Pods are refused until the namespace has its ServiceAccount.
-    async fn wait_for_service_account(&self) -> Result<()> {
+    /// Waits until a path is served.
+    async fn wait_for(&self, path: &str) -> Result<()> {
         let begun = Instant::now();
         loop {
-            let reply = self.clients[0].get("/api/v1/namespaces/default/serviceaccounts/default").await?;
+            let reply = self.clients[0].get(path).await?;
             if reply.status.is_success() {
                 return Ok(());
             }
-            anyhow::ensure!(begun.elapsed() < Duration::from_secs(30), "no default ServiceAccount after 30 s");
+            anyhow::ensure!(begun.elapsed() < Duration::from_secs(30), "no {path} after 30 s");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// Creates pods that no scheduler binds, so that only the API has work to do.
-    async fn creates(&self) -> Result<Value> {
+    /// Creates objects that no scheduler binds, so that only the API has work to do.
+    async fn creates(&self, path: &'static str, type_fields: &'static str, count: usize) -> Result<Value> {
         let spec = pod_spec("nobody").to_string();
-        load(&self.clients, &self.pids(), self.args.workers, self.args.pods, move |client, number| {
+        load(&self.clients, &self.pids(), self.args.workers, count, move |client, number| {
             let body = format!(
-                "{{\"apiVersion\":\"v1\",\"kind\":\"Pod\",\"metadata\":{{\"name\":\"pod-{number}\",\
+                "{{{type_fields},\"metadata\":{{\"name\":\"pod-{number}\",\
                  \"labels\":{{\"app\":\"bench\",\"shard\":\"{}\"}}}},\"spec\":{spec}}}",
                 number % 100
             );
-            async move { client.post_bytes(PODS, body.into()).await?.ok() }
+            async move { client.post_bytes(path, body.into()).await?.ok() }
         })
         .await
     }
@@ -122,6 +128,8 @@ impl MeasuredApi<'_> {
     async fn lists(&self) -> Result<Value> {
         let mut fastest = f64::MAX;
         let mut bytes = 0;
+        let memory = || usage::of(&self.pids()).map(|usage| usage.memory_bytes);
+        let (before, mut growth) = (memory()?, 0);
         let meter = Meter::start(&self.pids())?;
         for _ in 0..LISTS {
             let begun = Instant::now();
@@ -129,9 +137,13 @@ impl MeasuredApi<'_> {
             reply.ok()?;
             fastest = fastest.min(begun.elapsed().as_secs_f64());
             bytes = reply.body.len();
+            growth = growth.max(memory()?.saturating_sub(before));
         }
         let cpu_us = meter.stop(LISTS)?["cpu_us"].clone();
-        Ok(json!({"seconds": (fastest * 1e3).round() / 1e3, "mb": bytes / 1_000_000, "cpu_us": cpu_us}))
+        let seconds = (fastest * 1e3).round() / 1e3;
+        Ok(
+            json!({"seconds": seconds, "mb": bytes / 1_000_000, "cpu_us": cpu_us, "memory_growth_mb": growth / 1_000_000}),
+        )
     }
 
     /// Resident memory in MB: of each process, of the largest that answers the API, and of all together.

@@ -3,6 +3,7 @@
 
 mod args;
 mod binding;
+mod custom;
 pub mod instructions;
 pub(crate) mod load;
 mod measured_api;

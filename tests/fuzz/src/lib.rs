@@ -1,0 +1,8 @@
+//! Fuzz targets for what reads users' input. `./x fuzz` runs one under libFuzzer; the test suite runs all on seeded mutations.
+
+mod manifests;
+mod target;
+mod targets;
+
+pub use target::Target;
+pub use targets::ALL;
