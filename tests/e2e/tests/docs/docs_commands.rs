@@ -19,7 +19,8 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
         "bench" => Some((beside("tests-bench"), Vec::new())),
         "chaos" => Some((beside("chaos"), Vec::new())),
         "sim" => Some((beside("sim"), Vec::new())),
-        "build" | "test" | "verify" | "fix" | "planted" | "charts" | "image" | "conformance" | "cargo" | "help" => None,
+        "build" | "test" | "verify" | "fix" | "planted" | "fuzz" | "charts" | "image" | "conformance" | "cargo"
+        | "help" => None,
         local => Some((binary(), vec!["local".to_owned(), local.to_owned()])),
     }
 }
