@@ -3,7 +3,7 @@
 //! one.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -36,6 +36,7 @@ fn copy_of(data: &Path) -> PathBuf {
     data.with_extension("before")
 }
 
+/// Copies a folder durably: a restored disk loses nothing of it when the power fails later.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -45,9 +46,17 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
             copy(&path, &target)?;
         } else {
             fs::copy(&path, &target).with_context(|| format!("copying {}", path.display()))?;
+            File::open(&target)?.sync_all()?;
         }
     }
-    Ok(())
+    Ok(File::open(to)?.sync_all()?)
+}
+
+/// Puts the copy of a data folder in its place.
+fn restore(data: &Path) -> Result<()> {
+    fs::remove_dir_all(data).with_context(|| format!("deleting {}", data.display()))?;
+    fs::rename(copy_of(data), data)?;
+    Ok(File::open(data.join(".."))?.sync_all()?)
 }
 
 impl Fault for Rollback {
@@ -76,10 +85,8 @@ impl Fault for Rollback {
     fn end<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
             self.masters.iter().try_for_each(|index| {
-                let data = round.cluster.data(*index);
                 round.cluster.kill(*index)?;
-                fs::remove_dir_all(&data).with_context(|| format!("deleting {}", data.display()))?;
-                fs::rename(copy_of(&data), &data)?;
+                restore(&round.cluster.data(*index))?;
                 round.cluster.launch(*index)
             })
         }
@@ -93,5 +100,28 @@ impl Fault for Rollback {
             futures::future::join_all(votes).await.into_iter().all(|votes| votes)
         }
         .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::disk::Disk;
+    use crate::common::random::seeded;
+
+    #[test]
+    fn a_restored_folder_survives_a_power_failure() -> Result<()> {
+        let folder = tempfile::tempdir()?;
+        let mounted = Disk::mount(&folder.path().join("disk"));
+        let Ok(disk) = mounted.inspect_err(|why| eprintln!("SKIPPED: {why:#}")) else { return Ok(()) };
+        let data = disk.folder().join("data");
+        fs::create_dir_all(data.join("log"))?;
+        fs::write(data.join("log/tail"), "earlier")?;
+        copy(&data, &copy_of(&data))?;
+        fs::write(data.join("log/tail"), "later")?;
+        restore(&data)?;
+        disk.lose_power(&mut seeded(1, "disk"), 0);
+        assert_eq!(fs::read_to_string(data.join("log/tail"))?, "earlier");
+        Ok(())
     }
 }
