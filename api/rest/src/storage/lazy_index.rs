@@ -3,6 +3,9 @@
 //! The reader brings a snapshot, and the index applies its difference from the last one. So an index is never behind its
 //! reader, needs no task, and costs nothing while nobody asks.
 
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_state::{Entry, ResourceEntries, Revision, Snapshot};
 
@@ -33,10 +36,16 @@ impl<T: Index> LazyIndex<T> {
         RwLockReadGuard::map(self.caught_up(snapshot), |state| &state.index)
     }
 
-    /// The index of just this snapshot's objects; `None` when another reader has brought it further.
-    pub(crate) fn read_exact(&self, snapshot: &Snapshot) -> Option<MappedRwLockReadGuard<'_, T>> {
-        RwLockReadGuard::try_map(self.caught_up(snapshot), |state| state.reflects(snapshot).then_some(&state.index))
-            .ok()
+    /// Looks into the index, and adds the keys of the snapshot's objects that it does not reflect: another reader may have
+    /// brought it further.
+    pub(crate) fn keys_at(&self, snapshot: &Snapshot, look_up: impl FnOnce(&T) -> BTreeSet<Bytes>) -> BTreeSet<Bytes> {
+        let state = self.caught_up(snapshot);
+        let mut keys = look_up(&state.index);
+        for (prefix, known) in T::PREFIXES.iter().zip(&state.entries) {
+            let own = snapshot.resource(prefix.as_bytes());
+            keys.extend(own.changes_since(known).filter_map(|(_, entry)| Some(entry?.key.clone())));
+        }
+        keys
     }
 
     fn caught_up(&self, snapshot: &Snapshot) -> RwLockReadGuard<'_, State<T>> {

@@ -1,14 +1,14 @@
 //! The pods of each node, so that a node's list, a drain or `kubectl describe node` does not read all pods of the cluster.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use api_json::Text;
 use api_kinds::Kind;
 use api_kinds::pod::POD;
 use bytes::Bytes;
+use memchr::memmem::Finder;
 use raft_state::{Entry, Snapshot};
-use serde::Deserialize;
 
 use super::lazy_index::{Index, LazyIndex};
 use super::selection_predicate::{IndexedField, SelectionPredicate};
@@ -17,29 +17,29 @@ use super::selection_predicate::{IndexedField, SelectionPredicate};
 #[derive(Default)]
 pub(crate) struct PodsByNode(BTreeSet<(Text, Bytes)>);
 
-#[derive(Deserialize)]
-struct BoundPod {
-    spec: Spec,
+/// The rows of a pod, found without parsing it. A label of the same name as the field gives a row too many, which the reader's
+/// filter passes over.
+fn rows(pod: &Entry) -> impl Iterator<Item = (Text, Bytes)> {
+    static FIELD: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""nodeName":""#));
+    FIELD.find_iter(&pod.value).filter_map(|at| {
+        let node = pod.value[at + FIELD.needle().len()..].split(|byte| *byte == b'"').next()?;
+        Some((Text::new(str::from_utf8(node).ok()?), pod.key.clone()))
+    })
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Spec {
-    node_name: Text,
+/// Whether a name stands in JSON as it is.
+fn is_verbatim(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
 }
 
 impl Index for PodsByNode {
     const PREFIXES: &'static [&'static str] = &["/registry/core/pods/"];
 
     fn apply(&mut self, _: &str, old: Option<&Entry>, new: Option<&Entry>) {
-        let row = |entry: &Entry| {
-            let pod: BoundPod = api_json::from_slice(&entry.value).ok()?;
-            Some((pod.spec.node_name, entry.key.clone()))
-        };
-        if let Some(gone) = old.and_then(row) {
+        for gone in old.into_iter().flat_map(rows) {
             self.0.remove(&gone);
         }
-        self.0.extend(new.and_then(row));
+        self.0.extend(new.into_iter().flat_map(rows));
     }
 }
 
@@ -54,11 +54,14 @@ impl LazyIndex<PodsByNode> {
     ) -> Box<dyn Iterator<Item = &'s Arc<Entry>> + Send + 's> {
         if kind.is(&POD)
             && let Some((IndexedField::Selectable(_), node)) = filter.indexed(kind)
-            && let Some(index) = self.read_exact(snapshot)
+            && is_verbatim(node)
         {
-            let rows = index.0.range((Text::new(node), Bytes::new())..).take_while(|(on, _)| on == node);
-            let keys = rows.map(|(_, key)| &key[..]).filter(|key| key.starts_with(prefix) && Some(*key) > after);
-            return Box::new(keys.filter_map(|key| snapshot.get(key)).collect::<Vec<_>>().into_iter());
+            let keys = self.keys_at(snapshot, |index| {
+                let rows = index.0.range((Text::new(node), Bytes::new())..).take_while(|(on, _)| on == node);
+                rows.map(|(_, key)| key.clone()).collect()
+            });
+            let keys = keys.into_iter().filter(move |key| key.starts_with(prefix) && Some(&key[..]) > after);
+            return Box::new(keys.filter_map(|key| snapshot.get(&key)));
         }
         snapshot.range(prefix, after)
     }

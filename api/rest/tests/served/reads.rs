@@ -149,7 +149,8 @@ async fn a_nodes_pods_are_listed_now_in_pages_and_in_the_past() {
     server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await;
     for (name, node) in [("a", "n1"), ("b", "n10"), ("c", "n1"), ("d", "")] {
         let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});
-        server.post(pods, &json!({"metadata": {"name": name}, "spec": spec})).await.ok();
+        let misleading = json!({"nodeName": if node == "n1" { "n10" } else { "n1" }});
+        server.post(pods, &json!({"metadata": {"name": name, "labels": misleading}, "spec": spec})).await.ok();
     }
     let list =
         async |path: &str, more: &str| server.get(&format!("{path}?fieldSelector=spec.nodeName=n1{more}")).await.ok();
