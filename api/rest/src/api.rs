@@ -11,6 +11,7 @@ use crate::authorization::state::AuthorizationState;
 use crate::flow_control::configuration::FlowControl;
 use crate::storage::lazy_index::LazyIndex;
 use crate::storage::pods_by_node::PodsByNode;
+use crate::storage::quota_queue::QuotaQueues;
 use crate::storage::watch_index::WatchIndex;
 use crate::{Config, Metrics};
 
@@ -27,8 +28,7 @@ pub struct Api {
     pub(crate) pods_by_node: LazyIndex<PodsByNode>,
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
-    /// Writes that are charged to quotas take turns, by the hash of their namespace. Each queue counts its turns.
-    pub(crate) quota_queues: [tokio::sync::Mutex<u32>; 32],
+    pub(crate) quota_queues: QuotaQueues,
 }
 
 impl Api {
@@ -46,7 +46,7 @@ impl Api {
             watch_index: WatchIndex::default(),
             pods_by_node: LazyIndex::default(),
             bootstrapped: AtomicBool::new(false),
-            quota_queues: Default::default(),
+            quota_queues: QuotaQueues::default(),
         })
     }
 

@@ -21,6 +21,8 @@ pub struct FollowerStore {
     pub linearizable_reads: AtomicUsize,
     /// Whether linearizable reads fail, as without a quorum.
     pub is_cut_off: AtomicBool,
+    /// Proposals wait while a test holds it.
+    pub gate: tokio::sync::Mutex<()>,
     /// The outdated state that this follower has, until a read waits for a newer one.
     outdated: Mutex<Option<Snapshot>>,
 }
@@ -34,6 +36,7 @@ impl FollowerStore {
             competing_writes,
             linearizable_reads,
             is_cut_off: AtomicBool::default(),
+            gate: tokio::sync::Mutex::default(),
             outdated: Mutex::default(),
         })
     }
@@ -68,6 +71,7 @@ impl FollowerStore {
 impl Store for FollowerStore {
     fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move {
+            drop(self.gate.lock().await);
             for command in &commands {
                 self.compete(command).await;
             }

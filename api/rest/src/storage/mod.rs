@@ -5,6 +5,7 @@ pub(crate) mod codec;
 pub(crate) mod lazy_index;
 mod partial_decoder;
 pub(crate) mod pods_by_node;
+pub(crate) mod quota_queue;
 pub(crate) mod read;
 pub(crate) mod retry;
 pub(crate) mod selection_predicate;

@@ -1,8 +1,11 @@
 //! Writing one object: a command to the store, and its result.
 
+use std::time::Instant;
+
 use api_json::{Map, Value};
 use api_kinds::Kind;
 use bytes::Bytes;
+use raft_state::store::Store;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Refusal, Revision};
 
 use super::codec::EncodedObject;
@@ -23,7 +26,7 @@ pub(crate) struct Written {
 }
 
 /// Why a write failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum WriteError {
     /// The store refused the command. Another attempt on a newer object may succeed.
     Refused(Refusal),
@@ -51,11 +54,13 @@ pub(crate) async fn propose(
     action: Action,
 ) -> Result<Revision, WriteError> {
     let command = Command::Object(ObjectCommand { key: Bytes::from(key), epoch: context.epoch, expect, action });
-    let outcomes = api
-        .store
-        .propose(vec![command], context.deadline)
-        .await
-        .map_err(|error| WriteError::Final(Status::proposing(&error)))?;
+    commit(&*api.store, command, context.deadline).await
+}
+
+/// Proposes a command on one object or several, and returns the revision of the first.
+pub(crate) async fn commit(store: &dyn Store, command: Command, deadline: Instant) -> Result<Revision, WriteError> {
+    let outcomes =
+        store.propose(vec![command], deadline).await.map_err(|error| WriteError::Final(Status::proposing(&error)))?;
     match outcomes.into_iter().next() {
         Some(Outcome::Done { revision }) => Ok(revision),
         Some(Outcome::Refused(refusal)) => Err(WriteError::Refused(refusal)),

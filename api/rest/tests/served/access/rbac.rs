@@ -115,3 +115,14 @@ async fn reviews_name_the_binding_and_the_rules() {
         server.post_as("jane", &path("selfsubjectrulesreviews"), &json!({"spec": {"namespace": "default"}})).await.ok();
     assert!(rules["status"]["resourceRules"].as_array().unwrap().contains(&rule), "{rules}");
 }
+
+#[tokio::test]
+async fn a_kubelet_is_told_that_masters_may_use_its_api() {
+    let server = server(|_| {}).await;
+    for (group, expected) in [("trireme:masters", true), ("trireme:replicas", true), ("system:authenticated", false)] {
+        let asked = json!({"verb": "create", "resource": "nodes", "subresource": "proxy", "name": "n1"});
+        let review = json!({"spec": {"user": "m1", "groups": [group], "resourceAttributes": asked}});
+        let answer = server.post("/apis/authorization.k8s.io/v1/subjectaccessreviews", &review).await.ok();
+        assert_eq!(answer["status"]["allowed"], expected, "{group}");
+    }
+}

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use api_json::{Value, json};
+use futures::future::join_all;
+use futures::{FutureExt, poll};
 use raft_state::store::Store;
 use tests_solo::{FollowerStore, Solo};
 
@@ -65,4 +67,54 @@ async fn a_lagging_master_cannot_take_room_that_is_gone() {
         let quota = server.get("/api/v1/namespaces/default/resourcequotas/small").await.ok();
         assert!(quota["metadata"]["annotations"].is_null(), "no charge is left pending");
     }
+}
+
+/// A master whose proposals can be held up, with room for so many Secrets.
+async fn gated(secrets: &str) -> (Server, Arc<FollowerStore>) {
+    let store = Solo::new();
+    let follower = FollowerStore::of(store.clone());
+    let server = Server::over(follower.clone(), store).await;
+    limit(&server, "small", secrets).await;
+    (server, follower)
+}
+
+#[tokio::test]
+async fn waiting_writes_share_a_charge_and_keep_their_own_answers() {
+    // The first write holds up the others. Revisions: one for each Secret, and one for each charge.
+    for (names, codes, revisions) in [
+        (["a", "b", "c", "d", "e", "f"], [201, 201, 201, 201, 201, 403], 7),
+        (["a", "b", "a", "c", "c", "d"], [201, 201, 409, 201, 409, 201], 6),
+        (["a", "a", "b", "c", "d", "e"], [201, 409, 201, 201, 201, 201], 7),
+    ] {
+        let (server, follower) = gated("5").await;
+        let (before, gate) = (follower.snapshot().revision(), follower.gate.lock().await);
+        let secrets = names.map(|name| json!({"metadata": {"name": name}}));
+        let mut writes = join_all(secrets.iter().map(|secret| server.post(SECRETS, secret)));
+        assert!(poll!(&mut writes).is_pending());
+        drop(gate);
+        let answers = writes.await;
+        assert_eq!(answers.iter().map(|answer| answer.code.as_u16()).collect::<Vec<_>>(), codes);
+        let created: Value = answers.iter().filter(|answer| answer.code == 201).map(|answer| answer.json()).collect();
+        assert_eq!(server.get(SECRETS).await.ok()["items"], created);
+        assert_eq!(follower.snapshot().revision() - before, revisions, "{names:?}");
+        assert_eq!(used(&server).await, json!([(revisions - 2).to_string()]));
+    }
+}
+
+#[tokio::test]
+async fn a_write_outlives_the_request_that_took_it_along() {
+    let (server, follower) = gated("9").await;
+    let gate = follower.gate.lock().await;
+    let [mut first, mut carrier, mut gone, mut last] =
+        ["a", "b", "c", "d"].map(|name| create(&server, name, "").boxed_local());
+    for write in [&mut first, &mut carrier, &mut gone, &mut last] {
+        assert!(poll!(write).is_pending());
+    }
+    drop((gone, gate));
+    assert_eq!(first.await, 201);
+    let gate = follower.gate.lock().await;
+    assert!(poll!(&mut carrier).is_pending());
+    drop((carrier, gate));
+    assert_eq!((last.await, used(&server).await), (201, json!(["3"])));
+    assert_eq!(server.get(&format!("{SECRETS}/c")).await.code, 404);
 }

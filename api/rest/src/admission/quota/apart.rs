@@ -1,0 +1,83 @@
+//! While a master of an earlier build may be a member, quotas are charged before the object is written, and their charges are
+//! pending in between.
+
+use api_admission::quota::PENDING_CHARGES;
+use api_json::Value;
+use raft_state::{Command, ObjectCommand, Revision};
+
+use super::ledger::{Charge, Ledger};
+use crate::Api;
+use crate::admission::request::Request;
+use crate::storage::write::{self, WriteError, commit};
+
+/// Tries until the quotas refuse the object or stand still. The deadline of the request bounds that.
+pub(super) async fn put(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+    put: ObjectCommand,
+) -> Result<Revision, WriteError> {
+    let mut turn = api.quota_queues.of(&request.context.namespace).turn().await;
+    turn.give_way(&*api.store, request.context.deadline).await?;
+    loop {
+        let charges = Ledger::current(api, request, object).await?.charges();
+        if let Some(revision) = try_put(api, request, charges, &put).await? {
+            return Ok(revision);
+        }
+    }
+}
+
+/// Returns `None` when one of the quotas has changed.
+async fn try_put(
+    api: &Api,
+    request: &Request<'_>,
+    charges: Vec<Charge>,
+    put: &ObjectCommand,
+) -> Result<Option<Revision>, WriteError> {
+    let (wanted, mut charged) = (charges.len(), Vec::new());
+    for charge in charges {
+        let key = charge.over.key.clone();
+        if !write_quota(api, request, charge, 1).await? {
+            break;
+        }
+        charged.push(key);
+    }
+    let outcome = match charged.len() == wanted {
+        true => commit(&*api.store, Command::Object(put.clone()), request.context.deadline).await.map(Some),
+        false => Ok(None),
+    };
+    // A write without an outcome may still be applied.
+    if !matches!(outcome, Err(WriteError::Final(_))) {
+        for key in charged {
+            settle(api, request, &key).await;
+        }
+    }
+    outcome
+}
+
+/// Ends a pending charge. If that fails, the quota controller ends it later.
+async fn settle(api: &Api, request: &Request<'_>, key: &[u8]) {
+    loop {
+        let Some(unchanged) = api.store.snapshot().get(key).map(Charge::over) else { return };
+        if !matches!(write_quota(api, request, unchanged, -1).await, Ok(false)) {
+            return;
+        }
+    }
+}
+
+/// Writes a quota alone, with a change to its number of pending charges. Returns false when it has changed.
+async fn write_quota(api: &Api, request: &Request<'_>, mut charge: Charge, change: i64) -> Result<bool, WriteError> {
+    let metadata = write::metadata(&mut charge.quota);
+    let mut annotations = metadata.remove("annotations").and_then(|all| all.as_object().cloned()).unwrap_or_default();
+    let before = annotations.remove(PENDING_CHARGES).and_then(|count| count.as_str()?.parse::<i64>().ok());
+    if let pending @ 1.. = before.unwrap_or(0).saturating_add(change) {
+        annotations.insert(PENDING_CHARGES, pending.to_string().into());
+    }
+    if !annotations.is_empty() {
+        metadata.insert("annotations", annotations.into());
+    }
+    match commit(&*api.store, Command::Object(charge.command(api, request)?), request.context.deadline).await {
+        Err(WriteError::Refused(_)) if charge.is_outdated(api) => Ok(false),
+        outcome => outcome.map(|_| true),
+    }
+}

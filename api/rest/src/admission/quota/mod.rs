@@ -1,0 +1,48 @@
+//! ResourceQuota: objects and the usage of their quotas are written by one command, over the revisions of the quotas that had
+//! room for them. So no two writes take the same room, through whichever masters, and a write that fails takes none.
+
+mod apart;
+mod ledger;
+mod together;
+
+use api_admission::Operation;
+use api_json::Value;
+use raft_state::{Action, Expect, ObjectCommand, Revision};
+
+use self::ledger::Ledger;
+use super::request::Request;
+use crate::storage::codec::EncodedObject;
+use crate::storage::write::{self, WriteError};
+use crate::{Api, Status};
+
+/// Writes an object, and charges it to the quotas of its namespace.
+pub(crate) async fn put(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+    expect: Expect,
+    encoded: &EncodedObject,
+) -> Result<Revision, WriteError> {
+    let context = request.context;
+    if Ledger::at(api, request, object, &api.store.snapshot()).is_ok_and(|ledger| ledger.charges().is_empty()) {
+        return write::put(api, context, request.name, expect, encoded).await;
+    }
+    let key = context.key(request.name);
+    let action = Action::Put(encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring));
+    let command = ObjectCommand { key: key.into(), epoch: context.epoch, expect, action };
+    if (api.config.all_know_atomic_writes)() {
+        Box::pin(together::put(api, request, object, command, encoded.json.len())).await
+    } else {
+        Box::pin(apart::put(api, request, object, command)).await
+    }
+}
+
+/// Refuses a dry run that would not fit.
+pub(super) fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
+    match (request.operation, request.subresource) {
+        (Operation::Create, "") | (Operation::Update, _) => {
+            Ledger::at(api, request, object, &api.store.snapshot()).map(drop)
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,107 @@
+//! One command for all writes that wait for the same quotas: whose turn it is takes the others along.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_admission::quota::Write;
+use api_json::Value;
+use futures::FutureExt;
+use raft_state::{Command, Expect, ObjectCommand, Revision, Snapshot};
+
+use super::ledger::Ledger;
+use crate::Api;
+use crate::admission::request::Request;
+use crate::storage::quota_queue::{Commit, QueuedWrite};
+use crate::storage::write::{WriteError, commit};
+
+/// The objects of one command, at most: half a log entry.
+const BYTES_MAX: usize = 512 << 10;
+/// A command has the latest deadline of its writes, so only those share it whose deadlines are this close.
+const DEADLINES_APART_MAX: Duration = Duration::from_secs(1);
+
+/// Tries until the quotas refuse the object or stand still for one commit. The deadline of the request bounds that.
+pub(super) async fn put(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+    command: ObjectCommand,
+    bytes: usize,
+) -> Result<Revision, WriteError> {
+    let (context, queue) = (request.context, api.quota_queues.of(&request.context.namespace));
+    let own = queue.join(QueuedWrite {
+        kind: context.kind,
+        namespace: context.namespace.clone(),
+        subresource: request.subresource.to_owned(),
+        new: object.clone(),
+        old: request.old.cloned(),
+        command,
+        bytes,
+        deadline: context.deadline,
+        place: Default::default(),
+    });
+    let mut turn = queue.turn().await;
+    if let Some(outcome) = own.outcome().await {
+        return outcome;
+    }
+    turn.give_way(&*api.store, context.deadline).await?;
+    let mut takes_others = true;
+    loop {
+        let mut ledger = Ledger::current(api, request, object).await?;
+        let others = if takes_others { queue.waiting() } else { Vec::new() };
+        let writes = gather(api, &mut ledger, &own, others);
+        let charges = ledger.charges();
+        let quotas = charges.iter().map(|charge| charge.command(api, request)).collect::<Result<_, _>>()?;
+        match propose(api, &writes, quotas).await {
+            Err(WriteError::Refused(_)) if charges.iter().any(|charge| charge.is_outdated(api)) => {}
+            // The refusal may be another write's.
+            Err(WriteError::Refused(_)) if writes.len() > 1 => takes_others = false,
+            outcome => return outcome,
+        }
+    }
+}
+
+/// The first write, and those of the others that can succeed with it. The rest get their answers in turns of their own.
+fn gather(
+    api: &Api,
+    ledger: &mut Ledger,
+    first: &Arc<QueuedWrite>,
+    others: Vec<Arc<QueuedWrite>>,
+) -> Vec<Arc<QueuedWrite>> {
+    let (snapshot, now_us) = (api.store.snapshot(), api.now_us());
+    let (mut writes, mut bytes) = (vec![first.clone()], first.bytes);
+    for other in others {
+        let write =
+            Write { kind: other.kind, subresource: &other.subresource, new: &other.new, old: other.old.as_ref() };
+        if bytes + other.bytes <= BYTES_MAX
+            && are_alike(first, &other)
+            && writes.iter().all(|taken| taken.command.key != other.command.key)
+            && is_expected(&other.command, &snapshot)
+            && ledger.add(&write, now_us).is_ok()
+        {
+            bytes += other.bytes;
+            writes.push(other);
+        }
+    }
+    writes
+}
+
+fn are_alike(a: &QueuedWrite, b: &QueuedWrite) -> bool {
+    (&a.namespace, a.command.epoch) == (&b.namespace, b.command.epoch)
+        && a.deadline.max(b.deadline) - a.deadline.min(b.deadline) <= DEADLINES_APART_MAX
+}
+
+fn is_expected(command: &ObjectCommand, snapshot: &Snapshot) -> bool {
+    command.expect == snapshot.get(&command.key).map_or(Expect::Absent, |entry| Expect::At(entry.mod_revision))
+}
+
+/// Proposes the writes and then their quotas, and gives each write its place.
+fn propose(api: &Api, writes: &[Arc<QueuedWrite>], quotas: Vec<ObjectCommand>) -> Commit {
+    let command = Command::Objects(writes.iter().map(|write| write.command.clone()).chain(quotas).collect());
+    let deadline = writes.iter().fold(writes[0].deadline, |latest, write| latest.max(write.deadline));
+    let store = api.store.clone();
+    let commit = async move { commit(&*store, command, deadline).await }.boxed().shared();
+    for (write, position) in writes.iter().zip(0..) {
+        *write.place.lock() = Some((commit.clone(), position));
+    }
+    commit
+}

@@ -1,0 +1,115 @@
+//! Where a master's writes to the same quotas take turns: a race between them would only waste commits.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use api_json::Value;
+use api_kinds::Kind;
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use raft_state::store::{ReadLevel, Store};
+use raft_state::{ObjectCommand, Revision};
+
+use super::write::WriteError;
+use crate::Status;
+
+/// After so many turns that had to be waited for, a master lets the others in. The leader learns of each commit first, and would
+/// win every race for a quota for as long as it has writes waiting.
+const TURNS_MAX: u32 = 8;
+
+/// The queues, by the hash of a namespace.
+#[derive(Default)]
+pub(crate) struct QuotaQueues([QuotaQueue; 32]);
+
+impl QuotaQueues {
+    pub(crate) fn of(&self, namespace: &str) -> &QuotaQueue {
+        let mut hasher = DefaultHasher::new();
+        namespace.hash(&mut hasher);
+        &self.0[hasher.finish() as usize % self.0.len()]
+    }
+}
+
+/// The writes of some namespaces.
+#[derive(Default)]
+pub(crate) struct QuotaQueue {
+    turns: tokio::sync::Mutex<u32>,
+    writes: Mutex<Vec<Weak<QueuedWrite>>>,
+}
+
+impl QuotaQueue {
+    /// Offers a write to whoever has a turn, until it is dropped.
+    pub(crate) fn join(&self, write: QueuedWrite) -> Arc<QueuedWrite> {
+        let (write, mut writes) = (Arc::new(write), self.writes.lock());
+        writes.retain(|other| other.strong_count() > 0);
+        writes.push(Arc::downgrade(&write));
+        write
+    }
+
+    /// The writes that are in no command which may be applied. Only who has the turn may put them into one.
+    pub(crate) fn waiting(&self) -> Vec<Arc<QueuedWrite>> {
+        self.writes.lock().iter().filter_map(Weak::upgrade).filter(|write| write.is_waiting()).collect()
+    }
+
+    pub(crate) async fn turn(&self) -> Turn<'_> {
+        match self.turns.try_lock() {
+            Ok(turns) => Turn { turns, has_waited: false },
+            Err(_) => Turn { turns: self.turns.lock().await, has_waited: true },
+        }
+    }
+}
+
+/// The right to propose for a queue.
+pub(crate) struct Turn<'a> {
+    turns: tokio::sync::MutexGuard<'a, u32>,
+    has_waited: bool,
+}
+
+impl Turn<'_> {
+    /// Pauses when it is time to let other masters in.
+    pub(crate) async fn give_way(&mut self, store: &dyn Store, deadline: Instant) -> Result<(), WriteError> {
+        *self.turns += u32::from(self.has_waited);
+        if *self.turns == TURNS_MAX {
+            *self.turns = 0;
+            // One round trip for another master to learn of the last commit, and one for its proposal to arrive.
+            for _ in 0..2 {
+                let read = store.read(ReadLevel::Linearizable, deadline).await;
+                read.map_err(|error| WriteError::OnSnapshot(Status::reading(&error, None)))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A command of several writes, which ends with the revision of the first. It goes on when the request that proposed it is
+/// cancelled: each of the writes can wait for it.
+pub(crate) type Commit = Shared<BoxFuture<'static, Result<Revision, WriteError>>>;
+
+/// A write, with all that another request needs to charge and propose it.
+pub(crate) struct QueuedWrite {
+    pub(crate) kind: &'static Kind,
+    pub(crate) namespace: String,
+    pub(crate) subresource: String,
+    pub(crate) new: Value,
+    pub(crate) old: Option<Value>,
+    pub(crate) command: ObjectCommand,
+    pub(crate) bytes: usize,
+    pub(crate) deadline: Instant,
+    /// The last command that it was put into, and the number of writes before it there.
+    pub(crate) place: Mutex<Option<(Commit, u64)>>,
+}
+
+impl QueuedWrite {
+    fn is_waiting(&self) -> bool {
+        self.place.lock().as_ref().is_none_or(|(commit, _)| matches!(commit.peek(), Some(Err(WriteError::Refused(_)))))
+    }
+
+    /// What came of it in another request's turn; `None` when it is still to be written.
+    pub(crate) async fn outcome(&self) -> Option<Result<Revision, WriteError>> {
+        let (commit, position) = self.place.lock().clone()?;
+        match commit.await {
+            Err(WriteError::Refused(_)) => None,
+            outcome => Some(outcome.map(|first| first + position)),
+        }
+    }
+}
