@@ -135,6 +135,11 @@ impl Client {
         self.sender.is_closed()
     }
 
+    /// The server's address.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
     /// The same connection, with a bearer token on every request (for peers that know tokens).
     #[must_use]
     pub fn with_bearer(mut self, token: &str) -> Self {

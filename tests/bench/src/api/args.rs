@@ -27,6 +27,9 @@ pub struct Args {
     /// Nodes with simulated agents for the same Deployments once more (0: skip this part).
     #[arg(long, default_value_t = 30)]
     pub(super) agents: usize,
+    /// CustomResourceDefinitions to create at the end, ten to a group (0: skip this part).
+    #[arg(long, default_value_t = 0)]
+    pub(super) definitions: usize,
     /// Skip kube-apiserver.
     #[arg(long)]
     pub(super) alone: bool,

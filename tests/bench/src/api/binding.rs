@@ -109,8 +109,7 @@ async fn deploy(client: &Client, pods: usize, until_running: bool) -> Result<Tim
         });
         client.post("/apis/apps/v1/namespaces/default/deployments", &deployment).await?.success()?;
     }
-    let path = "/api/v1/namespaces/default/pods?watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan\
-                &resourceVersion=0&allowWatchBookmarks=true&labelSelector=timed%3Dyes";
+    let path = "/api/v1/namespaces/default/pods?watch=true&resourceVersion=0&labelSelector=timed%3Dyes";
     let mut events = client.watch(path).await?;
     let (mut bound, mut running) = (BTreeSet::new(), BTreeSet::new());
     let mut bound_s = 0.0;

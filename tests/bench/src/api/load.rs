@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use tests_e2e::Client;
@@ -55,6 +55,23 @@ where
     measured["p50_ms"] = ms(0.5).into();
     measured["p99_ms"] = ms(0.99).into();
     Ok(measured)
+}
+
+/// A cluster is stuck when what is waited for takes this long.
+pub(crate) const STALL_LIMIT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Waits until an object meets a condition.
+pub(crate) async fn wait_for(client: &Client, path: &str, condition: impl Fn(&Value) -> bool) -> Result<()> {
+    let start = Instant::now();
+    loop {
+        let reply = client.get(path).await?;
+        if reply.status.is_success() && condition(&reply.json()?) {
+            return Ok(());
+        }
+        ensure!(start.elapsed() < STALL_LIMIT, "{path} stays {}", String::from_utf8_lossy(&reply.body));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Measures the processor time of servers and client.

@@ -1,6 +1,6 @@
 //! One control plane, and the measurements of it: the same for all, in the same order.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -8,9 +8,9 @@ use tests_e2e::Client;
 
 use super::args::Args;
 use super::binding::{self, pod_spec};
-use super::load::{Meter, load};
+use super::load::{Meter, load, wait_for};
 use super::stages::Stages;
-use super::{custom, watches};
+use super::{custom, tenant, watches};
 use crate::usage;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -38,7 +38,7 @@ impl MeasuredApi<'_> {
     pub(super) async fn measure(&self) -> Result<Value> {
         let args = self.args;
         // Pods are refused until the namespace has its ServiceAccount.
-        self.wait_for("/api/v1/namespaces/default/serviceaccounts/default").await?;
+        wait_for(&self.clients[0], "/api/v1/namespaces/default/serviceaccounts/default", |_| true).await?;
         let idle = self.memory()?;
         let before = self.stages().await?;
         let mut create = self.creates(PODS, POD_TYPE, args.pods).await.context("create")?;
@@ -46,7 +46,7 @@ impl MeasuredApi<'_> {
             create["stages_us"] = after.since(&before, args.pods).into();
         }
         self.print("create", &create);
-        let get = self.gets().await.context("get")?;
+        let get = self.gets(PODS, args.pods, args.gets).await.context("get")?;
         self.print("get", &get);
         let list = self.lists().await.context("list")?;
         self.print("list", &list);
@@ -56,6 +56,8 @@ impl MeasuredApi<'_> {
             "ready_s": (self.ready_s * 10.0).round() / 10.0,
             "create": create, "get": get, "list": list, "idle_mb": idle, "loaded_mb": loaded,
         });
+        measured["tenant"] = self.as_tenant().await.context("tenant")?;
+        self.print("tenant", &measured["tenant"]);
         if args.watchers > 0 {
             let watched =
                 watches::measure(&self.clients, &self.pids(), args.watchers, args.workers, args.watched).await?;
@@ -68,10 +70,23 @@ impl MeasuredApi<'_> {
             measured["bound"] = bound;
         }
         custom::define(&self.clients[0]).await?;
-        self.wait_for(custom::OBJECTS).await?;
+        wait_for(&self.clients[0], custom::OBJECTS, |_| true).await?;
         measured["create_custom"] = self.creates(custom::OBJECTS, custom::TYPE, args.pods.div_ceil(2)).await?;
         self.print("create custom objects", &measured["create_custom"]);
+        if args.definitions > 0 {
+            measured["definitions"] = custom::define_many(&self.clients, &self.pids(), args.definitions).await?;
+            measured["definitions"]["mb"] = self.memory()?["largest"].take();
+        }
         Ok(measured)
+    }
+
+    /// A quarter of the creates and gets, by a user whom RBAC, flow control and a quota bind.
+    async fn as_tenant(&self) -> Result<Value> {
+        let clients = tenant::clients(&self.clients).await?;
+        let tenant = MeasuredApi { clients, servers: self.servers.clone(), ..*self };
+        let (pods, gets) = (self.args.pods.div_ceil(4), self.args.gets.div_ceil(4));
+        let create = tenant.creates(tenant::PODS, POD_TYPE, pods).await?;
+        Ok(json!({"create": create, "get": tenant.gets(tenant::PODS, pods, gets).await?}))
     }
 
     /// Trireme's stages so far. The first clients are connected to one master each.
@@ -89,19 +104,6 @@ impl MeasuredApi<'_> {
         self.servers.iter().map(|(_, pid)| *pid).collect()
     }
 
-    /// Waits until a path is served.
-    async fn wait_for(&self, path: &str) -> Result<()> {
-        let begun = Instant::now();
-        loop {
-            let reply = self.clients[0].get(path).await?;
-            if reply.status.is_success() {
-                return Ok(());
-            }
-            anyhow::ensure!(begun.elapsed() < Duration::from_secs(30), "no {path} after 30 s");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-
     /// Creates objects that no scheduler binds, so that only the API has work to do.
     async fn creates(&self, path: &'static str, type_fields: &'static str, count: usize) -> Result<Value> {
         let spec = pod_spec("nobody").to_string();
@@ -116,10 +118,9 @@ impl MeasuredApi<'_> {
         .await
     }
 
-    async fn gets(&self) -> Result<Value> {
-        let pods = self.args.pods;
-        load(&self.clients, &self.pids(), self.args.workers, self.args.gets, move |client, number| async move {
-            client.get(&format!("{PODS}/pod-{}", number % pods)).await?.ok()
+    async fn gets(&self, path: &'static str, pods: usize, count: usize) -> Result<Value> {
+        load(&self.clients, &self.pids(), self.args.workers, count, move |client, number| async move {
+            client.get(&format!("{path}/pod-{}", number % pods)).await?.ok()
         })
         .await
     }

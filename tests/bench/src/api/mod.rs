@@ -9,6 +9,7 @@ pub(crate) mod load;
 mod measured_api;
 mod stages;
 mod table;
+mod tenant;
 mod watches;
 
 use std::path::Path;

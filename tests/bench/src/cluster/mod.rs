@@ -6,36 +6,17 @@ mod pods;
 pub mod scale;
 pub mod schedule;
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::Value;
 use tests_e2e::{Client, Cluster};
 
-use crate::api::load::load;
+use crate::api::load::{STALL_LIMIT, load, wait_for};
 use crate::usage;
 
 /// Connections to a control plane: two to each of three masters.
 const CONNECTIONS: usize = 6;
 /// Requests in flight while objects are created.
 const WORKERS: usize = 64;
-
-/// A cluster is stuck when what is waited for takes this long.
-const STALL_LIMIT: Duration = Duration::from_secs(600);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Waits until an object meets a condition.
-async fn wait_for(client: &Client, path: &str, condition: impl Fn(&Value) -> bool) -> Result<()> {
-    let start = Instant::now();
-    loop {
-        let reply = client.get(path).await?;
-        if reply.status.is_success() && condition(&reply.json()?) {
-            return Ok(());
-        }
-        ensure!(start.elapsed() < STALL_LIMIT, "{path} stays {}", String::from_utf8_lossy(&reply.body));
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
 
 /// A control plane that is measured.
 struct ControlPlane {
