@@ -51,6 +51,10 @@ impl Drop for Database {
 /// Size of the block cache. Readers find nearly everything decoded in memory; blocks are read from disk once.
 const CACHE_BYTES: usize = 2 << 20;
 
+/// Tables are handed to the disk in pieces of this size while they are written. In one piece at the end they would hold up the
+/// syncs of the log.
+pub(crate) const WRITE_BACK_BYTES: u64 = 1 << 20;
+
 /// Table options with a small block cache.
 pub(crate) fn small_cache() -> rocksdb::BlockBasedOptions {
     let mut tables = rocksdb::BlockBasedOptions::default();

@@ -87,6 +87,7 @@ fn options() -> Options {
     options.set_level_zero_file_num_compaction_trigger(16);
     options.set_level_zero_slowdown_writes_trigger(40);
     options.set_level_zero_stop_writes_trigger(64);
+    options.set_bytes_per_sync(database::WRITE_BACK_BYTES);
     options.set_keep_log_file_num(2);
     options.set_paranoid_checks(true);
     options.set_manual_wal_flush(true);

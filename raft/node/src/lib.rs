@@ -30,6 +30,7 @@
 mod burst;
 mod config;
 mod context;
+mod cpu_pressure;
 mod damage;
 mod data_folder;
 mod election;

@@ -25,6 +25,7 @@ use crate::leases::request::LeaseQueue;
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::members::admin::{AdminClient, AdminError, ClusterStatus};
 use crate::metrics::{Metrics, increment};
+use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::ProposalQueue;
 use crate::raft_status::RaftStatus;
 use crate::read::read_index::ReadIndexQueue;
@@ -48,6 +49,7 @@ pub struct Node {
     pub(crate) context: Context,
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) proposals: ProposalQueue,
+    pub(crate) manager_window: ManagerWindow,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) leases: LeaseQueue,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
@@ -294,6 +296,7 @@ impl Node {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
+        let _place = self.manager_window.enter(&commands, deadline).await?;
         let rejected = |why| Err(ProposeError::NotApplied(why));
         if let Err(why) = self.refuse_when_stopping() {
             return rejected(Rejection::Stopping(why));

@@ -15,8 +15,8 @@ use super::{Metrics, Options, Runtime};
 /// The timeout of a request. It covers several elections, so that only a request without a quorum runs into it.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The most requests that one controller, or the scheduler, has in flight. They share log entries; but a client's write waits
-/// behind all of them.
+/// The most requests that one controller, or the scheduler, has in flight. Those that are ready to be written wait for a
+/// place in the store's window, which is narrower.
 pub(super) const REQUESTS_MAX: usize = 256;
 
 /// Sends requests in one epoch.

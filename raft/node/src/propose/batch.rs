@@ -1,6 +1,7 @@
 //! Group commit: what waits at the leader shares a log entry.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
@@ -23,7 +24,7 @@ use crate::types::Commands;
 const ENTRIES_IN_FLIGHT: usize = 3;
 
 /// A round is the time from the proposal of an entry to its commit.
-const PACING: PacingPolicy = PacingPolicy { rounds: 1, callers_min: 8 };
+const PACING: PacingPolicy = PacingPolicy { rounds: 1.5, callers_min: 2 };
 
 /// A proposal that waits for the next log entry.
 pub(crate) struct QueuedProposal {
@@ -96,7 +97,7 @@ pub(crate) async fn run(
             Some(proposal) => proposal,
             None => {
                 let Some(proposal) = queue.recv().await else { return };
-                pacing.wait().await;
+                pacing.wait(|| metrics.is_cpu_pressure_high.load(Ordering::Relaxed)).await;
                 proposal
             }
         };

@@ -14,8 +14,8 @@ use crate::propose::router::{ProposalQueue, Router};
 use crate::state::pending_proposals::PendingProposals;
 
 pub(crate) mod batch;
-pub(crate) mod cpu_pressure;
 pub(crate) mod forwarder;
+pub(crate) mod manager_window;
 pub(crate) mod pacing;
 pub(crate) mod router;
 

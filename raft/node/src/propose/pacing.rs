@@ -12,8 +12,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use crate::propose::cpu_pressure::CpuPressure;
-
 /// The longest interval between rounds. Where rounds take longer, members are far from each other, and waiting makes
 /// nothing faster.
 const INTERVAL_MAX: Duration = Duration::from_millis(20);
@@ -25,7 +23,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(1);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PacingPolicy {
     /// The interval is as long as so many rounds take.
-    pub(crate) rounds: u32,
+    pub(crate) rounds: f32,
     /// After a round with fewer callers the next one does not wait: callers that depend on each other would only be
     /// idle.
     pub(crate) callers_min: usize,
@@ -37,7 +35,6 @@ pub(crate) struct BatchPacing {
     last: Instant,
     callers: usize,
     round_time: RoundTime,
-    pressure: CpuPressure,
 }
 
 /// The moving average of how long rounds take. Clones share it.
@@ -59,15 +56,8 @@ impl RoundTime {
 }
 
 impl BatchPacing {
-    /// For rounds that this thread begins.
     pub(crate) fn new(policy: PacingPolicy) -> Self {
-        Self {
-            policy,
-            last: Instant::now(),
-            callers: 0,
-            round_time: RoundTime::default(),
-            pressure: CpuPressure::of_this_thread(),
-        }
+        Self { policy, last: Instant::now(), callers: 0, round_time: RoundTime::default() }
     }
 
     pub(crate) fn round_time(&self) -> &RoundTime {
@@ -75,8 +65,8 @@ impl BatchPacing {
     }
 
     /// Waits until the next round may begin.
-    pub(crate) async fn wait(&mut self) {
-        if let Some(interval) = self.interval() {
+    pub(crate) async fn wait(&self, is_pressure_high: impl FnOnce() -> bool) {
+        if let Some(interval) = self.interval(is_pressure_high) {
             sleep_until(self.last + interval).await;
         }
     }
@@ -88,41 +78,37 @@ impl BatchPacing {
     }
 
     /// The interval since the last round, when there must be one.
-    fn interval(&mut self) -> Option<Duration> {
-        let waits = self.callers >= self.policy.callers_min && self.pressure.is_high();
-        waits.then(|| (self.round_time.mean() * self.policy.rounds).clamp(INTERVAL_MIN, INTERVAL_MAX))
+    fn interval(&self, is_pressure_high: impl FnOnce() -> bool) -> Option<Duration> {
+        let waits = self.callers >= self.policy.callers_min && is_pressure_high();
+        waits.then(|| self.round_time.mean().mul_f32(self.policy.rounds).clamp(INTERVAL_MIN, INTERVAL_MAX))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::environment::simulation::simulate;
 
     const fn ms(milliseconds: u64) -> Duration {
         Duration::from_millis(milliseconds)
     }
 
     /// The interval between rounds with so many callers that take so long.
-    fn interval(callers: usize, took: Duration) -> Option<Duration> {
-        let mut pacing = BatchPacing::new(PacingPolicy { rounds: 2, callers_min: 8 });
+    fn interval(callers: usize, took: Duration, is_pressure_high: bool) -> Option<Duration> {
+        let mut pacing = BatchPacing::new(PacingPolicy { rounds: 2.0, callers_min: 8 });
         for _ in 0..100 {
             pacing.begin_round(callers);
             pacing.round_time().record(took);
         }
-        pacing.interval()
+        pacing.interval(|| is_pressure_high)
     }
 
     #[test]
     fn the_interval_is_as_long_as_rounds_with_many_callers_take() {
-        // Simulated members always count as under CPU pressure.
-        simulate(Some(1));
-        let found = interval(8, ms(4)).expect("an interval");
+        let found = interval(8, ms(4), true).expect("an interval");
         assert!(found.abs_diff(ms(8)) < Duration::from_micros(100), "{found:?}");
-        assert_eq!(interval(500, ms(500)), Some(INTERVAL_MAX));
-        assert_eq!(interval(500, ms(0)), Some(INTERVAL_MIN), "the resolution of timers");
-        assert_eq!(interval(7, ms(4)), None, "few callers");
-        simulate(None);
-        assert_eq!(interval(8, ms(4)), None, "idle processors");
+        assert_eq!(interval(500, ms(500), true), Some(INTERVAL_MAX));
+        assert_eq!(interval(500, ms(0), true), Some(INTERVAL_MIN), "the resolution of timers");
+        assert_eq!(interval(7, ms(4), true), None, "few callers");
+        assert_eq!(interval(8, ms(4), false), None, "idle processors");
     }
 }

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::burst::{self, BurstSender};
+use crate::cpu_pressure::CpuPressure;
 use crate::leader::LeaderView;
 use crate::metrics::Metrics;
 use crate::peer::acks::SendTime;
@@ -24,7 +25,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// A round is a confirmation. It mostly takes less than the resolution of timers, so that waiting pays only for many
 /// reads.
-const PACING: PacingPolicy = PacingPolicy { rounds: 2, callers_min: 64 };
+const PACING: PacingPolicy = PacingPolicy { rounds: 2.0, callers_min: 64 };
 
 /// A read that waits for its index.
 pub(crate) struct PendingRead {
@@ -98,7 +99,7 @@ impl ReadIndexConfirmer {
     /// Runs until all queues are dropped.
     pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
-        let mut pacing = BatchPacing::new(PACING);
+        let (mut pacing, mut pressure) = (BatchPacing::new(PACING), CpuPressure::of_this_thread());
         loop {
             if reads.is_empty() {
                 match queue.recv().await {
@@ -106,7 +107,7 @@ impl ReadIndexConfirmer {
                     None => return,
                 }
             }
-            pacing.wait().await;
+            pacing.wait(|| pressure.is_high()).await;
             while let Ok(burst) = queue.try_recv() {
                 reads.extend(burst);
             }

@@ -16,6 +16,7 @@ use raft_state::{Command, CommandId, Event, Keyring, Revision, SequencedCommand,
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::cpu_pressure::CpuPressure;
 use crate::environment::simulation::{is_simulated, simulated_delay, spawn_thread};
 use crate::environment::state_storage::StateStorage;
 use crate::environment::{AppliedEntry, Environment};
@@ -154,25 +155,28 @@ struct Applier {
 
 impl Applier {
     fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
+        let mut pressure = CpuPressure::of_this_thread();
         while let Some(job) = jobs.blocking_recv() {
-            self.run_job(job);
+            self.run_job(job, &mut pressure);
         }
     }
 
     /// The same as a task, in a simulation.
     async fn run_simulated(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
+        let mut pressure = CpuPressure::of_this_thread();
         while let Some(job) = jobs.recv().await {
             simulated_delay().await;
-            self.run_job(job);
+            self.run_job(job, &mut pressure);
         }
     }
 
-    fn run_job(&mut self, job: Job) {
+    fn run_job(&mut self, job: Job, pressure: &mut CpuPressure) {
         // An error: the caller has stopped. The state is applied all the same.
         match job {
             Job::Apply(run, done) => drop(done.send(self.apply(run))),
             Job::Install(checkpoint, done) => drop(done.send(self.install(checkpoint))),
         }
+        self.metrics.is_cpu_pressure_high.store(pressure.is_high(), Ordering::Relaxed);
     }
 
     fn apply(&mut self, run: EntryBatch) -> io::Result<()> {

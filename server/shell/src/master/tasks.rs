@@ -13,6 +13,10 @@ use tokio::task::{JoinHandle, JoinSet};
 /// a request that waits for longer waits for a quorum that is not there. The servers drain for longer, so that all are answered.
 const QUORUM_LIMIT: Duration = Duration::from_secs(2);
 
+/// When processors are scarce, a thread of the manager gets a third of the time of one that serves clients. With much less, other
+/// programs on the machine would starve the controllers.
+const MANAGER_NICENESS: i32 = 5;
+
 /// Servers, the manager, and what runs in the background.
 #[derive(Default)]
 pub(super) struct Tasks {
@@ -54,8 +58,15 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let runtime =
-            Builder::new_multi_thread().thread_name("manager").enable_all().build().context("the manager's threads")?;
+        let runtime = Builder::new_multi_thread()
+            .thread_name("manager")
+            .on_thread_start(|| {
+                // Lowering the priority is always allowed.
+                let _ = rustix::process::nice(MANAGER_NICENESS);
+            })
+            .enable_all()
+            .build()
+            .context("the manager's threads")?;
         self.manager = Some(runtime.spawn(manager(self.stop_manager.subscribe())));
         self.manager_threads = Threads(Some(runtime));
         Ok(())
