@@ -11,3 +11,4 @@ pub(crate) mod retry;
 pub(crate) mod selection_predicate;
 pub(crate) mod watch_index;
 pub(crate) mod write;
+mod write_error;

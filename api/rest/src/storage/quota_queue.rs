@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use raft_state::store::{ReadLevel, Store};
 use raft_state::{ObjectCommand, Revision};
 
-use super::write::WriteError;
+use super::write_error::WriteError;
 use crate::Status;
 
 /// After so many turns that had to be waited for, a master lets the others in. The leader learns of each commit first, and would

@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use api_json::{Map, Value};
-use api_kinds::Kind;
 use bytes::Bytes;
 use raft_state::store::Store;
-use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Refusal, Revision};
+use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Revision};
 
 use super::codec::EncodedObject;
+pub(crate) use super::write_error::WriteError;
 use crate::request::Context;
 use crate::{Api, Status};
 
@@ -23,26 +23,6 @@ pub(crate) struct Written {
     pub(crate) created: bool,
     /// Warnings for the client.
     pub(crate) warnings: Vec<String>,
-}
-
-/// Why a write failed.
-#[derive(Clone, Debug)]
-pub(crate) enum WriteError {
-    /// The store refused the command. Another attempt on a newer object may succeed.
-    Refused(Refusal),
-    /// The object in this member's snapshot does not allow it. Final only when a quorum knows nothing newer.
-    OnSnapshot(Status),
-    /// Another attempt would fail too, or must not be made.
-    Final(Status),
-}
-
-impl WriteError {
-    pub(crate) fn status(self, kind: &Kind, name: &str) -> Status {
-        match self {
-            Self::Refused(refusal) => Status::refused(&refusal, kind, name),
-            Self::OnSnapshot(status) | Self::Final(status) => status,
-        }
-    }
 }
 
 /// Proposes one command on an object.

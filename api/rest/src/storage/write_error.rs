@@ -1,0 +1,26 @@
+//! The failure of a write, and whether another attempt is worth it.
+
+use api_kinds::Kind;
+use raft_state::Refusal;
+
+use crate::Status;
+
+/// Why a write failed.
+#[derive(Clone, Debug)]
+pub(crate) enum WriteError {
+    /// The store refused the command. Another attempt on a newer object may succeed.
+    Refused(Refusal),
+    /// The object in this member's snapshot does not allow it. Final only when a quorum knows nothing newer.
+    OnSnapshot(Status),
+    /// Another attempt would fail too, or must not be made.
+    Final(Status),
+}
+
+impl WriteError {
+    pub(crate) fn status(self, kind: &Kind, name: &str) -> Status {
+        match self {
+            Self::Refused(refusal) => Status::refused(&refusal, kind, name),
+            Self::OnSnapshot(status) | Self::Final(status) => status,
+        }
+    }
+}
