@@ -1,6 +1,6 @@
 //! One control plane, and the measurements of it: the same for all, in the same order.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl MeasuredApi<'_> {
     pub(super) async fn measure(&self) -> Result<Value> {
         let args = self.args;
         // Pods are refused until the namespace has its ServiceAccount.
-        wait_for(&self.clients[0], "/api/v1/namespaces/default/serviceaccounts/default", |_| true).await?;
+        self.wait_until_served("/api/v1/namespaces/default/serviceaccounts/default").await?;
         let idle = self.memory()?;
         let before = self.stages().await?;
         let mut create = self.creates(PODS, POD_TYPE, args.pods).await.context("create")?;
@@ -70,7 +70,7 @@ impl MeasuredApi<'_> {
             measured["bound"] = bound;
         }
         custom::define(&self.clients[0]).await?;
-        wait_for(&self.clients[0], custom::OBJECTS, |_| true).await?;
+        self.wait_until_served(custom::OBJECTS).await?;
         measured["create_custom"] = self.creates(custom::OBJECTS, custom::TYPE, args.pods.div_ceil(2)).await?;
         self.print("create custom objects", &measured["create_custom"]);
         if args.definitions > 0 {
@@ -102,6 +102,11 @@ impl MeasuredApi<'_> {
 
     fn pids(&self) -> Vec<i32> {
         self.servers.iter().map(|(_, pid)| *pid).collect()
+    }
+
+    async fn wait_until_served(&self, path: &str) -> Result<()> {
+        let served = tokio::time::timeout(Duration::from_secs(30), wait_for(&self.clients[0], path, |_| true));
+        served.await.with_context(|| format!("no {path} after 30 s"))?
     }
 
     /// Creates objects that no scheduler binds, so that only the API has work to do.

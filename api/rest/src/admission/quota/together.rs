@@ -28,7 +28,7 @@ pub(super) async fn put(
     bytes: usize,
 ) -> Result<Revision, WriteError> {
     let (context, queue) = (request.context, api.quota_queues.of(&request.context.namespace));
-    let own = queue.join(QueuedWrite {
+    let offered = queue.join(QueuedWrite {
         kind: context.kind,
         namespace: context.namespace.clone(),
         subresource: request.subresource.to_owned(),
@@ -40,6 +40,8 @@ pub(super) async fn put(
         place: Default::default(),
     });
     let mut turn = queue.turn().await;
+    // Bound after the turn, to be dropped before it: the next turn must not take along a write that was refused.
+    let own = offered;
     if let Some(outcome) = own.outcome().await {
         return outcome;
     }
