@@ -203,13 +203,21 @@ async fn a_cluster_survives_a_disk_that_is_really_full() {
     disk.fill(RESERVE + (16 << 20));
     // Random, for the log compresses repetitions.
     let large = Alphanumeric.sample_string(&mut rand::rng(), 8_000);
-    let begun = Instant::now();
     let mut written = 0;
-    while let Ok(_revision) = create(cluster.node(1), &format!("{written}-{large}"), Instant::now() + TIMEOUT).await {
-        written += 1;
-        assert!(begun.elapsed() < TIMEOUT, "{written} writes of 16 kB, and no end");
+    // A refusal need not last: flushes and merges that end after it free what the writes took.
+    for id in 1..=3 {
+        let begun = Instant::now();
+        let error = loop {
+            match cluster.create(id, &format!("{written}-{large}")).await {
+                Ok(_revision) => written += 1,
+                Err(error) => break error,
+            }
+            assert!(begun.elapsed() < TIMEOUT, "{written} writes of 16 kB, and no end");
+        };
+        let ProposeError::NotApplied(Rejection::ReadOnly(refusal)) = error else { panic!("at {id}: {error:?}") };
+        assert_eq!(refusal.reason, RefusalReason::NoSpace);
+        assert!(sees(cluster.node(id), &name).await, "reads go on at {id}");
     }
-    wait_writes_refused(&cluster, &name).await;
     disk.make_room();
     wait_writes_accepted(&cluster, "in the end").await;
     eprintln!("{written} writes of 16 kB until the disk was full; term {term} before");
