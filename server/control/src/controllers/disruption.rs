@@ -44,7 +44,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(budget) = Workload::find(view, &POD_DISRUPTION_BUDGET, key) else { return plan };
     let pods: Vec<&Pod> =
-        view.pods_in(&key.namespace).map(|pod| &**pod).filter(|pod| budget.selects(&pod.meta)).collect();
+        view.pods.in_namespace(&key.namespace).map(|pod| &**pod).filter(|pod| budget.selects(&pod.meta)).collect();
     let mut events = Vec::new();
     if pods.is_empty() {
         events.push(budget.event("Normal", "NoPods", "No matching pods found".to_owned()));

@@ -10,7 +10,6 @@ use api_kinds::pod::POD;
 use api_kinds::selector::Selector;
 
 use crate::objects::{Meta, Pod};
-use crate::view::id_of;
 use crate::{Change, Intent, Key, Now, Plan, Target, View};
 
 /// A workload that manages pods, and ControllerRevisions of their template.
@@ -119,7 +118,11 @@ pub(super) fn claim(view: &View, workload: &Workload<'_>, is_member: impl Fn(&Po
     for pod in view.pods_of(uid).filter(|pod| !pod.meta.deleting && !belongs(pod)) {
         plan.push(release(&POD, &pod.meta, uid));
     }
-    for pod in view.orphan_pods(&workload.meta.namespace).filter(|pod| !pod.meta.deleting && belongs(pod)) {
+    for pod in view
+        .pods
+        .orphans(&workload.meta.namespace, &workload.selector)
+        .filter(|pod| !pod.meta.deleting && is_member(pod))
+    {
         plan.push(adopt(&POD, &pod.meta, workload));
     }
     for meta in revisions(view, &workload.meta.namespace).filter(|meta| !meta.deleting) {
@@ -134,8 +137,7 @@ pub(super) fn claim(view: &View, workload: &Workload<'_>, is_member: impl Fn(&Po
 }
 
 fn revisions<'a>(view: &'a View, namespace: &str) -> impl Iterator<Item = &'a Arc<Meta>> {
-    let id = id_of(&CONTROLLER_REVISION);
-    view.list(&CONTROLLER_REVISION, namespace).filter_map(move |(key, _)| view.metas.get(&(id, key.clone())))
+    view.list(&CONTROLLER_REVISION, namespace).filter_map(|(key, _)| view.meta(&CONTROLLER_REVISION, key))
 }
 
 fn adopt(kind: &'static Kind, meta: &Meta, workload: &Workload<'_>) -> Intent {

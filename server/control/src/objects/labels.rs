@@ -1,12 +1,16 @@
 //! The labels of an object, in a compact form.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 
+/// Key and value.
+pub type Label = (Box<str>, Box<str>);
+
 /// The labels of an object, sorted by key. Most objects have a few, for which a map would take several times the memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Labels(Box<[(Box<str>, Box<str>)]>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Labels(pub(crate) Arc<[Label]>);
 
 impl Labels {
     /// All keys with their values.
@@ -23,7 +27,7 @@ impl Labels {
 
 impl<K: Into<Box<str>>, V: Into<Box<str>>> FromIterator<(K, V)> for Labels {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(labels: I) -> Self {
-        let mut all: Vec<(Box<str>, Box<str>)> = labels.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
+        let mut all: Vec<Label> = labels.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
         all.sort_unstable();
         all.dedup_by(|later, kept| later.0 == kept.0);
         Self(all.into())
@@ -41,7 +45,7 @@ impl<'de> Deserialize<'de> for Labels {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Labels, A::Error> {
-                let mut all: Vec<(Box<str>, Box<str>)> = Vec::with_capacity(4);
+                let mut all: Vec<Label> = Vec::with_capacity(4);
                 while let Some(entry) = entries.next_entry()? {
                     all.push(entry);
                 }

@@ -1,6 +1,7 @@
 //! The metadata of an object, the same for all kinds.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use api_json::{Value, json};
 use api_kinds::time;
@@ -17,7 +18,7 @@ pub const FOREGROUND: &str = "foregroundDeletion";
 pub const ORPHAN: &str = "orphan";
 
 /// An owner reference.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Owner {
     /// API version, as `apps/v1`.
@@ -65,7 +66,7 @@ pub struct Meta {
     /// Labels.
     pub labels: Labels,
     /// Owners.
-    pub owners: Vec<Owner>,
+    pub owners: Arc<[Owner]>,
     /// Finalizers.
     pub finalizers: Vec<String>,
     /// Whether it has a deletion timestamp.
@@ -86,7 +87,7 @@ pub(super) struct MetaJson<'a> {
     uid: Cow<'a, str>,
     generation: i64,
     labels: Labels,
-    owner_references: Vec<Owner>,
+    owner_references: Arc<[Owner]>,
     finalizers: Vec<String>,
     #[serde(borrow)]
     deletion_timestamp: Option<Cow<'a, str>>,

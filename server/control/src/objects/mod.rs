@@ -15,7 +15,7 @@ mod workload;
 
 pub use event::EventTime;
 pub use job_pod::{JOB_TRACKING, JobPod};
-pub use labels::Labels;
+pub use labels::{Label, Labels};
 pub use meta::{FOREGROUND, Meta, ORPHAN, Owner};
 pub use object::Object;
 pub use pod::{NamedPort, Phase, Pod, Toleration};

@@ -61,15 +61,15 @@ pub struct Pod {
     /// `controller.kubernetes.io/pod-deletion-cost`
     pub deletion_cost: i64,
     /// Named container ports.
-    pub ports: Box<[NamedPort]>,
-    /// `spec.tolerations`, for evictions. Nearly all pods have the same, and share the memory.
+    pub ports: Arc<[NamedPort]>,
+    /// `spec.tolerations`, for evictions.
     pub tolerations: Arc<[Toleration]>,
     /// How it fared, if it counts for a Job.
     pub job: Option<Box<JobPod>>,
 }
 
 /// A container port with a name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NamedPort {
     /// Name of the port.
@@ -82,7 +82,7 @@ pub struct NamedPort {
 }
 
 /// A toleration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Toleration {
     /// Key of the taints that it matches; empty for every one.

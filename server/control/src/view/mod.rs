@@ -3,13 +3,17 @@
 //! As the informers and listers of client-go. An update costs as much as what changed; no lookup scans all objects.
 
 mod cached_kinds;
+mod groups;
 mod indexes;
+mod interner;
 mod kinds;
+mod pods;
 
 pub use indexes::Index;
 pub use kinds::{KindId, id_of};
+pub use pods::Pods;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_json::Value;
@@ -19,9 +23,10 @@ use raft_state::{Entry, Event, Revision, Snapshot};
 use server_scheduler::{Daemon, Node};
 
 use self::cached_kinds::{has_relevant_metadata, is_parsed};
+use self::groups::Groups;
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
-use crate::objects::{Deployment, EventTime, Meta, Object, Owner, Pod, ReplicaSet, Toleration, service};
+use crate::objects::{Deployment, EventTime, Meta, Object, Owner, Pod, ReplicaSet, service};
 use crate::{Change, Key};
 
 /// Kind and key of an object.
@@ -46,7 +51,7 @@ pub struct View {
     /// The cluster's CA certificate, PEM, for the ConfigMaps `kube-root-ca.crt`.
     pub ca_pem: String,
     /// Pods.
-    pub pods: BTreeMap<Key, Arc<Pod>>,
+    pub pods: Pods,
     /// ReplicaSets.
     pub replica_sets: BTreeMap<Key, Arc<ReplicaSet>>,
     /// Deployments.
@@ -61,21 +66,14 @@ pub struct View {
     pub nodes: BTreeMap<String, Node>,
     /// What the pods of DaemonSets require of nodes.
     pub daemons: BTreeMap<Key, Daemon>,
-    /// Metadata of the objects that concern a controller. Of ConfigMaps, Secrets and other kinds that can have very many
-    /// objects, only those with owners, finalizers or a deletion timestamp.
-    pub metas: BTreeMap<ObjectRef, Arc<Meta>>,
+    /// Metadata of the objects that concern a controller, but for pods. Of ConfigMaps, Secrets and other kinds that can have very
+    /// many objects, only those with owners, finalizers or a deletion timestamp.
+    metas: BTreeMap<ObjectRef, Arc<Meta>>,
     kinds: Kinds,
     indexes: Indexes,
-    dependents: BTreeMap<String, BTreeSet<ObjectRef>>,
-    pods_by_node: BTreeMap<String, BTreeSet<Key>>,
-    /// Pods without a controller, by namespace.
-    orphan_pods: BTreeMap<String, BTreeSet<Key>>,
-    /// Recent lists of tolerations: nearly all pods have one of a few, and share its memory.
-    tolerations: VecDeque<Arc<[Toleration]>>,
+    /// By the UID of an owner. Pods stand here themselves: a workload reads all of its own for each decision.
+    dependents: Groups<String, ObjectRef, Option<Arc<Pod>>>,
 }
-
-/// The number of recent lists of tolerations: a cluster has a few, and each new pod is compared with all of them.
-const TOLERATIONS_MAX: usize = 16;
 
 impl View {
     /// The view of a snapshot.
@@ -139,14 +137,22 @@ impl View {
     pub fn apply(&mut self, event: &Event) -> Option<Change> {
         let object_ref = self.locate(&event.entry.key)?;
         let read = |entry: &Entry| Meta::read_bytes(&entry.value, entry.mod_revision).map(Arc::new);
-        let old = self.metas.get(&object_ref).cloned().or_else(|| event.previous.as_deref().and_then(read));
+        let old = self.meta_of(&object_ref).cloned().or_else(|| event.previous.as_deref().and_then(read));
         let (old_pod, old_object) = self.cached(&object_ref);
         self.update(event);
         let (new_pod, new_object) = self.cached(&object_ref);
-        let kept = || self.metas.get(&object_ref).cloned();
+        let kept = || self.meta_of(&object_ref).cloned();
         let new = if event.deleted { None } else { kept().or_else(|| read(&event.entry)) };
         let (pods, objects) = ([old_pod, new_pod], [old_object, new_object]);
         Some(Change { kind: object_ref.0.kind(), key: object_ref.1, old, new, pods, objects })
+    }
+
+    fn meta_of(&self, object_ref: &ObjectRef) -> Option<&Arc<Meta>> {
+        if object_ref.0.kind().is(&pod::POD) {
+            self.pods.get(&object_ref.1).map(|pod| &pod.meta)
+        } else {
+            self.metas.get(object_ref)
+        }
     }
 
     /// What is cached of an object beside its metadata.
@@ -198,28 +204,39 @@ impl View {
     pub fn page(&self, after: Option<&ObjectRef>, max: usize) -> Vec<(ObjectRef, Change)> {
         use std::ops::Bound;
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let page = self.metas.range((start, Bound::Unbounded)).take(max);
+        let others = self.metas.range((start, Bound::Unbounded)).take(max);
+        let mut page: Vec<_> = others.map(|(object_ref, meta)| (object_ref.clone(), meta)).collect();
+        let before_pods = (id_of(&pod::POD), Key::default());
+        let (id, key) = after.map_or(&before_pods, |after| after.max(&before_pods));
+        if *id == before_pods.0 {
+            page.extend(self.pods.after(key.clone()).take(max).map(|(key, pod)| ((*id, key), &pod.meta)));
+            page.sort_by(|a, b| a.0.cmp(&b.0));
+            page.truncate(max);
+        }
         let change = |object_ref: &ObjectRef, meta: &Arc<Meta>| {
             let (pod, object) = self.cached(object_ref);
             let change = Change::new(object_ref.0.kind(), object_ref.1.clone(), None, Some(meta.clone()));
             Change { pods: [None, pod], objects: [None, object], ..change }
         };
-        page.map(|(object_ref, meta)| (object_ref.clone(), change(object_ref, meta))).collect()
+        page.iter().map(|(object_ref, meta)| (object_ref.clone(), change(object_ref, meta))).collect()
     }
 
     fn put(&mut self, object_ref: ObjectRef, bytes: &[u8], revision: Revision) {
         self.remove(&object_ref);
-        let Some(meta) = self.read(&object_ref, bytes, revision) else { return };
-        self.index(&object_ref, &meta);
-        self.metas.insert(object_ref, meta);
+        if object_ref.0.kind().is(&pod::POD) {
+            let Some(pod) = Pod::read(bytes, revision) else { return };
+            let pod = self.pods.insert(&object_ref.1, pod);
+            self.indexes.insert(self.indexes.of_pod(&pod), &object_ref.1);
+            self.add_dependent(&object_ref, &pod.meta, Some(&pod));
+        } else if let Some(meta) = self.read(&object_ref, bytes, revision) {
+            self.add_dependent(&object_ref, &meta, None);
+            self.metas.insert(object_ref, meta);
+        }
     }
 
     /// Parses and caches what is needed of the kind. Returns the metadata; `None` when the bytes are not such an object.
     fn read(&mut self, object_ref: &ObjectRef, bytes: &[u8], revision: Revision) -> Option<Arc<Meta>> {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
-        if kind.is(&pod::POD) {
-            return self.read_pod(key, bytes, revision);
-        }
         if kind.is(&core::event::EVENT) {
             let event = EventTime::read(bytes, revision)?;
             self.events.insert(key.clone(), event.last_us);
@@ -258,56 +275,34 @@ impl View {
         let Some(label) = service::label(namespace, service).filter(|label| !self.indexes.is_selected(label)) else {
             return;
         };
-        let pods = self.pods_in(namespace).filter(|pod| service::has_label(pod, &label));
+        let pods = self.pods.in_namespace(namespace).filter(|pod| service::has_label(pod, &label));
         for key in pods.map(|pod| pod.meta.key()).collect::<Vec<_>>() {
             self.indexes.insert(vec![Index::PodsOfLabel(label.clone())], &key);
         }
     }
 
-    fn read_pod(&mut self, key: &Key, bytes: &[u8], revision: Revision) -> Option<Arc<Meta>> {
-        let mut pod = Pod::read(bytes, revision)?;
-        match self.tolerations.iter().find(|known| **known == pod.tolerations) {
-            Some(known) => pod.tolerations = known.clone(),
-            None => {
-                self.tolerations.truncate(TOLERATIONS_MAX - 1);
-                self.tolerations.push_front(pod.tolerations.clone());
-            }
+    fn add_dependent(&mut self, object_ref: &ObjectRef, meta: &Meta, pod: Option<&Arc<Pod>>) {
+        for owner in &*meta.owners {
+            self.dependents.insert(owner.uid.clone(), object_ref.clone(), pod.cloned());
         }
-        if !pod.node.is_empty() {
-            self.pods_by_node.entry(pod.node.to_string()).or_default().insert(key.clone());
-        }
-        let meta = pod.meta.clone();
-        if meta.controller().is_none() {
-            self.orphan_pods.entry(key.namespace.clone()).or_default().insert(key.clone());
-        }
-        self.indexes.insert(self.indexes.of_pod(&pod), key);
-        self.pods.insert(key.clone(), Arc::new(pod));
-        Some(meta)
     }
 
-    fn index(&mut self, object_ref: &ObjectRef, meta: &Meta) {
-        for owner in &meta.owners {
-            self.dependents.entry(owner.uid.clone()).or_default().insert(object_ref.clone());
+    fn remove_dependent(&mut self, object_ref: &ObjectRef, meta: &Meta) {
+        for owner in &*meta.owners {
+            self.dependents.remove(&owner.uid, object_ref);
         }
     }
 
     fn remove(&mut self, object_ref: &ObjectRef) {
-        let Some(meta) = self.metas.remove(object_ref) else { return };
-        for owner in &meta.owners {
-            remove_from_index(&mut self.dependents, &owner.uid, object_ref);
-        }
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         if kind.is(&pod::POD) {
-            if let Some(pod) = self.pods.remove(key) {
-                self.indexes.remove(self.indexes.of_pod(&pod), key);
-                if !pod.node.is_empty() {
-                    remove_from_index(&mut self.pods_by_node, &pod.node, key);
-                }
-                if meta.controller().is_none() {
-                    remove_from_index(&mut self.orphan_pods, &key.namespace, key);
-                }
-            }
-        } else if kind.is(&core::event::EVENT) {
+            let Some(pod) = self.pods.remove(key) else { return };
+            self.indexes.remove(self.indexes.of_pod(&pod), key);
+            return self.remove_dependent(object_ref, &pod.meta);
+        }
+        let Some(meta) = self.metas.remove(object_ref) else { return };
+        self.remove_dependent(object_ref, &meta);
+        if kind.is(&core::event::EVENT) {
             self.events.remove(key);
         } else if kind.is(&apps::replica_set::REPLICA_SET) {
             self.replica_sets.remove(key);
@@ -373,12 +368,12 @@ impl View {
 
     /// The cached metadata of an object.
     pub fn meta(&self, kind: &'static Kind, key: &Key) -> Option<&Arc<Meta>> {
-        self.metas.get(&(id_of(kind), key.clone()))
+        self.meta_of(&(id_of(kind), key.clone()))
     }
 
     /// The metadata of an object, from the cache or else from the state.
     pub fn look_up(&self, id: KindId, key: &Key) -> Option<Arc<Meta>> {
-        if let Some(meta) = self.metas.get(&(id, key.clone())) {
+        if let Some(meta) = self.meta(id.kind(), key) {
             return Some(meta.clone());
         }
         let entry = self.snapshot.get(id.kind().key(&key.namespace, &key.name).as_bytes())?;
@@ -434,7 +429,7 @@ impl View {
 
     /// The objects with an owner of this UID.
     pub fn dependents(&self, uid: &str) -> impl Iterator<Item = &ObjectRef> {
-        self.dependents.get(uid).into_iter().flatten()
+        self.dependents.get(uid).map(|(object_ref, _)| object_ref)
     }
 
     /// All stored objects of a namespace, read from the state: an index is not worth it for the deletion of namespaces.
@@ -449,31 +444,9 @@ impl View {
         prefixes.all(|prefix| self.snapshot.range(prefix.as_bytes(), None).next().is_none())
     }
 
-    /// Pods bound to a node.
-    pub fn pods_on(&self, node: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        self.pods_by_node.get(node).into_iter().flatten().filter_map(|key| self.pods.get(key))
-    }
-
     /// The pods of the controller with this UID.
     pub fn pods_of(&self, uid: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        self.dependents(uid)
-            .filter(|(id, _)| id.kind().is(&pod::POD))
-            .filter_map(|(_, key)| self.pods.get(key))
-            .filter(move |pod| pod.meta.controller().is_some_and(|owner| owner.uid == uid))
-    }
-
-    /// The pods of a namespace without a controller.
-    pub fn orphan_pods(&self, namespace: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        self.orphan_pods.get(namespace).into_iter().flatten().filter_map(|key| self.pods.get(key))
-    }
-
-    /// Pods of a namespace.
-    pub fn pods_in(&self, namespace: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        let namespace = namespace.to_owned();
-        self.pods
-            .range(Key::new(namespace.clone(), "")..)
-            .take_while(move |(key, _)| key.namespace == namespace)
-            .map(|(_, pod)| pod)
+        self.dependents.get(uid).filter_map(|(_, pod)| pod.as_ref()).filter(|pod| pod.meta.is_controlled_by(uid))
     }
 
     /// The ReplicaSets of the Deployment with this UID.
@@ -491,14 +464,5 @@ impl View {
             .range(Key::new(namespace.clone(), "")..)
             .take_while(move |(key, _)| key.namespace == namespace)
             .map(|(_, set)| set)
-    }
-}
-
-fn remove_from_index<V: Ord>(index: &mut BTreeMap<String, BTreeSet<V>>, key: &str, value: &V) {
-    if let Some(set) = index.get_mut(key) {
-        set.remove(value);
-        if set.is_empty() {
-            index.remove(key);
-        }
     }
 }

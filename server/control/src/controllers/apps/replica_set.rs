@@ -68,7 +68,7 @@ pub(super) fn plan(view: &View, kind: &'static Kind, set: &ReplicaSet, now: &Now
         }
     }
     if !set.meta.deleting {
-        for pod in view.orphan_pods(namespace).filter(|pod| pod.active() && selects(pod)) {
+        for pod in view.pods.orphans(namespace, &set.selector).filter(|pod| pod.active()) {
             let others = pod.meta.references_except(|owner| owner.uid == set.meta.uid);
             plan.push(own(&POD, &pod.meta, [vec![managed_by(kind, &set.meta)], others].concat()));
             pods.push(pod);
@@ -154,7 +154,8 @@ fn failure_conditions(set: &ReplicaSet, is_scaling: bool, now: &Now) -> Option<V
 fn rank(view: &View, pods: &mut [&Pod]) {
     let together = |pod: &Pod| {
         let owner = pod.meta.controller().map(|o| o.uid.clone());
-        view.pods_on(&pod.node)
+        view.pods
+            .on_node(&pod.node)
             .filter(|other| other.meta.controller().map(|o| o.uid.clone()) == owner && other.active())
             .count()
     };

@@ -57,7 +57,7 @@ pub(super) fn history(view: &View, workload: &Workload<'_>, hash_label: &str, pl
     let template = &workload.object["spec"]["template"];
     let uid = &workload.meta.uid;
     let read = |(id, key): &crate::view::ObjectRef| {
-        let meta = view.metas.get(&(*id, key.clone()))?.clone();
+        let meta = view.meta(id.kind(), key)?.clone();
         let is_own = meta.controller().is_some_and(|owner| owner.uid == *uid) && !meta.deleting;
         let object = view.get(&CONTROLLER_REVISION, key).filter(|_| is_own && workload.selects(&meta))?.clone();
         let number = object["revision"].as_i64().unwrap_or(0);
@@ -117,10 +117,7 @@ fn create(view: &View, workload: &Workload<'_>, hash_label: &str, number: i64, p
     let hash = hash(&format!("{data}{collisions}"));
     let prefix = &meta.name[..meta.name.floor_char_boundary(PREFIX_MAX)];
     let target = Target::of(&CONTROLLER_REVISION, &meta.namespace, &format!("{prefix}-{hash}"));
-    if view
-        .metas
-        .contains_key(&(crate::view::id_of(&CONTROLLER_REVISION), crate::Key::new(&meta.namespace, &target.name)))
-    {
+    if view.meta(&CONTROLLER_REVISION, &crate::Key::new(&meta.namespace, &target.name)).is_some() {
         // Another template, or another's revision, has this name: the next look draws another.
         let patch = json!({"metadata": {"uid": meta.uid}, "status": {"collisionCount": collisions + 1}});
         plan.push(Intent::PatchStatus { target: workload.target(), at: Some(meta.revision), patch });

@@ -171,7 +171,7 @@ fn selected_pods<'a>(
         }
         Ok(selector) => {
             let pods: Vec<&Pod> =
-                view.pods_in(namespace).map(|pod| &**pod).filter(|pod| selects(&selector, pod)).collect();
+                view.pods.in_namespace(namespace).map(|pod| &**pod).filter(|pod| selects(&selector, pod)).collect();
             let Some(rival) = rival(view, autoscaler, &pods) else { return Some(pods) };
             let both = format!("[{namespace}/{} {namespace}/{}]", autoscaler.meta.name, rival.name);
             (

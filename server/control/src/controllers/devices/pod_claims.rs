@@ -20,7 +20,12 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return view.keys(Index::PodsOfResourceClaim(change.key.clone())).cloned().collect();
     }
     if change.is(&RESOURCE_CLAIM_TEMPLATE) {
-        return view.pods_in(&change.key.namespace).filter(|pod| lacks_claims(pod)).map(|pod| pod.meta.key()).collect();
+        return view
+            .pods
+            .in_namespace(&change.key.namespace)
+            .filter(|pod| lacks_claims(pod))
+            .map(|pod| pod.meta.key())
+            .collect();
     }
     let pods = change.both_pods().filter(|pod| lacks_claims(pod) || pod.resource_claims().next().is_some());
     pods.map(|pod| pod.meta.key()).collect()

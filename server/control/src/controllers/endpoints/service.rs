@@ -28,7 +28,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         keys.extend(view.keys(Index::TopologyAwareServices).cloned());
     }
     if change.is(&NODE) && change.alters(|node| node::label(node, node::ZONE)) {
-        keys.extend(view.pods_on(&change.key.name).flat_map(|pod| services_of(view, pod)));
+        keys.extend(view.pods.on_node(&change.key.name).flat_map(|pod| services_of(view, pod)));
     }
     keys
 }

@@ -29,7 +29,7 @@ pub(super) fn decode(view: &View, key: &Key) -> Option<(&'static Kind, Key)> {
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let (old, new) = (change.old.as_deref(), change.new.as_deref());
     let mut keys = Vec::new();
-    let has_new_owners = |new: &Meta| new.owners != old.map_or(&[][..], |old| &old.owners);
+    let has_new_owners = |new: &Meta| *new.owners != *old.map_or(&[][..], |old| &old.owners);
     if new.is_some_and(|meta| has_new_owners(meta) || (meta.deleting && meta.awaits_collector())) {
         keys.push(encode(change.kind, &change.key));
     }
@@ -42,7 +42,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         keys.extend(view.dependents(&meta.uid).map(|(id, key)| encode(id.kind(), key)));
     }
     // An owner may have waited for this one alone.
-    for owner in old.into_iter().flat_map(|old| &old.owners).filter(|owner| owner.blocks) {
+    for owner in old.into_iter().flat_map(|old| &*old.owners).filter(|owner| owner.blocks) {
         if !new.is_some_and(|new| blocks(new, &owner.uid))
             && let OwnerLookup::Alive((id, key), meta) = view.owner(&change.key.namespace, owner)
             && meta.waits_for_dependents()
@@ -70,7 +70,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 /// wait for their dependents: they would wait for ever.
 fn collect(view: &View, meta: &Meta, target: Target, now: &Now, plan: &mut Plan) {
     let (mut lost, mut is_waited_for) = (Vec::new(), false);
-    for owner in &meta.owners {
+    for owner in &*meta.owners {
         match view.owner(&meta.namespace, owner) {
             OwnerLookup::Alive(_, found) if found.waits_for_dependents() => {
                 is_waited_for = true;

@@ -36,7 +36,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         return plan;
     }
     // Pods go first: until they have ended they may need the rest, policies and secrets above all.
-    let has_pods = view.pods_in(&key.name).next().is_some();
+    let has_pods = view.pods.in_namespace(&key.name).next().is_some();
     let told = if has_pods { "pods were told to go" } else { "all was told to go" };
     let waiting = now.last.as_ref().filter(|last| last.what == told);
     if let Some((last, look_at)) = waiting.and_then(|last| Some((last, now.until(last, LOOK_EVERY_US)?))) {

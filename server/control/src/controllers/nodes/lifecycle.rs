@@ -96,7 +96,7 @@ fn pods_of_unready_node(view: &View, change: &Change) -> Vec<Key> {
     if !change.is(&NODE) || !change.alters(node::readiness) || !change.both_objects().any(node::is_unready) {
         return Vec::new();
     }
-    view.pods_on(&change.key.name).map(|pod| pod.meta.key()).collect()
+    view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect()
 }
 
 fn mark_unready(view: &View, key: &Key, now: &Now) -> Plan {

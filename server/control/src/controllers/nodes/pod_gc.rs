@@ -43,7 +43,7 @@ fn abandoned(view: &View, pod: &Pod) -> Option<Abandoned> {
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&NODE) && (change.new.is_none() || change.both_objects().any(node::is_out_of_service)) {
-        return view.pods_on(&change.key.name).map(|pod| pod.meta.key()).collect();
+        return view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect();
     }
     change.new_pod().and_then(|pod| abandoned(view, pod)).map(|_| change.key.clone()).into_iter().collect()
 }

@@ -21,7 +21,7 @@ fn evicting_on<'a>(view: &'a View, node: &str) -> impl Iterator<Item = &'a Value
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     // Also when the last taint is gone: then no pod has to leave, and the next taint counts anew.
     if change.is(&NODE) && change.both_objects().flat_map(evicting).next().is_some() {
-        return view.pods_on(&change.key.name).map(|pod| pod.meta.key()).collect();
+        return view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect();
     }
     let pod = change.both_pods().last().filter(|pod| evicting_on(view, &pod.node).next().is_some());
     pod.map(|pod| pod.meta.key()).into_iter().collect()

@@ -112,7 +112,7 @@ fn volumes_of(view: &View, change: &Change) -> Vec<Key> {
         let attachments = view.objects(&VOLUME_ATTACHMENT, Index::AttachmentsOfNode(change.key.name.clone()));
         let mut keys: Vec<Key> = attachments.map(|attachment| Key::new("", volume_of(attachment.json))).collect();
         if change.alters(|node| &node["metadata"]["annotations"][MANAGED]) {
-            keys.extend(view.pods_on(&change.key.name).flat_map(|pod| pod.volume_claims()).flat_map(of_claim));
+            keys.extend(view.pods.on_node(&change.key.name).flat_map(|pod| pod.volume_claims()).flat_map(of_claim));
         }
         keys
     } else {

@@ -33,7 +33,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     // A node reports again and again: only those have to do with it that have a pod too many there, or too few.
     let concerned = all.filter(|(key, daemon)| {
         let Some(uid) = view.meta(&DAEMON_SET, key).map(|meta| &meta.uid) else { return false };
-        let has_pod = view.pods_on(&node.name).any(|pod| pod.meta.controller().is_some_and(|owner| owner.uid == *uid));
+        let has_pod =
+            view.pods.on_node(&node.name).any(|pod| pod.meta.controller().is_some_and(|owner| owner.uid == *uid));
         let misplaced = |set: &Value| set["status"]["numberMisscheduled"].as_i64().unwrap_or(0);
         match daemon.fit(node) {
             Fit::Wanted => !has_pod || view.get(&DAEMON_SET, key).is_some_and(|set| misplaced(set) > 0),

@@ -100,7 +100,7 @@ pub(super) fn retain(view: &View, set: &Set<'_>, member: Member<'_>, plan: &mut 
         let key = Key::new(&set.workload.meta.namespace, set.claim_name(template, member.ordinal));
         let id = id_of(&PERSISTENT_VOLUME_CLAIM);
         // The view keeps those that have owners.
-        let kept = || view.metas.get(&(id, key.clone())).cloned();
+        let kept = || view.meta(id.kind(), &key).cloned();
         let Some(claim) = (if is_ever_deleted { view.look_up(id, &key) } else { kept() }) else { continue };
         let is_foreign = is_ever_deleted && is_managed_by_another(set, member, &claim);
         let Some(owners) = owners(set, member, &claim, is_foreign) else { continue };

@@ -121,7 +121,7 @@ fn settle(
 ) -> bool {
     let Some(pod) = pod else {
         let key = Key::new(&set.workload.meta.namespace, set.pod_name(ordinal));
-        let is_taken = view.pods.contains_key(&key);
+        let is_taken = view.pods.get(&key).is_some();
         if claims::provide(view, set, ordinal, plan) && !is_taken {
             plan.push(template::pod(set, history, ordinal));
             plan.push(set.told("SuccessfulCreate", "Create", ordinal));

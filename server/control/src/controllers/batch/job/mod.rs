@@ -93,7 +93,7 @@ fn claim<'v>(view: &'v View, job: &Job<'_>, plan: &mut Plan) -> Vec<&'v Pod> {
         let owners = pod.meta.references_except(|owner| owner.uid == job.meta.uid);
         plan.push(patch_metadata(pod, json!({"ownerReferences": owners, "finalizers": without_tracking(pod)})));
     }
-    let orphans = view.orphan_pods(&job.meta.namespace).filter(|pod| !pod.meta.deleting && selects(pod));
+    let orphans = view.pods.orphans(&job.meta.namespace, &job.selector).filter(|pod| !pod.meta.deleting);
     for pod in orphans {
         let owners = [vec![job.owner()], pod.meta.references_except(|owner| owner.uid == job.meta.uid)].concat();
         let finalizers = [without_tracking(pod), vec![JOB_TRACKING]].concat();

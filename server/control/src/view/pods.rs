@@ -1,0 +1,137 @@
+//! The view's pods. There are more of them than of anything else, so those of one template share what they have alike.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use api_kinds::selector::Selector;
+
+use super::groups::Groups;
+use super::interner::Interner;
+use crate::Key;
+use crate::objects::{Label, Labels, NamedPort, Owner, Pod, Toleration};
+
+/// Pods by key, by node, and those without a controller by their labels.
+#[derive(Default)]
+pub struct Pods {
+    namespaces: BTreeMap<String, Namespace>,
+    by_node: Groups<Box<str>, Key, Arc<Pod>>,
+    labels: Interner<Label>,
+    owners: Interner<Owner>,
+    ports: Interner<NamedPort>,
+    tolerations: Interner<Toleration>,
+}
+
+#[derive(Default)]
+struct Namespace {
+    by_name: BTreeMap<Arc<str>, Arc<Pod>>,
+    orphans: Groups<Labels, Arc<str>, Arc<Pod>>,
+}
+
+impl Pods {
+    /// The pod with a key.
+    pub fn get(&self, key: &Key) -> Option<&Arc<Pod>> {
+        self.namespaces.get(&key.namespace)?.by_name.get(&*key.name)
+    }
+
+    /// The pods of a namespace.
+    pub fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = &Arc<Pod>> + use<'_> {
+        self.namespaces.get(namespace).into_iter().flat_map(|namespace| namespace.by_name.values())
+    }
+
+    /// The pods that are bound to a node.
+    pub fn on_node(&self, node: &str) -> impl Iterator<Item = &Arc<Pod>> {
+        self.by_node.get(node).map(|(_, pod)| pod)
+    }
+
+    /// The pods of a namespace that have no controller and match a selector, which is asked once for all with equal labels.
+    pub fn orphans(&self, namespace: &str, selector: &Selector) -> impl Iterator<Item = &Arc<Pod>> {
+        let groups = self.namespaces.get(namespace).into_iter().flat_map(|namespace| namespace.orphans.iter());
+        groups.filter(|(labels, _)| selector.matches(|label| labels.get(label))).flat_map(|(_, pods)| pods.values())
+    }
+
+    /// The pods after a key, in order.
+    pub(super) fn after(&self, key: Key) -> impl Iterator<Item = (Key, &Arc<Pod>)> {
+        let namespaces = self.namespaces.range::<str, _>((Included(&*key.namespace), Unbounded));
+        namespaces.flat_map(move |(namespace, pods)| {
+            let start = if *namespace == key.namespace { Excluded(&*key.name) } else { Unbounded };
+            pods.by_name.range::<str, _>((start, Unbounded)).map(move |(name, pod)| (Key::new(namespace, &**name), pod))
+        })
+    }
+
+    /// Adds a pod under a key that has none.
+    pub(super) fn insert(&mut self, key: &Key, mut pod: Pod) -> Arc<Pod> {
+        let meta = Arc::make_mut(&mut pod.meta);
+        self.labels.share(&mut meta.labels.0);
+        self.owners.share(&mut meta.owners);
+        self.ports.share(&mut pod.ports);
+        self.tolerations.share(&mut pod.tolerations);
+        let (name, pod) = (Arc::<str>::from(&*key.name), Arc::new(pod));
+        if !pod.node.is_empty() {
+            self.by_node.insert(pod.node.clone(), key.clone(), pod.clone());
+        }
+        let namespace = self.namespaces.entry(key.namespace.clone()).or_default();
+        if pod.meta.controller().is_none() {
+            namespace.orphans.insert(pod.meta.labels.clone(), name.clone(), pod.clone());
+        }
+        namespace.by_name.insert(name, pod.clone());
+        pod
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Arc<Pod>> {
+        let namespace = self.namespaces.get_mut(&key.namespace)?;
+        let (name, pod) = namespace.by_name.remove_entry(&*key.name)?;
+        if pod.meta.controller().is_none() {
+            namespace.orphans.remove(&pod.meta.labels, &name);
+        }
+        if namespace.by_name.is_empty() {
+            self.namespaces.remove(&key.namespace);
+        }
+        if !pod.node.is_empty() {
+            self.by_node.remove(&pod.node, key);
+        }
+        Some(pod)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    /// Pods `namespace/name` with the label `app`, on the node of that name.
+    fn pods(all: &[(&str, &str, &str)]) -> Pods {
+        let mut pods = Pods::default();
+        for (namespace, name, app) in all {
+            let pod = json!({"metadata": {"name": name, "labels": {"app": app}}, "spec": {"nodeName": app}});
+            pods.insert(&Key::new(*namespace, *name), Pod::read(pod.to_string().as_bytes(), 1).unwrap());
+        }
+        pods
+    }
+
+    fn names<'a>(pods: impl Iterator<Item = &'a Arc<Pod>>) -> String {
+        pods.map(|pod| &*pod.meta.name).collect()
+    }
+
+    #[test]
+    fn a_removed_pod_leaves_every_index() {
+        let mut pods = pods(&[("m", "a", "x"), ("m", "b", "y"), ("m", "c", "x"), ("n", "d", "x")]);
+        let x = Selector::from_object(&json!({"matchLabels": {"app": "x"}}));
+        let found =
+            |pods: &Pods| [names(pods.in_namespace("m")), names(pods.orphans("m", &x)), names(pods.on_node("x"))];
+        assert_eq!(found(&pods), ["abc", "ac", "acd"]);
+        pods.remove(&Key::new("m", "a"));
+        pods.remove(&Key::new("n", "d"));
+        assert_eq!(found(&pods), ["bc", "c", "c"]);
+        assert_eq!(pods.namespaces.len(), 1);
+    }
+
+    #[test]
+    fn a_listing_goes_on_with_the_first_pod_of_the_next_namespace() {
+        let pods = pods(&[("m", "b", ""), ("m", "c", ""), ("n", "a", "")]);
+        for (namespace, name, expected) in [("", "", "bca"), ("m", "b", "ca"), ("mm", "z", "a"), ("n", "a", "")] {
+            assert_eq!(names(pods.after(Key::new(namespace, name)).map(|(_, pod)| pod)), expected);
+        }
+    }
+}
