@@ -29,19 +29,12 @@ mod traces;
 
 use std::process::ExitCode;
 
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// The options of jemalloc, which reads them before `main`: one arena a processor instead of four, and free memory goes back to the
-/// system after two seconds, by a thread of jemalloc's.
-#[expect(unsafe_code, reason = "the name under which jemalloc looks for its options")]
-#[unsafe(export_name = "_rjem_malloc_conf")]
-static MALLOC_CONF: &[u8] = b"background_thread:true,percpu_arena:percpu,dirty_decay_ms:2000,muzzy_decay_ms:0\0";
-
 fn main() -> ExitCode {
     if let Some(code) = server_network::run_cni_plugin() {
         return code;
     }
+    #[cfg(target_env = "gnu")]
+    process::allocators::configure_glibc();
     pki::tls::install_provider();
     abort_on_panic();
     let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {

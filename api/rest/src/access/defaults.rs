@@ -16,6 +16,9 @@ use crate::{Api, Status};
 /// The key prefixes whose changes call for [`keep_flow_control`].
 pub(crate) const KEPT: [&str; 1] = ["/registry/flowcontrol.apiserver.k8s.io/"];
 
+/// Enough to share log entries. Each write on its way holds memory that an idle master has no other use for.
+const WRITES_MAX: usize = 16;
+
 /// What a stored object is to become, given its default; `None` when it stays.
 type Reconciled = fn(&Value, &Value) -> Option<Value>;
 
@@ -41,7 +44,6 @@ pub(crate) async fn ensure_policy(api: &Api, caller: &Caller) -> Result<(), Stat
     Ok(())
 }
 
-/// The writes are concurrent, and so share a few log entries.
 async fn reconcile_all(
     api: &Api,
     caller: &Caller,
@@ -49,11 +51,14 @@ async fn reconcile_all(
     defaults: Vec<Value>,
     reconciled: Reconciled,
 ) -> Result<(), Status> {
-    let writes = defaults.into_iter().filter_map(|default| {
-        let kind = registry::by_kind(api_version, text(&default, "kind"))?;
-        Some(reconcile(api, caller, kind, default, reconciled))
-    });
-    join_all(writes).await.into_iter().collect()
+    for some in defaults.chunks(WRITES_MAX) {
+        let writes = some.iter().filter_map(|default| {
+            let kind = registry::by_kind(api_version, text(default, "kind"))?;
+            Some(reconcile(api, caller, kind, default.clone(), reconciled))
+        });
+        join_all(writes).await.into_iter().collect::<Result<(), _>>()?;
+    }
+    Ok(())
 }
 
 /// Creates an object, or writes what `reconciled` makes of the stored one and the default.

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -22,6 +23,9 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The size of the cache. Followers that lag further are served from the disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
+
+/// Entries stay in the cache this long, or up to twice as long: by then every healthy member has applied them.
+const TRIM_EVERY: Duration = Duration::from_secs(1);
 
 /// The cache keeps room for so many entries when it shrinks.
 const ENTRIES_MIN: usize = 64;
@@ -46,7 +50,7 @@ struct EntryCache {
     bytes: usize,
     /// The last durable entry. Entries after it must stay in the cache.
     durable: Option<u64>,
-    /// The newest entry at the last call of [`CacheTrimmer::trim`].
+    /// The newest entry at the last call of [`EntryCache::trim`].
     newest_at_trim: u64,
 }
 
@@ -54,10 +58,12 @@ struct EntryCache {
 pub(crate) struct CacheTrimmer(Arc<Mutex<EntryCache>>);
 
 impl CacheTrimmer {
-    /// Drops durable entries that were in the cache at the last call already. On an idle member they would otherwise
-    /// stay until newer entries fill the cache.
-    pub(crate) fn trim(&self) {
-        self.0.lock().trim();
+    /// Drops old durable entries for as long as the member runs. They would otherwise stay until newer ones fill the cache.
+    pub(crate) async fn run(self) {
+        loop {
+            tokio::time::sleep(TRIM_EVERY).await;
+            self.0.lock().trim();
+        }
     }
 }
 

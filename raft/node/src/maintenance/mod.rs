@@ -59,7 +59,8 @@ pub(crate) fn start(context: &Context, maintained: Maintained, responder: Arc<Ha
     let Maintained { log_size, log_cache, retention, scrubber } = maintained;
     let Context { config, raft, peers, reader, applied, status, metrics, .. } = context.clone();
     tokio::spawn(snapshot_policy::run(raft.clone(), log_size, config.limits, metrics, retention));
-    tokio::spawn(watch_progress::run(reader, log_cache, applied));
+    tokio::spawn(watch_progress::run(reader, applied));
+    tokio::spawn(log_cache.run());
     if let Some(scrubber) = scrubber {
         tokio::spawn(scrubber.run());
     }

@@ -1,7 +1,7 @@
 //! Watch progress: watchers of resources without events learn the current revision, so that theirs does not fall behind
 //! the compaction floor.
 //!
-//! The same task trims old events and log entries from memory.
+//! The same task trims old events from memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +9,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::log::storage::CacheTrimmer;
 use crate::state::applied::AppliedState;
 use crate::state::reader::StateReader;
 
 /// How long a watcher may lag behind the store's revision.
 const WAKE_EVERY: Duration = Duration::from_millis(500);
-/// Events and log entries stay in memory for at least this long, and at most twice as long, when there is room for
-/// them.
+/// Events stay in memory for at least this long, and at most twice as long, when there is room for them.
 const TRIM_EVERY: Duration = Duration::from_secs(300);
 
 /// Runs for as long as the state is applied.
-pub(crate) async fn run(reader: Arc<StateReader>, log_cache: CacheTrimmer, mut applied: watch::Receiver<AppliedState>) {
+pub(crate) async fn run(reader: Arc<StateReader>, mut applied: watch::Receiver<AppliedState>) {
     let mut ticks = tokio::time::interval(WAKE_EVERY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut trimmed = Instant::now();
@@ -29,7 +27,6 @@ pub(crate) async fn run(reader: Arc<StateReader>, log_cache: CacheTrimmer, mut a
         reader.wake_all();
         if trimmed.elapsed() >= TRIM_EVERY {
             reader.drop_old();
-            log_cache.trim();
             trimmed = Instant::now();
         }
     }
