@@ -3,9 +3,11 @@
 
 mod api;
 mod cluster;
+mod code_order;
 mod crash;
 mod failover;
 mod peers;
+mod programs;
 mod rolling;
 mod scale;
 mod store;
@@ -33,6 +35,8 @@ enum Benchmark {
     Api(api::Args),
     /// The instructions of each stage of a create, counted by callgrind and held to the recorded ones.
     Instructions(api::instructions::Args),
+    /// Find the functions that a master runs, and write the linker script that puts them side by side.
+    CodeOrder,
     /// 50,000 pods onto 5,000 nodes: plain, spread and with affinity; compared with kube-scheduler.
     Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
@@ -49,6 +53,7 @@ fn main() -> anyhow::Result<()> {
             Benchmark::Crash(args) => crash::run(args).await,
             Benchmark::Rolling(args) => rolling::run(args).await,
             Benchmark::Instructions(args) => api::instructions::run(args).await,
+            Benchmark::CodeOrder => code_order::run().await,
             Benchmark::Api(args) => api::run(args).await,
             Benchmark::Schedule(args) => cluster::schedule::run(args).await,
             Benchmark::Scale(args) => scale::run(args).await,

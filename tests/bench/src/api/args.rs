@@ -1,7 +1,7 @@
 //! The options of the benchmark.
 
 /// Options.
-#[derive(clap::Args)]
+#[derive(clap::Parser)]
 pub struct Args {
     /// Pods to create.
     #[arg(long, default_value_t = 20_000)]

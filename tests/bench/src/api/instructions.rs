@@ -18,6 +18,7 @@ use tests_e2e::{Client, cluster};
 use tokio::process::Command;
 
 use super::binding::pod_spec;
+use crate::programs::{output, tell_callgrind};
 
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/instructions.json");
 /// Creates that are counted: the allocator's refills average out over so many.
@@ -88,7 +89,7 @@ async fn profile() -> Result<String> {
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    let pid = format!("--pid={}", master.id().context("the master has exited")?);
+    let pid = master.id().context("the master has exited")?;
     let begun = Instant::now();
     let client = loop {
         match connect(folder.path(), ports.base()).await {
@@ -97,17 +98,16 @@ async fn profile() -> Result<String> {
             Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
         }
     };
-    let command = async |words: &[&str]| output("vgdb", &[&[pid.as_str(), "--max-invoke-ms=0"], words].concat()).await;
-    command(&["instrumentation", "on"]).await?;
+    tell_callgrind(pid, &["instrumentation", "on"]).await?;
     for number in 0..WARM_UP + CREATES {
         if number == WARM_UP {
-            command(&["zero"]).await?;
+            tell_callgrind(pid, &["zero"]).await?;
         }
         let metadata = json!({"name": format!("pod-{number}"), "labels": {"app": "bench"}});
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod_spec("nobody")});
         client.post("/api/v1/namespaces/default/pods", &pod).await?.ok()?;
     }
-    command(&["dump"]).await?;
+    tell_callgrind(pid, &["dump"]).await?;
     master.kill().await?;
     Ok(std::fs::read_to_string(folder.path().join("profile.1"))?)
 }
@@ -121,12 +121,6 @@ async fn connect(folder: &Path, port: u16) -> Result<Client> {
         client.get(&format!("/api/v1/namespaces/{namespace}/serviceaccounts/default")).await?.ok()?;
     }
     Ok(client)
-}
-
-async fn output(program: &str, args: &[&str]) -> Result<String> {
-    let output = Command::new(program).args(args).output().await?;
-    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// The stage that a function stands for.

@@ -47,14 +47,7 @@ async fn trireme(args: &Args) -> Result<Value> {
     let mut measured = {
         let begun = Instant::now();
         let cluster = Cluster::up(3, 0)?;
-        let ready_s = begun.elapsed().as_secs_f64();
-        let mut clients = Vec::new();
-        for index in 0..args.connections {
-            clients.push(cluster.client(index % 3).await?);
-        }
-        let servers = ["m1", "m2", "m3"];
-        let servers = servers.iter().map(|name| Ok(((*name).to_owned(), cluster.pid(name)?))).collect::<Result<_>>()?;
-        MeasuredApi { name: "trireme", clients, servers, ready_s, args }.measure().await?
+        measure(&cluster, args, begun.elapsed().as_secs_f64()).await?
     };
     if args.agents > 0 && args.deployed > 0 {
         let cluster = Cluster::up(3, args.agents)?;
@@ -62,6 +55,17 @@ async fn trireme(args: &Args) -> Result<Value> {
         measured["with_agents"] = binding::on_agents(&client, args.deployed).await?;
     }
     Ok(measured)
+}
+
+/// Measures three masters that took so long to start.
+pub(crate) async fn measure(cluster: &Cluster, args: &Args, ready_s: f64) -> Result<Value> {
+    let mut clients = Vec::new();
+    for index in 0..args.connections {
+        clients.push(cluster.client(index % 3).await?);
+    }
+    let servers = ["m1", "m2", "m3"];
+    let servers = servers.iter().map(|name| Ok(((*name).to_owned(), cluster.pid(name)?))).collect::<Result<_>>()?;
+    MeasuredApi { name: "trireme", clients, servers, ready_s, args }.measure().await
 }
 
 async fn kubernetes(args: &Args, bin: &Path) -> Result<Value> {

@@ -1,0 +1,95 @@
+//! `./x bench code-order`: finds the functions that a master runs, and writes the linker script that puts them side by side.
+
+mod patterns;
+mod symbols;
+
+use std::collections::HashSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use rand::distr::{Alphanumeric, SampleString};
+use serde_json::json;
+use tests_e2e::{Cluster, cluster};
+
+use crate::api;
+use crate::programs::{output, tell_callgrind};
+use symbols::Function;
+
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../server/shell/code_order.ld");
+const HEAD: &str = "/* Written by `./x bench code-order`: docs/decisions/project/idle-memory-and-binary-size.md */
+SECTIONS { .text : {
+/* Assembly, of which the processor chooses; constructors; slow paths, which are few. */
+*(.text .text.startup .text.startup.* .text.unlikely.*)
+";
+const TAIL: &str = "/* The rest. */\n*(.text.*)\n} } INSERT BEFORE .fini;\n";
+/// A little of `./x bench api`: callgrind is some fifty times slower.
+const LOAD: [&str; 7] =
+    ["api", "--pods=600", "--gets=400", "--workers=16", "--watchers=4", "--watched=20", "--deployed=100"];
+
+/// Writes the script. The next build uses it.
+///
+/// # Errors
+/// Without valgrind or readelf, and when the cluster fails.
+pub async fn run() -> Result<()> {
+    output("valgrind", &["--version"]).await?;
+    let (binary, folder) = (cluster::binary(), tempfile::tempdir()?);
+    let table = output("readelf", &["--syms", "--wide", &binary.to_string_lossy()]).await?;
+    let cluster = under_callgrind(&binary, folder.path(), 3)?;
+    api::load::wait_for(&cluster.client(0).await?, "/api/v1/namespaces/default/serviceaccounts/default", |_| true)
+        .await?;
+    let idle = functions_run(&cluster, folder.path(), 1).await?;
+    api::measure(&cluster, &clap::Parser::parse_from(LOAD), 0.0).await?;
+    let mut loaded = functions_run(&cluster, folder.path(), 2).await?;
+    drop(cluster);
+    // Three masters that slow would miss their heartbeats over each large write.
+    let alone = under_callgrind(&binary, folder.path(), 1)?;
+    fill_tables(&alone).await?;
+    loaded.extend(functions_run(&alone, folder.path(), 1).await?);
+
+    let (mut script, mut rest) = (HEAD.to_owned(), symbols::functions(&table));
+    let kilobytes = |functions: &[Function<'_>]| functions.iter().map(|function| function.bytes).sum::<u64>() / 1000;
+    for (phase, run) in [("From the start until idle", idle), ("Under load", loaded)] {
+        let before = kilobytes(&rest);
+        script += &format!("/* {phase}. */\n{}", patterns::take(&mut rest, &run));
+        println!("{phase}: {} of {before} KB", before - kilobytes(&rest));
+    }
+    Ok(fs::write(SCRIPT, script + TAIL)?)
+}
+
+/// A cluster whose profiles go into a folder.
+fn under_callgrind(binary: &Path, folder: &Path, masters: usize) -> Result<Cluster> {
+    let wrapper = folder.join("trireme");
+    let options = "--quiet --tool=callgrind --demangle=no --compress-strings=no --trace-children=yes --fair-sched=yes";
+    let (profiles, binary) = (folder.display(), binary.display());
+    fs::write(
+        &wrapper,
+        format!("#!/bin/sh\nexec valgrind {options} '--callgrind-out-file={profiles}/%p' '{binary}' \"$@\"\n"),
+    )?;
+    fs::set_permissions(&wrapper, Permissions::from_mode(0o700))?;
+    Cluster::started_by(&wrapper, masters, 0, &[])
+}
+
+/// Writes 60 MB that do not compress, so that RocksDB flushes its tables and merges them.
+async fn fill_tables(cluster: &Cluster) -> Result<()> {
+    let (client, noise) = (cluster.client(0).await?, Alphanumeric.sample_string(&mut rand::rng(), 300_000));
+    let config_map = json!({"metadata": {"generateName": "noise-"}, "data": {"noise": noise}});
+    for _ in 0..200 {
+        client.post("/api/v1/namespaces/default/configmaps", &config_map).await?.ok()?;
+    }
+    Ok(())
+}
+
+/// The symbols of what any master has run since the dump before this one.
+async fn functions_run(cluster: &Cluster, folder: &Path, dump: u32) -> Result<HashSet<String>> {
+    let mut run = HashSet::new();
+    for master in 1..=cluster.masters() {
+        let pid = cluster.pid(&format!("m{master}"))?;
+        tell_callgrind(pid, &["dump"]).await?;
+        let profile = fs::read_to_string(folder.join(format!("{pid}.{dump}"))).context("callgrind's profile")?;
+        // After an apostrophe comes the depth of a recursion.
+        run.extend(profile.lines().filter_map(|line| line.strip_prefix("fn=")?.split('\'').next()).map(str::to_owned));
+    }
+    Ok(run)
+}
