@@ -157,13 +157,17 @@ impl SmallDisk {
         mounted.is_ok_and(|mounted| mounted.status.success()).then(|| Self(at.to_owned()))
     }
 
+    fn free(&self) -> u64 {
+        let stat = rustix::fs::statvfs(&self.0).expect("a disk");
+        stat.f_bavail * stat.f_frsize
+    }
+
     /// Fills it until so many bytes are left.
     fn fill(&self, left: u64) {
         use std::io::Write as _;
-        let stat = rustix::fs::statvfs(&self.0).expect("a disk");
         let mut ballast = std::fs::File::create(self.0.join("ballast")).expect("a file");
         let block = vec![0_u8; 1 << 20];
-        for _ in 0..(stat.f_bavail * stat.f_frsize).saturating_sub(left) / block.len() as u64 {
+        for _ in 0..self.free().saturating_sub(left) / block.len() as u64 {
             ballast.write_all(&block).expect("room");
         }
     }
@@ -182,9 +186,9 @@ impl Drop for SmallDisk {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_survives_a_disk_that_is_really_full() {
-    const RESERVE: u64 = 32 << 20;
+    const RESERVE: u64 = 128 << 20;
     let folder = tempfile::tempdir().expect("a folder");
-    let Some(disk) = SmallDisk::mount(folder.path(), 256 << 20) else {
+    let Some(disk) = SmallDisk::mount(folder.path(), 384 << 20) else {
         eprintln!("skipped: mounting a small disk takes root");
         return;
     };
@@ -203,16 +207,18 @@ async fn a_cluster_survives_a_disk_that_is_really_full() {
     disk.fill(RESERVE + (16 << 20));
     // Random, for the log compresses repetitions.
     let large = Alphanumeric.sample_string(&mut rand::rng(), 8_000);
-    let mut written = 0;
+    let mut written = Vec::new();
     // A refusal need not last: flushes and merges that end after it free what the writes took.
     for id in 1..=3 {
         let begun = Instant::now();
         let error = loop {
-            match cluster.create(id, &format!("{written}-{large}")).await {
-                Ok(_revision) => written += 1,
+            // Three members on one disk in memory could use up the reserve between two checks.
+            let name = format!("{}-{}", written.len(), if disk.free() > RESERVE / 2 { &large } else { "small" });
+            match cluster.create(id, &name).await {
+                Ok(_revision) => written.push(name),
                 Err(error) => break error,
             }
-            assert!(begun.elapsed() < TIMEOUT, "{written} writes of 16 kB, and no end");
+            assert!(begun.elapsed() < TIMEOUT, "{} writes, and no end", written.len());
         };
         let ProposeError::NotApplied(Rejection::ReadOnly(refusal)) = error else { panic!("at {id}: {error:?}") };
         assert_eq!(refusal.reason, RefusalReason::NoSpace);
@@ -220,10 +226,10 @@ async fn a_cluster_survives_a_disk_that_is_really_full() {
     }
     disk.make_room();
     wait_writes_accepted(&cluster, "in the end").await;
-    eprintln!("{written} writes of 16 kB until the disk was full; term {term} before");
+    eprintln!("{} writes until the disk was full; term {term} before", written.len());
     for id in 1..=3 {
-        for n in 0..written {
-            assert!(sees(cluster.node(id), &format!("{n}-{large}")).await, "write {n} at {id}");
+        for (n, name) in written.iter().enumerate() {
+            assert!(sees(cluster.node(id), name).await, "write {n} at {id}");
         }
     }
 }

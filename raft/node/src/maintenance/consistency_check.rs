@@ -150,7 +150,12 @@ impl ConsistencyChecker {
             let is_disk_low = self.responder.disk_space.free() != FreeSpace::Enough;
             let own = MemberReport { hash: Some(own_hash), is_disk_low, level: self.responder.levels.own() };
             reports.insert(id, own);
+            let was_refusing = refusal.is_some();
             refusal = self.act_on(id, index, &reports).await;
+            if refusal.is_some() && !was_refusing {
+                // The others take writes, out of the reserve, until the next check tells them.
+                ticks.reset_immediately();
+            }
             self.responder.write_refusal.set(refusal.clone());
         }
     }
