@@ -184,6 +184,19 @@ impl ObjectClient {
     pub(super) async fn keep(&mut self, key: &str) {
         let before = self.before.get(key).filter(|_| self.random.random_bool(0.5));
         let Some(seen) = before.or(self.seen.get(key)).copied() else { return self.read(key).await };
+        self.keep_version(key, seen).await;
+    }
+
+    /// Replaces a version, and at once asks to keep it: a master that lags still has it, and must refuse all the same.
+    pub(super) async fn cas_then_keep(&mut self, key: &str) {
+        let replaced = self.seen.get(key).copied();
+        self.cas(key).await;
+        if let Some(replaced) = replaced {
+            self.keep_version(key, replaced).await;
+        }
+    }
+
+    async fn keep_version(&mut self, key: &str, seen: Seen) {
         let patch = json!({
             "metadata": {"resourceVersion": seen.revision.to_string()}, "data": {"v": seen.value.to_string()},
         });
