@@ -25,7 +25,7 @@ fn cargo_variable(name: &str) -> String {
     env::var(name).unwrap_or_default()
 }
 
-/// Whether this build's linker takes an argument, tried on an empty program. gold and mold cannot add to their own layout.
+/// Whether this build's linker takes an argument, tried on an empty program. gold cannot add to its own layout.
 fn links_with(argument: &str) -> bool {
     let source = format!("{}/empty.rs", cargo_variable("OUT_DIR"));
     std::fs::write(&source, "fn main() {}").expect("a file in cargo's folder");

@@ -221,7 +221,7 @@ async fn a_cluster_survives_a_disk_that_is_really_full() {
             assert!(begun.elapsed() < TIMEOUT, "{} writes, and no end", written.len());
         };
         let ProposeError::NotApplied(Rejection::ReadOnly(refusal)) = error else { panic!("at {id}: {error:?}") };
-        assert_eq!(refusal.reason, RefusalReason::NoSpace);
+        assert!(refusal.reason == RefusalReason::NoSpace && refusal.message.contains("nearly full"), "{refusal:?}");
         assert!(sees(cluster.node(id), &name).await, "reads go on at {id}");
     }
     disk.make_room();
