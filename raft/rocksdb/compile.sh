@@ -53,5 +53,7 @@ MAKEFLAGS=${CARGO_MAKEFLAGS:--j$(nproc)} make -s -C "$work" -f - CXX="$compiler"
 librocksdb.a: part1.o part2.o part3.o part4.o
 	$(AR) crs $@ $^
 MAKEFILE
+# build.rs watches the archive, so that a cleared cache is noticed. Were it newer than the start of this run, cargo would run it again.
+touch -d 2000-01-01 "$work/librocksdb.a"
 mv "$work/librocksdb.a" "$out/librocksdb.a"
 echo "$out"
