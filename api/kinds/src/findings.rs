@@ -13,10 +13,16 @@ pub const IMMUTABLE: &str = "field is immutable";
 /// Message of a number below nothing.
 pub const NEGATIVE: &str = "must be greater than or equal to 0";
 
-/// Findings, gathered with their paths.
+/// Findings that are kept, and their bytes: more than anybody reads. Each may repeat a value as large as the object.
+const CAUSES_MAX: usize = 1000;
+const BYTES_MAX: usize = 256 << 10;
+
+/// Findings, gathered with their paths. Those beyond a limit are dropped, and are not even worded.
 #[derive(Debug, Default)]
 pub struct Findings {
     causes: Causes,
+    /// Of their fields and messages.
+    bytes: usize,
 }
 
 /// A value that a finding is about, as it is to be shown.
@@ -98,24 +104,33 @@ impl Findings {
         self.causes.is_empty()
     }
 
-    fn push(&mut self, reason: Reason, at: Path<'_>, message: String) {
-        self.causes.push(Cause { reason, field: at.to_string(), message });
+    /// Whether further findings are dropped: a check that costs more than its input can stop.
+    pub fn is_full(&self) -> bool {
+        self.causes.len() >= CAUSES_MAX || self.bytes >= BYTES_MAX
+    }
+
+    fn push(&mut self, reason: Reason, at: Path<'_>, message: fmt::Arguments<'_>) {
+        if !self.is_full() {
+            self.keep(Cause { reason, field: at.to_string(), message: message.to_string() });
+        }
+    }
+
+    fn keep(&mut self, cause: Cause) {
+        self.bytes += cause.field.len() + cause.message.len();
+        self.causes.push(cause);
     }
 
     /// `Required value[: detail]`
     pub fn required(&mut self, at: Path<'_>, detail: &str) {
-        let message = if detail.is_empty() { "Required value".to_owned() } else { format!("Required value: {detail}") };
-        self.push(Reason::Required, at, message);
+        let colon = if detail.is_empty() { "" } else { ": " };
+        self.push(Reason::Required, at, format_args!("Required value{colon}{detail}"));
     }
 
     /// `Invalid value: <value>: detail`
     pub fn invalid<'v>(&mut self, at: Path<'_>, value: impl Into<Shown<'v>>, detail: &str) {
-        let message = match value.into() {
-            Shown::Omitted => format!("Invalid value: {detail}"),
-            value if detail.is_empty() => format!("Invalid value: {value}"),
-            value => format!("Invalid value: {value}: {detail}"),
-        };
-        self.push(Reason::Invalid, at, message);
+        let value = value.into();
+        let colon = if detail.is_empty() || matches!(value, Shown::Omitted) { "" } else { ": " };
+        self.push(Reason::Invalid, at, format_args!("Invalid value: {value}{colon}{detail}"));
     }
 
     /// One finding for each message about a name.
@@ -129,8 +144,8 @@ impl Findings {
     /// them in its order.
     pub fn unsupported<'v>(&mut self, at: Path<'_>, value: impl Into<Shown<'v>>, supported: &[&str]) {
         let list: Vec<String> = supported.iter().map(|s| quoted(s)).collect();
-        let message = format!("Unsupported value: {}: supported values: {}", value.into(), list.join(", "));
-        self.push(Reason::NotSupported, at, message);
+        let (value, list) = (value.into(), list.join(", "));
+        self.push(Reason::NotSupported, at, format_args!("Unsupported value: {value}: supported values: {list}"));
     }
 
     /// Unsupported unless it is one of these.
@@ -142,37 +157,37 @@ impl Findings {
 
     /// `Duplicate value: "x"`
     pub fn duplicate<'v>(&mut self, at: Path<'_>, value: impl Into<Shown<'v>>) {
-        self.push(Reason::Duplicate, at, format!("Duplicate value: {}", value.into()));
+        self.push(Reason::Duplicate, at, format_args!("Duplicate value: {}", value.into()));
     }
 
     /// `Duplicate value: "x": detail`
     pub fn duplicate_because<'v>(&mut self, at: Path<'_>, value: impl Into<Shown<'v>>, detail: &str) {
-        self.push(Reason::Duplicate, at, format!("Duplicate value: {}: {detail}", value.into()));
+        self.push(Reason::Duplicate, at, format_args!("Duplicate value: {}: {detail}", value.into()));
     }
 
     /// `Forbidden: detail`
     pub fn forbidden(&mut self, at: Path<'_>, detail: &str) {
-        self.push(Reason::Forbidden, at, format!("Forbidden: {detail}"));
+        self.push(Reason::Forbidden, at, format_args!("Forbidden: {detail}"));
     }
 
     /// `Not found: "x"`
     pub fn not_found(&mut self, at: Path<'_>, value: &str) {
-        self.push(Reason::NotFound, at, format!("Not found: {}", quoted(value)));
+        self.push(Reason::NotFound, at, format_args!("Not found: {}", Shown::Text(value)));
     }
 
     /// `Internal error: detail`
     pub fn internal(&mut self, at: Path<'_>, detail: &str) {
-        self.push(Reason::Internal, at, format!("Internal error: {detail}"));
+        self.push(Reason::Internal, at, format_args!("Internal error: {detail}"));
     }
 
     /// `Too long: may not be more than N bytes`
     pub fn too_long(&mut self, at: Path<'_>, max: usize) {
-        self.push(Reason::TooLong, at, format!("Too long: may not be more than {max} bytes"));
+        self.push(Reason::TooLong, at, format_args!("Too long: may not be more than {max} bytes"));
     }
 
     /// `Too many: N: must have at most M items`
     pub fn too_many(&mut self, at: Path<'_>, count: usize, max: usize) {
-        self.push(Reason::TooMany, at, format!("Too many: {count}: must have at most {max} items"));
+        self.push(Reason::TooMany, at, format_args!("Too many: {count}: must have at most {max} items"));
     }
 
     /// The field, when it is a number, must not be negative.
@@ -206,7 +221,11 @@ impl Findings {
 
     /// Takes findings of another function in.
     pub fn extend(&mut self, causes: Causes) {
-        self.causes.extend(causes);
+        for cause in causes {
+            if !self.is_full() {
+                self.keep(cause);
+            }
+        }
     }
 }
 
@@ -215,6 +234,15 @@ mod tests {
     use api_json::json;
 
     use super::*;
+
+    #[test]
+    fn findings_are_bounded_in_number_and_bytes() {
+        for (value, expected) in [("x".to_owned(), CAUSES_MAX), ("x".repeat(BYTES_MAX / 2), 2)] {
+            let mut findings = Findings::default();
+            (0..5000).for_each(|_| findings.invalid(Path::root("a"), value.as_str(), "no"));
+            assert_eq!(findings.done().len(), expected);
+        }
+    }
 
     #[test]
     fn findings_are_worded_as_kubernetes_words_them() {

@@ -52,9 +52,14 @@ impl fmt::Display for Path<'_> {
             Step::Field("") => f.write_str("[]"),
             Step::Field(name) => f.write_str(name),
             Step::Index(index) => write!(f, "[{index}]"),
-            Step::Key(key) => write!(f, "[{key}]"),
+            Step::Key(key) => write!(f, "[{}]", shown_key(key)),
         }
     }
+}
+
+/// What a path shows of a key: every finding below a key repeats it. Valid keys of built-in kinds have 317 bytes at most.
+pub fn shown_key(key: &str) -> &str {
+    &key[..key.floor_char_boundary(512)]
 }
 
 /// The text of a field, or nothing.

@@ -11,6 +11,10 @@ use crate::names;
 use crate::path::{Path, items, text};
 use crate::quantity::Quantity;
 
+/// Warnings that are kept, and the bytes of each. A response shows 4096 characters of all together.
+const TEXTS_MAX: usize = 256;
+const TEXT_BYTES_MAX: usize = 4 * 4096 + 4;
+
 /// Warnings, gathered.
 #[derive(Debug, Default)]
 pub struct Warnings {
@@ -45,12 +49,24 @@ impl Warnings {
 
     /// A warning about the whole object.
     pub fn say(&mut self, text: impl Into<String>) {
-        self.texts.push(text.into());
+        if !self.is_full() {
+            let mut text: String = text.into();
+            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+            text.shrink_to(TEXT_BYTES_MAX);
+            self.texts.push(text);
+        }
     }
 
     /// A warning about a field.
     pub fn at(&mut self, at: Path<'_>, message: impl Display) {
-        self.texts.push(format!("{at}: {message}"));
+        if !self.is_full() {
+            self.say(format!("{at}: {message}"));
+        }
+    }
+
+    /// Whether further warnings are dropped: a search that costs more than its input can stop.
+    pub fn is_full(&self) -> bool {
+        self.texts.len() >= TEXTS_MAX
     }
 
     /// Annotations without an effect in this version.

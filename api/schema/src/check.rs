@@ -8,6 +8,7 @@ use crate::Schema;
 use crate::definitions::{Definition, Definitions, Field, Type};
 use crate::go::{embedded, kind_of};
 use crate::parse::{join_field, join_index};
+use crate::parsed::{STRAYS_MAX, clipped};
 use crate::scalar::{Precision, canonical_time, invalid_at};
 use crate::zero_values::fill;
 
@@ -80,7 +81,9 @@ impl<'a> Checker<'a> {
         for (name, value) in map.iter_mut() {
             let Some(field) = definition.field(name) else {
                 stray = true;
-                self.unknown.push(name.to_string());
+                if self.unknown.len() < STRAYS_MAX {
+                    self.unknown.push(clipped(name).to_owned());
+                }
                 continue;
             };
             if value.is_null() {

@@ -5,7 +5,7 @@ use std::fmt;
 use api_json::{Map, Number, Text, Value};
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use crate::parsed::DEPTH_MAX;
+use crate::parsed::{CONTAINERS_MAX, DEPTH_MAX, STRAYS_MAX, TOO_MANY_CONTAINERS, clipped};
 pub use crate::parsed::{Duplicate, ParseError, Parsed};
 use crate::yaml::{self, PlainScalars, whole};
 
@@ -14,17 +14,23 @@ use crate::yaml::{self, PlainScalars, whole};
 /// # Errors
 /// With the message of Go's parser.
 pub fn json(body: &[u8]) -> Result<Parsed, ParseError> {
-    json_with(body, JsonState::default()).map_err(ParseError::Json)
+    json_with(body, &mut JsonState::default()).map_err(ParseError::Json)
 }
 
-fn json_with(body: &[u8], mut state: JsonState) -> Result<Parsed, String> {
+/// Parses JSON within a body that has this many objects and lists so far. Returns their new number too.
+pub(crate) fn embedded_json(text: &[u8], containers: usize) -> Result<(Value, usize), String> {
+    let mut state = JsonState { containers, ..JsonState::default() };
+    Ok((json_with(text, &mut state)?.value, state.containers))
+}
+
+fn json_with(body: &[u8], state: &mut JsonState) -> Result<Parsed, String> {
     let explained = |error: api_json::Error| crate::go::json_error(body).unwrap_or_else(|| error.to_string());
     // One check of the whole body is cheaper than one for each string.
     let text = str::from_utf8(body).map_err(|error| explained(serde::de::Error::custom(error)))?;
     let mut deserializer = api_json::Deserializer::from_str(text);
-    let value = ValueSeed(&mut state).deserialize(&mut deserializer).map_err(explained)?;
+    let value = ValueSeed(state).deserialize(&mut deserializer).map_err(explained)?;
     deserializer.end().map_err(explained)?;
-    Ok(Parsed { value, duplicates: state.duplicates.into_iter().map(Duplicate::Path).collect() })
+    Ok(Parsed { value, duplicates: state.duplicates.drain(..).map(Duplicate::Path).collect() })
 }
 
 /// Parses YAML, of which the first document counts, or JSON, which is how clients usually write it.
@@ -34,7 +40,7 @@ fn json_with(body: &[u8], mut state: JsonState) -> Result<Parsed, String> {
 pub fn yaml(body: &[u8]) -> Result<Parsed, ParseError> {
     let looks_like_json = body.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');
     if looks_like_json
-        && let Ok(parsed) = json_with(body, JsonState { whole_floats: true, ..JsonState::default() })
+        && let Ok(parsed) = json_with(body, &mut JsonState { whole_floats: true, ..JsonState::default() })
         && parsed.duplicates.is_empty()
     {
         return Ok(parsed);
@@ -45,6 +51,7 @@ pub fn yaml(body: &[u8]) -> Result<Parsed, ParseError> {
 #[derive(Default)]
 struct JsonState {
     depth: usize,
+    containers: usize,
     /// Relative to the value under way; whoever reads a field or an item puts its own place in front.
     duplicates: Vec<String>,
     /// Whether `1.0` is an integer, as it is in JSON made from YAML.
@@ -54,6 +61,10 @@ struct JsonState {
 impl JsonState {
     fn enter<E: serde::de::Error>(&mut self) -> Result<(), E> {
         self.depth += 1;
+        self.containers += 1;
+        if self.containers > CONTAINERS_MAX {
+            return Err(E::custom(TOO_MANY_CONTAINERS));
+        }
         if self.depth > DEPTH_MAX { Err(E::custom("exceeded max depth")) } else { Ok(()) }
     }
 
@@ -151,9 +162,10 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
                 state.locate(known, |path| join_field(&name, path));
             }
             if map.insert(name.clone(), value).is_some()
-                && !state.duplicates[others..].iter().any(|known| *known == name)
+                && state.duplicates.len() < STRAYS_MAX
+                && !state.duplicates[others..].iter().any(|known| known == clipped(&name))
             {
-                state.duplicates.push(name.into());
+                state.duplicates.push(clipped(&name).to_owned());
             }
         }
         state.depth -= 1;
@@ -163,11 +175,8 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
 
 /// `spec` before `replicas`: `spec.replicas`; before `[0]`: `spec[0]`.
 pub(crate) fn join_field(name: &str, rest: &str) -> String {
-    match rest.as_bytes().first() {
-        None => name.to_owned(),
-        Some(b'[') => format!("{name}{rest}"),
-        Some(_) => format!("{name}.{rest}"),
-    }
+    let dot = if rest.is_empty() || rest.starts_with('[') { "" } else { "." };
+    clipped(&[clipped(name), dot, rest].concat()).to_owned()
 }
 
 /// `[0]` before `name`: `[0].name`.
@@ -188,6 +197,23 @@ mod tests {
         assert_eq!(parsed.value, json!({"spec": {"a": [{"b": 3}, {"c": {"d": 2}}]}, "n": -1, "f": 1.5, "x": null}));
         let named: Vec<String> = parsed.duplicates.iter().map(ToString::to_string).collect();
         assert_eq!(named, ["duplicate field \"spec.a[0].b\"", "duplicate field \"spec.a[1].c.d\""]);
+    }
+
+    #[test]
+    fn duplicates_below_a_long_key_take_little_memory() {
+        let items = vec![r#"{"a":0,"a":0}"#; 2000].join(",");
+        let parsed = json(format!(r#"{{"{}":[{items}]}}"#, "x".repeat(200_000)).as_bytes()).unwrap();
+        assert_eq!(parsed.duplicates, vec![Duplicate::Path("x".repeat(1024)); 100]);
+    }
+
+    #[test]
+    fn too_many_objects_are_refused_in_both_formats() {
+        let list = |items: usize| format!("[{}]", vec!["{}"; items].join(","));
+        for parse in [json, yaml] {
+            assert!(parse(list(CONTAINERS_MAX - 1).as_bytes()).is_ok());
+            let refusal = parse(list(CONTAINERS_MAX).as_bytes()).unwrap_err().to_string();
+            assert!(refusal.contains(TOO_MANY_CONTAINERS), "{refusal}");
+        }
     }
 
     #[test]

@@ -134,3 +134,21 @@ proptest::proptest! {
         let _ = read(&enveloped, Some(schema));
     }
 }
+
+#[test]
+fn objects_within_objects_count_towards_the_depth() {
+    let field = |number: u8, content: &[u8]| {
+        let (mut out, mut length) = (vec![number << 3 | 2], content.len());
+        while length > 127 {
+            out.push(length as u8 | 128);
+            length >>= 7;
+        }
+        [&out, &[length as u8][..], content].concat()
+    };
+    let mut bytes = b"{}".to_vec();
+    for _ in 0..2000 {
+        let message = field(2, &field(1, &bytes));
+        bytes = [envelope("apps/v1", "ControllerRevision", message.len()), message].concat();
+    }
+    assert_eq!(read(&bytes, None), Err(ReadError::Depth));
+}

@@ -4,6 +4,7 @@ use std::fmt;
 
 use api_json::Value;
 use api_kinds::findings::Shown;
+use api_kinds::path::shown_key;
 use api_kinds::{Cause, Reason};
 
 /// A field path that may be empty. A chain on the stack: it costs nothing until a finding is made.
@@ -43,10 +44,10 @@ impl fmt::Display for Place<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Root => Ok(()),
-            Self::Field(Place::Root, name) => f.write_str(name),
-            Self::Field(parent, name) => write!(f, "{parent}.{name}"),
+            Self::Field(Place::Root, name) => f.write_str(shown_key(name)),
+            Self::Field(parent, name) => write!(f, "{parent}.{}", shown_key(name)),
             Self::Index(parent, index) => write!(f, "{parent}[{index}]"),
-            Self::Key(parent, key) => write!(f, "{parent}[{key}]"),
+            Self::Key(parent, key) => write!(f, "{parent}[{}]", shown_key(key)),
         }
     }
 }

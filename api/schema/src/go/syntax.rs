@@ -13,8 +13,8 @@ pub fn json_error(text: &[u8]) -> Option<String> {
     result.err()
 }
 
-/// Go's own limit.
-const DEPTH_MAX: usize = 10_000;
+/// The scanner recurses, and need not go deeper than the parser did.
+const DEPTH_MAX: usize = crate::parsed::DEPTH_MAX;
 
 type Scan = Result<(), String>;
 

@@ -24,6 +24,9 @@ pub enum ReadError {
     /// Messages are nested too deep.
     #[error("proto: nested too deep")]
     Depth,
+    /// More messages than a body may have.
+    #[error("proto: {}", crate::parsed::TOO_MANY_CONTAINERS)]
+    TooMany,
     /// `contentEncoding`
     #[error("unsupported content encoding {0:?}")]
     Encoding(String),

@@ -1,5 +1,7 @@
 //! Protobuf to JSON.
 
+use std::cell::Cell;
+
 use api_json::{Map, Value};
 
 use super::envelope::{is_enveloped, open};
@@ -7,8 +9,9 @@ use super::error::ReadError;
 use super::scalar;
 use super::table::{Messages, Slot};
 use super::wire::{Piece, Pieces, field, text};
-use crate::Schema;
 use crate::definitions::Type;
+use crate::parsed::CONTAINERS_MAX;
+use crate::{Schema, parse};
 
 /// How deep messages may be nested.
 const DEPTH_MAX: usize = 100;
@@ -18,8 +21,16 @@ const DEPTH_MAX: usize = 100;
 /// # Errors
 /// For anything but a built-in type's message.
 pub fn read(bytes: &[u8], expected: Option<Schema<'static>>) -> Result<Value, ReadError> {
-    let unknown = open(bytes)?;
-    let messages = Messages::builtin();
+    enveloped(&Reader { messages: Messages::builtin(), objects: Cell::new(0) }, bytes, expected, 0)
+}
+
+fn enveloped(
+    reader: &Reader,
+    bytes: &[u8],
+    expected: Option<Schema<'static>>,
+    depth: usize,
+) -> Result<Value, ReadError> {
+    let (unknown, messages) = (open(bytes)?, reader.messages);
     let found = if unknown.kind.is_empty() {
         expected.map(Schema::index)
     } else {
@@ -35,12 +46,14 @@ pub fn read(bytes: &[u8], expected: Option<Schema<'static>>) -> Result<Value, Re
             object.insert(name.to_owned(), value.into());
         }
     }
-    Reader { messages }.message(index, unknown.raw, &mut object, 0)?;
+    reader.message(index, unknown.raw, &mut object, depth)?;
     Ok(Value::Object(object))
 }
 
 struct Reader {
     messages: &'static Messages,
+    /// How many messages were read.
+    objects: Cell<usize>,
 }
 
 impl Reader {
@@ -48,6 +61,9 @@ impl Reader {
     fn message(&self, index: usize, bytes: &[u8], into: &mut Map, depth: usize) -> Result<(), ReadError> {
         if depth > DEPTH_MAX {
             return Err(ReadError::Depth);
+        }
+        if self.objects.replace(self.objects.get() + 1) >= CONTAINERS_MAX {
+            return Err(ReadError::TooMany);
         }
         let slots = self.messages.at(index);
         let mut pieces = Pieces::of(bytes);
@@ -164,7 +180,7 @@ impl Reader {
                 Ok(items.into())
             }
             (Type::Either(index, other), Piece::Bytes(bytes)) => self.either(*index, other, bytes, depth),
-            (Type::Any, Piece::Bytes(bytes)) => embedded(bytes),
+            (Type::Any, Piece::Bytes(bytes)) => embedded(self, bytes, depth),
             (Type::Struct(_) | Type::List(_) | Type::Map(_) | Type::Any, _) => Err(ReadError::Layout),
             (ty, piece) => scalar::read(ty, piece),
         }
@@ -172,11 +188,13 @@ impl Reader {
 }
 
 /// An object within another (`runtime.RawExtension`): in protobuf or JSON.
-fn embedded(bytes: &[u8]) -> Result<Value, ReadError> {
+fn embedded(reader: &Reader, bytes: &[u8], depth: usize) -> Result<Value, ReadError> {
     match field(bytes, 1)? {
-        Some(Piece::Bytes(raw)) if is_enveloped(raw) => read(raw, None),
+        Some(Piece::Bytes(raw)) if is_enveloped(raw) => enveloped(reader, raw, None, depth + 1),
         Some(Piece::Bytes(raw)) if !raw.is_empty() => {
-            api_json::from_slice(raw).map_err(|error| ReadError::Json(error.to_string()))
+            let (value, containers) = parse::embedded_json(raw, reader.objects.get()).map_err(ReadError::Json)?;
+            reader.objects.set(containers);
+            Ok(value)
         }
         _ => Ok(Value::Null),
     }

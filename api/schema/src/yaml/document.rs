@@ -5,6 +5,11 @@ use std::collections::HashMap;
 
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Tag};
 
+use crate::parsed::{CONTAINERS_MAX, TOO_MANY_CONTAINERS};
+
+/// Nodes of a document, of a hundred bytes each: one for every three bytes of the largest object.
+const NODES_MAX: usize = 500_000;
+
 /// Nodes, by their place in the text.
 #[derive(Default)]
 pub(super) struct Document<'text> {
@@ -76,7 +81,7 @@ impl<'text> Document<'text> {
             emit_unresolved_aliases: true,
         };
         let mut document = Self::default();
-        let (mut open, mut anchors) = (Vec::<Open>::new(), HashMap::new());
+        let (mut open, mut anchors, mut containers) = (Vec::<Open>::new(), HashMap::new(), 0);
         for next in Parser::new_from_str_with_options(text, options) {
             let (event, span) = next.map_err(|error| explain(&error))?;
             let (line, anchor) = (span.start.line(), event.anchor_id());
@@ -99,6 +104,13 @@ impl<'text> Document<'text> {
                 _ => continue,
             };
             let node = document.nodes.len();
+            containers += usize::from(matches!(content, Content::Sequence(_) | Content::Mapping(_)));
+            if containers > CONTAINERS_MAX {
+                return Err(format!("line {line}: {TOO_MANY_CONTAINERS}"));
+            }
+            if node >= NODES_MAX {
+                return Err(format!("line {line}: exceeded the limit of {NODES_MAX} keys and values"));
+            }
             anchors.extend(anchor.map(|id| (id, node)));
             match open.last_mut() {
                 Some(parent) => parent.children.push(node),

@@ -14,7 +14,7 @@ use api_json::{Map, Value};
 use self::document::{Content, Document, Scalar};
 use self::scalar::Resolved;
 pub(crate) use self::scalar::whole;
-use crate::parsed::{DEPTH_MAX, Duplicate, Parsed};
+use crate::parsed::{DEPTH_MAX, Duplicate, Parsed, STRAYS_MAX, clipped};
 
 /// How scalars without quotes are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,19 +54,16 @@ struct Budget {
 }
 
 impl Budget {
-    /// Goyaml's bound: of few nodes nearly all may come of aliases, of 4 million a tenth.
+    /// Goyaml's bound for documents that [`ALIASED_NODES_MAX`] admits: 99 of 100 nodes may come of aliases.
     fn has_too_many_aliases(&self) -> bool {
-        const FEW: f64 = 400_000.0;
-        const MANY: f64 = 4_000_000.0;
-        #[expect(clippy::cast_precision_loss, reason = "a body has fewer nodes than 2^52")]
-        let (nodes, aliased) = (self.nodes as f64, self.aliased as f64);
-        let allowed = 0.99 - 0.89 * ((nodes - FEW) / (MANY - FEW)).clamp(0.0, 1.0);
-        self.aliased > 100 && self.nodes > 1000 && aliased / nodes > allowed
+        self.nodes > 1000 && self.aliased * 100 > self.nodes * 99
     }
 }
 
-/// No object is larger than a body may be; this leaves room for what is dropped later.
-const ALIASED_BYTES_MAX: usize = 16 << 20;
+/// Text that aliases may add: as much as a body may have, and twice what can be stored.
+const ALIASED_BYTES_MAX: usize = 3 << 20;
+/// Nodes that aliases may add. A list of a hundred variables that a hundred containers share has half as many.
+const ALIASED_NODES_MAX: usize = 100_000;
 
 struct Decoder<'d, 'text> {
     document: &'d Document<'text>,
@@ -104,7 +101,10 @@ impl<'d, 'text> Decoder<'d, 'text> {
                 budget.aliased_bytes += scalar.text.len();
             }
         }
-        if budget.has_too_many_aliases() || budget.aliased_bytes > ALIASED_BYTES_MAX {
+        if budget.has_too_many_aliases()
+            || budget.aliased > ALIASED_NODES_MAX
+            || budget.aliased_bytes > ALIASED_BYTES_MAX
+        {
             return Err("yaml: document contains excessive aliasing".to_owned());
         }
         if budget.depth > DEPTH_MAX { Err(self.fault(at, "exceeded max depth")) } else { Ok(()) }
@@ -146,6 +146,9 @@ impl<'d, 'text> Decoder<'d, 'text> {
             let Content::Scalar(scalar) = &document.nodes[document.anchored(*key)].content else {
                 return Err(self.fault(*key, "invalid map key: it is a mapping or a sequence"));
             };
+            if self.budget.following > 0 || document.anchored(*key) != *key {
+                self.budget.aliased_bytes += scalar.text.len();
+            }
             if scalar.is_merge() {
                 self.merge(map, *value)?;
                 continue;
@@ -155,8 +158,8 @@ impl<'d, 'text> Decoder<'d, 'text> {
             let name = resolved.into_name().map_err(|why| self.fault(*key, &why))?;
             let value_line = document.nodes[*value].line;
             let value = self.value(*value)?;
-            if map.insert(name, value).is_some() {
-                self.duplicates.push(Duplicate::Line(value_line, shown));
+            if map.insert(name, value).is_some() && self.duplicates.len() < STRAYS_MAX {
+                self.duplicates.push(Duplicate::Line(value_line, clipped(&shown).to_owned()));
             }
         }
         Ok(())
@@ -215,6 +218,11 @@ mod tests {
         check(laughs, "yaml: document contains excessive aliasing");
         let again = "- *a\n".repeat(100);
         check(format!("- &a {}\n{again}", "x".repeat(1 << 20)), "yaml: document contains excessive aliasing");
+        let long = "x".repeat(1 << 20);
+        check(format!("- &a\n  ? {long}\n  : 1\n{again}"), "yaml: document contains excessive aliasing");
+        check(format!("- &a {long}\n{}", "- *a : 1\n".repeat(100)), "yaml: document contains excessive aliasing");
+        let padded = format!("- [{}]\n- &a [{}]\n{}", "1,".repeat(5000), "{a: 1},".repeat(1000), again.repeat(2));
+        check(padded, "yaml: document contains excessive aliasing");
         let deep = format!("{}1{}", "[".repeat(200), "]".repeat(200));
         check(deep, "yaml: line 1: exceeded max depth");
         assert!(read("[".repeat(100_000).as_bytes(), PlainScalars::Typed).is_err());
