@@ -405,23 +405,31 @@ impl History for StateStore {
     }
 }
 
+/// A page of history ends with the revision that reaches this size: each watch that is behind reads its own.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
 fn page(db: &DB, after: Revision, max: usize) -> Result<Vec<StoredChange>, Error> {
     let versions = family(db, VERSIONS);
     let mut page = Vec::new();
-    let mut last = after;
+    let (mut last, mut bytes) = (after, 0);
     let first = version_key(RevisionKey { revision: after + 1, sub: 0 });
     for item in db.iterator_cf(versions, IteratorMode::From(&first, Direction::Forward)) {
         let (key, stored) = item?;
         let Some(at) = parse_version_key(&key) else { break };
-        if page.len() >= max && at.revision > last {
+        if (page.len() >= max || bytes >= PAGE_BYTES_MAX) && at.revision > last {
             break;
         }
         last = at.revision;
         let record = read_record(at, &stored)?;
         let previous = match record.previous {
             None => None,
-            Some(p) => db.get_cf(versions, version_key(p))?.map(|stored| read_record(p, &stored)).transpose()?,
+            Some(p) => {
+                let stored = db.get_cf(versions, version_key(p))?;
+                bytes += stored.as_ref().map_or(0, Vec::len);
+                stored.map(|stored| read_record(p, &stored)).transpose()?
+            }
         };
+        bytes += stored.len();
         page.push(StoredChange { at, record, previous });
     }
     Ok(page)

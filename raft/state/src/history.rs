@@ -25,7 +25,8 @@ pub struct StoredChange {
 
 /// Access to stored versions by revision. Implementations do not block the caller's thread.
 pub trait History: Send + Sync + 'static {
-    /// Reads about `max` changes with revisions above `after`, in ascending order. A revision is never split.
+    /// Reads about `max` changes with revisions above `after`, fewer of large values, in ascending order. A revision is never
+    /// split.
     fn after(&self, after: Revision, max: usize) -> BoxFuture<'_, Vec<StoredChange>>;
 }
 

@@ -23,6 +23,8 @@ const RING_BYTES_MAX: usize = 16 << 20;
 const RING_EVENTS_MIN: usize = 256;
 /// The number of changes read from disk at a time: a page takes about a millisecond.
 const HISTORY_PAGE: usize = 512;
+/// A batch reads no further page once it has this many bytes from disk, which are its watcher's own copy.
+const HISTORY_BYTES_MAX: usize = 1 << 20;
 
 /// The events above `floor` in ascending order, without gaps. Some events at the floor may be left.
 #[derive(Default)]
@@ -315,6 +317,7 @@ impl WatchCacheCursor {
     /// Takes the events that are there, without waiting for more.
     async fn take(&mut self, max: usize) -> Result<EventBatch, WatchError> {
         let mut batch = EventBatch { events: Vec::new(), progress: self.position };
+        let mut copied_bytes = 0;
         loop {
             let stop_at = *self.feed.revision.borrow();
             let from_ring = self.take_from_ring(max, &mut batch);
@@ -326,6 +329,8 @@ impl WatchCacheCursor {
                     }
                     batch.progress = event.revision;
                     if event.entry.key.starts_with(&self.prefix) {
+                        copied_bytes +=
+                            event.entry.value.len() + event.previous.as_ref().map_or(0, |old| old.value.len());
                         batch.events.push(event);
                     }
                 }
@@ -333,7 +338,7 @@ impl WatchCacheCursor {
             if planted!(EventsKeptAcrossSnapshot) && from_ring && batch.events.len() < max {
                 batch.progress = batch.progress.max(stop_at);
             }
-            if batch.events.len() >= max || batch.progress >= stop_at {
+            if batch.events.len() >= max || copied_bytes >= HISTORY_BYTES_MAX || batch.progress >= stop_at {
                 if planted!(BookmarkAheadOfEvents) && batch.progress < stop_at {
                     batch.progress = stop_at;
                 }
