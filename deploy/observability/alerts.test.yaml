@@ -70,6 +70,7 @@ tests:
       - {series: 'trireme_backup_interval_seconds{instance="m1"}', values: '3600x40'}
       - {series: 'trireme_backup_last_success_timestamp_seconds{instance="m1"}', values: '0x40'}
       - {series: 'trireme_certificate_expiration_timestamp_seconds{instance="m1", certificate="peer"}', values: '31536000x40'}
+      - {series: 'trireme_panics_total{instance="m1", part="request"}', values: '0x40'}
       - {series: 'process_open_fds{job="trireme-masters", instance="m1"}', values: '100x40'}
       - {series: 'process_max_fds{job="trireme-masters", instance="m1"}', values: '1024x40'}
       - {series: 'trireme_front_turned_away_connections_total{instance="front"}', values: '0x40'}
@@ -132,6 +133,7 @@ tests:
       - {series: 'workqueue_depth{instance="m1", name="deployment-controller", state="failing"}', values: '3x40'}
       - {series: 'scheduler_pending_pods{instance="m1", queue="unschedulable"}', values: '7x40'}
       - {series: 'trireme_backup_failing{instance="m1"}', values: '1x40'}
+      - {series: 'trireme_panics_total{instance="m1", part="request"}', values: '0x32 1x8'}
       - {series: 'process_open_fds{job="trireme-masters", instance="m1"}', values: '900x40'}
       - {series: 'process_max_fds{job="trireme-masters", instance="m1"}', values: '1000x40'}
       - {series: 'trireme_front_turned_away_connections_total{instance="front"}', values: '0x32 4x8'}
@@ -221,6 +223,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: 'Backups cannot be made', runbook: 'docs/TROUBLESHOOTING.md#triremebackupfailing'}
+      - eval_time: 35m
+        alertname: TriremePanics
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: m1, part: request}
+            exp_annotations: {summary: 'm1 has contained a panic in the part request', runbook: 'docs/TROUBLESHOOTING.md#triremepanics'}
       - eval_time: 35m
         alertname: TriremeDescriptorsRunOut
         exp_alerts:

@@ -140,6 +140,12 @@ groups:
         annotations:
           summary: Certificate {{ $labels.certificate }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           runbook: docs/TROUBLESHOOTING.md#triremecertificateexpires
+      - alert: TriremePanics
+        expr: increase(trireme_panics_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has contained a panic in the part {{ $labels.part }}'
+          runbook: docs/TROUBLESHOOTING.md#triremepanics
       - alert: TriremeDescriptorsRunOut
         expr: process_open_fds{job=~"trireme-.*"} / process_max_fds > 0.8
         for: 5m

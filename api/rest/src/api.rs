@@ -9,6 +9,7 @@ use crate::audit::buffer::AuditBuffer;
 use crate::authentication::state::AuthenticationState;
 use crate::authorization::state::AuthorizationState;
 use crate::flow_control::configuration::FlowControl;
+use crate::request::allowance::Tenants;
 use crate::storage::lazy_index::LazyIndex;
 use crate::storage::pods_by_node::PodsByNode;
 use crate::storage::quota_queue::QuotaQueues;
@@ -29,6 +30,7 @@ pub struct Api {
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
     pub(crate) quota_queues: QuotaQueues,
+    pub(crate) tenants: Tenants,
 }
 
 impl Api {
@@ -47,6 +49,7 @@ impl Api {
             pods_by_node: LazyIndex::default(),
             bootstrapped: AtomicBool::new(false),
             quota_queues: QuotaQueues::default(),
+            tenants: Tenants::default(),
         })
     }
 

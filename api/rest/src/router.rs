@@ -1,5 +1,6 @@
 //! Routing: a request that passes the [`filters`] is dispatched to the handler of its path and verb.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -8,6 +9,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
+use panic_boundary::{Part, contain_future};
 
 use crate::access::filters::{self, Confirmed};
 use crate::handlers::{review, watch_websocket};
@@ -15,7 +17,7 @@ use crate::request::header::text;
 use crate::request::query::query_of;
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
 use crate::response::negotiation::{self, Encoding, ResponseFormat};
-use crate::response::{compression, pretty, warning};
+use crate::response::{accounted, compression, pretty, warning};
 use crate::status::RefusalWarnings;
 use crate::{Api, Identity, Status, aggregation, connect, custom, discovery, handlers, healthz, subresources};
 
@@ -34,7 +36,8 @@ async fn counted(State(api): State<Arc<Api>>, request: Request) -> Response {
     };
     let custom_kind = |resource: &Resource<'_>| Some(custom::by_resource(&api.store.snapshot(), resource)?.kind());
     let counted = api.metrics.begin(request.method(), &path, query_of(&request), &custom_kind);
-    let response = serve(api.clone(), &path, request).await;
+    let response = contain_future(Part::Request, pin!(serve(api.clone(), &path, request))).await;
+    let response = response.unwrap_or_else(|panic| Status::from(panic).into_response());
     counted.end(&response);
     response
 }
@@ -55,7 +58,7 @@ async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
     }
     let response = negotiation::encode(encoding, response).await;
     let response = if indents { pretty::indent(response) } else { response };
-    if compresses { compression::compress(response) } else { response }
+    accounted::count(if compresses { compression::compress(response) } else { response })
 }
 
 async fn dispatch(

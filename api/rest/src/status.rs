@@ -499,6 +499,12 @@ pub(crate) fn resource(kind: &Kind) -> String {
     if kind.group.is_empty() { kind.plural.to_owned() } else { format!("{}.{}", kind.plural, kind.group) }
 }
 
+impl From<panic_boundary::Panic> for Status {
+    fn from(panic: panic_boundary::Panic) -> Self {
+        Self::internal(panic)
+    }
+}
+
 impl IntoResponse for Status {
     fn into_response(self) -> Response {
         let code = StatusCode::from_u16(self.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -11,12 +11,13 @@ use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{Request, Response};
+use panic_boundary::{Panic, Part, contain_future};
 use prost::Message;
 
 use crate::EtcdApi;
 use crate::auth::Caller;
 use crate::gateway;
-use crate::grpc::{self, Body, FrameStream};
+use crate::grpc::{self, Body, FrameStream, MESSAGE_MAX};
 use crate::health::HealthCheckRequest;
 use crate::status::{Code, Status};
 
@@ -94,12 +95,18 @@ impl EtcdApi {
         if is_grpc(request) { grpc::status_response(&status) } else { gateway::error_response(&status) }
     }
 
+    /// The response to a call that panicked.
+    pub fn panicked(is_grpc: bool, panic: Panic) -> Response<Body> {
+        let status = Status::from(panic);
+        if is_grpc { grpc::status_response(&status) } else { gateway::error_response(&status) }
+    }
+
     async fn call_put<B>(&self, body: B, deadline: Instant) -> Result<pb::PutResponse, Status>
     where
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        self.put(grpc::decode(grpc::unary(body).await?)?, deadline).await
+        self.put(grpc::decode(grpc::unary(body, MESSAGE_MAX).await?)?, deadline).await
     }
 
     async fn call_range<B>(self: &Arc<Self>, body: B, deadline: Instant) -> Result<Response<Body>, Status>
@@ -107,14 +114,16 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let request: pb::RangeRequest = grpc::decode(grpc::unary(body).await?)?;
+        let request: pb::RangeRequest = grpc::decode(grpc::unary(body, MESSAGE_MAX).await?)?;
         if request.range_end.is_empty() {
             return Ok(grpc::unary_response(self.range(request, deadline).await));
         }
         // A long range gets a task of its own: the task of the connection has other calls to serve.
         let api = self.clone();
-        let task = tokio::spawn(async move { grpc::unary_response(api.range(request, deadline).await) });
-        task.await.map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))
+        let range = async move { grpc::unary_response(api.range(request, deadline).await) };
+        let answer = tokio::spawn(contain_future(Part::Request, range)).await;
+        let answer = answer.map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))?;
+        Ok(answer?)
     }
 
     async fn call_txn<B>(&self, body: B, deadline: Instant) -> Result<pb::TxnResponse, Status>
@@ -122,7 +131,7 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        self.txn(grpc::decode(grpc::unary(body).await?)?, deadline).await
+        self.txn(grpc::decode(grpc::unary(body, MESSAGE_MAX).await?)?, deadline).await
     }
 
     async fn call_other<B>(
@@ -148,7 +157,7 @@ impl EtcdApi {
             }
             _ => {}
         }
-        let message = RawMessage(grpc::unary(body).await?);
+        let message = RawMessage(grpc::unary(body, MESSAGE_MAX).await?);
         let call: BoxFuture<'_, Result<Response<Body>, Status>> = match service {
             "etcdserverpb.KV" => Box::pin(self.kv_call(method, message, deadline)),
             "etcdserverpb.Lease" => Box::pin(self.lease_call(method, message, deadline)),

@@ -117,7 +117,7 @@ impl EtcdApi {
     {
         Box::new(KeepAliveStream {
             api: self.clone(),
-            requests: Requests::new(body),
+            requests: Requests::new(body, self.message_max(&caller)),
             needs_leader,
             caller,
             renewal: None,

@@ -121,6 +121,12 @@ impl Status {
 
 /// etcd returns the same errors for a write that was not applied and for one with an unknown outcome, and its clients retry
 /// neither: they retry a write only when there was no connection.
+impl From<panic_boundary::Panic> for Status {
+    fn from(panic: panic_boundary::Panic) -> Self {
+        Self::new(Code::Internal, format!("etcdserver: {panic}"))
+    }
+}
+
 impl From<ProposeError> for Status {
     fn from(error: ProposeError) -> Self {
         match error {

@@ -36,7 +36,7 @@ fn main() -> ExitCode {
     #[cfg(target_env = "gnu")]
     process::allocators::configure_glibc();
     pki::tls::install_provider();
-    abort_on_panic();
+    panic_boundary::install_hook();
     let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {
         Err(anyhow::anyhow!("this build has bugs planted in it: {} must name one, or none", planted_bugs::VARIABLE))
     } else {
@@ -53,13 +53,4 @@ fn main() -> ExitCode {
             }
         }
     }
-}
-
-/// Makes a panic stop the process: a master that goes on without one of its tasks would be worse than one that is gone.
-fn abort_on_panic() {
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        report(info);
-        std::process::abort();
-    }));
 }

@@ -9,7 +9,7 @@ pub(crate) const HOUR_NS: i64 = 3600 * SECOND_NS;
 const TEXT_BYTES_MAX: usize = 128;
 
 /// Nanoseconds of a duration in Go's form: `1h30m`, `-1.5s`.
-pub(crate) fn parse_duration(text: &str) -> Option<i64> {
+pub fn parse_duration(text: &str) -> Option<i64> {
     parse_with(text, go_unit)
 }
 

@@ -1,10 +1,11 @@
 //! The filters that every request passes before it is routed, in kube-apiserver's order: authentication, audit,
-//! impersonation, flow control, authorization.
+//! impersonation, flow control, authorization. The tenant's allowance comes before flow control.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 
@@ -16,7 +17,9 @@ use crate::authorization::watch_permit::WatchPermit;
 use crate::authorization::{self, Attributes};
 use crate::flow_control::seat::Classification;
 use crate::request::Query;
+use crate::request::body::BodyDeadline;
 use crate::request::query::query_of;
+use crate::response::accounted;
 use crate::{Api, Identity, Status, authentication};
 
 /// A request extension: a quorum has confirmed this member's state since the request began.
@@ -64,7 +67,7 @@ pub(crate) async fn apply<F: Future<Output = Result<Response, Status>>>(
 }
 
 impl Filters<'_> {
-    /// Impersonation and flow control.
+    /// Impersonation, the allowance and flow control.
     async fn limit<F: Future<Output = Result<Response, Status>>>(
         &mut self,
         sender: Identity,
@@ -77,6 +80,11 @@ impl Filters<'_> {
             record.set_impersonated(identity);
         }
         let identity = impersonated.unwrap_or(sender);
+        let mut held = self.api.tenants.admit(&self.api.store, &identity)?;
+        held.grow(head_footprint(&request))?;
+        if !request.body().is_end_stream() {
+            request.extensions_mut().insert(BodyDeadline(self.barrier.deadline));
+        }
         self.classification = Classification::of(self.api, &identity, self.attributes);
         let seat = match &self.classification {
             Some(classification) => classification.take_seat(self.barrier.deadline.into()).await?,
@@ -84,10 +92,13 @@ impl Filters<'_> {
         };
         let is_list = self.attributes.verb == "list";
         let work = pin!(self.serve(identity, request, route));
-        match seat {
-            Some(seat) => seat.hold(is_list, work).await,
-            None => work.await,
-        }
+        let work = pin!(held.scope(work));
+        let mut response = match seat {
+            Some(seat) => seat.hold(is_list, work).await?,
+            None => work.await?,
+        };
+        accounted::mark(held, &mut response);
+        Ok(response)
     }
 
     /// Authorization and routing.
@@ -112,6 +123,13 @@ impl Filters<'_> {
         request.extensions_mut().insert(permit.clone());
         Ok(permit.guard(route(identity, request).await?))
     }
+}
+
+/// What a request's head takes in memory. Selectors are kept as text and parsed, in tokens of some tens of bytes.
+fn head_footprint(request: &Request) -> usize {
+    const QUERY_EXPANSION: usize = 16;
+    let headers: usize = request.headers().values().map(http::HeaderValue::len).sum();
+    headers + request.uri().path().len() + QUERY_EXPANSION * query_of(request).len()
 }
 
 fn barrier(api: &Api, info: &RequestInfo<'_>, query: &str) -> ReadBarrier {

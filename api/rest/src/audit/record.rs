@@ -182,6 +182,9 @@ impl Drop for Record {
         {
             self.event["responseObject"] = object;
         }
+        if std::thread::panicking() {
+            self.set_status(&Status::internal("the request panicked"));
+        }
         self.write(if std::thread::panicking() { Stage::Panic } else { Stage::ResponseComplete });
     }
 }

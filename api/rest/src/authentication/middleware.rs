@@ -10,6 +10,8 @@ use axum::response::Response;
 use super::impersonation::{impersonate, impersonate_without_rbac};
 use super::request_identity::authenticate;
 use crate::authorization::read_barrier::{Freshness, ReadBarrier};
+use crate::authorization::with_policy;
+use crate::request::body;
 use crate::{Api, Identity, Status, StatusReason};
 
 /// Gives a request its [`Identity`] and the [`Api`] as extensions; without valid credentials it has no identity.
@@ -30,6 +32,34 @@ pub async fn identified(State(api): State<Arc<Api>>, mut request: Request, next:
     }
     request.extensions_mut().insert(api);
     Ok(next.run(request).await)
+}
+
+impl Api {
+    /// Authenticates a request, and only then reads its body: for protocols in which the body says what is asked for. The
+    /// request that is returned has its sender's [`Identity`] as an extension, unless that is anonymous.
+    ///
+    /// # Errors
+    /// Without valid credentials, and when the body is too large or too slow.
+    pub async fn read_authenticated(
+        &self,
+        mut request: Request,
+        bytes_max: usize,
+        deadline: Instant,
+    ) -> Result<Request, Status> {
+        let mut barrier = ReadBarrier::new(Freshness::Linearizable, deadline);
+        let sender = authenticate(self, &mut request, &mut barrier).await.and_then(|sender| {
+            let is_open =
+                || self.config.access.anonymous && with_policy(self, |rbac| rbac.opens_objects_to_anonymous());
+            if sender.is_some() || is_open() { Ok(sender) } else { Err(Status::unauthorized()) }
+        });
+        let sender = sender.inspect_err(|_| self.metrics.access.authentication(false))?;
+        let held = self.tenants.admit(&self.store, sender.as_ref().unwrap_or(&Identity::anonymous()))?;
+        let (mut head, sent) = request.into_parts();
+        if let Some(sender) = sender {
+            head.extensions.insert(sender);
+        }
+        Ok(Request::from_parts(head, body::read(sent, bytes_max, deadline, held).await?.into()))
+    }
 }
 
 /// Impersonation alone, for routes without an API, where nobody has a token.

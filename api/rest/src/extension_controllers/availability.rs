@@ -7,6 +7,7 @@ use api_kinds::api_registration::API_SERVICE;
 use api_kinds::path::{items, text};
 use api_kinds::time::rfc3339;
 use futures::future::{join_all, select_ok};
+use panic_boundary::{Part, contain_future};
 
 use super::pass::{API_SERVICES, Controller, Pass, Reconciled};
 use crate::Status;
@@ -26,8 +27,9 @@ pub(super) const CONTROLLER: Controller =
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
     let mut remotes = remote_apis(&pass.snapshot);
     remotes.retain(|remote| !remote.is_stand_in());
-    let checks: Vec<_> = remotes.iter().map(|remote| check(&pass, remote)).collect();
-    join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
+    let checks: Vec<_> = remotes.iter().map(|remote| contain_future(Part::Controller, check(&pass, remote))).collect();
+    // One that panicked is checked again with the others.
+    join_all(checks).await.into_iter().flatten().collect::<Result<(), _>>()?;
     Ok(remotes.iter().map(|remote| if remote.is_available() { PERIOD } else { PERIOD_UNAVAILABLE }).min())
 }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::{join_all, select_all};
+use panic_boundary::{Part, contain_future};
 use raft_state::store::WatchError;
 use raft_state::{Epoch, Revision};
 use tokio::time::{sleep, timeout};
@@ -30,6 +31,8 @@ const ALL: [&Controller; 4] = [
 
 /// After a pass that failed.
 const RETRY: Duration = Duration::from_secs(1);
+/// After a pass that panicked, which the next one will most likely do too.
+const RETRY_AFTER_PANIC: Duration = Duration::from_secs(60);
 /// Between two passes, so that a chart's hundred definitions cause few.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -51,10 +54,14 @@ async fn run(api: &Api, controller: &Controller, epoch: Option<Epoch>) {
     loop {
         let pass = Pass { api, epoch, snapshot: api.store.snapshot() };
         let revision = pass.snapshot.revision();
-        let again = (controller.reconcile)(pass).await.unwrap_or_else(|status| {
-            tracing::debug!(controller = controller.name, message = status.message, "a pass failed");
-            Some(RETRY)
-        });
+        let again = match contain_future(Part::Controller, async { (controller.reconcile)(pass).await }).await {
+            Ok(Ok(again)) => again,
+            Ok(Err(status)) => {
+                tracing::debug!(controller = controller.name, message = status.message, "a pass failed");
+                Some(RETRY)
+            }
+            Err(_) => Some(RETRY_AFTER_PANIC),
+        };
         let changes: Vec<_> =
             controller.prefixes.iter().map(|prefix| Box::pin(changed(api, prefix, revision))).collect();
         // A change, a watch that ended, and the time all call for a pass.

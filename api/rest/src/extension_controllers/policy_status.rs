@@ -3,6 +3,7 @@
 use api_json::json;
 use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY;
 use api_kinds::path::integer;
+use panic_boundary::{Part, contain};
 
 use super::pass::{Controller, Pass, Reconciled};
 use crate::admission::expression_warnings;
@@ -18,7 +19,9 @@ async fn reconcile(pass: Pass<'_>) -> Reconciled {
     for policy in pass.all(&VALIDATING_ADMISSION_POLICY) {
         let generation = integer(&policy["metadata"], "generation");
         if integer(&policy["status"], "observedGeneration") < generation {
-            let warnings = expression_warnings(&pass.snapshot, &policy);
+            // The status records the generation, so a policy that panics is not checked again until it changes.
+            let warnings = contain(Part::Controller, || json!(expression_warnings(&pass.snapshot, &policy)))
+                .unwrap_or_else(|panic| json!([{"fieldRef": "spec", "warning": format!("not checked: {panic}")}]));
             let status = json!({"observedGeneration": generation, "typeChecking": {"expressionWarnings": warnings}});
             result = result.and(pass.set_status(&VALIDATING_ADMISSION_POLICY, &policy, status).await);
         }

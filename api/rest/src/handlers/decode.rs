@@ -6,21 +6,35 @@ use api_schema::parse::ParseError;
 use api_schema::{FieldValidation, Schema, check, no_object, parse, protobuf, unrecognized};
 
 use crate::Status;
-use crate::request::{Context, ObjectType, RequestBody};
+use crate::request::{Context, ObjectType, RequestBody, allowance};
 
 /// The media type of objects in protobuf.
 pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 
 /// Parses a body as JSON, YAML or protobuf, whatever kind it is of.
 pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
-    match incoming.content_type.as_str() {
+    let parsed = match incoming.content_type.as_str() {
         "" | "application/json" => parse::json(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string())),
         "application/yaml" | "application/apply-patch+yaml" | "text/yaml" | "application/apply-patch" => {
             parse::yaml(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string()))
         }
         PROTOBUF => from_protobuf(incoming, None),
         _ => Err(Status::unsupported_media_type(&["application/json", "application/yaml", PROTOBUF])),
+    }?;
+    allowance::hold(&parsed.value)?;
+    Ok(parsed)
+}
+
+/// Decodes the body of a subresource or a review, which is an object of the type with this name. Unknown fields are dropped.
+pub(crate) fn of_type(name: &str, incoming: &RequestBody) -> Result<Value, Status> {
+    let schema = Schema::named(name).ok_or_else(|| Status::internal(format!("no schema {name}")))?;
+    let (mut object, kind) = (body(incoming)?.value, schema.root.short_name());
+    if !object.is_object() || object["kind"].as_str().is_some_and(|named| !named.is_empty() && named != kind) {
+        return Err(Status::bad_request(format!("the body is not a {kind}")));
     }
+    check(schema, &mut object, &[], FieldValidation::Ignore)
+        .map_err(|error| Status::bad_request(error.of_kind("v1", kind)))?;
+    Ok(object)
 }
 
 fn from_protobuf(incoming: &RequestBody, expected: Option<Schema<'static>>) -> Result<parse::Parsed, Status> {
@@ -55,6 +69,7 @@ pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parse
         PROTOBUF => from_protobuf(incoming, Some(schema(kind)?))?,
         _ => return body(incoming),
     };
+    allowance::hold(&parsed.value)?;
     // An empty document is an object without fields.
     if parsed.value.is_null() {
         parsed.value = Value::Object(Map::new());

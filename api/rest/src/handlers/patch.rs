@@ -13,7 +13,7 @@ use raft_state::Refusal;
 use super::create;
 use super::decode;
 use super::update::{self, Change};
-use crate::request::{Context, ObjectType, Query, RequestBody};
+use crate::request::{Context, ObjectType, Query, RequestBody, allowance};
 use crate::response::json;
 use crate::response::table::Form;
 use crate::storage::write::{WriteError, Written, metadata};
@@ -103,6 +103,7 @@ pub(crate) fn read(
         return Err(invalid_option(Reason::Forbidden, "force", "Forbidden: may not be specified for non-apply patch"));
     }
     let parsed = parse::json(&incoming.bytes).map_err(|e| Status::bad_request(format!("error decoding patch: {e}")))?;
+    allowance::hold(&parsed.value)?;
     let patch = match incoming.content_type.as_str() {
         "application/json-patch+json" => Patch::Json(parsed.value),
         "application/merge-patch+json" => Patch::Merge(parsed.value),
@@ -130,6 +131,7 @@ fn read_configuration(
     let parsed =
         parse::yaml(&incoming.bytes).map_err(|why| Status::bad_request(format!("error encoding patch: {why}")))?;
     let config = parsed.value;
+    allowance::hold(&config)?;
     let (api_version, named) = (config["apiVersion"].as_str(), config["kind"].as_str());
     if api_version.is_none_or(str::is_empty) || named.is_none_or(str::is_empty) {
         let gvk = api_schema::apply::gvk(&config);

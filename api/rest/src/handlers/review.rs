@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use api_json::{Value, json};
 use api_kinds::path::{items, text};
-use api_schema::{FieldValidation, Schema, check};
 use axum::response::Response;
 use http::StatusCode;
 
@@ -50,14 +49,8 @@ pub(crate) async fn answer(
 /// Decodes a review, and checks the types of its fields.
 fn read(resource: &Resource<'_>, body: &RequestBody) -> Result<Value, Status> {
     let kind = kind(resource).ok_or_else(Status::no_such_path)?;
-    let mut review = decode::body(body)?.value;
-    if !review.is_object() || !["", kind].contains(&text(&review, "kind")) {
-        return Err(Status::bad_request(format!("the body is not a {kind}")));
-    }
     let name = format!("io.k8s.api.{}.v1.{kind}", resource.group.trim_end_matches(".k8s.io"));
-    let schema = Schema::named(&name).ok_or_else(|| Status::internal(format!("no schema {name}")))?;
-    check(schema, &mut review, &[], FieldValidation::Ignore)
-        .map_err(|error| Status::bad_request(error.of_kind("v1", kind)))?;
+    let mut review = decode::of_type(&name, body)?;
     review["apiVersion"] = format!("{}/v1", resource.group).into();
     review["kind"] = kind.into();
     Ok(review)

@@ -15,7 +15,7 @@ use raft_state::{Action, Entry, Expect, Refusal};
 use super::decode;
 use super::delete::has_no_finalizers;
 use crate::admission::{self, Request};
-use crate::request::{Context, RequestBody};
+use crate::request::{Context, RequestBody, allowance};
 use crate::response::table::Form;
 use crate::response::{json, warning};
 use crate::storage::cached_forms;
@@ -111,6 +111,7 @@ async fn try_update(
     let (kind, ty) = (context.kind, context.object_type());
     let served = custom::served(api, context, &entry).await.map_err(WriteError::OnSnapshot)?;
     let old = codec::decode(kind, &served).map_err(WriteError::OnSnapshot)?;
+    let _held = allowance::share_of(&old).map_err(WriteError::Final)?;
     let mut new = (change.make)(&old).map_err(WriteError::OnSnapshot)?;
     check_preconditions(context, name, &old, &new, change.is_patch).map_err(WriteError::OnSnapshot)?;
     let patched_uid =

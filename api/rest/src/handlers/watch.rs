@@ -17,10 +17,11 @@ use raft_state::{Entry, Event};
 use tokio::time::Instant;
 
 use crate::metrics::watches::OpenWatch;
+use crate::request::allowance::{self, Held};
 use crate::request::{Context, Query, list_options};
 use crate::response::negotiation::{Encoding, ResponseFormat};
 use crate::response::table::{Form, TablePrinter, partial};
-use crate::response::typed;
+use crate::response::{stall, typed};
 use crate::storage::cached_forms::{enveloped, json as json_of};
 use crate::storage::codec::decode;
 use crate::storage::read::{fresh, revision};
@@ -33,6 +34,12 @@ const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
 const LIFETIME_MIN: Duration = Duration::from_secs(1800);
 /// Events read from the cursor at a time.
 const BATCH: usize = 256;
+/// The most that a batch counts for. One from the disk is no larger; one from memory is shared with all other watches.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Small events that are ready together are sent in chunks of about this size.
+const CHUNK_BYTES: usize = 64 << 10;
+/// A longer `timeoutSeconds` is cut to ten years, which every clock can add.
+const LIFETIME_MAX_S: u64 = 10 * 365 * 86_400;
 
 /// The state of a watch.
 pub(super) struct Watcher {
@@ -40,18 +47,29 @@ pub(super) struct Watcher {
     cursor: Box<dyn Cursor>,
     filter: SelectionPredicate,
     format: ResponseFormat,
-    /// Encoded events that are not sent yet.
-    ready: VecDeque<Bytes>,
+    /// The objects that the watch begins with, and then the events that are not sent yet. Each is encoded when the client
+    /// reads it, so a watch that is not read holds no copies.
+    initial: std::vec::IntoIter<Arc<Entry>>,
+    pending: VecDeque<Pending>,
+    /// What these take of the tenant's allowance.
+    held: Held,
     bookmarks: bool,
     next_bookmark: Instant,
     end: Instant,
-    /// Every event up to this revision was encoded.
+    /// Every event up to this revision was queued.
     progress: u64,
     printer: TablePrinter,
     columns_sent: bool,
     now_us: fn() -> i64,
     open_watch: OpenWatch,
     done: bool,
+}
+
+/// An event that waits for the client.
+enum Pending {
+    Stored(&'static str, Arc<Entry>),
+    Bookmark { revision: u64, ends_initial_events: bool },
+    Error(Box<Status>),
 }
 
 /// A watch that has started, or its refusal.
@@ -70,10 +88,9 @@ pub(crate) async fn serve(
 ) -> Result<Response, Status> {
     let body = match begin(api, context, name, query, format).await? {
         WatchStart::Refused(event) => Body::from(event),
-        WatchStart::Watcher(watcher) => Body::from_stream(stream::unfold(watcher, |mut watcher| async move {
-            let piece = watcher.next().await?;
-            Some((Ok::<Bytes, std::convert::Infallible>(piece), watcher))
-        })),
+        WatchStart::Watcher(watcher) => {
+            stall::body(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) }))
+        }
     };
     Ok(typed(StatusCode::OK, media_type(format.encoding), body, &[]))
 }
@@ -106,13 +123,18 @@ pub(super) async fn begin(
     };
     let now = Instant::now();
     let spread = Duration::from_millis(u64::try_from((api.config.random)() % 1_800_000).unwrap_or(0));
-    let lifetime = query.timeout_s.filter(|s| *s > 0).map_or(LIFETIME_MIN + spread, Duration::from_secs);
+    let asked = query.timeout_s.filter(|seconds| *seconds > 0).map(|seconds| seconds.min(LIFETIME_MAX_S));
+    let lifetime = asked.map_or(LIFETIME_MIN + spread, Duration::from_secs);
+    let mut held = allowance::current();
+    held.grow(size_of_val(initial.as_slice()))?;
     let mut watcher = Watcher {
         kind: context.kind,
         cursor,
         filter,
         format,
-        ready: VecDeque::new(),
+        initial: initial.into_iter(),
+        pending: VecDeque::new(),
+        held,
         bookmarks: query.allow_bookmarks,
         next_bookmark: now + BOOKMARK_EVERY,
         end: now + lifetime,
@@ -123,9 +145,6 @@ pub(super) async fn begin(
         open_watch: api.metrics.watches.open(context.kind.group, context.kind.plural, start),
         done: false,
     };
-    for entry in &initial {
-        watcher.write("ADDED", entry);
-    }
     if query.send_initial_events == Some(true) && query.allow_bookmarks {
         watcher.bookmark(true);
     }
@@ -156,6 +175,7 @@ async fn beginning(
             Box::pin(custom::serve_all(api, version, initial.iter_mut().collect())).await?;
         }
         initial.retain(|entry| filter.selects(context.kind, entry));
+        initial.shrink_to_fit();
     }
     Ok((snapshot.revision(), initial))
 }
@@ -196,12 +216,15 @@ impl Watcher {
     /// The next event; `None` at the end. Cancel-safe.
     pub(super) async fn next_event(&mut self) -> Option<Bytes> {
         loop {
-            if let Some(event) = self.ready.pop_front() {
+            if let Some(event) = self.encode_next() {
                 return Some(event);
             }
             if self.done {
                 return None;
             }
+            // Shrinking is never refused.
+            let _ = self.held.resize(0);
+            self.initial = Default::default();
             let bookmark_at = if self.bookmarks { self.next_bookmark.min(self.end) } else { self.end };
             // A watch that waits for events does not lag, however long none is for it.
             self.open_watch.reached(u64::MAX);
@@ -215,16 +238,14 @@ impl Watcher {
 
     /// Joins small events that are ready into one chunk.
     fn joined(&mut self, first: Bytes) -> Bytes {
-        if self.ready.is_empty() {
+        if first.len() >= CHUNK_BYTES || (self.initial.len() == 0 && self.pending.is_empty()) {
             return first;
         }
         let mut piece = BytesMut::from(&first[..]);
-        while let Some(next) = self.ready.front() {
-            if piece.len() + next.len() > 64 * 1024 {
-                break;
-            }
-            piece.put_slice(next);
-            self.ready.pop_front();
+        while piece.len() < CHUNK_BYTES
+            && let Some(next) = self.encode_next()
+        {
+            piece.put_slice(&next);
         }
         piece.freeze()
     }
@@ -232,6 +253,12 @@ impl Watcher {
     fn take(&mut self, batch: Result<raft_state::store::EventBatch, raft_state::store::WatchError>) {
         match batch {
             Ok(batch) => {
+                let bytes: usize = batch.events.iter().map(|event| event.entry.value.len()).sum();
+                if self.held.grow(bytes.min(BATCH_BYTES_MAX)).is_err() {
+                    // The client resumes after the last event that it got.
+                    self.done = true;
+                    return;
+                }
                 for event in &batch.events {
                     self.event(event);
                 }
@@ -241,8 +268,7 @@ impl Watcher {
             Err(error) => {
                 // A member that stops ends its watches without an error: clients resume on another member.
                 if let raft_state::store::WatchError::Compacted { .. } = &error {
-                    let status = Status::watching(&error).to_json();
-                    self.ready.push_back(framed(self.format.encoding, "ERROR", &status));
+                    self.pending.push_back(Pending::Error(Box::new(Status::watching(&error))));
                 }
                 self.done = true;
             }
@@ -266,7 +292,7 @@ impl Watcher {
         }
     }
 
-    /// Encodes an event as this watch sees it: an object that begins to match is ADDED, one that no longer matches DELETED.
+    /// Queues an event as this watch sees it: an object that begins to match is ADDED, one that no longer matches DELETED.
     fn event(&mut self, event: &Event) {
         let selects = |entry: &Arc<Entry>| self.filter.selects(self.kind, entry);
         let before = event.previous.as_ref().is_some_and(selects);
@@ -279,24 +305,40 @@ impl Watcher {
                 // The old object is sent, with the revision at which it stopped to match.
                 let left = event.previous.as_ref().map(|previous| previous.deleted_at(event.entry.revision_key()));
                 if let Some(left) = left {
-                    self.write("DELETED", &left);
+                    self.pending.push_back(Pending::Stored("DELETED", Arc::new(left)));
                 }
             }
             (false, false) => {}
         }
     }
 
-    fn write(&mut self, event: &str, entry: &Entry) {
+    fn write(&mut self, event: &'static str, entry: &Arc<Entry>) {
+        self.pending.push_back(Pending::Stored(event, entry.clone()));
+    }
+
+    fn bookmark(&mut self, ends_initial_events: bool) {
+        self.pending.push_back(Pending::Bookmark { revision: self.progress, ends_initial_events });
+    }
+
+    fn encode_next(&mut self) -> Option<Bytes> {
+        let initial = self.initial.next().map(|entry| Pending::Stored("ADDED", entry));
+        Some(match initial.or_else(|| self.pending.pop_front())? {
+            Pending::Stored(event, entry) => self.encode(event, &entry),
+            Pending::Bookmark { revision, ends_initial_events } => self.encode_bookmark(revision, ends_initial_events),
+            Pending::Error(status) => framed(self.format.encoding, "ERROR", &status.to_json()),
+        })
+    }
+
+    fn encode(&mut self, event: &str, entry: &Entry) -> Bytes {
         self.open_watch.count_event();
-        let piece = match (self.format.form, self.format.encoding) {
+        match (self.format.form, self.format.encoding) {
             (Form::Plain, Encoding::Protobuf) => protobuf::watch_frame(event, &enveloped(self.kind, entry)).into(),
             (Form::Plain, _) => line(event, &json_of(self.kind, entry)),
             (form, encoding) => {
                 let value = decode(self.kind, entry).unwrap_or_default();
                 framed(encoding, event, &self.shape(value, form))
             }
-        };
-        self.ready.push_back(piece);
+        }
     }
 
     fn shape(&mut self, object: Value, form: Form) -> Value {
@@ -311,15 +353,15 @@ impl Watcher {
         }
     }
 
-    fn bookmark(&mut self, initial_events_end: bool) {
-        let mut metadata = json!({"resourceVersion": self.progress.to_string(), "creationTimestamp": null});
-        if initial_events_end {
+    fn encode_bookmark(&mut self, revision: u64, ends_initial_events: bool) -> Bytes {
+        let mut metadata = json!({"resourceVersion": revision.to_string(), "creationTimestamp": null});
+        if ends_initial_events {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
         let mut object = json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": metadata});
         if self.format.form != Form::Plain {
             object = self.shape(object, self.format.form);
         }
-        self.ready.push_back(framed(self.format.encoding, "BOOKMARK", &object));
+        framed(self.format.encoding, "BOOKMARK", &object)
     }
 }

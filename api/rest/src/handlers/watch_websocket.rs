@@ -1,5 +1,6 @@
 //! Watches over a WebSocket, one event a message, for clients that cannot read a stream (browsers).
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
@@ -7,12 +8,19 @@ use axum::extract::{FromRequestParts, Request};
 use axum::response::Response;
 use bytes::Bytes;
 use http::header;
+use panic_boundary::{Part, contain_future};
+use tokio::time::timeout;
 
 use super::watch::{WatchStart, begin};
 use crate::authorization::watch_permit::WatchPermit;
+use crate::request::allowance::{self, Held};
 use crate::request::{Context, Query};
 use crate::response::negotiation::{Encoding, ResponseFormat};
+use crate::response::stall::STALL_LIMIT;
 use crate::{Api, Status};
+
+/// Clients send only control frames, which have at most 125 bytes.
+const MESSAGE_BYTES_MAX: usize = 4096;
 
 /// Whether a request asks for a WebSocket.
 pub(crate) fn is_requested(request: &Request) -> bool {
@@ -31,17 +39,24 @@ pub(crate) async fn serve(
     let (mut parts, _) = request.into_parts();
     let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
     let upgrade = upgrade.map_err(|refused| Status::bad_request(refused.to_string()))?;
+    let upgrade = upgrade.read_buffer_size(MESSAGE_BYTES_MAX).max_message_size(MESSAGE_BYTES_MAX);
+    let upgrade = upgrade.max_frame_size(MESSAGE_BYTES_MAX);
     let start = begin(&api, &context, name, query, format).await?;
+    let mut held = allowance::current();
+    held.count_as_request();
     let permit = parts.extensions.remove::<WatchPermit>();
     Ok(upgrade.on_upgrade(move |socket| async move {
-        tokio::select! {
-            () = run(socket, start, format.encoding) => {}
-            () = WatchPermit::revoked(permit) => {}
-        }
+        let watch = pin!(async {
+            tokio::select! {
+                () = run(socket, start, format.encoding, held) => {}
+                () = WatchPermit::revoked(permit) => {}
+            }
+        });
+        drop(contain_future(Part::Request, watch).await);
     }))
 }
 
-async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding) {
+async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding, mut held: Held) {
     let mut watcher = match start {
         WatchStart::Watcher(watcher) => watcher,
         WatchStart::Refused(event) => {
@@ -52,8 +67,11 @@ async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding) {
     loop {
         let sent = tokio::select! {
             event = watcher.next_event() => match event {
-                Some(event) => socket.send(message(event, encoding)).await,
-                None => socket.send(Message::Close(None)).await,
+                Some(event) if held.resize(event.len()).is_ok() => {
+                    let Ok(sent) = timeout(STALL_LIMIT, socket.send(message(event, encoding))).await else { return };
+                    sent
+                }
+                _ => return drop(timeout(STALL_LIMIT, socket.send(Message::Close(None))).await),
             },
             // Clients send nothing but the closing frame.
             said = socket.recv() => match said {

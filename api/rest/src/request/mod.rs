@@ -1,5 +1,6 @@
 //! What a request asks for: its path, query, options and body, and the context in which handlers serve it.
 
+pub(crate) mod allowance;
 pub(crate) mod body;
 mod context;
 pub(crate) mod header;

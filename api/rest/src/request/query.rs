@@ -49,8 +49,10 @@ impl Query {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decoded(name);
             // Of a repeated parameter the first value counts, except for the one that is a list.
-            if name == "dryRun" || !seen.contains(&name) {
+            // Only names that are known are remembered: they are few, however many a client sends.
+            if name == "dryRun" {
                 query.set(&name, decoded(value))?;
+            } else if !seen.contains(&name) && query.set(&name, decoded(value))? {
                 seen.push(name);
             }
         }
@@ -73,7 +75,8 @@ impl Query {
         !self.dry_run_values.is_empty()
     }
 
-    fn set(&mut self, name: &str, value: String) -> Result<(), Status> {
+    /// Returns whether the parameter is known.
+    fn set(&mut self, name: &str, value: String) -> Result<bool, Status> {
         let flag = |value: &str| is_set(value);
         let bad = |value: &str| Status::bad_request(format!("invalid value for {name}: {value:?}"));
         match name {
@@ -109,9 +112,9 @@ impl Query {
             "uid" => self.uid = Some(value).filter(|v| !v.is_empty()),
             "gracePeriodSeconds" => self.grace_period_s = Some(integer(&value)?),
             "verbose" => self.verbose = true,
-            _ => {}
+            _ => return Ok(false),
         }
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -135,26 +138,9 @@ fn integer(text: &str) -> Result<i64, Status> {
     text.parse().map_err(|_| Status::bad_request(format!("strconv.ParseInt: parsing {text:?}: invalid syntax")))
 }
 
-/// A Go duration: `30s`, `1m30s`, `500ms`, `0`.
+/// A Go duration: `30s`, `1m30s`, `500ms`, `0`. A negative one is none, as zero is.
 fn duration(text: &str) -> Option<Duration> {
-    let mut total = Duration::ZERO;
-    if text == "0" {
-        return Some(total);
-    }
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let number: f64 = rest[..digits].parse().ok()?;
-        rest = &rest[digits..];
-        let (unit, length) =
-            [("ms", 1e-3), ("us", 1e-6), ("µs", 1e-6), ("ns", 1e-9), ("h", 3600.0), ("m", 60.0), ("s", 1.0)]
-                .into_iter()
-                .find(|(unit, _)| rest.starts_with(unit))
-                .map(|(unit, seconds)| (unit.len(), seconds))?;
-        rest = &rest[unit..];
-        total += Duration::try_from_secs_f64(number * length).ok()?;
-    }
-    Some(total)
+    api_cel::parse_duration(text).map(|ns| Duration::from_nanos(u64::try_from(ns).unwrap_or(0)))
 }
 
 #[cfg(test)]
@@ -173,6 +159,9 @@ mod tests {
         let check = |text: &str, expected: Option<Duration>| assert_eq!(duration(text), expected, "{text}");
         check("soon", None);
         check("5", None);
+        check("10000000000000000000s10000000000000000000s", None);
+        check("2562047h2562047h", None);
+        check("-1s", Some(Duration::ZERO));
         check("0", Some(Duration::ZERO));
         check("1h0.5s", Some(Duration::from_millis(3_600_500)));
         check("20us", Some(Duration::from_micros(20)));

@@ -1,24 +1,23 @@
 //! The body of a list, in every form and encoding. Chunks are made as the client reads them, so a list of any length holds a pointer
 //! for each object, and one chunk.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use api_json::{Value, json};
 use api_schema::protobuf;
-use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::stream;
 use http::StatusCode;
 use raft_state::Entry;
 use serde::Deserialize;
 
 use super::compression::LongBody;
 use super::negotiation::{Encoding, ResponseFormat};
+use super::stall;
 use super::table::{Form, TablePrinter, partial};
 use super::writer::typed;
-use crate::request::Context;
+use crate::request::{Context, allowance};
 use crate::storage::{cached_forms, codec};
 
 /// Approximate size of the chunks of a body.
@@ -56,8 +55,12 @@ pub(crate) async fn respond(
     if chunks.entries.len() == 0 {
         return typed(StatusCode::OK, encoding.media_type(), first, &[]);
     }
-    let body = stream::iter(std::iter::once(first).chain(chunks)).map(Ok::<_, Infallible>);
-    let mut response = typed(StatusCode::OK, encoding.media_type(), Body::from_stream(body), &[]);
+    let mut held = allowance::current();
+    held.force(first.len() + size_of_val(chunks.entries.as_slice()));
+    let body = stall::body(stream::iter(std::iter::once(first).chain(chunks).inspect(move |_| {
+        let _dropped_with_the_chunks = &held;
+    })));
+    let mut response = typed(StatusCode::OK, encoding.media_type(), body, &[]);
     response.extensions_mut().insert(LongBody);
     response
 }

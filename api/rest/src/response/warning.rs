@@ -1,5 +1,7 @@
 //! `Warning` headers (RFC 7234), and the warnings of a kind about an object that is accepted.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 use axum::response::Response;
 use http::{HeaderMap, HeaderValue, header};
@@ -24,8 +26,8 @@ pub(crate) fn of(context: &Context, subresource: &str, new: &Value, old: Option<
 
 /// Writes warnings into the headers of a response, each text once.
 pub(crate) fn write(headers: &mut HeaderMap, warnings: &[String]) {
-    let new = |(index, text): &(usize, &String)| !text.is_empty() && !warnings[..*index].contains(text);
-    let texts: Vec<&String> = warnings.iter().enumerate().filter(new).map(|(_, text)| text).collect();
+    let mut seen = BTreeSet::new();
+    let texts: Vec<&String> = warnings.iter().filter(|text| !text.is_empty() && seen.insert(*text)).collect();
     let is_long = texts.iter().map(|text| text.chars().count()).sum::<usize>() > CHARS_MAX;
     let mut written = 0;
     for text in texts {

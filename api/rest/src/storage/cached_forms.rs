@@ -8,6 +8,7 @@ use api_json::{Map, Value};
 use api_kinds::Kind;
 use api_schema::{Schema, protobuf};
 use bytes::Bytes;
+use panic_boundary::{Part, contain};
 use raft_state::Entry;
 use serde::Deserialize;
 
@@ -75,7 +76,17 @@ pub(super) fn forms_of<'e>(kind: &Kind, entry: &'e Entry) -> &'e VersionForms {
     }
 }
 
+/// An object that cannot be read has no labels and empty fields, so that lists and watches of the others go on.
 fn build(kind: &Kind, entry: &Entry) -> VersionForms {
+    contain(Part::View, || read_forms(kind, entry)).unwrap_or_else(|_| VersionForms {
+        labels: Vec::new(),
+        fields: vec![Box::default(); kind.selectable.len()],
+        json: kind.stored_as.map(|_| entry.value.clone()),
+        protobuf: OnceLock::new(),
+    })
+}
+
+fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
     let boxed = |text: &str| text.to_owned().into_boxed_str();
     let listed = |labels: &Map| {
         labels.iter().map(|(key, value)| (boxed(key), boxed(value.as_str().unwrap_or_default()))).collect()

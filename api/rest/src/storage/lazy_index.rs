@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use panic_boundary::{Part, contain};
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_state::{Entry, ResourceEntries, Revision, Snapshot};
 
@@ -77,7 +78,13 @@ impl<T: Index> State<T> {
         for (prefix, known) in T::PREFIXES.iter().zip(&mut self.entries) {
             let current = snapshot.resource(prefix.as_bytes());
             for (old, new) in current.changes_since(known) {
-                self.index.apply(prefix, old.map(AsRef::as_ref), new.map(AsRef::as_ref));
+                let (old, new) = (old.map(AsRef::as_ref), new.map(AsRef::as_ref));
+                if contain(Part::View, || self.index.apply(prefix, old, new)).is_err() {
+                    // The object is left out: what its versions put into the index may be a right that has ended.
+                    for version in old.into_iter().chain(new) {
+                        drop(contain(Part::View, || self.index.apply(prefix, Some(version), None)));
+                    }
+                }
             }
             *known = current;
         }

@@ -24,19 +24,13 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let binding = decode::body(body)?.value;
+    let binding = decode::of_type("io.k8s.api.core.v1.Binding", body)?;
     if binding["metadata"]["name"].as_str().unwrap_or_default() != name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }
     let node = binding["target"]["name"].as_str().unwrap_or_default();
     if node.is_empty() {
         return Err(Status::unprocessable(format!("Binding {name:?} is invalid: target.name: Required value")));
-    }
-    for field in ["labels", "annotations"] {
-        let map = &binding["metadata"][field];
-        if !map.is_null() && !map.as_object().is_some_and(|map| map.values().all(Value::is_string)) {
-            return Err(Status::bad_request(format!("metadata.{field} of a Binding must be a map of strings")));
-        }
     }
     carry_out(api, context, name, binding).await?;
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});

@@ -39,7 +39,7 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let eviction = decode::body(body)?.value;
+    let eviction = decode::of_type("io.k8s.api.policy.v1.Eviction", body)?;
     if eviction["metadata"]["name"].as_str().unwrap_or_default() != name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }

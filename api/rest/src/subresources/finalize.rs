@@ -21,7 +21,7 @@ pub(super) async fn serve(
     if *method != Method::PUT {
         return Err(Status::method_not_allowed());
     }
-    let sent = decode::body(body)?.value;
+    let sent = decode::of_type("io.k8s.api.core.v1.Namespace", body)?;
     let written = finalize(api, context, name, sent["spec"]["finalizers"].clone()).await?;
     Ok(json(StatusCode::OK, written.bytes, &[]))
 }

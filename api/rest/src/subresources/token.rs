@@ -3,6 +3,7 @@
 use api_json::{Value, json};
 use api_kinds::core::node::NODE;
 use api_kinds::core::secret::SECRET;
+use api_kinds::path::integer;
 use api_kinds::pod::POD;
 use api_kinds::{Cause, Kind, Reason};
 use axum::response::Response;
@@ -33,10 +34,7 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let mut request = decode::body(body)?.value;
-    if !matches!(request["kind"].as_str(), None | Some("TokenRequest")) {
-        return Err(Status::bad_request(format!("not a TokenRequest: {}", request["kind"])));
-    }
+    let mut request = decode::of_type("io.k8s.api.authentication.v1.TokenRequest", body)?;
     let snapshot = read::fresh(api, context, &Query { resource_version: None, ..query.clone() }).await?;
     let account = look_up(&snapshot, context.kind, &context.namespace, name)?;
     request["apiVersion"] = format!("{GROUP}/v1").into();
@@ -114,9 +112,7 @@ fn complete(
     if spec["expirationSeconds"].is_null() {
         spec["expirationSeconds"] = DEFAULT_S.into();
     }
-    let Some(seconds) = spec["expirationSeconds"].as_i64() else {
-        return Err(Status::bad_request("spec.expirationSeconds is no number"));
-    };
+    let seconds = integer(spec, "expirationSeconds");
     if spec.get("boundObjectRef").is_none() {
         spec["boundObjectRef"] = Value::Null;
     }

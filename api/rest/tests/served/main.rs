@@ -12,6 +12,7 @@ mod health;
 mod impersonation;
 mod kinds;
 mod lagging;
+mod limits;
 mod protobuf;
 mod reads;
 mod recorded;

@@ -16,8 +16,11 @@ use super::caller::Caller;
 use crate::EtcdApi;
 use crate::concurrency::keys_of;
 use crate::dispatch::RawMessage;
-use crate::grpc::{self, Body};
+use crate::grpc::{self, Body, MESSAGE_MAX};
 use crate::status::Status;
+
+/// The largest message of a caller who is not known: a name with a password, or the keys of a watch.
+const UNKNOWN_MESSAGE_MAX: usize = 16 << 10;
 
 impl EtcdApi {
     /// The permissions of a caller at a state.
@@ -29,6 +32,13 @@ impl EtcdApi {
             Caller::Certified => Ok(Access::Everything),
             caller => Access::new(self.auth.at(state)?, caller),
         }
+    }
+
+    /// The largest message of a stream. Each of its requests is answered by itself, also when the caller is unknown.
+    pub(crate) fn message_max(&self, caller: &Caller) -> usize {
+        let is_known =
+            !self.auth.is_auth_enabled(|| self.store.snapshot()) || self.access(caller, &self.store.snapshot()).is_ok();
+        if is_known { MESSAGE_MAX } else { UNKNOWN_MESSAGE_MAX }
     }
 
     /// Answers a call if its caller has permission. Users are read as linearizably as the keys of the call: a permission that
@@ -45,7 +55,13 @@ impl EtcdApi {
         }
         let (caller, deadline) = (Caller::of(&parts), crate::api::deadline(grpc::timeout(&parts.headers)));
         let checked = async {
-            let message = grpc::unary(body).await?;
+            let bytes_max = match self.access(&caller, &self.store.snapshot()) {
+                Ok(_) => MESSAGE_MAX,
+                Err(_) if is_open(path) => UNKNOWN_MESSAGE_MAX,
+                // Another member may have issued the token a moment ago.
+                Err(_) => self.access(&caller, &self.latest(false, deadline).await?).map(|_| MESSAGE_MAX)?,
+            };
+            let message = grpc::unary(body, bytes_max).await?;
             let state = self.latest(is_stale(path, &message), deadline).await?;
             permit(path, &RawMessage(message.clone()), || self.access(&caller, &state), &state)?;
             Ok(message)
@@ -55,6 +71,12 @@ impl EtcdApi {
             Err(status) => grpc::status_response(&status),
         }
     }
+}
+
+/// Health checks and authentication need no permission.
+fn is_open(path: &str) -> bool {
+    path.starts_with("/grpc.health.v1.Health/")
+        || matches!(path, "/etcdserverpb.Auth/Authenticate" | "/etcdserverpb.Auth/AuthStatus")
 }
 
 /// Whether a call is a serializable read: it does not wait for a quorum, so its check must not either.
@@ -74,9 +96,7 @@ fn permit(
     state: &Snapshot,
 ) -> Result<(), Status> {
     let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.split_once('/')) else { return Ok(()) };
-    // Health checks and authentication need no permission.
-    if matches!((service, method), ("grpc.health.v1.Health", _) | ("etcdserverpb.Auth", "Authenticate" | "AuthStatus"))
-    {
+    if is_open(path) {
         return Ok(());
     }
     let access = access()?;

@@ -181,7 +181,10 @@ impl EtcdApi {
             let request_union = Some(RequestUnion::CreateRequest(create));
             grpc::append(&pb::WatchRequest { request_union }, &mut requests);
         }
-        Requests::new(self.stream(self.watch(Full::new(requests.freeze()), false, Caller::Certified)).into_body())
+        Requests::new(
+            self.stream(self.watch(Full::new(requests.freeze()), false, Caller::Certified)).into_body(),
+            grpc::MESSAGE_MAX,
+        )
     }
 
     /// Leaves a queue: deletes the key, if it is still the client's.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::future::poll_fn;
@@ -12,14 +13,24 @@ use prost::Message;
 use super::frame;
 use crate::status::{Code, Status};
 
+/// How long the message of a unary call may take to arrive: as long as a body on Kubernetes' API.
+const MESSAGE_TIME_LIMIT: Duration = Duration::from_secs(60);
+
 /// The encoded message of a unary call. It is not copied when it arrives in one piece.
-pub(crate) async fn unary<B>(body: B) -> Result<Bytes, Status>
+pub(crate) async fn unary<B>(body: B, bytes_max: usize) -> Result<Bytes, Status>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: fmt::Display,
 {
-    let mut requests = Requests::new(body);
-    match poll_fn(|cx| requests.poll_bytes(cx)).await {
+    let mut requests = Requests::new(body, bytes_max);
+    // The timer is made only for a message that is not there yet, which few are.
+    let message = match poll_fn(|cx| Poll::Ready(requests.poll_bytes(cx))).await {
+        Poll::Ready(message) => message,
+        Poll::Pending => Box::pin(tokio::time::timeout(MESSAGE_TIME_LIMIT, poll_fn(|cx| requests.poll_bytes(cx))))
+            .await
+            .map_err(|_| Status::TIMEOUT)?,
+    };
+    match message {
         Some(message) => message,
         None => Err(Status::new(Code::Internal, "grpc: the request holds no message")),
     }
@@ -30,6 +41,8 @@ pub(crate) struct Requests<B> {
     body: B,
     buffer: Bytes,
     ended: bool,
+    /// The largest message.
+    bytes_max: usize,
 }
 
 impl<B> Requests<B>
@@ -37,8 +50,8 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: fmt::Display,
 {
-    pub(crate) fn new(body: B) -> Self {
-        Self { body, buffer: Bytes::new(), ended: false }
+    pub(crate) fn new(body: B, bytes_max: usize) -> Self {
+        Self { body, buffer: Bytes::new(), ended: false, bytes_max }
     }
 
     /// The next message; `None` when the client has closed its side. The future may be dropped without losing a message.
@@ -56,6 +69,10 @@ where
             match frame::take(&mut self.buffer) {
                 Ok(Some(message)) => return Poll::Ready(Some(Ok(message))),
                 Ok(None) if self.ended => return Poll::Ready(None),
+                Ok(None) if self.buffer.len() > frame::PREFIX_LEN + self.bytes_max => {
+                    let text = format!("grpc: received message larger than max ({})", self.bytes_max);
+                    return Poll::Ready(Some(Err(Status::new(Code::ResourceExhausted, text))));
+                }
                 Ok(None) => {}
                 Err(status) => return Poll::Ready(Some(Err(status))),
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
+use panic_boundary::{Part, contain};
 use parking_lot::Mutex;
 use pb::watch_create_request::FilterType;
 use pb::watch_request::RequestUnion;
@@ -36,6 +37,7 @@ impl EtcdApi {
         B::Error: fmt::Display,
     {
         let queue = Arc::new(SendQueue::new(self.headers.clone()));
+        let requests = Requests::new(body, self.message_max(&caller));
         let stream = RequestStream {
             api: self.clone(),
             queue: queue.clone(),
@@ -44,7 +46,7 @@ impl EtcdApi {
             progress_requested: false,
             caller,
         };
-        tokio::spawn(stream.run(Requests::new(body), needs_leader));
+        tokio::spawn(stream.run(requests, needs_leader));
         Box::new(ResponseStream { queue })
     }
 }
@@ -102,7 +104,12 @@ impl RequestStream {
             self.send_requested_progress();
             tokio::select! {
                 request = requests.next::<pb::WatchRequest>(), if listening => match request {
-                    Some(Ok(request)) => self.request(request),
+                    Some(Ok(request)) => {
+                        if let Err(panic) = contain(Part::Request, || self.request(request)) {
+                            queue.end(Err(panic.into()));
+                            break;
+                        }
+                    }
                     Some(Err(status)) => {
                         queue.end(Err(status));
                         break;

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use panic_boundary::{Part, contain_future};
 use raft_node::{AdminError, Feature, Node};
 use raft_state::store::{self, BoxFuture, MemberKind, Store};
 use rustls::ServerConfig;
@@ -23,6 +25,7 @@ use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use crate::net::connection_task::{CallExecutor, ConnectionTask};
+use crate::net::containment::is_grpc;
 use crate::net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use crate::net::rewrite::authority::AuthorityRewriter;
 use crate::pki::{CertifiedKey, tls};
@@ -155,11 +158,14 @@ where
             if client == Client::Certified {
                 request.extensions_mut().insert(Certified);
             }
-            let call = api.call(request);
-            let mut response = match &span {
+            let is_grpc = is_grpc(&request);
+            let call = pin!(api.call(request));
+            let call = contain_future(Part::Request, call);
+            let response = match &span {
                 Some(span) => raft_trace::within(span.context(), call).await,
                 None => call.await,
             };
+            let mut response = response.unwrap_or_else(|panic| EtcdApi::panicked(is_grpc, panic));
             last_answer.mark(&mut response);
             Ok(response)
         }

@@ -19,6 +19,7 @@ use std::time::Duration;
 use anyhow::Result;
 use http::{HeaderValue, Response, StatusCode, header};
 use hyper_util::server::graceful::GracefulConnection;
+use panic_boundary::{Part, contain_future};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
@@ -61,7 +62,7 @@ where
     let begin = |socket| {
         let (connection, open) = (serve(socket), open.clone());
         tokio::spawn(async move {
-            if let Err(error) = connection.await {
+            if let Ok(Err(error)) = contain_future(Part::Request, Box::pin(connection)).await {
                 tracing::debug!("connection ended: {error:#}");
             }
             drop(open);

@@ -7,14 +7,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use axum::Router;
 use axum::body::Body;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
 
+use super::containment::{self, StreamExecutor};
 use super::drained_body::DrainedBody;
 use super::graceful_shutdown::{self, LastAnswer, first_bytes};
 use super::rewrite::long_uri::{self, LongUriRewriter};
@@ -88,7 +89,10 @@ async fn connection(
             last_answer.mark(&mut response);
             response
         });
-    let mut builder = Builder::new(TokioExecutor::new());
+    let service = service_fn(move |request| {
+        containment::respond(containment::is_grpc(&request), service.clone().oneshot(request))
+    });
+    let mut builder = Builder::new(StreamExecutor);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -105,7 +109,7 @@ async fn connection(
         .max_headers(HTTP1_HEADERS_MAX)
         .header_read_timeout(HTTP1_IDLE_LIMIT);
     let stream = TokioIo::new(LongUriRewriter::new(stream, first));
-    let connection = builder.serve_connection_with_upgrades(stream, TowerToHyperService::new(service)).into_owned();
+    let connection = builder.serve_connection_with_upgrades(stream, service).into_owned();
     graceful_shutdown::serve(connection, protocol, stop).await.map_err(|error| anyhow!(error))
 }
 
@@ -117,6 +121,7 @@ mod tests {
     use bytes::Bytes;
     use http_body_util::{BodyExt, Empty};
     use hyper::client::conn::http2;
+    use hyper_util::rt::TokioExecutor;
     use rustls::pki_types::ServerName;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio_rustls::TlsConnector;
@@ -126,6 +131,10 @@ mod tests {
     use crate::pki::{CertificateAuthority, Subject, tls};
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
+
+    async fn panics() {
+        panic!("on purpose");
+    }
 
     /// A server with one page, and how to reach and to stop it.
     struct Server {
@@ -144,7 +153,7 @@ mod tests {
             let listener = bind(([127, 0, 0, 1], 0).into()).await.unwrap();
             let address = listener.local_addr().unwrap();
             let stop = watch::Sender::new(false);
-            let router = Router::new().route("/", get(|| ready("here")));
+            let router = Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
             let ended = tokio::spawn(serve(listener, config, router, stop.subscribe()));
             Self { address, ca_pem: authority.cert_pem, stop, ended }
         }
@@ -172,6 +181,17 @@ mod tests {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.expect("an end with close_notify");
         answer
+    }
+
+    #[tokio::test]
+    async fn a_panic_fails_its_request_and_keeps_the_connection() {
+        let server = Server::start().await;
+        let mut stream = server.connect(b"http/1.1").await;
+        stream.write_all(b"GET /panic HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+        stream.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
+        let answers = last_answer(&mut stream).await;
+        assert!(answers.starts_with("HTTP/1.1 500") && answers.contains("InternalError"), "{answers}");
+        assert!(answers.ends_with("here"), "{answers}");
     }
 
     #[tokio::test]

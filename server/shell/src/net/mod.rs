@@ -1,6 +1,7 @@
 //! HTTP servers and clients, over TCP and TLS.
 
 pub mod connection_task;
+pub mod containment;
 mod drained_body;
 pub mod graceful_shutdown;
 pub mod http_client;

@@ -37,6 +37,15 @@ impl<'a> Rbac<'a> {
         self.stored.role(namespace, role).or_else(|| self.defaults?.role(namespace, role))
     }
 
+    /// Whether a client without credentials has a role with rules about objects, in any namespace.
+    pub(crate) fn opens_objects_to_anonymous(self) -> bool {
+        let anonymous = Identity::anonymous();
+        self.stored.namespaces().chain([""]).any(|namespace| {
+            let roles = self.stored.grants(&anonymous, namespace).filter_map(|(role, _)| self.role(namespace, role));
+            roles.flatten().any(Rule::is_about_objects)
+        })
+    }
+
     pub(crate) fn decide(self, identity: &'a Identity, attributes: Attributes<'a>) -> Decision {
         let mut missing = Vec::new();
         for (role, reason) in self.grants(identity, attributes.namespace) {

@@ -95,6 +95,11 @@ impl Policy {
         if namespace.is_empty() { &mut self.cluster } else { self.namespaces.entry(namespace.into()).or_default() }
     }
 
+    /// The namespaces that have roles or bindings.
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = &str> {
+        self.namespaces.keys().map(AsRef::as_ref)
+    }
+
     /// The rules of the role that a binding in a namespace refers to.
     pub(super) fn role(&self, namespace: &str, role: &RoleRef) -> Option<&[Rule]> {
         let scope = if role.is_cluster_wide { &self.cluster } else { self.namespaces.get(namespace)? };

@@ -43,6 +43,11 @@ impl Rule {
         ]
     }
 
+    /// Whether it names resources, and not only paths.
+    pub(super) fn is_about_objects(&self) -> bool {
+        !self.resources.is_empty()
+    }
+
     pub(crate) fn allows(&self, a: &Attributes<'_>) -> bool {
         let has = |list: &Names, wanted: &str| list.iter().any(|item| &**item == wanted || &**item == "*");
         if !a.is_resource() {

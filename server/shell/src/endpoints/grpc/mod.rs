@@ -9,6 +9,7 @@ mod deadline;
 mod maintenance;
 mod messages;
 mod objects;
+mod request_body;
 mod rest_call;
 mod status;
 mod store;
@@ -68,7 +69,8 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(v1::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()?;
+        .build_v1()?
+        .max_decoding_message_size(request_body::SMALL_BYTES_MAX);
     let store = StoreServer::new(store::Service::new(options.node.clone(), options.registry_is_free))
         .max_decoding_message_size(REQUEST_BYTES_MAX);
     let maintenance = MaintenanceServer::new(maintenance::Service::new(options.node.clone(), options.source.clone()));
@@ -78,9 +80,10 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
     Ok(router.route_layer(middleware::from_fn(authorize)))
 }
 
-/// The routes of `trireme.v1.Objects`. They need no middleware: the API's own filters see every call.
+/// The routes of `trireme.v1.Objects`. The API's own filters see every call.
 pub fn objects_router(api: Arc<api_rest::Api>) -> Router {
-    serve(Router::new(), ObjectsServer::new(objects::Service { api: api.router() }))
+    let router = serve(Router::new(), ObjectsServer::new(objects::Service { api: api.clone().router() }));
+    router.route_layer(middleware::from_fn_with_state(api, request_body::read_authenticated))
 }
 
 /// Adds a service under its name.
@@ -97,7 +100,7 @@ where
 async fn authorize(request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if path.starts_with("/grpc.health.") || FOR_JOINERS.contains(&path) {
-        return next.run(request).await;
+        return request_body::read_small(request, next).await;
     }
     let refusal = match request.extensions().get::<api_rest::Identity>() {
         None => Status::unauthenticated("a client certificate is needed"),

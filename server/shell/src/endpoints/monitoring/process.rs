@@ -101,6 +101,11 @@ impl Collector for ProcessMetrics {
         let help = "Processor time, user and system";
         let cpu = encoder.encode_descriptor("process_cpu_seconds", help, None, MetricType::Counter)?;
         ConstCounter::new(usage.cpu_seconds).encode(cpu)?;
+        let help = "Panics that failed one request or one object, and did not stop the process";
+        let mut panics = encoder.encode_descriptor("trireme_panics", help, None, MetricType::Counter)?;
+        for part in panic_boundary::Part::ALL {
+            ConstCounter::new(part.panics()).encode(panics.encode_family(&[("part", part.name())])?)?;
+        }
         let help = "The build that runs";
         let mut build = encoder.encode_descriptor("trireme_build_info", help, None, MetricType::Gauge)?;
         let labels = [("version", env!("CARGO_PKG_VERSION"))];

@@ -1,0 +1,167 @@
+//! What one request, and one tenant, can take of a master.
+
+use std::time::Duration;
+
+use api_json::{Value, json};
+use api_rest::Identity;
+use axum::body::Body;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::BodyExt;
+use tower::ServiceExt;
+
+use crate::server::{Server, Watch};
+
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+
+/// A server at which the group `tenants` may do everything.
+async fn with_tenants() -> Server {
+    let server = Server::new().await;
+    let role =
+        json!({"metadata": {"name": "all"}, "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]});
+    let binding = json!({"metadata": {"name": "all"}, "roleRef": {"kind": "ClusterRole", "name": "all"},
+        "subjects": [{"kind": "Group", "name": "tenants"}]});
+    server.post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await.ok();
+    server.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await.ok();
+    server
+}
+
+fn ask(
+    server: &Server,
+    user: &str,
+    method: Method,
+    path: &str,
+    body: Body,
+) -> impl Future<Output = Response<Body>> + use<> {
+    let mut request = Request::builder().method(method).uri(path).body(body).unwrap();
+    request.extensions_mut().insert(Identity::new(user, vec!["tenants".to_owned()]));
+    let answer = server.api.clone().router().oneshot(request);
+    async { answer.await.unwrap() }
+}
+
+async fn code_of(server: &Server, user: &str) -> u16 {
+    ask(server, user, Method::GET, "/api/v1/namespaces/default", Body::empty()).await.status().as_u16()
+}
+
+fn unfinished(bytes: Bytes) -> Body {
+    Body::from_stream(stream::iter([Ok::<_, std::io::Error>(bytes)]).chain(stream::pending()))
+}
+
+fn large_map(name: &str) -> Value {
+    json!({"metadata": {"name": name}, "data": {"a": "x".repeat(1_000_000)}})
+}
+
+#[tokio::test]
+async fn the_largest_times_are_refused_or_cut() {
+    let server = Server::new().await;
+    assert_eq!(server.get("/api?timeout=10000000000000000000s10000000000000000000s").await.code, 400);
+    let mut watch = server.watch(&format!("/api/v1/namespaces?watch=1&timeoutSeconds={}", u64::MAX)).await;
+    assert_eq!(watch.names(1).await, ["ADDED default"]);
+}
+
+#[tokio::test]
+async fn bodies_of_subresources_are_checked_by_their_schema() {
+    let server = Server::new().await;
+    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "a"}})).await.ok();
+    for (method, path, body) in [
+        (Method::POST, "serviceaccounts/a/token", json!({"spec": 1})),
+        (Method::POST, "serviceaccounts/a/token", json!({"metadata": []})),
+        (Method::POST, "serviceaccounts/a/token", json!({"spec": {"audiences": [1]}})),
+        (Method::POST, "serviceaccounts/a/token", json!([])),
+        (Method::POST, "pods/a/binding", json!({"metadata": {"name": "a"}, "target": "n"})),
+        (Method::POST, "pods/a/eviction", json!({"metadata": {"name": "a"}, "deleteOptions": 1})),
+        (Method::PUT, "finalize", json!({"spec": {"finalizers": [1]}})),
+    ] {
+        let answer = server.send(method, &format!("/api/v1/namespaces/default/{path}"), &[], body.to_string()).await;
+        assert_eq!(answer.refusal().1, "BadRequest", "{path} {body}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_never_ends_gets_a_timeout() {
+    let server = with_tenants().await;
+    let answer = ask(&server, "jane", Method::POST, &format!("{REVIEWS}?timeout=2s"), unfinished("{".into())).await;
+    assert_eq!(answer.status(), StatusCode::GATEWAY_TIMEOUT);
+}
+
+#[tokio::test]
+async fn unfinished_bodies_use_up_their_tenants_allowance_only() {
+    let server = with_tenants().await;
+    let server = server.member(server.store.clone(), |config| config.request_timeout = Duration::from_secs(600)).await;
+    let (account, piece) = (|name| format!("system:serviceaccount:shop:{name}"), Bytes::from(vec![b' '; 2 << 20]));
+    let mut open = Vec::new();
+    for _ in 0..64 {
+        assert_eq!(code_of(&server, &account("b")).await, 200);
+        let mut request = Box::pin(ask(&server, &account("a"), Method::POST, REVIEWS, unfinished(piece.clone())));
+        assert!(futures::poll!(&mut request).is_pending());
+        open.push(request);
+    }
+    assert_eq!(code_of(&server, &account("b")).await, 429);
+    assert_eq!(code_of(&server, "jane").await, 200);
+    drop(open);
+    assert_eq!(code_of(&server, &account("b")).await, 200);
+}
+
+#[tokio::test]
+async fn a_tenants_open_watches_are_bounded() {
+    let (server, path) = (with_tenants().await, format!("{MAPS}?watch=1"));
+    let mut open = Vec::new();
+    for _ in 0..5000 {
+        open.push(ask(&server, "jane", Method::GET, &path, Body::empty()).await);
+    }
+    assert!(open.iter().all(|watch| watch.status() == StatusCode::OK));
+    assert_eq!((code_of(&server, "jane").await, code_of(&server, "john").await), (429, 200));
+    open.pop();
+    assert_eq!(code_of(&server, "jane").await, 200);
+}
+
+#[tokio::test]
+async fn chunks_count_until_the_client_has_them() {
+    let (server, path) = (with_tenants().await, format!("{MAPS}?watch=1"));
+    server.post(MAPS, &large_map("large")).await.ok();
+    let mut unsent = Vec::new();
+    while code_of(&server, "jane").await == 200 {
+        let mut watch = ask(&server, "jane", Method::GET, &path, Body::empty()).await;
+        unsent.push(watch.frame().await.unwrap().unwrap());
+        assert!(unsent.len() < 140, "128 MiB are 135 of these");
+    }
+    assert!(unsent.len() > 130, "{}", unsent.len());
+    drop(unsent);
+    assert_eq!(code_of(&server, "jane").await, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_that_is_not_read_is_ended_and_an_idle_one_is_not() {
+    let (server, path) = (Server::new().await, format!("{MAPS}?watch=1"));
+    let mut idle = Watch::of(server.open(Method::GET, &path, &[], "").await.into_body(), Duration::from_secs(600));
+    let mut unread = server.open(Method::GET, &path, &[], "").await;
+    let (names, ()) = tokio::join!(idle.names(1), async {
+        tokio::time::sleep(Duration::from_secs(300)).await;
+        server.post(MAPS, &large_map("late")).await.ok();
+    });
+    assert_eq!(names, ["ADDED late"]);
+    assert!(unread.frame().await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn a_panic_fails_its_request_and_leaves_nothing_held() {
+    let server = with_tenants().await;
+    let broken = server.member(server.store.clone(), |config| config.access.seats = 1).await;
+    let panics = || {
+        Body::from_stream(stream::poll_fn(|_| -> std::task::Poll<Option<std::io::Result<Bytes>>> {
+            panic!("on purpose")
+        }))
+    };
+    let before = panic_boundary::Part::Request.panics();
+    // More than there are seats, and than the allowance has requests.
+    for _ in 0..5001 {
+        assert_eq!(
+            ask(&broken, "jane", Method::POST, MAPS, panics()).await.status(),
+            StatusCode::INTERNAL_SERVER_ERROR
+        );
+    }
+    assert!(panic_boundary::Part::Request.panics() >= before + 5001);
+    assert_eq!(code_of(&broken, "jane").await, 200);
+}
