@@ -6,7 +6,6 @@ mod certified_key;
 pub mod client_authentication;
 pub mod credentials;
 pub mod keyring;
-mod p256;
 pub mod reload;
 pub mod request_signer;
 pub mod tls;

@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use api_rest::token::{self, Algorithm, PublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use p256::elliptic_curve::sec1::ToSec1Point;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use ring::signature::{
@@ -15,7 +16,6 @@ use ring::signature::{
 };
 
 use crate::pki::keyring::Keyring;
-use crate::pki::p256;
 
 /// Whether all masters verify ES256.
 type IsEs256Known = Box<dyn Fn() -> bool + Send + Sync>;
@@ -60,18 +60,20 @@ impl DerivedTokenKeys {
 }
 
 /// The key pair of a seed. One in four billion seeds is no key: its hash is taken then, by every master alike.
+///
+/// ring signs, but computes public keys only for private keys that it has drawn itself.
 fn p256_key_pair(mut seed: [u8; 32], random: &SystemRandom) -> Result<EcdsaKeyPair> {
     let point = loop {
-        match p256::public_key(&seed) {
-            Some(point) => break point,
-            None => {
+        match p256::SecretKey::from_slice(&seed) {
+            Ok(key) => break key.public_key().to_sec1_point(false),
+            Err(_) => {
                 let next = digest(&SHA256, &seed);
                 seed.copy_from_slice(next.as_ref());
             }
         }
     };
     let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
-    let pair = EcdsaKeyPair::from_private_key_and_public_key(algorithm, &seed, &point, random);
+    let pair = EcdsaKeyPair::from_private_key_and_public_key(algorithm, &seed, point.as_bytes(), random);
     pair.ok().context("a key of P-256 that is none")
 }
 
@@ -152,6 +154,21 @@ mod tests {
         let mut next = [0; 32];
         next.copy_from_slice(digest(&SHA256, &[0xff; 32]).as_ref());
         assert_eq!(pair([0xff; 32]), pair(next));
+        next.copy_from_slice(digest(&SHA256, &[0; 32]).as_ref());
+        assert_eq!(pair([0; 32]), pair(next));
+    }
+
+    /// The key pair of RFC 6979, A.2.5.
+    #[test]
+    fn a_seed_is_the_private_key() {
+        let bytes = |hex: &str| -> Vec<u8> {
+            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+        };
+        let private = bytes("c9afa9d845ba75166b5c215767b1d6934e50c3db36e89b127b8a622b120f6721");
+        let x = "60fed4ba255a9d31c961eb74c6356d68c049b8923b61fa6ce669622e60f29fb6";
+        let y = "7903fe1008b8bc99a41ae9e95628bc64f2f1b20c2d7e9f5177a3c294d4462299";
+        let pair = p256_key_pair(private.try_into().unwrap(), &SystemRandom::new()).unwrap();
+        assert_eq!(pair.public_key().as_ref(), bytes(&format!("04{x}{y}")));
     }
 
     /// Tokens of earlier builds must stay good.
