@@ -218,7 +218,7 @@ cmd_sim() { ## sim [--shipped] SEED | --seeds N | --seconds S [--from SEED]: wor
   target/release/sim "$@"
 }
 
-cmd_fuzz() { ## fuzz cel|decoding|patches|protobuf|schemas|selectors [SECONDS]: a parser under libFuzzer, for a minute or so long
+cmd_fuzz() { ## fuzz backups|bbolt|cel|cron|decoding|dns|grpc|json_path|patches|protobuf|quantities|query|rewrite|schemas|selectors|spdy|tokens [SECONDS]: a parser under libFuzzer, for a minute or so long
   [ "${1:-mod}" != mod ] && [ -f "tests/fuzz/src/targets/$1.rs" ] || die "name a target: ./x help lists them"
   ensure_toolchain
   local host coverage=(-Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares})
@@ -228,7 +228,8 @@ cmd_fuzz() { ## fuzz cel|decoding|patches|protobuf|schemas|selectors [SECONDS]: 
     compile --target "$host" --target-dir target/fuzz -p tests-fuzz --features libfuzzer
   mkdir -p "target/fuzz/$1/corpus"
   cd "target/fuzz/$1"
-  "../$host/debug/fuzz" -timeout=10 -max_total_time="${2:-60}" corpus
+  # Inputs are small: ten seconds or a gigabyte are out of proportion. tests/fuzz/src/allocator.rs limits single allocations.
+  "../$host/debug/fuzz" -timeout=10 -rss_limit_mb=1024 -print_final_stats=1 -max_total_time="${2:-60}" corpus
 }
 
 # What some faults need; without it they are skipped.

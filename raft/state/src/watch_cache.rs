@@ -323,6 +323,10 @@ impl WatchCacheCursor {
             let from_ring = self.take_from_ring(max, &mut batch);
             if !from_ring {
                 let page = self.feed.events_after(batch.progress, HISTORY_PAGE, self.oldest).await?;
+                // The oldest revision may have no event: the first of all, or a compacted deletion.
+                if page.is_empty() && batch.progress + 1 == self.feed.snapshot().compacted().max(1) {
+                    batch.progress += 1;
+                }
                 for event in page {
                     if batch.events.len() >= max && event.revision > batch.progress {
                         break;

@@ -1,9 +1,14 @@
 //! libFuzzer's entry. It runs in a folder that is named after the target, and adds the seeds to `corpus` there.
 #![no_main]
 
+mod allocator;
+
 use std::sync::LazyLock;
 
 use tests_fuzz::{ALL, Target};
+
+#[global_allocator]
+static ALLOCATOR: allocator::Limited = allocator::Limited;
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
     let folder = std::env::current_dir().expect("a folder");

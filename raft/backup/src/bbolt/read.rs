@@ -102,7 +102,8 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
         mut visit: impl FnMut(u64, &[u8], &[u8]) -> Result<(), Error>,
     ) -> Result<bool, Error> {
         let mut found = None;
-        self.tree(self.root, DEPTH_MAX, &mut |at, flags, key, value| {
+        let unread = &mut { self.length };
+        self.tree(self.root, DEPTH_MAX, unread, &mut |at, flags, key, value| {
             if key == name && flags & IS_BUCKET != 0 {
                 found = Some((at, value.to_vec()));
             }
@@ -114,13 +115,15 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
             _ => Err(damaged(at, "a bucket in a bucket")),
         };
         match u64_at(&bucket, 0).ok_or_else(|| damaged(at, "a bucket without a head"))? {
-            0 => self.page(at, bucket.get(BUCKET_HEAD..).unwrap_or_default(), 0, &mut entries)?,
-            root => self.tree(root, DEPTH_MAX, &mut entries)?,
+            0 => self.page(at, bucket.get(BUCKET_HEAD..).unwrap_or_default(), 0, unread, &mut entries)?,
+            root => self.tree(root, DEPTH_MAX, unread, &mut entries)?,
         }
         Ok(true)
     }
 
-    fn tree(&self, page: u64, depth: usize, visit: &mut Visit<'_>) -> Result<(), Error> {
+    /// `unread` is how many bytes of the file are left. No page belongs to a tree twice: branches that share their children
+    /// would multiply the work with each level.
+    fn tree(&self, page: u64, depth: usize, unread: &mut u64, visit: &mut Visit<'_>) -> Result<(), Error> {
         let at = page.saturating_mul(self.page_size);
         if depth == 0 {
             return Err(damaged(at, "a tree without an end"));
@@ -138,15 +141,17 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
         if u64_at(&head, 0) != Some(page) {
             return Err(damaged(at, "another page's number"));
         }
+        *unread = unread.checked_sub(length).ok_or_else(|| damaged(at, "a page that is used twice"))?;
         let mut bytes = vec![0; usize::try_from(length).map_err(|_| damaged(at, "a page of absurd length"))?];
         self.file.read_at(at, &mut bytes)?;
-        self.page(at, &bytes, depth, visit)
+        self.page(at, &bytes, depth, unread, visit)
     }
 
-    fn page(&self, at: u64, bytes: &[u8], depth: usize, visit: &mut Visit<'_>) -> Result<(), Error> {
+    fn page(&self, at: u64, bytes: &[u8], depth: usize, unread: &mut u64, visit: &mut Visit<'_>) -> Result<(), Error> {
         let outside = || damaged(at, "an element outside of its page");
         let flags = u16_at(bytes, 8).ok_or_else(outside)?;
         let count = usize::from(u16_at(bytes, 10).ok_or_else(outside)?);
+        let mut room = bytes.len();
         for number in 0..count {
             let element = PAGE_HEAD + number * ELEMENT;
             let word = |at: usize| u32_at(bytes, element + at).map(|word| word as usize).ok_or_else(outside);
@@ -156,10 +161,13 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
                     let (kind, key, key_bytes, value_bytes) = (word(0)?, element + word(4)?, word(8)?, word(12)?);
                     let kind = u32::try_from(kind).map_err(|_| outside())?;
                     let value = part(key + key_bytes, value_bytes).ok_or_else(outside)?;
+                    room = room
+                        .checked_sub(key_bytes + value_bytes)
+                        .ok_or_else(|| damaged(at, "elements that overlap"))?;
                     visit(at, kind, part(key, key_bytes).ok_or_else(outside)?, value)?;
                 }
                 BRANCH if depth > 0 => {
-                    self.tree(u64_at(bytes, element + 8).ok_or_else(outside)?, depth - 1, visit)?;
+                    self.tree(u64_at(bytes, element + 8).ok_or_else(outside)?, depth - 1, unread, visit)?;
                 }
                 _ => return Err(damaged(at, format!("a page of kind {flags:#x} where entries should be"))),
             }

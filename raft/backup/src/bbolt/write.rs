@@ -319,6 +319,26 @@ mod tests {
     }
 
     #[test]
+    fn shared_pages_and_elements_are_refused() {
+        use super::super::{BRANCH, LEAF, u16_at};
+        // Each element of the first page of a kind becomes a copy of its first.
+        let check = |kind: u16, expected: &str| {
+            let mut file = file(&[("b", bucket(2000, |n| if n == 0 { PAGE / 2 } else { 10 }))]);
+            let is_it = |page: &&mut [u8]| u16_at(page, 8) == Some(kind) && u16_at(page, 10) > Some(10);
+            let page = file.chunks_mut(PAGE).find(is_it).unwrap();
+            let count = if kind == BRANCH { 200 } else { 3 };
+            page[10..12].copy_from_slice(&(count as u16).to_le_bytes());
+            for number in 1..count {
+                page.copy_within(PAGE_HEAD..PAGE_HEAD + ELEMENT, PAGE_HEAD + number * ELEMENT);
+            }
+            let error = entries(&file, "b").map(drop).unwrap_err().to_string();
+            assert!(error.ends_with(expected), "{error}");
+        };
+        check(BRANCH, "a page that is used twice");
+        check(LEAF, "elements that overlap");
+    }
+
+    #[test]
     fn damaged_databases_are_read_within_their_bounds() {
         let file = file(&[("b", bucket(500, |n| n % 90))]);
         for at in (0..file.len()).step_by(PAGE / 4) {

@@ -8,7 +8,7 @@ use http::HeaderMap;
 pub(crate) fn timeout(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let number: u64 = digits.parse().ok()?;
+    let number = u64::from(digits.parse::<u32>().ok()?);
     Some(match unit {
         "H" => Duration::from_secs(number * 3600),
         "M" => Duration::from_secs(number * 60),
@@ -39,6 +39,7 @@ mod tests {
         check("5S", Some(Duration::from_secs(5)));
         check("1999996u", Some(Duration::from_micros(1_999_996)));
         check("2M", Some(Duration::from_secs(120)));
+        check("18446744073709551615H", None);
         check("5", None);
         check("xS", None);
         check("", None);

@@ -109,6 +109,19 @@ async fn watch_from_the_past_reports_history_then_events() {
 }
 
 #[tokio::test]
+async fn watch_from_the_first_revision_of_an_empty_store_waits() {
+    let server = TestServer::new();
+    let mut stream = open(&server).await;
+    create(&stream, from(1));
+    assert_eq!(next(&mut stream).await, "#0 created");
+    // Is answered once the watch has caught up.
+    stream.send(pb::WatchRequest { request_union: Some(RequestUnion::ProgressRequest(Default::default())) });
+    assert_eq!(next(&mut stream).await, "#-1");
+    put(&server, "a", "1").await;
+    assert_eq!(next(&mut stream).await, "#0 a=1@2");
+}
+
+#[tokio::test]
 async fn watches_of_a_stream_have_their_own_filters() {
     let server = TestServer::new();
     let mut stream = open(&server).await;

@@ -3,7 +3,6 @@
 mod access;
 mod container_logs;
 mod request;
-mod spdy;
 mod streaming;
 pub mod tunnel;
 mod websocket;

@@ -5,7 +5,6 @@ mod forwarder;
 mod resolver;
 mod tcp;
 mod upstreams;
-mod zone;
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,15 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use hickory_proto::op::{Message, MessageType};
 use server_dataplane::DNS_PORT;
+use server_dataplane::dns::{Zone, encode, parse};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::forwarder::{DATAGRAM_BYTES, Forwarder};
 use self::resolver::Resolver;
-use self::zone::Zone;
 use crate::listen;
 use crate::options::Options;
 use crate::state::State;
@@ -30,8 +28,9 @@ use crate::state::State;
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
 pub async fn start(state: &Arc<State>, options: &Options, tasks: &mut JoinSet<()>) -> Result<()> {
-    let zone = Zone::new(state.clone(), &options.cluster_domain)?;
-    let resolver = Arc::new(Resolver { zone, forwarder: Forwarder::new(upstreams::watch(options, tasks)) });
+    let zone = Zone::new(&options.cluster_domain).context("--cluster-domain")?;
+    let resolver =
+        Arc::new(Resolver { state: state.clone(), zone, forwarder: Forwarder::new(upstreams::watch(options, tasks)) });
     for address in state.node.server_addresses().into_iter().map(|ip| SocketAddr::new(ip, DNS_PORT)) {
         let socket = UdpSocket::bind(address).await.with_context(|| format!("listening on {address}"))?;
         tasks.spawn(serve_udp(resolver.clone(), Arc::new(socket)));
@@ -61,23 +60,4 @@ async fn serve_tcp(resolver: Arc<Resolver>, mut client: TcpStream) -> io::Result
         timeout(IDLE_LIMIT, tcp::write(&mut client, &response)).await??;
     }
     Ok(())
-}
-
-fn parse(bytes: &[u8]) -> Option<Message> {
-    Message::from_vec(bytes).ok().filter(|message| message.metadata.message_type == MessageType::Query)
-}
-
-/// A response that is too long keeps some answers, for resolvers that do not ask again over TCP.
-fn encode(mut response: Message, limit: u16) -> io::Result<Vec<u8>> {
-    loop {
-        let bytes = response.to_vec().map_err(io::Error::other)?;
-        if bytes.len() <= limit.into() || response.all_sections().next().is_none() {
-            return Ok(bytes);
-        }
-        if std::mem::take(&mut response.additionals).is_empty() {
-            response.metadata.truncation = true;
-            response.answers.truncate(response.answers.len() / 2);
-            response.authorities.clear();
-        }
-    }
 }

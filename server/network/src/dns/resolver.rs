@@ -1,15 +1,20 @@
 //! From a request to its response: the cluster's zone first, then other servers.
 
+use std::sync::Arc;
+
 use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{RData, RecordType};
+use rand::seq::SliceRandom;
+use server_dataplane::dns::Zone;
 
 use super::forwarder::{DATAGRAM_BYTES, Forwarder};
-use super::zone::Zone;
+use crate::state::State;
 
 /// ExternalName Services can name each other in a circle.
 const ALIASES_MAX: usize = 8;
 
 pub struct Resolver {
+    pub state: Arc<State>,
     pub zone: Zone,
     pub forwarder: Forwarder,
 }
@@ -29,15 +34,22 @@ impl Resolver {
         response
     }
 
+    /// Answers are shuffled, for clients take the first.
+    fn answer_from_zone(&self, query: &Query) -> Option<Message> {
+        let mut response = self.zone.answer(self.state.dataplane.read().cluster(), query)?;
+        response.answers.shuffle(&mut rand::rng());
+        Some(response)
+    }
+
     async fn resolve(&self, mut query: Query) -> Message {
-        let Some(mut response) = self.zone.answer(&query) else { return self.forwarder.answer(&query).await };
+        let Some(mut response) = self.answer_from_zone(&query) else { return self.forwarder.answer(&query).await };
         // Pods' resolvers expect the server to follow aliases. An alias is an answer even when its target has none.
         for followed in 0..ALIASES_MAX {
             match response.answers.get(followed).map(|record| &record.data) {
                 Some(RData::CNAME(target)) if query.query_type != RecordType::CNAME => query.name = target.0.clone(),
                 _ => break,
             }
-            let Some(own) = self.zone.answer(&query) else {
+            let Some(own) = self.answer_from_zone(&query) else {
                 response.answers.extend(self.forwarder.answer(&query).await.answers);
                 break;
             };

@@ -10,6 +10,7 @@ use axum::body::Body;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use server_wire::rewrite::long_uri::{self, LongUriRewriter};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
@@ -18,7 +19,6 @@ use tower::ServiceExt;
 use super::containment::{self, StreamExecutor};
 use super::drained_body::DrainedBody;
 use super::graceful_shutdown::{self, LastAnswer, first_bytes};
-use super::rewrite::long_uri::{self, LongUriRewriter};
 use super::tcp;
 use crate::pki::client_authentication::{CertifiedClient, ServerTls};
 
@@ -78,7 +78,9 @@ async fn connection(
                 Some(CertifiedClient::FrontProxy) => _ = extensions.insert(api_rest::access::FrontProxy),
                 None => {}
             }
-            long_uri::restore(&mut request);
+            if let Some(query) = long_uri::restore(&mut request) {
+                request.extensions_mut().insert(api_rest::LongQuery(query));
+            }
             api_rest::plain_path(&mut request);
             match request.version() {
                 http::Version::HTTP_11 => request.map(|body| Body::new(DrainedBody(Body::new(body)))),

@@ -6,5 +6,4 @@ mod drained_body;
 pub mod graceful_shutdown;
 pub mod http_client;
 pub mod https_server;
-pub mod rewrite;
 pub mod tcp;

@@ -18,12 +18,14 @@ const ZLIB_HEADER: [u8; 2] = [0x78, 0x01];
 /// A frame's length has 24 bits.
 pub const PAYLOAD_MAX: usize = (1 << 24) - 1;
 
+/// What a server sends.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
     /// The server has accepted a stream.
     Reply,
     /// The number of a stream, and its next bytes.
     Data(usize, Vec<u8>),
+    /// The server closes the connection.
     End,
 }
 
@@ -58,6 +60,7 @@ pub fn open(stream: usize, kind: &str) -> Vec<u8> {
     frame(SYN_STREAM, 0, &payload)
 }
 
+/// Bytes for a stream, at most [`PAYLOAD_MAX`].
 pub fn data(stream: usize, bytes: &[u8]) -> Vec<u8> {
     frame(id(stream), 0, bytes)
 }
@@ -68,6 +71,9 @@ pub fn close(stream: usize) -> Vec<u8> {
 }
 
 /// The next frame that matters.
+///
+/// # Errors
+/// When the connection fails or ends.
 pub async fn read(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
     loop {
         let first_word = connection.read_u32().await?;

@@ -1,45 +1,46 @@
 //! The cluster's zone as DNS messages.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use hickory_proto::ProtoError;
 use hickory_proto::op::{Message, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use rand::seq::SliceRandom;
-use server_dataplane::dns::{self, Record as Data};
 
-use crate::state::State;
+use super::records::{self, Record as Data};
+use crate::cluster::Cluster;
 
 /// The server is on the client's node, so asking again costs little.
 const TTL_S: u32 = 5;
 /// All targets of an SRV record are equal.
 const SRV_WEIGHT: u16 = 100;
 
+/// The zone of the cluster's domain, and the reverse zones of its addresses.
 pub struct Zone {
-    state: Arc<State>,
     origin: Name,
     soa: Record,
 }
 
 impl Zone {
-    pub fn new(state: Arc<State>, domain: &str) -> Result<Self> {
-        let origin =
-            Name::from_ascii(domain).and_then(|it| it.append_domain(&Name::root())).context("--cluster-domain")?;
+    /// The zone of a domain.
+    ///
+    /// # Errors
+    /// When the domain is no DNS name.
+    pub fn new(domain: &str) -> Result<Self, ProtoError> {
+        let origin = Name::from_ascii(domain)?.append_domain(&Name::root())?;
         // The serial and the times are for secondary servers, of which there are none.
         let soa =
             SOA::new(origin.prepend_label("ns")?, origin.prepend_label("hostmaster")?, 1, 7200, 1800, 86400, TTL_S);
-        Ok(Self { state, soa: Record::from_rdata(origin.clone(), TTL_S, RData::SOA(soa)), origin })
+        Ok(Self { soa: Record::from_rdata(origin.clone(), TTL_S, RData::SOA(soa)), origin })
     }
 
     /// `None` when the name is not the cluster's.
-    pub fn answer(&self, query: &Query) -> Option<Message> {
+    pub fn answer(&self, cluster: &Cluster, query: &Query) -> Option<Message> {
         let is_forward = self.origin.zone_of(&query.name);
         let found = if is_forward {
-            self.lookup(&query.name)
+            self.lookup(cluster, &query.name)
         } else {
-            Some(self.reverse(&query.name)?).filter(|it| !it.is_empty())
+            Some(Self::reverse(cluster, &query.name)?).filter(|it| !it.is_empty())
         };
         let code = if found.is_some() { ResponseCode::NoError } else { ResponseCode::NXDomain };
         let mut response = Message::error_msg(0, OpCode::Query, code);
@@ -49,22 +50,21 @@ impl Zone {
         let soa = (query.name == self.origin).then(|| self.soa.clone());
         response.answers =
             self.records(&query.name, found).chain(soa).filter(|it| is_asked(it.record_type())).collect();
-        response.answers.shuffle(&mut rand::rng());
         if response.answers.is_empty() && is_forward {
             response.authorities.push(self.soa.clone());
         }
         Some(response)
     }
 
-    fn lookup(&self, name: &Name) -> Option<BTreeSet<Data>> {
+    fn lookup(&self, cluster: &Cluster, name: &Name) -> Option<BTreeSet<Data>> {
         let own_labels = name.iter().take(name.iter().count() - self.origin.iter().count());
         let relative = own_labels.map(String::from_utf8_lossy).collect::<Vec<_>>().join(".").to_ascii_lowercase();
-        dns::lookup(self.state.dataplane.read().cluster(), &relative)
+        records::lookup(cluster, &relative)
     }
 
-    fn reverse(&self, name: &Name) -> Option<BTreeSet<Data>> {
+    fn reverse(cluster: &Cluster, name: &Name) -> Option<BTreeSet<Data>> {
         let range = name.parse_arpa_name().ok().filter(|range| range.prefix_len() == range.max_prefix_len())?;
-        dns::reverse(self.state.dataplane.read().cluster(), range.addr())
+        records::reverse(cluster, range.addr())
     }
 
     fn records(&self, name: &Name, found: Option<BTreeSet<Data>>) -> impl Iterator<Item = Record> {

@@ -49,7 +49,7 @@ impl Messages {
                 Some(Next::Pass(now))
             }
             Expected::Chunk => {
-                let Some(line) = line(bytes, 0) else { return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More) };
+                let Some(line) = short_line(bytes) else { return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More) };
                 let text = std::str::from_utf8(&bytes[line.clone()]).ok()?;
                 let size = usize::from_str_radix(text.split(';').next()?.trim(), 16).ok()?;
                 // Behind a chunk comes a line's end.
@@ -57,7 +57,7 @@ impl Messages {
                 Some(Next::Pass(line.end))
             }
             Expected::Trailers => {
-                let Some(line) = line(bytes, 0) else { return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More) };
+                let Some(line) = short_line(bytes) else { return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More) };
                 if bytes[line.clone()].trim_ascii().is_empty() {
                     self.next = Expected::Head;
                 }
@@ -121,6 +121,11 @@ fn end_of_head(bytes: &[u8], from: usize) -> Option<usize> {
 fn line(bytes: &[u8], at: usize) -> Option<Range<usize>> {
     let length = bytes[at..].iter().position(|byte| *byte == b'\n')? + 1;
     Some(at..at + length)
+}
+
+/// The first line, unless it is too long: however many bytes have come behind it.
+fn short_line(bytes: &[u8]) -> Option<Range<usize>> {
+    line(&bytes[..bytes.len().min(LINE_BYTES_MAX)], 0)
 }
 
 /// A request whose target has moved to a header; `None` when it need not.

@@ -2,8 +2,8 @@
 //! kube-apiserver takes up to 1 MiB.
 //!
 //! A URI of the `http` crate holds 64 KiB, so hyper would refuse such a request. [`LongUriRewriter`] moves a target that is too long
-//! into a header of its own, and leaves `/` in its place. [`restore`] gives the request its path again, and its query as an
-//! extension. The header's name is drawn at the start of the process, so that no client can send it.
+//! into a header of its own, and leaves `/` in its place. [`restore`] gives the request its path again, and returns its
+//! query. The header's name is drawn at the start of the process, so that no client can send it.
 //!
 //! What is not HTTP is passed on as it is: hyper refuses it.
 
@@ -15,7 +15,6 @@ use std::pin::Pin;
 use std::sync::LazyLock;
 use std::task::{Context, Poll, ready};
 
-use api_rest::LongQuery;
 use http::uri::PathAndQuery;
 use http::{HeaderName, Request, Uri};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -219,9 +218,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LongUriRewriter<S> {
     }
 }
 
-/// Gives a request its target again, if that was put aside.
-pub fn restore<B>(request: &mut Request<B>) {
-    let Some(target) = request.headers_mut().remove(&*HEADER) else { return };
+/// Gives a request its path again, if its target was put aside. Returns the query, for which the URI has no room.
+pub fn restore<B>(request: &mut Request<B>) -> Option<String> {
+    let target = request.headers_mut().remove(&*HEADER)?;
     let target = String::from_utf8_lossy(target.as_bytes());
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
     // Nothing has a path of 64 KiB: such a one leads nowhere.
@@ -231,7 +230,7 @@ pub fn restore<B>(request: &mut Request<B>) {
     if let Ok(uri) = Uri::from_parts(parts) {
         *request.uri_mut() = uri;
     }
-    request.extensions_mut().insert(LongQuery(query.to_owned()));
+    Some(query.to_owned())
 }
 
 #[cfg(test)]
@@ -264,9 +263,8 @@ mod tests {
     fn a_request_gets_its_target_back() {
         let check = |target: &str, path: &str, query: &str| {
             let mut request = Request::get("https://10.0.0.1/").header(&*HEADER, target).body(()).unwrap();
-            restore(&mut request);
+            assert_eq!(restore(&mut request).as_deref(), Some(query));
             assert_eq!((request.uri().path(), request.uri().host()), (path, Some("10.0.0.1")));
-            assert_eq!(request.extensions().get::<LongQuery>().map(|long| long.0.as_str()), Some(query));
             assert!(request.headers().is_empty());
         };
         check("/api/v1/pods?limit=5", "/api/v1/pods", "limit=5");
