@@ -29,6 +29,7 @@ mod identity;
 pub mod loopback;
 mod metrics;
 pub mod outbound;
+mod redaction;
 mod request;
 mod response;
 mod router;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use api_json::{Value, json};
+use api_kinds::core::secret::SECRET;
 use api_kinds::path::{each_mut, has, remove, text};
 use api_kinds::time::rfc3339_micro;
 use axum::body::Body;
@@ -23,7 +24,7 @@ use crate::authorization::Attributes;
 use crate::handlers::decode;
 use crate::request::query::query_of;
 use crate::request::{RequestBody, header};
-use crate::{Api, Identity, Status};
+use crate::{Api, Identity, Status, redaction};
 
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 /// The most characters of a header that an event holds, as in kube-apiserver.
@@ -37,6 +38,9 @@ pub(crate) struct Record {
     detail: Detail,
     event: Value,
     is_long_running: bool,
+    is_about_secrets: bool,
+    /// Whether a refusal may quote a Secret: a write of one has passed authorization.
+    hides_message: bool,
     /// The media type and the bytes so far of a response that is recorded.
     response: Option<(String, Vec<u8>)>,
     pub(crate) annotations: Annotations,
@@ -71,7 +75,17 @@ impl Record {
             }
         }
         let (api, is_long_running) = (api.clone(), a.is_long_running());
-        let mut record = Self { api, detail, event, is_long_running, response: None, annotations: Arc::default() };
+        let is_about_secrets = (a.group, a.plural) == (SECRET.group, SECRET.plural);
+        let mut record = Self {
+            api,
+            detail,
+            event,
+            is_long_running,
+            is_about_secrets,
+            hides_message: false,
+            response: None,
+            annotations: Arc::default(),
+        };
         record.write(Stage::RequestReceived);
         record.set_status(&Status::timeout("the client went away before the response"));
         Some(Box::new(record))
@@ -83,6 +97,7 @@ impl Record {
 
     /// Records the object of a request, or of a creation at least its name; returns the request as it was.
     pub(crate) async fn read_request(&mut self, request: Request) -> Result<Request, Status> {
+        self.hides_message = self.is_about_secrets && !matches!(text(&self.event, "verb"), "get" | "list" | "watch");
         let lacks_name = self.event["verb"] == "create" && !has(&self.event["objectRef"], "name");
         if !self.has_objects() || (self.detail.level < Level::Request && !lacks_name) {
             return Ok(request);
@@ -144,6 +159,9 @@ impl Record {
             each_mut(&mut object, "items").for_each(strip);
             strip(&mut object);
         }
+        if self.is_about_secrets && object["kind"] != "DeleteOptions" {
+            redaction::mask(&mut object);
+        }
         Some(object)
     }
 
@@ -151,6 +169,11 @@ impl Record {
         let mut status = status.to_json();
         remove(&mut status, "kind");
         remove(&mut status, "apiVersion");
+        // Webhooks and policies word their own refusals.
+        if self.hides_message {
+            status["message"] = redaction::REDACTED.into();
+            remove(&mut status, "details");
+        }
         self.event["responseStatus"] = status;
     }
 

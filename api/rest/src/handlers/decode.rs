@@ -2,11 +2,10 @@
 
 use api_json::{Map, Value};
 use api_kinds::Kind;
-use api_schema::parse::ParseError;
 use api_schema::{FieldValidation, Schema, check, no_object, parse, protobuf, unrecognized};
 
-use crate::Status;
 use crate::request::{Context, ObjectType, RequestBody, allowance};
+use crate::{Status, redaction};
 
 /// The media type of objects in protobuf.
 pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
@@ -61,12 +60,16 @@ pub(crate) fn delete_options(incoming: &RequestBody) -> Result<Value, Status> {
 
 /// Parses a body that is an object of a kind.
 pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parsed, Status> {
-    let refused = |error: &ParseError| Status::bad_request(unrecognized(kind.kind, &incoming.bytes, error));
+    let malformed =
+        |error| Status::bad_request(unrecognized(kind.kind, &incoming.bytes, &redaction::syntax(kind, error)));
     let mut parsed = match incoming.content_type.as_str() {
-        "" | "application/json" => parse::json(&incoming.bytes).map_err(|error| refused(&error))?,
-        "application/yaml" | "text/yaml" => parse::yaml(&incoming.bytes).map_err(|error| refused(&error))?,
+        "" | "application/json" => parse::json(&incoming.bytes).map_err(malformed)?,
+        "application/yaml" | "text/yaml" => parse::yaml(&incoming.bytes).map_err(malformed)?,
         _ if kind.is_custom() => return Err(Status::unsupported_media_type(&["application/json", "application/yaml"])),
         PROTOBUF => from_protobuf(incoming, Some(schema(kind)?))?,
+        _ if kind.sealed => {
+            return Err(Status::unsupported_media_type(&["application/json", "application/yaml", PROTOBUF]));
+        }
         _ => return body(incoming),
     };
     allowance::hold(&parsed.value)?;
@@ -74,7 +77,7 @@ pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parse
     if parsed.value.is_null() {
         parsed.value = Value::Object(Map::new());
     }
-    if parsed.value.is_object() { Ok(parsed) } else { Err(refused(&no_object(&parsed.value))) }
+    if parsed.value.is_object() { Ok(parsed) } else { Err(malformed(no_object(&parsed.value))) }
 }
 
 /// Decodes the body of a create or an update; returns it with warnings about dropped fields.

@@ -1,7 +1,8 @@
 //! PATCH: JSON patch, merge patch, strategic merge patch, server-side apply.
 
 use api_json::Value;
-use api_kinds::{Cause, Reason};
+use api_kinds::path::{has, text};
+use api_kinds::{Cause, Kind, Reason};
 use api_schema::apply::{ApplyError, Writer, apply, typed};
 use api_schema::go::text_of;
 use api_schema::patch::{PatchError, json as json_patch, merge, strategic};
@@ -17,7 +18,7 @@ use crate::request::{Context, ObjectType, Query, RequestBody, allowance};
 use crate::response::json;
 use crate::response::table::Form;
 use crate::storage::write::{WriteError, Written, metadata};
-use crate::{Api, Status, StatusReason};
+use crate::{Api, Status, StatusReason, redaction};
 
 /// Media types of patches.
 const PATCHES: [&str; 4] = [
@@ -61,6 +62,11 @@ pub(crate) async fn serve(
             (Err(WriteError::Refused(Refusal::NotFound)), Patch::Apply { config, .. }) if subresource.is_empty() => {
                 config
             }
+            // Data that is copied to another field is quoted by the validation of that field.
+            (Err(error), _) if context.kind.sealed && patch.copies_values() => {
+                let Status { code, reason, .. } = error.status(context.kind, name);
+                return Err(Status::new(code, reason, format!("the patch is refused: {}", redaction::REDACTED)));
+            }
             (other, _) => break other.map_err(|error| error.status(context.kind, name))?,
         };
         match create(api, context, name, config).await {
@@ -102,7 +108,8 @@ pub(crate) fn read(
     if query.force {
         return Err(invalid_option(Reason::Forbidden, "force", "Forbidden: may not be specified for non-apply patch"));
     }
-    let parsed = parse::json(&incoming.bytes).map_err(|e| Status::bad_request(format!("error decoding patch: {e}")))?;
+    let parsed = parse::json(&incoming.bytes)
+        .map_err(|why| Status::bad_request(format!("error decoding patch: {}", redaction::syntax(ty.kind, why))))?;
     allowance::hold(&parsed.value)?;
     let patch = match incoming.content_type.as_str() {
         "application/json-patch+json" => Patch::Json(parsed.value),
@@ -128,8 +135,8 @@ fn read_configuration(
         let why = "Required value: is required for apply patch";
         return Err(invalid_option(Reason::Required, "fieldManager", why));
     }
-    let parsed =
-        parse::yaml(&incoming.bytes).map_err(|why| Status::bad_request(format!("error encoding patch: {why}")))?;
+    let parsed = parse::yaml(&incoming.bytes)
+        .map_err(|why| Status::bad_request(format!("error encoding patch: {}", redaction::syntax(ty.kind, why))))?;
     let config = parsed.value;
     allowance::hold(&config)?;
     let (api_version, named) = (config["apiVersion"].as_str(), config["kind"].as_str());
@@ -139,6 +146,12 @@ fn read_configuration(
     }
     decode::check_kind(ty.kind, &config)?;
     let warnings = duplicates(context, &parsed.duplicates)?;
+    if ty.kind.sealed {
+        // Findings quote values.
+        let mut masked = config.clone();
+        redaction::mask(&mut masked);
+        typed(ty.schema()?, &masked).map_err(|error| apply_error(&masked, &error))?;
+    }
     let config = typed(ty.schema()?, &config).map_err(|error| apply_error(&config, &error))?;
     Ok((Patch::Apply { config, force: query.force }, warnings))
 }
@@ -219,19 +232,27 @@ impl Patch {
             return Ok((new, Vec::new()));
         }
         let mut new = old.clone();
-        self.patch_value(schema, &mut new)?;
+        self.patch_value(ty.kind, schema, &mut new)?;
         let warnings = ty.prune(&mut new, &[], validation).map_err(|error| {
             let mut patched = old.clone();
-            match (self, self.patch_value(schema, &mut patched)) {
-                (Self::Strategic(patch), _) => invalid_result(&text_of(patch), &error.of_conversion()),
-                (_, Ok(())) => invalid_result(&patched.to_string(), &error.to_string()),
+            match (self, self.patch_value(ty.kind, schema, &mut patched)) {
+                (Self::Strategic(patch), _) => {
+                    invalid_result(&redaction::quote(ty.kind, text_of(patch)), &error.of_conversion())
+                }
+                (_, Ok(())) => invalid_result(&redaction::quote(ty.kind, &patched), &error.to_string()),
                 (_, Err(status)) => status,
             }
         })?;
         Ok((new, warnings))
     }
 
-    fn patch_value(&self, schema: Schema<'_>, target: &mut Value) -> Result<(), Status> {
+    /// Whether it may bring a value from `data` or the annotations to a field outside of `data`.
+    fn copies_values(&self) -> bool {
+        let Self::Json(Value::Array(operations)) = self else { return false };
+        operations.iter().any(|operation| has(operation, "from") && !text(operation, "path").starts_with("/data/"))
+    }
+
+    fn patch_value(&self, kind: &Kind, schema: Schema<'_>, target: &mut Value) -> Result<(), Status> {
         match self {
             Self::Json(patch) => json_patch::apply(target, patch),
             Self::Merge(patch) => merge::apply(target, patch),
@@ -240,10 +261,10 @@ impl Patch {
         }
         .map_err(|error| match error {
             PatchError::Malformed(message) => Status::bad_request(message),
-            PatchError::Failed(message) => Status::unknown(message),
+            PatchError::Failed(message) => Status::unknown(redaction::quote(kind, message)),
             PatchError::TooLarge { .. } => Status::new(413, StatusReason::RequestEntityTooLarge, error.to_string()),
             PatchError::DoesNotApply(message) => {
-                tracing::debug!(message, "a patch does not apply");
+                tracing::debug!(why = redaction::quote(kind, message), "a patch does not apply");
                 Status::unprocessable("the server rejected our request due to an error in our request")
             }
         })

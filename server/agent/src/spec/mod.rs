@@ -7,4 +7,5 @@ pub mod env;
 pub mod limits;
 pub mod manifest;
 pub mod projection;
+pub mod redaction;
 pub mod registry;

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api_json::Value;
 use api_kinds::path::{is_true, text};
 use server_agent::spec::containers::{self, Container};
+use server_agent::spec::redaction;
 use server_agent::sync::{self, Action, Instance, Observed};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -122,9 +123,15 @@ impl Executor {
             instance.request().await.map_err(failed("CreateContainerConfigError"))
         });
         let Some(request) = handle.unless_ending(prepare).await.transpose()? else { return Ok(()) };
-        let id = context.runtime.create_container(request).await.map_err(failed("CreateContainerError"))?;
+        let refused = |reason| {
+            move |error: anyhow::Error| Failed {
+                reason,
+                message: redaction::runtime_message(container.spec, format!("{error:#}")),
+            }
+        };
+        let id = context.runtime.create_container(request).await.map_err(refused("CreateContainerError"))?;
         context.events.normal(pod, "Created", &format!("Created container: {name}"));
-        context.runtime.start_container(&id).await.map_err(failed("RunContainerError"))?;
+        context.runtime.start_container(&id).await.map_err(refused("RunContainerError"))?;
         context.events.normal(pod, "Started", &format!("Started container {name}"));
         context.container_started.notify_one();
         if is_true(container.spec, "stdinOnce") {

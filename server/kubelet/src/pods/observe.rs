@@ -7,7 +7,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use anyhow::Result;
 use api_json::Value;
 use api_kinds::path::is_true;
-use server_agent::spec::containers;
+use server_agent::spec::{containers, redaction};
 use server_agent::sync::{Health, Instance, Observed, Sandbox, State};
 
 use super::config::{BACKOFF_ANNOTATION, IMAGE_ANNOTATION};
@@ -62,6 +62,9 @@ async fn inspect(context: &Context, pod: &Value, listed: cri::Container, health:
     let cri::ContainerMetadata { name, attempt } = status.metadata.take().unwrap_or_default();
     // An agent was killed while it started this one, which is no failure of the container. CRI has no code for that.
     let interrupted = status.started_at == 0 && status.message.contains("context canceled");
+    if let Some(container) = containers::named(pod, &name).filter(|_| status.started_at == 0) {
+        status.message = redaction::runtime_message(container.spec, std::mem::take(&mut status.message));
+    }
     let mut instance = Instance {
         id: listed.id,
         sandbox_id: listed.sandbox_id,

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::os::fd::AsRawFd;
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat2};
 
 use crate::host::mounts;
@@ -40,9 +40,10 @@ fn open_or_create(volume: &Path, path: &str) -> Result<File> {
     Ok(reached)
 }
 
-/// Bind-mounts a `subPath` of a volume into `folder`, and returns the mount point.
+/// Bind-mounts a `subPath` of a volume into `folder`, and returns the mount point. Errors do not name the path: a variable from a
+/// Secret may stand in it.
 pub async fn bind(volume: &Path, path: &str, folder: PathBuf) -> Result<PathBuf> {
-    let source = open_or_create(volume, path).with_context(|| format!("failed to prepare subPath {path:?}"))?;
+    let source = open_or_create(volume, path)?;
     mounts::remove_tree(folder.clone()).await?;
     fs::create_dir_all(&folder)?;
     let target = folder.join("mount");

@@ -8,6 +8,7 @@ use super::compiler::Expression;
 use super::review::Review;
 use crate::Identity;
 use crate::authorization::{Attributes, chain};
+use crate::redaction::REDACTED;
 
 /// The cost of a policy's expressions for one binding and parameter, as in Kubernetes.
 const POLICY_BUDGET: u64 = 10_000_000;
@@ -15,7 +16,11 @@ const POLICY_BUDGET: u64 = 10_000_000;
 const CONDITIONS_BUDGET: u64 = 2_500_000;
 
 /// The values of the variables that [`Compiler`](super::compiler::Compiler) declares.
-pub(super) struct Variables<'a>([(&'static str, Val<'a>); 7]);
+pub(super) struct Variables<'a> {
+    values: [(&'static str, Val<'a>); 7],
+    /// Whether the object or the parameter is a Secret, whose data an error could quote.
+    has_secret: bool,
+}
 
 impl<'a> Variables<'a> {
     pub(super) fn new(review: &'a Review<'_>, params: &'a Value) -> Self {
@@ -28,7 +33,7 @@ impl<'a> Variables<'a> {
             name: request.name.into(),
             ..AccessCheck::default()
         };
-        Self([
+        let values = [
             ("object", Val::json(&review.object)),
             ("oldObject", Val::json(&review.old)),
             ("request", Val::json(&review.attributes)),
@@ -36,11 +41,16 @@ impl<'a> Variables<'a> {
             ("namespaceObject", Val::json(attempt.namespace())),
             ("authorizer", Val::authorizer(attempt)),
             ("authorizer.requestResource", Val::resource_check(attempt, resource)),
-        ])
+        ];
+        Self { values, has_secret: request.context.kind.sealed || params["kind"] == "Secret" }
     }
 
     pub(super) fn evaluation<'v>(&'v self, composed: &'v [(Text, Program)]) -> Evaluation<'v, 'a> {
-        Evaluation { activation: Activation::new(&self.0, composed), budget: Budget::new(POLICY_BUDGET) }
+        Evaluation {
+            activation: Activation::new(&self.values, composed),
+            budget: Budget::new(POLICY_BUDGET),
+            has_secret: self.has_secret,
+        }
     }
 
     /// Whether all conditions hold. One that is false outweighs the errors of others.
@@ -61,6 +71,7 @@ impl<'a> Variables<'a> {
 pub(super) struct Evaluation<'v, 'a> {
     activation: Activation<'v, 'a>,
     budget: Budget,
+    has_secret: bool,
 }
 
 impl Evaluation<'_, '_> {
@@ -69,6 +80,7 @@ impl Evaluation<'_, '_> {
         self.activation.eval(program, &mut self.budget).and_then(|result| result.to_json()).map_err(|error| match error
         {
             EvalError::BudgetExhausted => error.to_string(),
+            _ if self.has_secret => format!("expression '{}' resulted in error: {REDACTED}", expression.source),
             _ => format!("expression '{}' resulted in error: {error}", expression.source),
         })
     }

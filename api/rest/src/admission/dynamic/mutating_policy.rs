@@ -7,6 +7,7 @@ use super::evaluation::Variables;
 use super::policy::{Mutation, Policy};
 use super::review::Review;
 use crate::Status;
+use crate::redaction::REDACTED;
 
 /// Returns whether the object changed; `None` when the policy does not apply.
 pub(super) async fn mutate(bound: BoundPolicy<'_>, object: &mut Value) -> Result<Option<bool>, Status> {
@@ -33,12 +34,14 @@ pub(super) async fn mutate(bound: BoundPolicy<'_>, object: &mut Value) -> Result
 /// Each mutation sees the object as the one before left it, in its variables too.
 fn mutated(policy: &Policy, mutation: &Mutation, review: &Review<'_>, params: &Value) -> Result<Value, String> {
     let run = |expression| Variables::new(review, params).evaluation(&policy.variables).run(expression);
+    let has_secret = review.attempt.request.context.kind.sealed || params["kind"] == "Secret";
+    let quote = |why: String| if has_secret { REDACTED.to_owned() } else { why };
     match mutation {
-        Mutation::JsonPatch(expression) => patched(&review.object, &run(expression)?),
+        Mutation::JsonPatch(expression) => patched(&review.object, &run(expression)?).map_err(quote),
         Mutation::ApplyConfiguration(expression) => {
             let schema = review.schema().ok_or("the object has no schema")?;
             api_schema::apply::merge_unowned(schema, &review.object, &run(expression)?)
-                .map_err(|why| format!("error applying patch: {why}"))
+                .map_err(|why| format!("error applying patch: {}", quote(why)))
         }
     }
 }

@@ -49,7 +49,8 @@ fn apply(patch: &Value, review: &mut Review<'_>) -> Result<bool, String> {
         return Err("attempted to modify the object, which is not supported for this operation".to_owned());
     }
     let mut patched = review.object.clone();
-    let applied = api_schema::patch::json::apply(&mut patched, patch).map_err(|error| error.to_string());
+    let applied = api_schema::patch::json::apply(&mut patched, patch)
+        .map_err(|error| crate::redaction::quote(review.attempt.request.context.kind, error));
     applied
         .and_then(|()| review.mutate(patched))
         .map_err(|why| format!("returned a patch that cannot be applied: {why}"))

@@ -18,7 +18,7 @@ rules:
 - {level: RequestResponse}";
 
 #[derive(Default)]
-struct Events(Mutex<Vec<Value>>);
+pub struct Events(pub Mutex<Vec<Value>>);
 
 impl AuditLog for Events {
     fn record(&self, line: &str) -> std::io::Result<()> {

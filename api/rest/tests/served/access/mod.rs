@@ -6,6 +6,7 @@ mod flow_control;
 mod node;
 mod oidc;
 mod rbac;
+mod secrets;
 mod webhooks;
 
 use api_json::{Value, json};

@@ -9,6 +9,7 @@ use api_kinds::path::{is_true, text};
 use server_agent::spec::containers::{Container, texts};
 use server_agent::spec::downward::Downward;
 use server_agent::spec::env::{self, Environment};
+use server_agent::spec::redaction;
 use server_agent::sync::{Observed, Sandbox};
 
 use super::{container_resources, labels, sandbox, security};
@@ -47,6 +48,7 @@ impl NewInstance<'_> {
     pub async fn request(&self) -> Result<CreateContainerRequest> {
         let Self { context, pod, container: Container { name, spec, .. }, attempt, .. } = *self;
         let (dirs, env) = (context.dirs(pod), self.environment().await?);
+        redaction::check_environment(&env).map_err(Error::msg)?;
         fs::create_dir_all(dirs.instance(name, attempt))?;
         files::replace(&dirs.resources(name, attempt), spec["resources"].to_string())?;
         let mounts = self.mounts(&env).await?;

@@ -63,7 +63,8 @@ impl NewInstance<'_> {
         };
         if !sub_path.is_empty() {
             path = subpath::bind(&path, &sub_path, dirs.subpaths().join(format!("{}/{index}", self.container.name)))
-                .await?;
+                .await
+                .with_context(|| format!("failed to prepare subPath for volumeMount {name:?}"))?;
         }
         let recursive_read_only = mount["recursiveReadOnly"] == "Enabled";
         if recursive_read_only {

@@ -1,0 +1,61 @@
+//! Keeps the data of Secrets out of messages and audit events, which more people read than may read the Secret.
+//!
+//! Values are not searched for in texts: they may be escaped, encoded or cut off there. A text that could quote one is left out.
+
+use api_json::Value;
+use api_kinds::Kind;
+use api_schema::parse::ParseError;
+
+/// What stands in the place of a text, in Kubernetes' words.
+pub(crate) const REDACTED: &str = "<secret contents redacted>";
+/// What stands in the place of a value. It is valid base64, so a masked Secret has the faults of the real one and no others.
+const MASK: &str = "redacted";
+/// Fields of a Secret, a list, a Status and an operation of a JSON patch that hold no data.
+const PLAIN_FIELDS: [&str; 10] =
+    ["apiVersion", "kind", "type", "immutable", "status", "reason", "code", "op", "path", "from"];
+/// The copy of a manifest that `kubectl apply` keeps.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// A text that may quote an object of a kind.
+pub(crate) fn quote(kind: &Kind, text: impl ToString) -> String {
+    if kind.sealed { REDACTED.to_owned() } else { text.to_string() }
+}
+
+/// The error of a body that cannot be parsed. Parsers quote what they stumble over: a password that begins with `*` is an
+/// unknown anchor.
+pub(crate) fn syntax(kind: &Kind, error: ParseError) -> ParseError {
+    // Messages about YAML show nothing of the body, those about JSON its first bytes.
+    if kind.sealed { ParseError::Yaml(format!("invalid JSON or YAML: {REDACTED}")) } else { error }
+}
+
+/// Masks the values in a Secret, a list of them, or a patch of one. Keys, types and metadata stay.
+pub(crate) fn mask(document: &mut Value) {
+    match document {
+        Value::Array(items) => items.iter_mut().for_each(mask),
+        Value::Object(fields) => {
+            for (name, value) in fields.iter_mut() {
+                match name.as_str() {
+                    "items" => mask(value),
+                    "metadata" => {
+                        let copy = value.get_mut("annotations").and_then(|all| all.get_mut(LAST_APPLIED));
+                        copy.into_iter().for_each(mask_all);
+                    }
+                    name if PLAIN_FIELDS.contains(&name) => {}
+                    _ => mask_all(value),
+                }
+            }
+        }
+        other => mask_all(other),
+    }
+}
+
+fn mask_all(value: &mut Value) {
+    match value {
+        Value::Null => {}
+        Value::Bool(_) => *value = false.into(),
+        Value::Number(_) => *value = 0.into(),
+        Value::String(_) => *value = MASK.into(),
+        Value::Array(items) => items.iter_mut().for_each(mask_all),
+        Value::Object(fields) => fields.iter_mut().for_each(|(_, value)| mask_all(value)),
+    }
+}
