@@ -1,5 +1,7 @@
 //! The port through which the API reaches other servers.
 
+use std::net::IpAddr;
+
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
@@ -30,11 +32,24 @@ pub struct Peer {
     pub port: u16,
     /// The node that the server runs on, if known: masters outside the pod network reach it through that node's agent.
     pub node: Option<String>,
+    /// Whether the host is what a Node, a pod or an endpoint says of itself, and no URL or ExternalName.
+    pub is_claimed: bool,
     /// `None` for plain HTTP.
     pub tls: Option<Tls>,
 }
 
 impl Peer {
+    /// Whether a master may connect to an address that the host stands for. A claim leads neither to the master's own
+    /// loopback, nor to the link-local addresses of a cloud's metadata.
+    pub fn allows(&self, address: IpAddr) -> bool {
+        let address = address.to_canonical();
+        let is_local = match address {
+            IpAddr::V4(address) => address.is_link_local() || address.is_broadcast(),
+            IpAddr::V6(address) => address.is_unicast_link_local(),
+        };
+        !(self.is_claimed && (is_local || address.is_loopback() || address.is_unspecified() || address.is_multicast()))
+    }
+
     /// Host and port as in a URL.
     pub fn authority(&self) -> String {
         let Self { host, port, .. } = self;

@@ -14,7 +14,7 @@ use crate::audit::{annotate, annotations};
 use crate::authorization::read_barrier::{Freshness, ReadBarrier};
 use crate::authorization::request_info::RequestInfo;
 use crate::authorization::watch_permit::WatchPermit;
-use crate::authorization::{self, Attributes};
+use crate::authorization::{self, Attributes, streams};
 use crate::flow_control::seat::Classification;
 use crate::request::Query;
 use crate::request::body::BodyDeadline;
@@ -108,7 +108,8 @@ impl Filters<'_> {
         mut request: Request,
         route: impl FnOnce(Identity, Request) -> F,
     ) -> Result<Response, Status> {
-        authorize(self.api, &identity, self.attributes, &mut self.barrier).await?;
+        let connects = streams::needs_create(self.attributes, self.path, request.headers());
+        authorize(self.api, &identity, self.attributes, connects, &mut self.barrier).await?;
         if self.barrier.is_passed() {
             request.extensions_mut().insert(Confirmed);
         }
@@ -160,13 +161,9 @@ async fn authorize(
     api: &Api,
     identity: &Identity,
     mut asked: Attributes<'_>,
+    connects: bool,
     barrier: &mut ReadBarrier,
 ) -> Result<(), Status> {
-    // A WebSocket begins with a GET, but a right to read must not be one to run commands.
-    let connects = matches!(
-        (asked.verb, asked.group, asked.plural, asked.subresource),
-        ("get", "", "pods", "exec" | "attach" | "portforward")
-    );
     let mut decision = authorization::authorize_request(api, identity, asked, barrier).await?;
     if decision.allowed && connects {
         asked.verb = "create";

@@ -1,12 +1,14 @@
 //! Access control as a whole: its options, and the filters that join authentication, audit, flow control and authorization.
 
 pub(crate) mod config_file;
+mod cross_site;
 pub(crate) mod defaults;
 pub(crate) mod filters;
 mod options;
 pub(crate) mod ttl_cache;
 pub(crate) mod webhook;
 
+pub use cross_site::refuse_cross_site;
 pub use options::{AccessOptions, Audit, AuditLog, RequestHeaders, ReviewWebhook, Webhook};
 
 pub use crate::audit::policy::AuditPolicy;

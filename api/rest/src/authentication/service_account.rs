@@ -24,7 +24,7 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
     let claims = verified_claims(check).ok_or(TokenError::Foreign)?;
     let of_api = check.api.config.issuer.audiences_of(&claims.issuer).ok_or(TokenError::Foreign)?;
     let now_s = check.api.now_us() / 1_000_000;
-    if now_s > claims.expires_at_s + LEEWAY_S {
+    if now_s > claims.expires_at_s.saturating_add(LEEWAY_S) {
         return Err(TokenError::Expired);
     }
     if now_s + LEEWAY_S < claims.issued_at_s {

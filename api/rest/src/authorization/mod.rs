@@ -8,6 +8,7 @@ pub(crate) mod rbac;
 pub(crate) mod read_barrier;
 pub(crate) mod request_info;
 pub(crate) mod state;
+pub(crate) mod streams;
 pub(crate) mod watch_permit;
 mod webhook;
 

@@ -34,7 +34,12 @@ pub(super) async fn serve(api: &Api, context: &Context, name: &str, request: Req
     let asked = forward::request(Request::default(), &forward::target(&path, &kubelet_query(&given)))?;
     let log = kubelet::send(api, &pod, "log", asked).await?.into_body();
     if !watch_websocket::is_requested(&request) {
-        return Ok(([(header::CONTENT_TYPE, "text/plain")], log).into_response());
+        let headers = [
+            (header::CONTENT_TYPE, "text/plain"),
+            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            (header::CONTENT_SECURITY_POLICY, forward::SANDBOX),
+        ];
+        return Ok((headers, log).into_response());
     }
     let upgrade = WebSocketUpgrade::from_request_parts(&mut request.into_parts().0, &()).await;
     let upgrade = upgrade.map_err(|refused| Status::bad_request(refused.to_string()))?;

@@ -1,7 +1,5 @@
 //! `pods/proxy`, `services/proxy` and `nodes/proxy`.
 
-use std::net::IpAddr;
-
 use api_json::{Value, json};
 use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
@@ -20,6 +18,9 @@ use crate::request::info::encode;
 use crate::request::query::query_of;
 use crate::storage::codec;
 use crate::{Api, Status, StatusReason};
+
+/// The longest name of a Service's port. The proxy's path, which has the port in it, is put into every link of a page.
+const PORT_BYTES_MAX: usize = 63;
 
 pub(super) async fn serve(
     api: &Api,
@@ -45,7 +46,7 @@ pub(super) async fn serve(
     request.headers_mut().remove(header::ACCEPT_ENCODING);
     request.headers_mut().insert("x-forwarded-uri", format!("{base}{path}").try_into().map_err(Status::internal)?);
     let links = Links { base, authority: peer.authority() };
-    let exchange = async { links.rewrite(api.config.dialer.send(peer, request).await?).await };
+    let exchange = async { links.rewrite(api.config.dialer.send(peer, request).await?) };
     forward::response(api, exchange).await.map_err(forward::unreachable)
 }
 
@@ -58,6 +59,9 @@ async fn locate(api: &Api, context: &Context, id: &str) -> Result<Peer, Status> 
         [scheme @ ("" | "http" | "https"), name, port] => (scheme, name, port),
         _ => return Err(invalid()),
     };
+    if port.len() > PORT_BYTES_MAX {
+        return Err(invalid());
+    }
     let object = route::current(api, context, name).await?;
     let mut peer = match (context.kind.plural, port.parse::<u16>().ok()) {
         ("services", number) => {
@@ -67,7 +71,8 @@ async fn locate(api: &Api, context: &Context, id: &str) -> Result<Peer, Status> 
         ("pods", number) => of_pod(&object, number, if scheme == "https" { 443 } else { 80 }),
         (_, number) => of_node(&object, number)?,
     };
-    if !is_proxyable(&peer.host) {
+    // An agent would connect to its own loopback, so a proxy takes no such address even where there is a tunnel.
+    if !peer.host.parse().is_ok_and(|address| peer.allows(address)) {
         return Err(Status::bad_request("address not allowed"));
     }
     if scheme == "https" && peer.tls.is_none() {
@@ -91,6 +96,7 @@ fn of_pod(pod: &Value, port: Option<u16>, default_port: u16) -> Peer {
         host: text(&pod["status"], "podIP").to_owned(),
         port: port.or_else(declared).unwrap_or(default_port),
         node,
+        is_claimed: true,
         tls: None,
     }
 }
@@ -114,14 +120,4 @@ fn of_service(api: &Api, namespace: &str, name: &str, port: ServicePort<'_>) -> 
     };
     service_resolver::resolve(api, namespace, name, port, &is_pod)
         .map_err(|error| Status::new(503, StatusReason::ServiceUnavailable, error.to_string()))
-}
-
-/// Neither the master's own loopback, nor the link-local addresses of a cloud's metadata. A name could stand for both.
-fn is_proxyable(host: &str) -> bool {
-    let Ok(address) = host.parse().map(|address: IpAddr| address.to_canonical()) else { return false };
-    let is_local = match address {
-        IpAddr::V4(address) => address.is_link_local() || address.is_broadcast(),
-        IpAddr::V6(address) => address.is_unicast_link_local(),
-    };
-    !(is_local || address.is_loopback() || address.is_unspecified() || address.is_multicast())
 }

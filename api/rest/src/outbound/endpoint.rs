@@ -156,7 +156,9 @@ impl Endpoint {
         let host = self.host();
         let server_name = host.trim_matches(['[', ']']).to_owned();
         let mut peer = match &self.location {
-            Location::Host(_) => Peer { host: server_name.clone(), port: self.port, node: None, tls: None },
+            Location::Host(_) => {
+                Peer { host: server_name.clone(), port: self.port, node: None, is_claimed: false, tls: None }
+            }
             Location::Service { namespace, name } => {
                 service_resolver::resolve(api, namespace, name, ServicePort::Number(self.port), &|_| true)?
             }

@@ -1,9 +1,11 @@
 //! Forwarding a client's request to another server, and its answer back.
 
+use std::collections::HashSet;
+
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use http::header::{AUTHORIZATION, CONNECTION, HOST, UPGRADE};
+use http::header::{AUTHORIZATION, CONNECTION, CONTENT_SECURITY_POLICY, HOST, UPGRADE};
 use http::{HeaderMap, HeaderValue, Version};
 
 use crate::dialer::DialError;
@@ -20,6 +22,14 @@ const HOP_BY_HOP: [&str; 8] = [
     "trailer",
     "transfer-encoding",
 ];
+
+/// The policy of what tenants serve. It comes on the origin of the API and of `/ui`, where a browser holds credentials; without
+/// `allow-same-origin` it gets an origin of its own.
+pub(crate) const SANDBOX: &str = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
+
+/// Headers by which an answer would change how browsers treat the whole origin.
+const ORIGIN_WIDE: [&str; 6] =
+    ["alt-svc", "clear-site-data", "nel", "report-to", "service-worker-allowed", "strict-transport-security"];
 
 /// A path with its query, if there is one.
 pub(crate) fn target(path: &str, query: &str) -> String {
@@ -39,7 +49,7 @@ pub(crate) fn request(mut request: Request, target: &str) -> Result<Request, Sta
     Ok(request)
 }
 
-/// Waits for the head of an answer. Its body streams for as long as both sides like.
+/// Waits for the head of an answer, and sandboxes it. Its body streams for as long as both sides like.
 pub(crate) async fn response(
     api: &Api,
     sent: impl Future<Output = Result<Response, DialError>>,
@@ -47,7 +57,11 @@ pub(crate) async fn response(
     let mut response =
         tokio::time::timeout(api.config.request_timeout, sent).await.unwrap_or(Err(DialError::Timeout))?;
     *response.version_mut() = Version::default();
-    remove_hop_by_hop(response.headers_mut());
+    let headers = response.headers_mut();
+    remove_hop_by_hop(headers);
+    remove(headers, |name| ORIGIN_WIDE.contains(&name) || name.starts_with("access-control-"));
+    // Browsers enforce every policy, so the server's own stays.
+    headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
     // The router reads a body of a known length into memory to encode it.
     Ok(response.map(|body| Body::from_stream(body.into_data_stream())))
 }
@@ -61,8 +75,8 @@ pub(crate) fn unreachable(error: DialError) -> Status {
 fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let named =
         headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
-    let named: Vec<String> = named.map(|name| name.trim().to_ascii_lowercase()).collect();
-    remove(headers, |name| name != UPGRADE && (HOP_BY_HOP.contains(&name) || named.iter().any(|named| named == name)));
+    let named: HashSet<String> = named.map(|name| name.trim().to_ascii_lowercase()).collect();
+    remove(headers, |name| name != UPGRADE && (HOP_BY_HOP.contains(&name) || named.contains(name)));
     if headers.contains_key(UPGRADE) {
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     }

@@ -36,7 +36,8 @@ pub(crate) fn resolve(
         .find(|(endpoint, _)| accepts(endpoint))
         .ok_or_else(|| DialError::NoEndpoints(name.to_owned()))?;
     let host = endpoint["addresses"][0].as_str().unwrap_or_default().to_owned();
-    Ok(Peer { host, port, node: endpoint["nodeName"].as_str().map(str::to_owned), tls: None })
+    let (node, is_claimed) = (endpoint["nodeName"].as_str().map(str::to_owned), endpoint["isExternalName"] != true);
+    Ok(Peer { host, port, node, is_claimed, tls: None })
 }
 
 /// All ready endpoints, each with its port.
@@ -51,7 +52,7 @@ fn endpoints(
     let port_name = match port {
         ServicePort::Name(port) => port,
         ServicePort::Number(port) if spec["type"] == "ExternalName" => {
-            return Ok(vec![(json!({"addresses": [spec["externalName"]]}), port)]);
+            return Ok(vec![(json!({"addresses": [spec["externalName"]], "isExternalName": true}), port)]);
         }
         ServicePort::Number(port) => {
             let found = items(spec, "ports")

@@ -133,6 +133,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
     let router = router.merge(ui::router()).layer(from_fn_with_state(api.clone(), api_rest::identified));
     let router = router.merge(tunnels.router()).merge(grpc::objects_router(api.clone())).merge(api.clone().router());
+    let router = router.layer(from_fn(api_rest::access::refuse_cross_site));
     let (runtime, boot_id) = (Arc::new(TokioRuntime { signer }), node.boot_id());
     let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, scheduler, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })

@@ -1,6 +1,7 @@
 //! Connecting to a peer, and one exchange with it.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,7 +98,7 @@ impl NetworkDialer {
         {
             return Ok(stream);
         }
-        let stream = TcpStream::connect((peer.host.as_str(), peer.port)).await?;
+        let stream = TcpStream::connect(&resolve(peer).await?[..]).await?;
         tcp::set_options(&stream)?;
         Ok(Box::new(stream))
     }
@@ -114,6 +115,16 @@ impl Dialer for NetworkDialer {
     fn front_proxy_ca(&self) -> Option<&str> {
         Some(&self.credentials.front_proxy.ca_pem)
     }
+}
+
+/// The addresses of a peer that may be dialled. The name is looked up once: a second answer could be another.
+pub(super) async fn resolve(peer: &Peer) -> io::Result<Vec<SocketAddr>> {
+    let found = tokio::net::lookup_host((peer.host.as_str(), peer.port)).await?;
+    let allowed: Vec<_> = found.filter(|address| peer.allows(address.ip())).collect();
+    if allowed.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "address not allowed"));
+    }
+    Ok(allowed)
 }
 
 /// Copies between two upgraded connections until both have ended.

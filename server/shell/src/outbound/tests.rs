@@ -18,6 +18,7 @@ use raft_state::store::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 
+use super::dialer::resolve;
 use super::front_proxy::FrontProxy;
 use super::tunnel::{Stream, Tunnel};
 use super::{AgentTunnels, NetworkDialer};
@@ -75,7 +76,7 @@ fn dialer_to(authority: &CertificateAuthority, serving: &CertifiedKey) -> Networ
 
 fn peer(name: &str, trust: Trust, certificate: ClientCertificate) -> Peer {
     let tls = Some(Tls { server_name: name.to_owned(), trust, certificate });
-    Peer { host: "127.0.0.1".to_owned(), port: 0, node: Some("n1".to_owned()), tls }
+    Peer { host: "127.0.0.1".to_owned(), port: 0, node: Some("n1".to_owned()), is_claimed: true, tls }
 }
 
 async fn get(dialer: &NetworkDialer, peer: Peer) -> Result<String, DialError> {
@@ -113,6 +114,22 @@ async fn a_master_is_not_dialled_as_a_kubelet() {
         let dialer = dialer_to(&authority, &authority.issue(&subject).unwrap());
         let error = get(&dialer, peer("n1", Trust::Unverified, ClientCertificate::KubeletClient)).await.unwrap_err();
         assert!(error.to_string().ends_with("not a kubelet"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_claimed_address_leads_to_nothing_local() {
+    let is_dialled = async |host: &str, is_claimed| {
+        let found = resolve(&Peer { host: host.to_owned(), port: 1, node: None, is_claimed, tls: None }).await;
+        found.inspect_err(|error| assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "{host}")).is_ok()
+    };
+    let loopback = ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1", "localhost", "127.1", "2130706433"];
+    let others = ["169.254.1.1", "::ffff:a9fe:101", "fe80::1", "0.0.0.0", "0", "::", "224.0.0.1", "255.255.255.255"];
+    for host in loopback.into_iter().chain(others) {
+        assert_eq!((is_dialled(host, true).await, is_dialled(host, false).await), (false, true), "{host}");
+    }
+    for host in ["192.0.2.1", "10.0.0.1", "2001:db8::1", "::ffff:192.0.2.1"] {
+        assert!(is_dialled(host, true).await, "{host}");
     }
 }
 

@@ -47,7 +47,9 @@ async fn echo(request: Request) -> Json<Value> {
     let headers: Value = headers.keys().map(|name| (name.as_str(), values(name))).collect();
     let certificate = peer.tls.as_ref().map(|tls| format!("{:?}", tls.certificate));
     let url = format!("{}{}", peer.authority(), request.uri());
-    Json(json!({"url": url, "node": peer.node, "certificate": certificate, "headers": headers}))
+    Json(
+        json!({"url": url, "node": peer.node, "certificate": certificate, "headers": headers, "isClaimed": peer.is_claimed}),
+    )
 }
 
 /// A Service whose port 443 is port 8443 of one endpoint, which claims to be the pod `web`.
