@@ -6,6 +6,8 @@
 //! The code around a boundary must leave shared data usable when the work unwinds: it releases by `Drop`, and computes before it
 //! changes what others read.
 
+mod backoff;
+
 use std::cell::Cell;
 use std::fmt;
 use std::future::{Future, poll_fn};
@@ -13,6 +15,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
+use std::time::Duration;
+
+pub use backoff::Backoff;
+
+/// The reason of the Warning event about an object whose work has panicked.
+pub const EVENT_REASON: &str = "InternalError";
 
 /// The kind of work that a boundary surrounds: the label `part` of `trireme_panics_total`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +80,7 @@ static PANICS: [AtomicU64; Part::ALL.len()] = [const { AtomicU64::new(0) }; Part
 
 thread_local! {
     static IS_INSIDE: Cell<bool> = const { Cell::new(false) };
+ static PANICS_OF_THREAD: Cell<u64> = const { Cell::new(0) };
     static PLACE: Cell<Option<String>> = const { Cell::new(None) };
 }
 
@@ -90,6 +99,11 @@ pub fn install_hook() {
 /// How many panics the process has contained, of all parts.
 pub fn total() -> u64 {
     Part::ALL.into_iter().map(Part::panics).sum()
+}
+
+/// How many panics this thread has contained: a test or a simulation must not overlook them.
+pub fn on_this_thread() -> u64 {
+    PANICS_OF_THREAD.get()
 }
 
 /// Runs `work` inside a boundary.
@@ -117,9 +131,25 @@ pub async fn contain_future<T>(part: Part, work: impl Future<Output = T>) -> Res
     .await
 }
 
+/// Runs a task inside a boundary, and starts it again after each panic, with a [`Backoff`].
+pub async fn restarting<W: Future, S: Future>(
+    part: Part,
+    sleep: impl Fn(Duration) -> S,
+    mut start: impl FnMut() -> W,
+) -> W::Output {
+    let mut backoff = Backoff::default();
+    loop {
+        if let Ok(output) = contain_future(part, Box::pin(start())).await {
+            return output;
+        }
+        sleep(backoff.next_pause()).await;
+    }
+}
+
 #[cold]
 fn record(part: Part, reason: Option<&str>) -> Panic {
     PANICS[part as usize].fetch_add(1, Ordering::Relaxed);
+    PANICS_OF_THREAD.set(PANICS_OF_THREAD.get() + 1);
     let place = PLACE.take();
     tracing::error!(part = part.name(), place, reason, "a panic was contained");
     Panic { place }

@@ -16,6 +16,16 @@ macro_rules! planted {
     };
 }
 
+/// Panics at work on a marked object, whose name ends with `panic-in-<site>`: `planted_panic!("view", name)`.
+#[macro_export]
+macro_rules! planted_panic {
+    ($site:literal, $name:expr) => {
+        if $crate::planted!(MarkedObjectsPanic) && $name.ends_with(concat!("panic-in-", $site)) {
+            panic!(concat!("planted in a ", $site));
+        }
+    };
+}
+
 /// The environment variable that names the bug of a process; `none` for a process without.
 pub const VARIABLE: &str = "TRIREME_PLANTED_BUG";
 

@@ -90,6 +90,7 @@ bugs! {
     NoChangeAsSeen, JEPSEN, "a patch that changes nothing is answered from the member's current state, however stale";
     RenewalForgotten, JEPSEN, "a lease that is renewed ends when it would have ended anyway";
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
+    MarkedObjectsPanic, JEPSEN, "a handler, a controller, a scheduler plugin, a view and a pod's worker panic on marked objects";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";
     BindingTwice, DEPLOYMENTS, "a pod that is bound is placed and bound again now and then";
     AssumedPodForgotten, DEPLOYMENTS, "the scheduler forgets what it has placed until it sees it bound";

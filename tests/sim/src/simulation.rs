@@ -92,6 +92,7 @@ pub trait SimulatedWorld {
 
 /// Runs a world with these workloads until `length_us`, and lets it recover.
 pub fn simulate<W: SimulatedWorld>(mut world: W, seed: u64, workloads: &[(usize, u64)], length_us: u64) -> WorldResult {
+    let panics_before = panic_boundary::on_this_thread();
     for (row, clients) in workloads {
         (workloads::ALL[*row].start)(world.cluster(), &Rng::new(seed).fork(100 + *row as u64), *clients);
     }
@@ -101,6 +102,10 @@ pub fn simulate<W: SimulatedWorld>(mut world: W, seed: u64, workloads: &[(usize,
     }
     if !world.monitor().has_findings() {
         world.monitor().end();
+    }
+    let panics = panic_boundary::on_this_thread() - panics_before;
+    if panics > 0 {
+        world.monitor().report((0, 0), "nothing panics", format!("{panics} panics were contained"));
     }
     let (now_us, cluster) = (world.now_us(), world.cluster().clone());
     let totals = Totals::of(&cluster, world.monitor(), now_us);
