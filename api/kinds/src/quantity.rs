@@ -159,7 +159,7 @@ impl Quantity {
     /// The difference.
     #[must_use]
     pub fn minus(self, other: Self) -> Self {
-        self.plus(Self { units: -other.units, ..other })
+        self.plus(Self { units: other.units.saturating_neg(), ..other })
     }
 
     /// Whether it is below, at or above nothing.

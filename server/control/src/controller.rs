@@ -1,11 +1,15 @@
 //! The interface of a controller: the keys that a change affects, and the reconciliation of a key.
 
+use api_kinds::Kind;
+
 use crate::{Change, Key, Now, Plan, View};
 
 /// A controller: maps a change to keys, and reconciles a key.
 pub struct Controller {
     /// The name that its events report, as `replicaset-controller`.
     pub name: &'static str,
+    /// The kind of the objects that its keys name. `None` when they are storage keys, or stand for the whole cluster.
+    pub kind: Option<&'static Kind>,
     /// The keys to reconcile after a change. The view includes the change.
     pub wakes: fn(&View, &Change) -> Vec<Key>,
     /// Plans the requests that bring a key closer to its desired state.
@@ -23,6 +27,12 @@ impl Controller {
         wakes: fn(&View, &Change) -> Vec<Key>,
         reconcile: fn(&View, &Key, &Now) -> Plan,
     ) -> Self {
-        Self { name, wakes, reconcile, after: |_, _| Vec::new(), at_start: |_| Vec::new() }
+        Self { name, kind: None, wakes, reconcile, after: |_, _| Vec::new(), at_start: |_| Vec::new() }
+    }
+
+    /// Says that its keys name objects of a kind.
+    #[must_use]
+    pub const fn of(self, kind: &'static Kind) -> Self {
+        Self { kind: Some(kind), ..self }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use api_json::{Map, Value, json};
 use api_kinds::Kind;
+use api_kinds::core::event::EVENT;
 use raft_state::Revision;
 
 use crate::objects::{Meta, Object};
@@ -44,6 +45,13 @@ impl Target {
     /// The address of an object of a kind.
     pub fn of(kind: &'static Kind, namespace: &str, name: &str) -> Self {
         Self { group: kind.group, plural: kind.plural, namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+
+    /// The key under which the object is stored.
+    pub fn storage_key(&self) -> String {
+        let group = if self.group.is_empty() { "core" } else { self.group };
+        let separator = if self.namespace.is_empty() { "" } else { "/" };
+        ["/registry/", group, "/", self.plural, "/", &self.namespace, separator, &self.name].concat()
     }
 }
 
@@ -309,6 +317,11 @@ impl Intent {
     /// An event of the type Warning.
     pub fn warning(kind: &'static Kind, meta: &Meta, reason: &'static str, message: impl Into<String>) -> Self {
         Self::event(kind, meta, "Warning", reason, message.into())
+    }
+
+    /// The warning about an object whose work has panicked. An Event gets none: that one could cause the next panic.
+    pub fn panic_warning(kind: &'static Kind, meta: &Meta, message: String) -> Option<Self> {
+        (!kind.is(&EVENT)).then(|| Self::warning(kind, meta, panic_boundary::EVENT_REASON, message))
     }
 
     fn event(kind: &'static Kind, meta: &Meta, severity: &'static str, reason: &'static str, message: String) -> Self {

@@ -14,6 +14,7 @@ pub mod key;
 pub mod now;
 pub mod objects;
 pub mod runner;
+mod size;
 pub mod view;
 
 pub use change::Change;

@@ -3,14 +3,19 @@
 //! A key is reconciled by one controller at a time, and only when the view includes that controller's own writes to it and
 //! those of the controllers that it depends on ([`Controller::after`]). So no decision is made on a state that an earlier
 //! decision has already changed, and no cache of expectations is needed as in Kubernetes.
+//!
+//! Controllers only read the view, so a panic in one leaves nothing half changed. Its key is set aside with a back-off and a
+//! Warning event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use panic_boundary::{Backoff, Panic, Part, contain};
+use planted_bugs::planted_panic;
 use raft_state::{Event, Revision, Snapshot};
 
 use crate::controllers::ALL;
-use crate::view::ObjectRef;
-use crate::{Answers, Change, Controller, Key, Moment, Now, Plan, Refusal, View};
+use crate::view::{ObjectRef, id_of};
+use crate::{Answers, Change, Controller, Intent, Key, Moment, Now, Plan, Refusal, View};
 
 /// The first backoff after a failure; it doubles with each one, as in Kubernetes' rate-limiting queues.
 const BACKOFF_MIN_US: i64 = 5_000;
@@ -26,8 +31,23 @@ const PAGE_MAX: usize = 1024;
 /// that one whose requests hang in a webhook holds up no other, as that which publishes the webhook's endpoints.
 const IN_FLIGHT_MAX: usize = 64;
 
-/// A controller, by its row in [`ALL`], and a key.
+/// The namespace of keys that stand for a change that a controller's `wakes` has panicked on. Their name is a storage key.
+const UNHANDLED: &str = "/";
+
+/// A controller, by its row, and a key.
 type Item = (usize, Key);
+
+/// An item whose last attempt panicked.
+#[derive(Default)]
+struct SetAside {
+    backoff: Backoff,
+    /// No event ends the pause before this time of the steady clock.
+    until_us: i64,
+    /// The panic, until its Warning event is planned.
+    unreported: Option<Panic>,
+    /// Whether the plan in flight is a new attempt, and not that event.
+    is_retried: bool,
+}
 
 /// A plan to carry out.
 pub struct PendingPlan {
@@ -52,6 +72,8 @@ pub struct PlanResult {
     pub refusal: Option<Refusal>,
     /// The answers to its reads.
     pub answers: Answers,
+    /// The first panic of a request.
+    pub panic: Option<Panic>,
 }
 
 /// The length of a controller's queue.
@@ -65,7 +87,7 @@ pub struct QueueDepth {
     pub in_flight: usize,
     /// Keys with a timer.
     pub timed: usize,
-    /// Keys whose last plan failed.
+    /// Keys whose last plan failed, or that are set aside after a panic.
     pub failing: usize,
     /// Reconciliations since the last call of [`Runner::depths`].
     pub reconciled: u64,
@@ -73,6 +95,7 @@ pub struct QueueDepth {
 
 /// The work queues of all controllers, over one view.
 pub struct Runner {
+    controllers: &'static [&'static Controller],
     view: View,
     ready: BTreeSet<Item>,
     /// Their plans are being carried out.
@@ -90,6 +113,11 @@ pub struct Runner {
     /// The time of each item in `timers`. The earliest is enough: its reconciliation plans the later ones again.
     timer_of: BTreeMap<Item, i64>,
     failures: BTreeMap<Item, u32>,
+    set_aside: BTreeMap<Item, SetAside>,
+    /// The changes behind the keys in [`UNHANDLED`].
+    unhandled: BTreeMap<Item, Change>,
+    /// The steady clock at the last call that told it.
+    steady_us: i64,
     /// What the last plan of an item left for the next one.
     carried: BTreeMap<Item, Now>,
     /// Reconciliations of each controller since the last call of [`Runner::depths`].
@@ -111,19 +139,28 @@ enum InitialList {
 impl Runner {
     /// Starts on a view. Each call of [`Runner::next`] adds one page of its objects to the queues.
     pub fn new(view: View) -> Self {
+        Self::with_controllers(view, ALL)
+    }
+
+    /// As [`Runner::new`], for other controllers than [`ALL`].
+    pub fn with_controllers(view: View, controllers: &'static [&'static Controller]) -> Self {
         Self {
+            controllers,
             view,
             ready: BTreeSet::new(),
             in_flight: BTreeSet::new(),
-            in_flight_counts: vec![0; ALL.len()],
+            in_flight_counts: vec![0; controllers.len()],
             blocked: BTreeMap::new(),
             awaiting: BTreeMap::new(),
             deferred: BTreeSet::new(),
             timers: BTreeSet::new(),
             timer_of: BTreeMap::new(),
             failures: BTreeMap::new(),
+            set_aside: BTreeMap::new(),
+            unhandled: BTreeMap::new(),
+            steady_us: 0,
             carried: BTreeMap::new(),
-            reconciled: vec![0; ALL.len()],
+            reconciled: vec![0; controllers.len()],
             initial_list: InitialList::NotStarted,
             has_more: false,
             clock_offset_us: None,
@@ -139,8 +176,9 @@ impl Runner {
     fn list_next_page(&mut self) {
         let after = match &self.initial_list {
             InitialList::NotStarted => {
-                for (row, controller) in ALL.iter().enumerate() {
-                    self.ready.extend((controller.at_start)(&self.view).into_iter().map(|key| (row, key)));
+                for (row, controller) in self.controllers.iter().enumerate() {
+                    let keys = contain(Part::Controller, || (controller.at_start)(&self.view)).unwrap_or_default();
+                    self.ready.extend(keys.into_iter().map(|key| (row, key)));
                 }
                 None
             }
@@ -175,11 +213,72 @@ impl Runner {
     }
 
     fn wake_for(&mut self, change: &Change) {
-        for (row, controller) in ALL.iter().enumerate() {
-            for key in (controller.wakes)(&self.view, change) {
-                self.wake((row, key));
+        for row in 0..self.controllers.len() {
+            self.handle(row, change);
+        }
+    }
+
+    /// Wakes the keys of one controller. A change that it panics on is kept for another attempt.
+    fn handle(&mut self, row: usize, change: &Change) {
+        let item = || (row, Key::new(UNHANDLED, change.kind.key(&change.key.namespace, &change.key.name)));
+        let outcome = contain(Part::Controller, || (self.controllers[row].wakes)(&self.view, change));
+        match outcome {
+            // Nothing would ever replace the change of an object that is gone.
+            Err(panic) if change.new.is_some() => {
+                if self.unhandled.insert(item(), change.clone()).is_none() {
+                    self.set_aside(item(), panic);
+                }
+            }
+            _ => {
+                if !self.unhandled.is_empty() && self.unhandled.remove(&item()).is_some() {
+                    self.set_aside.remove(&item());
+                }
+                outcome.into_iter().flatten().for_each(|key| self.wake((row, key)));
             }
         }
+    }
+
+    /// Handles a change again, after its back-off.
+    fn retry_change(&mut self, item: &Item) {
+        if let Some(change) = self.unhandled.remove(item) {
+            self.handle(item.0, &change);
+        }
+        if !self.unhandled.contains_key(item) {
+            self.set_aside.remove(item);
+        }
+    }
+
+    fn set_aside(&mut self, item: Item, panic: Panic) {
+        let aside = self.set_aside.entry(item.clone()).or_default();
+        let pause_us = i64::try_from(aside.backoff.next_pause().as_micros()).unwrap_or(BACKOFF_MAX_US);
+        (aside.until_us, aside.unreported, aside.is_retried) = (self.steady_us + pause_us, Some(panic), false);
+        self.wake(item);
+    }
+
+    /// The plan of an item during its pause: the warning, once. `None` when the item is to be worked on.
+    fn plan_of_pause(&mut self, item: &Item) -> Option<Plan> {
+        let aside = self.set_aside.get_mut(item)?;
+        let (panic, until_us) = (aside.unreported.take(), aside.until_us);
+        if panic.is_none() && until_us <= self.steady_us {
+            aside.is_retried = true;
+            return None;
+        }
+        self.wake_at(item.clone(), until_us);
+        Some(Plan::of(panic.and_then(|panic| self.warning(item, &panic))))
+    }
+
+    /// The warning about the object behind a key; `None` when the key stands for none.
+    fn warning(&self, (row, key): &Item, panic: &Panic) -> Option<Intent> {
+        let (id, key) = match self.controllers[*row].kind {
+            Some(kind) if key.namespace != UNHANDLED => (id_of(kind), key.clone()),
+            _ => self.view.locate(key.name.as_bytes())?,
+        };
+        let meta = contain(Part::View, || self.view.look_up(id, &key)).ok()??;
+        Intent::panic_warning(
+            id.kind(),
+            &meta,
+            format!("The controller has set the object aside and will retry: {panic}"),
+        )
     }
 
     fn wake(&mut self, item: Item) {
@@ -217,6 +316,7 @@ impl Runner {
 
     /// The next plan with requests to send. Keys without any are skipped, up to a limit in one call.
     pub fn next(&mut self, now: Moment) -> Option<PendingPlan> {
+        self.steady_us = now.steady_us;
         self.list_next_page();
         self.wake_due(now);
         let mut found = None;
@@ -232,23 +332,9 @@ impl Runner {
                 continue;
             }
             self.awaiting.remove(&item);
-            let controller = ALL[item.0];
-            let dependencies = self.dependencies(controller, &item.1);
-            if let Some(other) = dependencies.iter().find(|other| self.in_flight.contains(other)) {
-                self.blocked.entry(other.clone()).or_default().insert(item);
-                continue;
-            }
-            if let Some(revision) = dependencies.iter().filter_map(|other| self.awaited(other)).max() {
-                self.deferred.insert((revision, item));
-                continue;
-            }
-            self.reconciled[item.0] += 1;
-            let plan = self.reconcile(controller, &item, now);
-            if let Some(at) = plan.again_at_us {
-                self.wake_at(item.clone(), now.steady_at(at).max(now.steady_us + 1000));
-            }
+            let controller = self.controllers[item.0];
+            let Some(plan) = self.plan_of_pause(&item).or_else(|| self.attempt(&item, now)) else { continue };
             if plan.intents.is_empty() {
-                self.failures.remove(&item);
                 continue;
             }
             self.in_flight_counts[item.0] += usize::from(self.in_flight.insert(item.clone()));
@@ -256,6 +342,39 @@ impl Runner {
             break;
         }
         found
+    }
+
+    /// Works on an item. `None` when it has to wait, or has panicked.
+    fn attempt(&mut self, item: &Item, now: Moment) -> Option<Plan> {
+        let controller = self.controllers[item.0];
+        if item.1.namespace == UNHANDLED {
+            self.retry_change(item);
+            return None;
+        }
+        // The change that makes it readable wakes the key.
+        if controller.kind.is_some_and(|kind| self.view.is_incomplete(kind, &item.1)) {
+            return None;
+        }
+        let dependencies = contain(Part::Controller, || self.dependencies(controller, &item.1));
+        let dependencies = dependencies.map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
+        if let Some(other) = dependencies.iter().find(|other| self.in_flight.contains(other)) {
+            self.blocked.entry(other.clone()).or_default().insert(item.clone());
+            return None;
+        }
+        if let Some(revision) = dependencies.iter().filter_map(|other| self.awaited(other)).max() {
+            self.deferred.insert((revision, item.clone()));
+            return None;
+        }
+        self.reconciled[item.0] += 1;
+        let plan = self.reconcile(controller, item, now).map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
+        if let Some(at) = plan.again_at_us {
+            self.wake_at(item.clone(), now.steady_at(at).max(now.steady_us + 1000));
+        }
+        if plan.intents.is_empty() {
+            self.failures.remove(item);
+            self.set_aside.remove(item);
+        }
+        Some(plan)
     }
 
     /// Takes the first ready item whose controller has room for another plan.
@@ -274,23 +393,30 @@ impl Runner {
 
     /// The items that a key depends on.
     fn dependencies(&self, controller: &Controller, key: &Key) -> Vec<Item> {
-        let row = |other: &'static Controller| ALL.iter().position(|row| std::ptr::eq(*row, other));
+        let row = |other: &'static Controller| self.controllers.iter().position(|row| std::ptr::eq(*row, other));
         let others = (controller.after)(&self.view, key).into_iter();
         others.filter_map(|(other, key)| Some((row(other)?, key))).collect()
     }
 
     /// Reconciles a key, and keeps what the plan leaves for the next one.
-    fn reconcile(&mut self, controller: &Controller, item: &Item, now: Moment) -> Plan {
+    fn reconcile(&mut self, controller: &Controller, item: &Item, now: Moment) -> Result<Plan, Panic> {
         let carried = self.carried.remove(item).unwrap_or_default();
         let now = Now { wall_us: now.wall_us, steady_us: now.steady_us, ..carried };
-        let mut plan = (controller.reconcile)(&self.view, &item.1, &now);
+        let outcome = contain(Part::Controller, || {
+            planted_panic!("controller", item.1.name);
+            (controller.reconcile)(&self.view, &item.1, &now)
+        });
+        let mut plan = outcome.inspect_err(|_| {
+            // Windows and timeouts that the controller has measured go on.
+            self.carried.insert(item.clone(), Now { last: now.last, memory: now.memory, ..Now::default() });
+        })?;
         // A terminating namespace refuses creations.
         plan.drop_creations(|target| self.view.is_terminating(&target.namespace));
         let (last, memory) = (plan.observation.take(), plan.memory.take());
         if last.is_some() || memory.is_some() {
             self.carried.insert(item.clone(), Now { last, memory, ..Now::default() });
         }
-        plan
+        Ok(plan)
     }
 
     /// Reports the result of a plan, at a time of the steady clock.
@@ -307,6 +433,13 @@ impl Runner {
             let carried = self.carried.entry(item.clone()).or_default();
             (carried.refusal, carried.answers) = (done.refusal, done.answers);
         }
+        self.steady_us = steady_us;
+        if let Some(panic) = done.panic {
+            return self.set_aside(item, panic);
+        }
+        if self.set_aside.get(&item).is_some_and(|aside| aside.is_retried) {
+            self.set_aside.remove(&item);
+        }
         if done.failed {
             let failures = self.failures.entry(item.clone()).or_insert(0);
             let backoff_us = (BACKOFF_MIN_US << (*failures).min(20)).min(BACKOFF_MAX_US);
@@ -321,8 +454,11 @@ impl Runner {
 
     /// The lengths of the queues, one for each controller.
     pub fn depths(&mut self) -> Vec<QueueDepth> {
-        let mut depths: Vec<QueueDepth> =
-            ALL.iter().map(|controller| QueueDepth { name: controller.name, ..QueueDepth::default() }).collect();
+        let mut depths: Vec<QueueDepth> = self
+            .controllers
+            .iter()
+            .map(|controller| QueueDepth { name: controller.name, ..QueueDepth::default() })
+            .collect();
         for (row, reconciled) in self.reconciled.iter_mut().enumerate() {
             depths[row].reconciled = std::mem::take(reconciled);
         }
@@ -330,7 +466,8 @@ impl Runner {
         self.deferred.iter().for_each(|(_, (row, _))| depths[*row].ready += 1);
         self.in_flight.iter().for_each(|(row, _)| depths[*row].in_flight += 1);
         self.timers.iter().for_each(|(_, (row, _))| depths[*row].timed += 1);
-        self.failures.keys().for_each(|(row, _)| depths[*row].failing += 1);
+        let panicking = self.set_aside.keys().filter(|item| !self.failures.contains_key(item));
+        self.failures.keys().chain(panicking).for_each(|(row, _)| depths[*row].failing += 1);
         depths
     }
 

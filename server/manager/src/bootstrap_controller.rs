@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_rest::bootstrap;
 use api_rest::loopback::Caller;
+use api_rest::{Status, bootstrap};
+use panic_boundary::{Part, contain_future};
 use raft_state::store::Member;
 use tokio::sync::watch;
 
@@ -56,7 +57,9 @@ async fn run(options: Options, executor: Arc<Executor>, mut wakes: watch::Receiv
         loop {
             let members = options.store.status().borrow().members.clone();
             let caller = Caller { trusted: true, ..executor.caller("trireme-manager") };
-            let Err(status) = bootstrap::keep(&options.api, &caller, &members).await else { break };
+            let kept =
+                contain_future(Part::Controller, Box::pin(bootstrap::keep(&options.api, &caller, &members))).await;
+            let Err(status) = kept.unwrap_or_else(|panic| Err(Status::internal(panic.to_string()))) else { break };
             tracing::debug!(message = status.message, "the objects of every cluster could not be restored yet");
             tokio::select! {
                 biased;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api_rest::bootstrap;
 use api_rest::loopback::Caller;
+use panic_boundary::{Part, contain_future};
 use raft_state::Epoch;
 use server_control::Runner;
 use tokio::sync::mpsc;
@@ -24,13 +25,18 @@ const CLAIM_REPAIR_INTERVAL: Duration = Duration::from_secs(180);
 /// The interval at which queue lengths are updated in the metrics, and the members are checked for changes.
 const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The longest sleep. A timer can stand for any time that an object names, which no `Instant` has to hold.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+
 /// Runs until the epoch ends, and returns the reason.
 pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer) -> &'static str {
     let runtime = &options.runtime;
     let executor = Arc::new(Executor::new(options, epoch));
     let members = options.store.status().borrow().members.clone();
-    if let Err(status) =
-        bootstrap::ensure(&options.api, &Caller { trusted: true, ..executor.caller("trireme-manager") }, &members).await
+    let caller = Caller { trusted: true, ..executor.caller("trireme-manager") };
+    // After a panic the epoch goes on: the next one would meet the same object.
+    if let Ok(Err(status)) =
+        contain_future(Part::Controller, Box::pin(bootstrap::ensure(&options.api, &caller, &members))).await
     {
         tracing::warn!(message = status.message, "the objects of every cluster could not be created");
         return "bootstrap failed";
@@ -63,47 +69,49 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
         }
         let busy_us = runner.is_busy().then(|| executor.moment().steady_us);
         let wake_us = [runner.next_timer_us(), scheduling.next_wake(), busy_us].into_iter().flatten().min();
-        let sleep = wake_us.map_or(Duration::from_secs(60), |at| {
-            Duration::from_micros(u64::try_from(at - executor.moment().steady_us).unwrap_or(0))
+        let sleep = wake_us.map_or(SLEEP_MAX, |at| {
+            Duration::from_micros(u64::try_from(at.saturating_sub(executor.moment().steady_us)).unwrap_or(0))
+                .min(SLEEP_MAX)
         });
         tokio::select! {
-            // Completions come before events: under a constant stream of events, plans would stay in flight for ever.
-            biased;
-            () = &mut claim_timer => {
-                runtime.spawn(Box::pin(claim_repair::release_orphaned_claims(options.clone(), executor.clone())));
-                claim_timer = runtime.sleep(CLAIM_REPAIR_INTERVAL);
-            }
-            () = &mut metrics_timer => {
-                options.metrics.queues(runner.depths(), scheduling.scheduler.depths());
-                bootstrap_controller.check_members(options);
-                metrics_timer = runtime.sleep(METRICS_INTERVAL);
-            }
-            Some(completion) = inbox.recv() => {
-                let mut next = Some(completion);
-                while let Some(completion) = next {
-                    match completion {
-                        Completion::Plan(row, key, result) => {
-                            runner.done(row, key, result, executor.moment().steady_us);
-                        }
-                        Completion::Scheduler(outcome) => {
-                            scheduling.scheduler.finish(outcome, executor.moment().steady_us);
-                        }
-                        Completion::PodsSettled(pods) => scheduling.settled(pods),
-                        Completion::EpochEnded(reason) => return reason,
+                    // Completions come before events: under a constant stream of events, plans would stay in flight for ever.
+                    biased;
+                    () = &mut claim_timer => {
+                        let repair = claim_repair::release_orphaned_claims(options.clone(), executor.clone());
+        runtime.spawn(Box::pin(async { drop(contain_future(Part::Controller, repair).await) }));
+                        claim_timer = runtime.sleep(CLAIM_REPAIR_INTERVAL);
                     }
-                    next = inbox.try_recv().ok();
+                    () = &mut metrics_timer => {
+                        options.metrics.queues(runner.depths(), scheduling.scheduler.depths());
+                        bootstrap_controller.check_members(options);
+                        metrics_timer = runtime.sleep(METRICS_INTERVAL);
+                    }
+                    Some(completion) = inbox.recv() => {
+                        let mut next = Some(completion);
+                        while let Some(completion) = next {
+                            match completion {
+                                Completion::Plan(row, key, result) => {
+                                    runner.done(row, key, result, executor.moment().steady_us);
+                                }
+                                Completion::Scheduler(outcome) => {
+                                    scheduling.scheduler.finish(outcome, executor.moment().steady_us);
+                                }
+                                Completion::PodsSettled(pods) => scheduling.settled(pods),
+                                Completion::EpochEnded(reason) => return reason,
+                            }
+                            next = inbox.try_recv().ok();
+                        }
+                    }
+                    batch = cursor.next(EVENTS_MAX) => {
+                        let Ok(batch) = batch else { return "the watch ended" };
+                        for event in &batch.events {
+                            runner.on_event(event);
+                            scheduling.scheduler.on_event(event);
+                            bootstrap_controller.on_change(&event.entry.key);
+                        }
+                        runner.advance(batch.progress, options.store.snapshot());
+                    }
+                    () = runtime.sleep(sleep.max(Duration::from_millis(1))) => {}
                 }
-            }
-            batch = cursor.next(EVENTS_MAX) => {
-                let Ok(batch) = batch else { return "the watch ended" };
-                for event in &batch.events {
-                    runner.on_event(event);
-                    scheduling.scheduler.on_event(event);
-                    bootstrap_controller.on_change(&event.entry.key);
-                }
-                runner.advance(batch.progress, options.store.snapshot());
-            }
-            () = runtime.sleep(sleep.max(Duration::from_millis(1))) => {}
-        }
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use api_rest::loopback::Caller;
 use api_rest::{Api, Identity, Status, WriteFailure};
 use raft_state::Epoch;
+use raft_state::store::Store;
 use server_control::Moment;
 use server_control::controllers::ALL;
 use tokio::sync::Semaphore;
@@ -19,13 +20,17 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// place in the store's window, which is narrower.
 pub(super) const REQUESTS_MAX: usize = 256;
 
+/// The field manager of controllers, by which tools such as Argo CD recognise their fields.
+const CONTROLLER_MANAGER: &str = "kube-controller-manager";
+
 /// Sends requests in one epoch.
 pub(super) struct Executor {
     pub(super) api: Arc<Api>,
+    pub(super) store: Arc<dyn Store>,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) epoch: Epoch,
-    /// A permit for each request in flight, by the controller's row.
+    /// A permit for each request in flight, several for a large one, by the controller's row.
     pub(super) permits: Vec<Semaphore>,
     /// The origin of the steady clock.
     begun: Instant,
@@ -36,13 +41,23 @@ impl Executor {
         let (api, runtime, metrics) = (options.api.clone(), options.runtime.clone(), options.metrics.clone());
         let begun = runtime.now();
         let permits = ALL.iter().map(|_| Semaphore::new(REQUESTS_MAX)).collect();
-        Self { api, runtime, metrics, epoch, permits, begun }
+        Self { api, store: options.store.clone(), runtime, metrics, epoch, permits, begun }
     }
 
     /// The current time by both clocks.
     pub(super) fn moment(&self) -> Moment {
         let steady = self.runtime.now().duration_since(self.begun);
         Moment { wall_us: self.runtime.now_us(), steady_us: i64::try_from(steady.as_micros()).unwrap_or(i64::MAX) }
+    }
+
+    /// The caller of a controller's requests, with the field manager that does the same work in Kubernetes.
+    pub(super) fn controller_caller(&self, controller: &str) -> Caller {
+        let manager = match controller {
+            "crd-naming-controller" | "crd-finalizer" | "system-namespaces-controller" => "kube-apiserver",
+            "clusterrole-aggregation-controller" | "api-priority-and-fairness-config-consumer-v1" => controller,
+            _ => CONTROLLER_MANAGER,
+        };
+        Caller { manager: manager.to_owned(), ..self.caller(controller) }
     }
 
     /// The caller of requests that a component sends.

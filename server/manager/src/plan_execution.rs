@@ -1,10 +1,12 @@
 //! Carries out the plans of controllers: sends their intents to the API, in the controller's name and with the epoch.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
-use futures::stream::{self, StreamExt};
+use futures::stream::{FuturesUnordered, StreamExt};
+use panic_boundary::{Panic, Part, contain_future};
 use server_control::intent::CREATED_NAME;
 use server_control::runner::PlanResult;
 use server_control::{Answers, Intent, PendingPlan, Refusal, Target};
@@ -12,6 +14,15 @@ use tokio::sync::mpsc;
 
 use super::completion::Completion;
 use super::executor::{Executor, REQUESTS_MAX, epoch_end};
+
+/// The creations that a plan begins with. A refusal, as by a quota or a webhook, ends a plan's creations after about this many.
+const SLOW_START: usize = 16;
+/// How many more creations may be in flight after each success: the window is fully open after two round trips.
+const SLOW_START_STEP: usize = 3;
+/// A request takes one more of its controller's permits for each so many bytes, which bounds those in flight to 8 MiB.
+const PERMIT_BYTES: usize = 32 << 10;
+/// The most permits of a request: one that hangs in a webhook leaves room for others.
+const PERMITS_MAX: usize = REQUESTS_MAX / 4;
 
 fn address(target: Target) -> Address {
     Address { group: target.group, plural: target.plural, namespace: target.namespace, name: target.name }
@@ -30,6 +41,22 @@ fn group_events(intents: Vec<Intent>) -> Vec<Vec<Intent>> {
     groups
 }
 
+fn is_creation(group: &[Intent]) -> bool {
+    matches!(group.first(), Some(Intent::Create { .. }))
+}
+
+/// The permits of a group, by the size of its bodies and of the objects that it changes.
+fn permits(executor: &Executor, group: &[Intent]) -> u32 {
+    let stored_bytes = |intent: &Intent| match intent {
+        Intent::Patch { target, .. } | Intent::PatchStatus { target, .. } | Intent::Delete { target, .. } => {
+            executor.store.snapshot().get(target.storage_key().as_bytes()).map_or(0, |entry| entry.value.len())
+        }
+        _ => 0,
+    };
+    let bytes: usize = group.iter().map(|intent| intent.body_bytes() + stored_bytes(intent)).sum();
+    (1 + bytes / PERMIT_BYTES).min(PERMITS_MAX) as u32
+}
+
 /// The outcome of a group of intents.
 struct Sent {
     /// The highest revision of the writes that succeeded.
@@ -40,8 +67,8 @@ struct Sent {
 
 /// Sends the intents of a group in order, up to the first error: events report only what succeeded.
 async fn send_group(executor: &Executor, row: usize, component: &str, group: Vec<Intent>) -> Sent {
-    let _permit = executor.permits[row].acquire().await;
-    let caller = executor.caller(component);
+    let _permit = executor.permits[row].acquire_many(permits(executor, &group)).await;
+    let caller = executor.controller_caller(component);
     let mut revision = 0;
     let mut created = None;
     for mut intent in group {
@@ -67,6 +94,16 @@ async fn send_group(executor: &Executor, row: usize, component: &str, group: Vec
     Sent { revision, error: None }
 }
 
+/// As [`send_group`], inside a panic boundary. Also returns whether the group is a creation.
+async fn send_contained(
+    executor: &Executor,
+    row: usize,
+    component: &str,
+    group: Vec<Intent>,
+) -> (bool, Result<Sent, Panic>) {
+    (is_creation(&group), contain_future(Part::Controller, Box::pin(send_group(executor, row, component, group))).await)
+}
+
 /// Sends the reads of a plan.
 async fn read(executor: &Executor, caller: &Caller, reads: Vec<Intent>) -> Answers {
     let mut answers = Answers::new();
@@ -85,18 +122,41 @@ pub(super) async fn execute_plan(
     completions: mpsc::UnboundedSender<Completion>,
 ) {
     let start = executor.runtime.now();
-    let caller = executor.caller(pending.controller.name);
+    let name = pending.controller.name;
     let (reads, writes) = pending.plan.intents.into_iter().partition(|intent| matches!(intent, Intent::Get { .. }));
-    let answers = read(&executor, &caller, reads).await;
-    let groups = group_events(writes);
-    let calls = stream::iter(groups).map(|group| send_group(&executor, pending.row, pending.controller.name, group));
-    let mut calls = calls.buffer_unordered(REQUESTS_MAX);
-    let mut result = PlanResult { answers, ..PlanResult::default() };
-    let mut ended = None;
-    let mut is_obsolete = false;
-    while ended.is_none()
-        && let Some(Sent { revision, error }) = calls.next().await
-    {
+    let mut result = PlanResult::default();
+    match contain_future(Part::Controller, read(&executor, &executor.controller_caller(name), reads)).await {
+        Ok(answers) => result.answers = answers,
+        Err(panic) => (result.failed, result.panic) = (true, Some(panic)),
+    }
+    let (mut groups, mut calls) = (VecDeque::from(group_events(writes)), FuturesUnordered::new());
+    let (mut ended, mut is_obsolete) = (None, false);
+    // How many more creations may be sent.
+    let mut window = SLOW_START;
+    while ended.is_none() {
+        while calls.len() < REQUESTS_MAX
+            && groups.front().is_some_and(|group| window > 0 || !is_creation(group))
+            && let Some(group) = groups.pop_front()
+        {
+            window -= usize::from(is_creation(&group));
+            calls.push(send_contained(&executor, pending.row, name, group));
+        }
+        let Some((was_creation, sent)) = calls.next().await else { break };
+        if was_creation {
+            let is_refused = |sent: &Sent| {
+                sent.error.as_ref().is_some_and(|(_, status)| ErrorClass::of(status) == ErrorClass::Unexpected)
+            };
+            if sent.as_ref().map_or(true, is_refused) {
+                groups.retain(|group| !is_creation(group));
+            } else {
+                window += 1 + SLOW_START_STEP;
+            }
+        }
+        let Sent { revision, error } = sent.unwrap_or_else(|panic| {
+            (result.failed, result.panic) = (true, Some(panic));
+            // The request may have written before it panicked.
+            Sent { revision: executor.store.snapshot().revision(), error: None }
+        });
         result.revision = result.revision.max(revision);
         let Some((verb, status)) = error else { continue };
         ended = epoch_end(&status);

@@ -142,10 +142,10 @@ impl Queue {
     pub fn fail(&mut self, pod: &Pod, rejecting: Option<PluginSet>, now_us: i64) {
         let (first_s, longest_s) = self.backoff_s;
         self.transition(&pod.key, |queued| {
-            let until_us =
-                now_us + first_s.saturating_mul(2_i64.saturating_pow(queued.failures)).min(longest_s) * SECOND_US;
+            let pause_s = first_s.saturating_mul(2_i64.saturating_pow(queued.failures)).min(longest_s);
+            let until_us = now_us.saturating_add(pause_s.saturating_mul(SECOND_US));
             queued.retry_at_us = if queued.failures < PROMPT_RETRIES { now_us } else { until_us };
-            queued.failures += 1;
+            queued.failures = queued.failures.saturating_add(1);
             match rejecting {
                 Some(rejecting) => State::Unschedulable { until_us: now_us + UNSCHEDULABLE_LIMIT_US, rejecting },
                 None => State::Backoff { until_us },

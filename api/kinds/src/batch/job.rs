@@ -25,6 +25,15 @@ pub static JOB: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             (Strategy::SPEC_AND_STATUS.prepare_create)(object);
+            // Labels that the Job has from its template by default are one map with those, in Go too: it gets the generated ones.
+            let of_template = object["spec"]["template"]["metadata"]["labels"].as_object();
+            if object["metadata"]["labels"]
+                .as_object()
+                .zip(of_template)
+                .is_some_and(|(own, other)| own.is_clone_of(other))
+            {
+                object["metadata"]["labels"] = json!({});
+            }
             if !is_true(&object["spec"], "manualSelector") {
                 own_pods(object);
             }

@@ -5,12 +5,15 @@ mod nodes;
 mod objects;
 mod routes;
 mod services;
+mod set_aside;
 
 use std::time::Duration;
 
+use panic_boundary::{Part, restarting};
 use tokio::time::{sleep, timeout};
 
 use self::attempts::{Attempts, RETRY_PERIOD};
+use self::set_aside::SetAside;
 use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::Provider;
 
@@ -19,14 +22,17 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Never returns. A load balancer that takes its time holds no node up.
 pub async fn run(cluster: &Cluster, provider: &dyn Provider) {
-    tokio::join!(balance(cluster, provider), tend_machines(cluster, provider));
+    tokio::join!(
+        restarting(Part::Controller, sleep, || balance(cluster, provider)),
+        restarting(Part::Controller, sleep, || tend_machines(cluster, provider)),
+    );
 }
 
 async fn balance(cluster: &Cluster, provider: &dyn Provider) {
-    let mut attempts = Attempts::default();
+    let (mut attempts, mut set_aside) = (Attempts::default(), SetAside::default());
     loop {
         let revision = cluster.store.snapshot().revision();
-        match services::pass(cluster, provider, &mut attempts).await {
+        match services::pass(cluster, provider, &mut attempts, &mut set_aside).await {
             Some(concerns) => rest(cluster, &concerns, revision).await,
             None => {
                 sleep(PAUSE).await;
@@ -37,10 +43,10 @@ async fn balance(cluster: &Cluster, provider: &dyn Provider) {
 }
 
 async fn tend_machines(cluster: &Cluster, provider: &dyn Provider) {
-    let (mut of_nodes, mut of_routes) = (Attempts::default(), Attempts::default());
+    let (mut of_nodes, mut of_routes, mut set_aside) = (Attempts::default(), Attempts::default(), SetAside::default());
     while provider.has_resources() {
         let revision = cluster.store.snapshot().revision();
-        nodes::pass(cluster, provider, &mut of_nodes).await;
+        nodes::pass(cluster, provider, &mut of_nodes, &mut set_aside).await;
         routes::pass(cluster, provider, &mut of_routes).await;
         rest(cluster, &[MACHINES], revision).await;
     }

@@ -8,6 +8,7 @@ use tonic::{Result, Status};
 
 use super::attempts::{Attempts, RESYNC_PERIOD, RETRY_PERIOD};
 use super::objects::{describe, is_ready};
+use super::set_aside::SetAside;
 use crate::cluster::{Cluster, MACHINES};
 use crate::provider::instance::State;
 use crate::provider::{Instance, Provider};
@@ -16,17 +17,26 @@ use crate::provider::{Instance, Provider};
 const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
 const SHUT_DOWN: &str = "node.cloudprovider.kubernetes.io/shutdown";
 
-pub async fn pass(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Attempts<[bool; 2]>) {
+pub async fn pass(
+    cluster: &Cluster,
+    provider: &dyn Provider,
+    attempts: &mut Attempts<[bool; 2]>,
+    set_aside: &mut SetAside,
+) {
     attempts.prune();
-    for mut node in cluster.list(MACHINES, "") {
-        let (uid, is_new, is_ready) =
-            (text(&node["metadata"], "uid").to_owned(), has_taint(&node, UNINITIALIZED), is_ready(&node));
-        if (is_new || node["spec"]["providerID"].is_string()) && attempts.is_due(&uid, &[is_new, is_ready]) {
-            let result = reconcile(cluster, provider, &mut node).await;
-            let period = if is_ready { RESYNC_PERIOD } else { RETRY_PERIOD };
-            if let Some(failure) = attempts.record(&uid, [is_new, is_ready], result, period) {
-                cluster.warn(&NODE, &node, "SyncNodeFailed", &failure).await;
-            }
+    for node in cluster.list(MACHINES, "") {
+        set_aside.run(cluster, &NODE, &node, Box::pin(attempt(cluster, provider, attempts, node.clone()))).await;
+    }
+}
+
+async fn attempt(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Attempts<[bool; 2]>, mut node: Value) {
+    let (uid, is_new, is_ready) =
+        (text(&node["metadata"], "uid").to_owned(), has_taint(&node, UNINITIALIZED), is_ready(&node));
+    if (is_new || node["spec"]["providerID"].is_string()) && attempts.is_due(&uid, &[is_new, is_ready]) {
+        let result = reconcile(cluster, provider, &mut node).await;
+        let period = if is_ready { RESYNC_PERIOD } else { RETRY_PERIOD };
+        if let Some(failure) = attempts.record(&uid, [is_new, is_ready], result, period) {
+            cluster.warn(&NODE, &node, "SyncNodeFailed", &failure).await;
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use api_json::{Value, json};
 use api_kinds::core::node::NODE;
-use tonic::Result;
+use panic_boundary::{Part, contain_future};
+use tonic::{Result, Status};
 
 use super::attempts::{Attempts, RESYNC_PERIOD};
 use super::objects::{conditions_except, describe, has_condition};
@@ -16,7 +17,8 @@ pub async fn pass(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Att
     nodes.retain(|node| node["spec"]["providerID"].is_string() && node["spec"]["podCIDR"].is_string());
     let wanted = nodes.iter().flat_map(routes_of).collect();
     if attempts.is_due("", &wanted) {
-        let result = reconcile(cluster, provider, nodes, &wanted).await;
+        let result = contain_future(Part::Controller, Box::pin(reconcile(cluster, provider, nodes, &wanted))).await;
+        let result = result.unwrap_or_else(|panic| Err(Status::internal(panic.to_string())));
         if let Some(failure) = attempts.record("", wanted, result, RESYNC_PERIOD) {
             tracing::warn!(failure, "the cloud's routes are not as the nodes need them");
         }

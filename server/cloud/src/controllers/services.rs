@@ -11,6 +11,7 @@ use tonic::{Code, Result};
 
 use super::attempts::{Attempts, RESYNC_PERIOD};
 use super::objects::{conditions_except, describe, has_condition, is_ready};
+use super::set_aside::SetAside;
 use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection, texts};
 use crate::provider::load_balancer_status::Delivery;
 use crate::provider::{LoadBalancer, LoadBalancerStatus, Node, Port, Provider};
@@ -31,6 +32,7 @@ pub async fn pass(
     cluster: &Cluster,
     provider: &dyn Provider,
     attempts: &mut Attempts<Question>,
+    set_aside: &mut SetAside,
 ) -> Option<Vec<Selection>> {
     attempts.prune();
     let mut services = cluster.list(BALANCED_SERVICES, "");
@@ -39,21 +41,33 @@ pub async fn pass(
     let slices = services.iter().any(has_health_check).then_some(SLICES);
     let mut nodes = cluster.list(MACHINES, "");
     nodes.retain(|node| is_ready(node) && !has(&node["metadata"]["labels"], EXCLUDED));
-    for mut service in services {
-        let balancer = load_balancer(&service, backends(cluster, &service, &nodes));
-        let is_wanted = service["spec"]["type"] == "LoadBalancer" && !has(&service["metadata"], "deletionTimestamp");
-        let (uid, wanted) = (balancer.uid.clone(), is_wanted.then(|| balancer.clone()));
-        if attempts.is_due(&uid, &(wanted.clone(), service["status"].clone())) {
-            let result = match is_wanted {
-                true => ensure(cluster, provider, &mut service, balancer).await,
-                false => release(cluster, provider, &mut service, balancer).await,
-            };
-            if let Some(failure) = attempts.record(&uid, (wanted, service["status"].clone()), result, RESYNC_PERIOD) {
-                cluster.warn(&SERVICE, &service, "SyncLoadBalancerFailed", &failure).await;
-            }
-        }
+    for service in services {
+        set_aside
+            .run(cluster, &SERVICE, &service, Box::pin(attempt(cluster, provider, attempts, service.clone(), &nodes)))
+            .await;
     }
     Some([BALANCED_SERVICES, MACHINES].into_iter().chain(slices).collect())
+}
+
+async fn attempt(
+    cluster: &Cluster,
+    provider: &dyn Provider,
+    attempts: &mut Attempts<Question>,
+    mut service: Value,
+    nodes: &[Value],
+) {
+    let balancer = load_balancer(&service, backends(cluster, &service, nodes));
+    let is_wanted = service["spec"]["type"] == "LoadBalancer" && !has(&service["metadata"], "deletionTimestamp");
+    let (uid, wanted) = (balancer.uid.clone(), is_wanted.then(|| balancer.clone()));
+    if attempts.is_due(&uid, &(wanted.clone(), service["status"].clone())) {
+        let result = match is_wanted {
+            true => ensure(cluster, provider, &mut service, balancer).await,
+            false => release(cluster, provider, &mut service, balancer).await,
+        };
+        if let Some(failure) = attempts.record(&uid, (wanted, service["status"].clone()), result, RESYNC_PERIOD) {
+            cluster.warn(&SERVICE, &service, "SyncLoadBalancerFailed", &failure).await;
+        }
+    }
 }
 
 async fn ensure(cluster: &Cluster, provider: &dyn Provider, service: &mut Value, balancer: LoadBalancer) -> Result<()> {

@@ -15,7 +15,8 @@ use super::scale::Scale;
 use crate::objects::{Owner, Pod, amount};
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(super) static CONTROLLER: Controller = Controller::new("disruption-controller", wakes, reconcile);
+pub(super) static CONTROLLER: Controller =
+    Controller::new("disruption-controller", wakes, reconcile).of(&POD_DISRUPTION_BUDGET);
 
 /// A pod whose eviction was allowed, and that is not being deleted so much later, stays (`DeletionTimeout`).
 const DELETION_LIMIT_US: i64 = 120_000_000;

@@ -19,6 +19,7 @@ mod pod_group;
 mod quota;
 mod scale;
 mod storage;
+mod unreadable;
 
 use crate::Controller;
 
@@ -86,4 +87,5 @@ pub static ALL: &[&Controller] = &[
     &garbage::owner_references::CONTROLLER,
     &garbage::collector::CONTROLLER,
     &garbage::event_ttl::CONTROLLER,
+    &unreadable::CONTROLLER,
 ];

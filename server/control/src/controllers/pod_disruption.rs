@@ -8,7 +8,7 @@ use api_kinds::pod::POD;
 use crate::objects::{Pod, conditions};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static STALE: Controller = Controller::new("stale-pod-disruption-controller", wakes, withdraw);
+pub(crate) static STALE: Controller = Controller::new("stale-pod-disruption-controller", wakes, withdraw).of(&POD);
 
 const TYPE: &str = "DisruptionTarget";
 /// How long the condition may stand without a deletion (`stalePodDisruptionTimeout`).

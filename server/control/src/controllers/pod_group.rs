@@ -5,7 +5,8 @@ use api_kinds::scheduling::pod_group::POD_GROUP;
 use crate::objects::Pod;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(super) static PROTECTION: Controller = Controller::new("podgroup-protection-controller", wakes, reconcile);
+pub(super) static PROTECTION: Controller =
+    Controller::new("podgroup-protection-controller", wakes, reconcile).of(&POD_GROUP);
 
 /// Admission adds it.
 const FINALIZER: &str = "scheduling.k8s.io/podgroup-protection";

@@ -18,7 +18,8 @@ use raft_state::{Entry, Revision};
 use crate::intent::merge_patch;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(super) static CONTROLLER: Controller = Controller::new("resourcequota-controller", wakes, reconcile);
+pub(super) static CONTROLLER: Controller =
+    Controller::new("resourcequota-controller", wakes, reconcile).of(&RESOURCE_QUOTA);
 
 /// The pause after a count, for each object in it: a namespace of 10,000 pods is counted twice a second at most.
 const PAUSE_PER_OBJECT_US: i64 = 50;

@@ -31,11 +31,13 @@ impl Scale {
         }
         let Some(object) = view.read_object(kind, key) else { return Ok(None) };
         let scale = custom_scale(view, kind, &object).unwrap_or_else(|| api_kinds::scale::of(&object));
+        // The fields of a custom object can hold any integer.
+        let replicas = |part: &str| integer(&scale[part], "replicas").clamp(0, i32::MAX.into());
         Ok(Some(Self {
             kind,
             uid: text(&object["metadata"], "uid").to_owned(),
-            desired: integer(&scale["spec"], "replicas"),
-            actual: integer(&scale["status"], "replicas"),
+            desired: replicas("spec"),
+            actual: replicas("status"),
             selector: text(&scale["status"], "selector").to_owned(),
         }))
     }

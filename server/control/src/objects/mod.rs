@@ -1,7 +1,7 @@
 //! The fields of API objects that controllers read.
 
 pub mod conditions;
-mod event;
+
 mod job_pod;
 mod labels;
 mod meta;
@@ -13,7 +13,6 @@ pub mod service;
 pub mod storage;
 mod workload;
 
-pub use event::EventTime;
 pub use job_pod::{JOB_TRACKING, JobPod};
 pub use labels::{Label, Labels};
 pub use meta::{FOREGROUND, Meta, ORPHAN, Owner};

@@ -110,12 +110,13 @@ impl Deployment {
 }
 
 /// Resolves a number of pods or a percentage of `replicas`, rounded up for `maxSurge` and down for `maxUnavailable`.
+/// A percentage can be any number; the result has the range of the API's counts.
 pub fn amount(value: &Value, replicas: i64, up: bool) -> i64 {
     match value {
         Value::String(text) => {
             let share: i64 = text.trim_end_matches('%').parse().unwrap_or(0);
-            let scaled = replicas * share;
-            if up { (scaled + 99) / 100 } else { scaled / 100 }
+            let scaled = replicas.saturating_mul(share).saturating_add(if up { 99 } else { 0 });
+            (scaled / 100).clamp(0, i32::MAX.into())
         }
         number => number.as_i64().unwrap_or(0),
     }

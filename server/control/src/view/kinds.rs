@@ -84,8 +84,11 @@ impl Kinds {
         self.by_prefix.get(prefix).copied()
     }
 
+    /// As Kubernetes' REST mapper, it also knows each kind by its name in lower case.
     pub(super) fn by_name(&self, group: &str, kind: &str) -> Option<&'static Kind> {
-        self.by_name.get(group)?.get(kind).copied()
+        let kinds = self.by_name.get(group)?;
+        let is_lower_case_of = |name: &str| name.bytes().map(|byte| byte.to_ascii_lowercase()).eq(kind.bytes());
+        kinds.get(kind).or_else(|| kinds.values().find(|known| is_lower_case_of(known.kind))).copied()
     }
 }
 

@@ -3,6 +3,7 @@
 //! As the informers and listers of client-go. An update costs as much as what changed; no lookup scans all objects.
 
 mod cached_kinds;
+mod decoded;
 mod groups;
 mod indexes;
 mod interner;
@@ -19,14 +20,16 @@ use std::sync::Arc;
 use api_json::Value;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
+use panic_boundary::{Panic, Part, contain};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use server_scheduler::{Daemon, Node};
 
 use self::cached_kinds::{has_relevant_metadata, is_parsed};
+use self::decoded::{Content, Decoded};
 use self::groups::Groups;
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
-use crate::objects::{Deployment, EventTime, Meta, Object, Owner, Pod, ReplicaSet, service};
+use crate::objects::{Deployment, Meta, Object, Owner, Pod, ReplicaSet, service};
 use crate::{Change, Key};
 
 /// Kind and key of an object.
@@ -58,8 +61,8 @@ pub struct View {
     pub deployments: BTreeMap<Key, Arc<Deployment>>,
     /// CustomResourceDefinitions without their schemas, by name.
     pub definitions: BTreeMap<String, Arc<Crd>>,
-    /// The last timestamps of Events, microseconds since the Unix epoch.
-    pub events: BTreeMap<Key, i64>,
+    /// Events, each with whether it was written again after its creation.
+    pub events: BTreeMap<Key, bool>,
     /// Complete objects of the kinds with few objects: namespaces, nodes, services, endpoint slices, leases …
     pub whole: BTreeMap<ObjectRef, Arc<Value>>,
     /// Nodes, as the scheduler reads them, by name.
@@ -69,6 +72,8 @@ pub struct View {
     /// Metadata of the objects that concern a controller, but for pods. Of ConfigMaps, Secrets and other kinds that can have very
     /// many objects, only those with owners, finalizers or a deletion timestamp.
     metas: BTreeMap<ObjectRef, Arc<Meta>>,
+    /// The objects whose decoding panicked. Only their metadata is cached.
+    unreadable: BTreeMap<ObjectRef, Panic>,
     kinds: Kinds,
     indexes: Indexes,
     /// By the UID of an owner. Pods stand here themselves: a workload reads all of its own for each decision.
@@ -96,7 +101,7 @@ impl View {
             snapshot.range(prefix.as_bytes(), None).filter(|entry| is_parsed || has_relevant_metadata(&entry.value))
         {
             if let Some((_, key)) = split_storage_key(&entry.key) {
-                self.put((id_of(kind), key), &entry.value, entry.mod_revision);
+                self.put((id_of(kind), key), entry);
             }
         }
     }
@@ -136,7 +141,9 @@ impl View {
     /// Applies an event. Returns the change; `None` when the key is not that of an object.
     pub fn apply(&mut self, event: &Event) -> Option<Change> {
         let object_ref = self.locate(&event.entry.key)?;
-        let read = |entry: &Entry| Meta::read_bytes(&entry.value, entry.mod_revision).map(Arc::new);
+        let read = |entry: &Entry| {
+            contain(Part::View, || Meta::read_bytes(&entry.value, entry.mod_revision)).ok()?.map(Arc::new)
+        };
         let old = self.meta_of(&object_ref).cloned().or_else(|| event.previous.as_deref().and_then(read));
         let (old_pod, old_object) = self.cached(&object_ref);
         self.update(event);
@@ -169,7 +176,7 @@ impl View {
         self.revision = self.revision.max(event.revision);
         let Some(object_ref) = self.locate(&event.entry.key) else { return };
         if !event.deleted && (is_parsed(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value)) {
-            self.put(object_ref, &event.entry.value, event.revision);
+            self.put(object_ref, &event.entry);
         } else {
             self.remove(&object_ref);
             if object_ref.0.kind().is(&CUSTOM_RESOURCE_DEFINITION) {
@@ -181,13 +188,6 @@ impl View {
     /// Whether an event may add a kind. It must be applied before the events of that kind's objects.
     pub fn defines_kind(event: &Event) -> bool {
         event.entry.key.starts_with(b"/registry/apiextensions.k8s.io/")
-    }
-
-    fn define(&mut self, definition: Crd) {
-        if let Some(kind) = definition.storage_kind() {
-            self.kinds.insert(kind);
-        }
-        self.definitions.insert(definition.name().to_owned(), Arc::new(definition));
     }
 
     /// Forgets a custom kind, and the objects that a forced deletion has left: no request reaches them.
@@ -221,53 +221,68 @@ impl View {
         page.iter().map(|(object_ref, meta)| (object_ref.clone(), change(object_ref, meta))).collect()
     }
 
-    fn put(&mut self, object_ref: ObjectRef, bytes: &[u8], revision: Revision) {
+    fn put(&mut self, object_ref: ObjectRef, entry: &Entry) {
         self.remove(&object_ref);
-        if object_ref.0.kind().is(&pod::POD) {
-            let Some(pod) = Pod::read(bytes, revision) else { return };
-            let pod = self.pods.insert(&object_ref.1, pod);
-            self.indexes.insert(self.indexes.of_pod(&pod), &object_ref.1);
-            self.add_dependent(&object_ref, &pod.meta, Some(&pod));
-        } else if let Some(meta) = self.read(&object_ref, bytes, revision) {
-            self.add_dependent(&object_ref, &meta, None);
-            self.metas.insert(object_ref, meta);
+        let (kind, key) = (object_ref.0.kind(), &object_ref.1);
+        let decoded = contain(Part::View, || Decoded::of(kind, key, entry)).unwrap_or_else(|panic| {
+            self.unreadable.insert(object_ref.clone(), panic);
+            contain(Part::View, || Decoded::metadata(kind, &entry.value, entry.mod_revision)).ok()?
+        });
+        match decoded {
+            Some(Decoded::Pod(pod)) => {
+                let pod = self.pods.insert(key, pod);
+                self.indexes.insert(self.indexes.of_pod(&pod), key);
+                self.add_dependent(&object_ref, &pod.meta, Some(&pod));
+            }
+            Some(Decoded::Other(meta, content)) => {
+                self.insert(&object_ref, content);
+                self.add_dependent(&object_ref, &meta, None);
+                self.metas.insert(object_ref, meta);
+            }
+            None => {}
         }
     }
 
-    /// Parses and caches what is needed of the kind. Returns the metadata; `None` when the bytes are not such an object.
-    fn read(&mut self, object_ref: &ObjectRef, bytes: &[u8], revision: Revision) -> Option<Arc<Meta>> {
-        let (kind, key) = (object_ref.0.kind(), &object_ref.1);
-        if kind.is(&core::event::EVENT) {
-            let event = EventTime::read(bytes, revision)?;
-            self.events.insert(key.clone(), event.last_us);
-            return Some(Arc::new(event.meta));
-        }
-        if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
-            self.define(Crd::parse(bytes)?);
-            return Meta::read_bytes(bytes, revision).map(Arc::new);
-        }
-        if !is_parsed(kind) {
-            // Controllers need only the metadata.
-            return Meta::read_bytes(bytes, revision).map(Arc::new);
-        }
-        let object: Value = api_json::from_slice(bytes).ok()?;
-        let meta = Arc::new(Meta::read(&object, revision));
-        if kind.is(&apps::replica_set::REPLICA_SET) {
-            self.replica_sets.insert(key.clone(), Arc::new(ReplicaSet::read(object, meta.clone())));
-        } else if kind.is(&apps::deployment::DEPLOYMENT) {
-            self.deployments.insert(key.clone(), Arc::new(Deployment::read(object, meta.clone())));
-        } else {
-            if kind.is(&core::node::NODE) {
-                self.nodes.insert(key.name.clone(), Node::of(&object));
-            } else if kind.is(&apps::daemon_set::DAEMON_SET) {
-                self.daemons.extend(Daemon::of(&object).map(|daemon| (key.clone(), daemon)));
-            } else if kind.is(&core::service::SERVICE) {
-                self.index_selected_pods(&key.namespace, &object);
+    fn insert(&mut self, object_ref: &ObjectRef, content: Content) {
+        let key = &object_ref.1;
+        match content {
+            Content::Nothing => {}
+            Content::Event { is_updated } => _ = self.events.insert(key.clone(), is_updated),
+            Content::Definition(definition, stored) => {
+                if let Some(kind) = stored {
+                    self.kinds.insert(kind);
+                }
+                self.definitions.insert(definition.name().to_owned(), definition);
             }
-            self.indexes.insert(indexes::of_object(kind, key, &object), key);
-            self.whole.insert(object_ref.clone(), Arc::new(object));
+            Content::ReplicaSet(set) => drop(self.replica_sets.insert(key.clone(), set)),
+            Content::Deployment(deployment) => drop(self.deployments.insert(key.clone(), deployment)),
+            Content::Whole { object, indexes, node, daemon } => {
+                self.nodes.extend(node.map(|node| (key.name.clone(), *node)));
+                self.daemons.extend(daemon.map(|daemon| (key.clone(), *daemon)));
+                if object_ref.0.kind().is(&core::service::SERVICE) {
+                    self.index_selected_pods(&key.namespace, &object);
+                }
+                self.indexes.insert(indexes, key);
+                self.whole.insert(object_ref.clone(), Arc::new(object));
+            }
         }
-        Some(meta)
+    }
+
+    /// The panic that the decoding of an object ended in.
+    pub fn decoding_panic(&self, kind: &'static Kind, key: &Key) -> Option<&Panic> {
+        if self.unreadable.is_empty() { None } else { self.unreadable.get(&(id_of(kind), key.clone())) }
+    }
+
+    /// Whether an object, or one that it controls, could not be decoded. A controller would take it for missing or empty.
+    pub fn is_incomplete(&self, kind: &'static Kind, key: &Key) -> bool {
+        if self.unreadable.is_empty() {
+            return false;
+        }
+        let has_unreadable_dependent = |meta: &Arc<Meta>| {
+            let mut unreadable = self.dependents(&meta.uid).filter(|dependent| self.unreadable.contains_key(dependent));
+            unreadable.any(|dependent| self.meta_of(dependent).is_some_and(|own| own.is_controlled_by(&meta.uid)))
+        };
+        self.decoding_panic(kind, key).is_some() || self.meta(kind, key).is_some_and(has_unreadable_dependent)
     }
 
     /// Lists the pods with the label of a Service that is the first to be listed under it.
@@ -294,6 +309,7 @@ impl View {
     }
 
     fn remove(&mut self, object_ref: &ObjectRef) {
+        self.unreadable.remove(object_ref);
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         if kind.is(&pod::POD) {
             let Some(pod) = self.pods.remove(key) else { return };

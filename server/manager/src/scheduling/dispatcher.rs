@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use api_json::{Value, json};
 use api_kinds::path::{items, text};
-use api_rest::loopback::{Address, EventReport, Verb};
+use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
 use futures::future::{join, join_all};
+use panic_boundary::{Part, contain_future};
 use raft_state::Revision;
 use server_scheduler::{
     Action, Binding, Consultation, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes,
@@ -19,6 +20,8 @@ use crate::executor::{Executor, epoch_end};
 use crate::options::Options;
 
 const COMPONENT: &str = "default-scheduler";
+/// The field manager, as in Kubernetes.
+const MANAGER: &str = "kube-scheduler";
 /// How often a condition is written again after a conflict, as client-go's default retry.
 const CONFLICTS_MAX: usize = 5;
 
@@ -32,9 +35,25 @@ pub(super) struct Dispatcher {
 impl Dispatcher {
     /// Binds pods and reports failures, all at once so that they share log entries.
     pub(super) async fn settle(self: Arc<Self>, bindings: Vec<Binding>, failures: Vec<Failure>) {
-        let binding = join_all(bindings.iter().map(|binding| self.bind(binding)));
-        join(binding, join_all(failures.iter().map(|failure| self.fail(failure)))).await;
+        let binding = join_all(bindings.iter().map(|binding| {
+            self.contained(Box::pin(self.bind(binding)), |message| Outcome::Failed(binding.pod.clone(), message))
+        }));
+        let failing = failures
+            .iter()
+            .map(|failure| self.contained(Box::pin(self.fail(failure)), |_| Outcome::NotEvicted(failure.pod.clone())));
+        join(binding, join_all(failing)).await;
         self.complete(Completion::PodsSettled(bindings.len() + failures.len()));
+    }
+
+    /// Does the work for one decision. The scheduler waits for its outcome, and gets this one after a panic.
+    async fn contained(&self, work: impl Future<Output = ()>, outcome: impl FnOnce(String) -> Outcome) {
+        if let Err(panic) = contain_future(Part::Scheduler, work).await {
+            self.complete(Completion::Scheduler(outcome(panic.to_string())));
+        }
+    }
+
+    fn caller(&self) -> Caller {
+        Caller { manager: MANAGER.to_owned(), ..self.executor.caller(COMPONENT) }
     }
 
     async fn bind(&self, Binding { pod, node, extender }: &Binding) {
@@ -91,7 +110,10 @@ impl Dispatcher {
     }
 
     pub(super) async fn write(self: Arc<Self>, Writes { id, requests }: Writes) {
-        let (revision, error) = self.send(&requests).await;
+        let sent = contain_future(Part::Scheduler, self.send(&requests)).await;
+        let (revision, error) = sent.unwrap_or_else(|panic| {
+            (self.options.store.snapshot().revision(), Some(Status::internal(panic.to_string())))
+        });
         let error = error.map(|status| match status.reason {
             StatusReason::Conflict | StatusReason::AlreadyExists => WriteError::Conflict,
             _ => WriteError::Refused(status.message),
@@ -100,7 +122,8 @@ impl Dispatcher {
     }
 
     pub(super) async fn consult(self: Arc<Self>, consultation: Consultation) {
-        let advice = extenders::consult(&self.options, consultation).await;
+        let advice = contain_future(Part::Scheduler, Box::pin(extenders::consult(&self.options, consultation))).await;
+        let advice = advice.unwrap_or_else(|panic| Err(panic.to_string()));
         self.complete(Completion::Scheduler(Outcome::Advised(advice)));
     }
 
@@ -114,7 +137,7 @@ impl Dispatcher {
             let conditions = self.with_condition(stored, TYPE, status, reason, obstacle.as_deref().unwrap_or_default());
             (!is_final).then(|| json!({"conditions": conditions}))
         };
-        drop(self.patch_status(Resource::PodGroup, &key, patch).await);
+        drop(contain_future(Part::Scheduler, self.patch_status(Resource::PodGroup, &key, patch)).await);
     }
 
     /// Sends requests up to the first error. Returns the highest revision too.
@@ -171,7 +194,7 @@ impl Dispatcher {
     async fn call(&self, resource: Resource, key: &str, verb: Verb) -> Result<Revision, Status> {
         let ((group, plural), (namespace, name)) = (resource.names(), key.split_once('/').unwrap_or(("", key)));
         let address = Address { group, plural, namespace: namespace.to_owned(), name: name.to_owned() };
-        Box::pin(self.executor.api.call(&self.executor.caller(COMPONENT), &address, verb)).await.inspect_err(|status| {
+        Box::pin(self.executor.api.call(&self.caller(), &address, verb)).await.inspect_err(|status| {
             tracing::debug!(plural, key, message = status.message, "a request of the scheduler failed");
             if let Some(reason) = epoch_end(status) {
                 self.complete(Completion::EpochEnded(reason));
@@ -191,7 +214,7 @@ impl Dispatcher {
             message,
             component: pod.scheduler_name().to_owned(),
         };
-        if let Err(status) = Box::pin(self.executor.api.report(&self.executor.caller(COMPONENT), &event)).await {
+        if let Err(status) = Box::pin(self.executor.api.report(&self.caller(), &event)).await {
             tracing::debug!(message = status.message, "an event was not recorded");
         }
     }

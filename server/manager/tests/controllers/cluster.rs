@@ -71,6 +71,12 @@ pub(crate) struct Cluster {
     stop: watch::Sender<bool>,
 }
 
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        assert!(std::thread::panicking() || panic_boundary::on_this_thread() == 0, "a panic was contained");
+    }
+}
+
 fn address(path: &str) -> Address {
     let (plural, name) = path.split_once('/').unwrap_or((path, ""));
     let (group, plural, namespace) = match registry::KINDS.iter().find(|kind| kind.plural == plural) {

@@ -1,11 +1,13 @@
 //! The conditions and events of workloads that cannot proceed.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api_json::{Value, json};
+use api_kinds::path::{items, text};
 use api_rest::outbound::InProcess;
 use axum::Router;
-use axum::routing::get;
+use axum::routing::{get, post};
 use server_manager::SchedulerOptions;
 
 use crate::cluster::{Cluster, with_spec};
@@ -106,4 +108,82 @@ fn autoscaler_reads_an_aggregated_metrics_api() {
     cluster.pass(50);
     assert_eq!(cluster.get(WEB)["spec"]["replicas"], 3, "{:?}", cluster.events("FailedGetExternalMetric"));
     assert_eq!(cluster.events("SuccessfulRescale"), ["New size: 3; reason: external metric queue above target"]);
+}
+
+#[test]
+fn new_deployment_keeps_its_generation_and_has_the_usual_managers() {
+    let cluster = Cluster::new();
+    cluster.create(WEB, workload(json!({})));
+    let managers = |object: &Value| {
+        let mut names: Vec<_> =
+            items(&object["metadata"], "managedFields").iter().map(|one| text(one, "manager")).collect();
+        names.sort_unstable();
+        names.join(" ")
+    };
+    let deployment = cluster.get(WEB);
+    assert_eq!(deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "1");
+    assert_eq!(deployment["metadata"]["generation"], 1);
+    assert_eq!(managers(&deployment), "kube-controller-manager test");
+    assert_eq!(managers(&cluster.list("pods")[0]), "kube-controller-manager kube-scheduler");
+}
+
+#[test]
+fn claims_go_with_an_owner_of_their_template_in_lower_case() {
+    let cluster = Cluster::new();
+    cluster.create("configmaps/owner", json!({}));
+    let owner = json!({"apiVersion": "v1", "kind": "configmap", "name": "owner", "uid": cluster.get("configmaps/owner")["metadata"]["uid"]});
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let claim = json!({"metadata": {"name": "data", "ownerReferences": [owner]}, "spec": spec});
+    cluster.create("statefulsets/web", with_spec(workload(json!({})), json!({"volumeClaimTemplates": [claim]})));
+    cluster.patch("statefulsets/web", json!({"spec": {"replicas": 0}}));
+    assert_eq!(cluster.get("persistentvolumeclaims/data-web-0")["metadata"]["ownerReferences"], json!([owner]));
+    cluster.delete("configmaps/owner");
+    assert_eq!(cluster.names("persistentvolumeclaims"), [""; 0]);
+}
+
+#[test]
+fn event_lives_for_an_hour_after_its_last_write() {
+    let cluster = Cluster::new();
+    let about = json!({"kind": "Pod", "namespace": "test", "name": "p"});
+    cluster.create(
+        "events/old",
+        json!({"involvedObject": about, "reason": "Old", "lastTimestamp": "2001-01-01T00:00:00Z"}),
+    );
+    cluster.pass(3000);
+    cluster.patch("events/old", json!({"count": 2}));
+    cluster.pass(3500);
+    assert_eq!(cluster.events("Old").len(), 1);
+    cluster.pass(200);
+    assert_eq!(cluster.events("Old").len(), 0);
+}
+
+#[test]
+fn job_without_labels_has_all_of_its_template() {
+    let cluster = Cluster::new();
+    let template = &workload(json!({"restartPolicy": "Never"}))["spec"]["template"];
+    cluster.create("jobs/bare", json!({"spec": {"template": template}}));
+    cluster.create("jobs/labelled", json!({"metadata": {"labels": {"app": "web"}}, "spec": {"template": template}}));
+    let bare = cluster.get("jobs/bare");
+    assert_eq!(bare["metadata"]["labels"]["job-name"], "bare");
+    assert_eq!(bare["metadata"]["labels"], bare["spec"]["template"]["metadata"]["labels"]);
+    assert_eq!(cluster.get("jobs/labelled")["metadata"]["labels"], json!({"app": "web"}));
+}
+
+#[test]
+fn refusal_ends_the_creations_of_a_plan() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let broken = Router::new().route("/", post(async || CALLS.fetch_add(1, Ordering::Relaxed).to_string()));
+    let cluster = Cluster::with_scheduler(SchedulerOptions::default(), Arc::new(InProcess(broken)));
+    let rule = json!({"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]});
+    let webhook = json!({
+        "name": "pods.example.com", "clientConfig": {"url": "https://webhook.invalid/"}, "rules": [rule], "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    });
+    cluster.create("validatingwebhookconfigurations/broken", json!({"webhooks": [webhook]}));
+    let spec = json!({"replicas": 500, "podManagementPolicy": "Parallel"});
+    cluster.create("statefulsets/web", with_spec(workload(json!({})), spec));
+    // Each plan but the first reports the refusal of the one before.
+    let reports = cluster.list("events").into_iter().filter(|event| event["reason"] == "FailedCreate");
+    let plans = 2 + reports.map(|event| event["count"].as_u64().unwrap()).sum::<u64>() as usize;
+    assert!((16..=16 * plans).contains(&CALLS.load(Ordering::Relaxed)), "{CALLS:?} calls in {plans} plans");
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use api_json::{Text, Value};
 use api_kinds::path::{has, items, text};
 use bytes::Bytes;
+use panic_boundary::{Part, contain};
 
 use super::MultiMap;
 
@@ -198,7 +199,10 @@ impl Objects {
         let slots = &mut self.slots[resource as usize];
         let slot = slots.entry(key.into()).or_default();
         let mut index = |slot: &Slot, is_present| {
-            for index in indexer(resource).and_then(|indexer| slot.current().map(indexer)).unwrap_or_default() {
+            // An object that cannot be read is in no index, when it comes and when it goes.
+            let indexes =
+                indexer(resource).and_then(|indexer| contain(Part::View, || slot.current().map(indexer)).ok()?);
+            for index in indexes.unwrap_or_default() {
                 self.indexes.set((resource, index), key.into(), is_present);
             }
         };

@@ -14,6 +14,9 @@ const STEPS_MAX: usize = 20_000;
 /// The most results that the API takes for one claim.
 const RESULTS_MAX: usize = 32;
 
+/// The most devices of one pod. The search recurses for each, and a shareable device can be taken any number of times.
+const DEVICES_MAX: usize = 512;
+
 /// The claims of a pod with their allocations.
 pub struct Solution {
     pub claims: Vec<Value>,
@@ -111,6 +114,7 @@ impl<'a> Search<'a> {
         }
         while choices.len() >= needed
             && self.steps <= STEPS_MAX
+            && self.chosen.len() < DEVICES_MAX
             && let Some(choice) = choices.split_off_first()
         {
             self.steps += 1;

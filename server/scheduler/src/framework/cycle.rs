@@ -262,6 +262,10 @@ impl<'a> Trial<'a> {
 
 impl Drop for Trial<'_> {
     fn drop(&mut self) {
+        // The cycle is dropped after a panic, and a second one would abort the process.
+        if std::thread::panicking() {
+            return;
+        }
         for (pod, delta) in self.counted.iter().rev() {
             self.cycle.count(pod, self.info.index, -delta, self.cluster);
         }

@@ -3,6 +3,7 @@
 use api_json::{Text, Value};
 use api_kinds::path::{integer, items, text};
 use api_kinds::selector::Selector;
+use panic_boundary::Panic;
 
 use super::{Node, NodeAffinity, PodTerm, Resources, SpreadConstraint, Taint, Toleration};
 
@@ -44,6 +45,8 @@ pub struct PodClass {
     /// `status.resourceClaimStatuses`
     pub generated_claims: Vec<Value>,
     pub is_user_namespace_on_host_network: bool,
+    /// Set when the pods could not be decoded. The class then has their namespace and scheduler only, and gets no node.
+    pub decoding_panic: Option<Panic>,
 }
 
 /// A container or an init container.
@@ -102,6 +105,7 @@ impl PodClass {
             device_claims: items(spec, "resourceClaims").to_vec(),
             generated_claims: items(&pod["status"], "resourceClaimStatuses").to_vec(),
             is_user_namespace_on_host_network: spec["hostNetwork"] == true && spec["hostUsers"] == false,
+            decoding_panic: None,
         }
     }
 

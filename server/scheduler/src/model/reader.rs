@@ -4,8 +4,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use api_json::RawValue;
+use api_json::{RawValue, json};
 use memchr::memmem::Finder;
+use panic_boundary::{Part, contain};
 use raft_state::Entry;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
@@ -121,7 +122,12 @@ impl PodReader {
             self.classes.retain(|_, class| class.strong_count() > 0);
             self.sweep_at = 2 * self.classes.len();
         }
-        let class = Arc::new(PodClass::of(id, &api_json::from_slice(&self.buffer).ok()?));
+        let fields = api_json::from_slice(&self.buffer).ok()?;
+        let class = Arc::new(contain(Part::View, || PodClass::of(id, &fields)).unwrap_or_else(|panic| {
+            let (namespace, scheduler) = (word(json.metadata.namespace), word(json.spec.scheduler_name));
+            let bare = json!({"metadata": {"namespace": namespace}, "spec": {"schedulerName": scheduler}});
+            PodClass { decoding_panic: Some(panic), ..PodClass::of(id, &bare) }
+        }));
         self.classes.insert(id, Arc::downgrade(&class));
         Some(class)
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use planted_bugs::planted_panic;
+
 use crate::cache::{Cluster, NodeInfo};
 use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection};
 use crate::model::{Pod, PodClass, Taint};
@@ -17,6 +19,7 @@ struct NodeUnschedulable;
 
 impl Plugin for NodeUnschedulable {
     fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+        planted_panic!("scheduler", pod.name);
         let cordon =
             Taint { key: "node.kubernetes.io/unschedulable".into(), value: "".into(), effect: "NoSchedule".into() };
         Ok(if pod.class.tolerates(&cordon) { None } else { Some(Box::new(Self)) })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use api_json::Text;
+use panic_boundary::{Part, contain};
 use planted_bugs::planted;
 use raft_state::Revision;
 
@@ -104,7 +105,12 @@ impl Scheduler {
     pub(super) fn pre_bind(&mut self, wall_us: i64) {
         let mut attempts = std::mem::take(&mut self.binder.attempts);
         attempts.retain(|id, attempt| {
-            let Poll::Ready(result) = self.poll(*id, attempt, wall_us) else { return true };
+            let polled = contain(Part::Scheduler, || self.poll(*id, attempt, wall_us));
+            let Poll::Ready(result) =
+                polled.unwrap_or_else(|panic| Poll::Ready(Err(format!("internal error: {panic}"))))
+            else {
+                return true;
+            };
             for taken in &attempt.assumption.reservations {
                 self.cluster.objects.forget(taken.resource, &taken.assumed);
                 self.hint(ClusterEvent::Object(taken.resource, &key_of(&taken.assumed["metadata"])));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api_json::Value;
+use panic_boundary::{Part, contain};
 use planted_bugs::planted;
 
 use super::Scheduler;
@@ -21,7 +22,7 @@ impl Scheduler {
         let Some((resource, key)) = Resource::locate(&entry.key) else { return };
         let live = (!is_deleted).then_some(entry);
         match resource {
-            Resource::Pod => match live.and_then(|entry| self.reader.read(entry)) {
+            Resource::Pod => match live.and_then(|entry| contain(Part::View, || self.reader.read(entry)).ok()?) {
                 Some(pod) if pod.node_name.is_empty() => self.put_pending(pod),
                 Some(pod) if planted!(BindingTwice) && planted_bugs::one_in(8) => {
                     self.remove_pod(&pod.key);
@@ -30,7 +31,14 @@ impl Scheduler {
                 Some(pod) => self.put_bound(pod),
                 None => self.remove_pod(&entry.key),
             },
-            Resource::Node => self.put_node(key, live.and_then(|entry| api_json::from_slice(&entry.value).ok())),
+            Resource::Node => {
+                // A node that cannot be read gets no pods.
+                let read = || {
+                    live.and_then(|entry| api_json::from_slice(&entry.value).ok())
+                        .map(|object: Value| Node::of(&object))
+                };
+                self.put_node(key, contain(Part::View, read).ok().flatten().map(Arc::new));
+            }
             _ => {
                 self.cluster.objects.put(resource, key, live.map(|entry| entry.value.clone()));
                 // Prepared classes have read these.
@@ -47,13 +55,15 @@ impl Scheduler {
 
     pub(super) fn hint(&mut self, event: ClusterEvent<'_>) {
         let config = &self.config;
-        self.queue
-            .wake(|class, rejecting| config.profile(class).is_some_and(|own| own.may_help(rejecting, class, event)));
+        self.queue.wake(|class, rejecting| {
+            let may_help = || config.profile(class).is_some_and(|own| own.may_help(rejecting, class, event));
+            contain(Part::Scheduler, may_help).unwrap_or(true)
+        });
     }
 
-    fn put_node(&mut self, name: &str, object: Option<Value>) {
+    fn put_node(&mut self, name: &str, node: Option<Arc<Node>>) {
         let is_new = self.cluster.find(name).is_none();
-        let node = object.map(|object| Arc::new(Node::of(&object)));
+
         if self.cluster.put_node(name, node.clone()) {
             self.hint(match &node {
                 None => ClusterEvent::NodeRemoved,

@@ -62,11 +62,15 @@ impl Scheduler {
     }
 
     pub(super) fn follow(&mut self, advice: Result<Advice, String>) {
-        let Some(Pending { failure, mut candidates }) = self.consulting.take() else { return };
-        let Some(pod) = self.queue.entry(&failure.pod).map(|queued| queued.pod.clone()) else { return };
+        let Some(pending) = self.consulting.take() else { return };
+        let Some(pod) = self.queue.entry(&pending.failure.pod).map(|queued| queued.pod.clone()) else { return };
+        self.contained(&pod, |this| this.resume(&pod, pending, advice));
+    }
+
+    fn resume(&mut self, pod: &Arc<Pod>, Pending { failure, mut candidates }: Pending, advice: Result<Advice, String>) {
         match advice {
-            Err(message) => self.abort(&pod, message),
-            Ok(Advice::Nodes { scores, rejected }) => self.choose_among(&pod, &scores, rejected),
+            Err(message) => self.abort(pod, message),
+            Ok(Advice::Nodes { scores, rejected }) => self.choose_among(pod, &scores, rejected),
             Ok(Advice::Victims(approved)) => {
                 for candidate in &mut candidates {
                     let uids = approved.get(&candidate.node).map(Vec::as_slice).unwrap_or_default();

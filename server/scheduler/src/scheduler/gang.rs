@@ -38,7 +38,8 @@ impl Scheduler {
             return self.decisions.gangs.push(GangStatus { key: gang.key.clone(), obstacle: None });
         }
         let diagnosis = self.with_cycle(&left[0], profile, |this, cycle| cycle.diagnose(&left[0], &this.cluster));
-        let why = diagnosis.message(self.cluster.order().len());
+        let why =
+            diagnosis.map_or_else(|| "internal error".to_owned(), |found| found.message(self.cluster.order().len()));
         let message = format!("pod group is unschedulable, minCount ({}) cannot be satisfied: {why}", gang.min_count);
         let mut plan = self.make_room(&left, gang.missing - assumed.len(), profile);
         if !plan.is_empty() {
@@ -71,16 +72,17 @@ impl Scheduler {
     ) -> (Vec<Assumption>, Vec<Arc<Pod>>) {
         let (mut assumed, mut left) = (Vec::new(), Vec::new());
         for pod in pods {
-            self.with_cycle(pod, profile, |this, cycle| {
+            let assumption = self.with_cycle(pod, profile, |this, cycle| {
                 let nodes = match domain {
                     Some(nodes) => cycle.feasible_among(nodes, pod, &this.cluster),
                     None => cycle.feasible(pod, &this.cluster),
                 };
-                match cycle.best(&nodes, |_| 0, &this.cluster) {
-                    Some(node) => assumed.push(this.assume(pod, node, cycle)),
-                    None => left.push(pod.clone()),
-                }
+                cycle.best(&nodes, |_| 0, &this.cluster).map(|node| this.assume(pod, node, cycle))
             });
+            match assumption.flatten() {
+                Some(assumption) => assumed.push(assumption),
+                None => left.push(pod.clone()),
+            }
         }
         (assumed, left)
     }
@@ -108,7 +110,8 @@ impl Scheduler {
         let (mut plan, mut nodes) = (Vec::new(), Vec::new());
         for pod in pods.iter().take(needed) {
             let found = self.with_cycle(pod, profile, |this, cycle| this.room_for(pod, profile, cycle));
-            let Some((node, preemption)) = found.and_then(|one| Some((self.cluster.find(&one.node)?, one))) else {
+            let Some((node, preemption)) = found.flatten().and_then(|one| Some((self.cluster.find(&one.node)?, one)))
+            else {
                 break;
             };
             for victim in &preemption.victims {

@@ -9,11 +9,13 @@ mod gang;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use panic_boundary::{Panic, Part, contain};
+
 use crate::cache::{Cluster, Resource};
 use crate::config::Config;
 use crate::decisions::{Decisions, Outcome};
 use crate::framework::{Cycle, Profile};
-use crate::model::{ClassId, Pod, PodReader};
+use crate::model::{ClassId, Pod, PodKey, PodReader};
 use crate::plugins::gang_scheduling;
 use crate::queue::{PodQueueDepths, Queue};
 
@@ -31,6 +33,8 @@ pub struct Scheduler {
     consulting: Option<extenders::Pending>,
     /// Gathered for the next [`Scheduler::schedule`].
     decisions: Decisions,
+    /// The pods that a plugin has panicked on in this attempt. The attempt first gives back what it has assumed.
+    panicked: BTreeMap<PodKey, (Arc<Pod>, Panic)>,
     /// The revision of the last event.
     revision: raft_state::Revision,
     /// The steady clock at the last call.
@@ -49,6 +53,7 @@ impl Scheduler {
             binder: binder::Binder::default(),
             consulting: None,
             decisions: Decisions::default(),
+            panicked: BTreeMap::new(),
             revision: snapshot.revision(),
             now_us: 0,
         };
@@ -67,7 +72,9 @@ impl Scheduler {
             && may_go_on()
             && let Some(pod) = self.queue.pop()
         {
-            self.attempt(&pod, config.profile(&pod.class).expect("a queued pod has a profile"));
+            self.contained(&pod, |this| {
+                this.attempt(&pod, config.profile(&pod.class).expect("a queued pod has a profile"))
+            });
         }
         self.pre_bind(wall_us);
         std::mem::take(&mut self.decisions)
@@ -95,6 +102,21 @@ impl Scheduler {
         self.queue.depths()
     }
 
+    /// Does work for a pod. The pods that it panics on fail with an error, and so have a back-off and an event.
+    fn contained(&mut self, pod: &Arc<Pod>, work: impl FnOnce(&mut Self)) {
+        if let Err(panic) = contain(Part::Scheduler, || work(self)) {
+            // The attempt of a gang has taken its members from the queue.
+            let peers = pod.class.group.iter().flat_map(|group| self.queue.members(group));
+            let mut stranded: Vec<_> = peers.filter(|peer| self.cluster.pod(&peer.key).is_none()).cloned().collect();
+            stranded.retain(|peer| self.queue.entry(peer).is_some_and(|queued| queued.is_in_flight()));
+            self.panicked
+                .extend(stranded.into_iter().chain([pod.clone()]).map(|pod| (pod.key.clone(), (pod, panic.clone()))));
+        }
+        for (pod, panic) in std::mem::take(&mut self.panicked).into_values() {
+            self.abort(&pod, format!("internal error: {panic}"));
+        }
+    }
+
     fn attempt(&mut self, pod: &Arc<Pod>, profile: &Profile) {
         if let Some(holding) = profile.holding_back(pod, &self.cluster) {
             return self.queue.hold(pod, holding);
@@ -119,11 +141,25 @@ impl Scheduler {
         });
     }
 
-    /// Runs `work` with the cycle of the pod's class, which is current then, and keeps the cycle for the next pod.
-    fn with_cycle<T>(&mut self, pod: &Arc<Pod>, profile: &Profile, work: impl FnOnce(&mut Self, &mut Cycle) -> T) -> T {
-        let kept = self.cycles.remove(&pod.class.id).and_then(|cycle| cycle.caught_up(&self.cluster));
-        let mut cycle = kept.unwrap_or_else(|| Cycle::new(profile, pod, &self.cluster));
-        let result = work(self, &mut cycle);
+    /// Runs `work` with the cycle of the pod's class, which is current then, and keeps the cycle for the next pod. `None` after
+    /// a panic, which drops the cycle. Plugins only read the cache, and `work` calls them before it changes anything.
+    fn with_cycle<T>(
+        &mut self,
+        pod: &Arc<Pod>,
+        profile: &Profile,
+        work: impl FnOnce(&mut Self, &mut Cycle) -> T,
+    ) -> Option<T> {
+        if self.panicked.contains_key(&pod.key) {
+            return None;
+        }
+        let run = || {
+            let kept = self.cycles.remove(&pod.class.id).and_then(|cycle| cycle.caught_up(&self.cluster));
+            let mut cycle = kept.unwrap_or_else(|| Cycle::new(profile, pod, &self.cluster));
+            (work(self, &mut cycle), cycle)
+        };
+        let outcome = pod.class.decoding_panic.clone().map_or_else(|| contain(Part::Scheduler, run), Err);
+        let (result, cycle) =
+            outcome.map_err(|panic| self.panicked.insert(pod.key.clone(), (pod.clone(), panic))).ok()?;
         if cycle.is_reusable {
             if self.cycles.len() >= CYCLES_MAX
                 && let Some((&stalest, _)) = self.cycles.iter().min_by_key(|(_, cycle)| cycle.position())
@@ -132,6 +168,6 @@ impl Scheduler {
             }
             self.cycles.insert(pod.class.id, cycle);
         }
-        result
+        Some(result)
     }
 }

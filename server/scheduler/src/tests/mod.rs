@@ -4,6 +4,7 @@ mod config;
 mod devices;
 mod filters;
 mod gangs;
+mod panics;
 mod preemption;
 mod queue;
 mod scores;

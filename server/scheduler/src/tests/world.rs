@@ -70,7 +70,11 @@ impl World {
     }
 
     pub fn configured(fields: &Value, seed: u64) -> Self {
-        let scheduler = Scheduler::new(&Default::default(), Arc::new(config(fields).unwrap()), seed);
+        Self::with_config(config(fields).unwrap(), seed)
+    }
+
+    pub fn with_config(config: Config, seed: u64) -> Self {
+        let scheduler = Scheduler::new(&Default::default(), Arc::new(config), seed);
         let mut world = Self { scheduler, now_s: 0, failures: BTreeMap::new(), objects: BTreeMap::new(), revision: 0 };
         [("n1", "a"), ("n2", "a"), ("n3", "b")].into_iter().for_each(|(name, zone)| world.node(name, zone));
         world

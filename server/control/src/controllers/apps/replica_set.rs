@@ -11,9 +11,10 @@ use planted_bugs::planted;
 use crate::controllers::ownership::{from_template, managed_by, own, report_refusal};
 use crate::intent::CREATED_NAME;
 use crate::objects::{Meta, Phase, Pod, ReplicaSet, conditions};
+use crate::size::{burst, bytes_of};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("replicaset-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("replicaset-controller", wakes, reconcile).of(&REPLICA_SET);
 
 /// Creates or deletes planned at a time (`BurstReplicas`).
 const BURST: usize = 500;
@@ -94,6 +95,7 @@ fn scale(view: &View, kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now:
     if active.len() < wanted {
         let mut object = from_template(&set.object["spec"]["template"], kind, &set.meta);
         object["metadata"]["generateName"] = format!("{}-", set.meta.name).into();
+        let count = burst(bytes_of(&object), count);
         for object in std::iter::repeat_n(object, count) {
             plan.push(Intent::Create { target: Target::of(&POD, &set.meta.namespace, ""), object });
             plan.intents.extend(event("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));

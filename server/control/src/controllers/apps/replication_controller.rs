@@ -6,7 +6,8 @@ use super::replica_set;
 use crate::objects::ReplicaSet;
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("replication-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("replication-controller", wakes, reconcile).of(&REPLICATION_CONTROLLER);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     replica_set::wakes_of(change, &REPLICATION_CONTROLLER, |meta| {

@@ -73,7 +73,7 @@ pub(super) fn history(view: &View, workload: &Workload<'_>, hash_label: &str, pl
         create(view, workload, hash_label, 1, plan);
         return None;
     };
-    let next = revisions[last].number + 1;
+    let next = revisions[last].number.saturating_add(1);
     match revisions.iter().rposition(|revision| revision.is_current) {
         Some(index) if index == last => {}
         // Rolled back to: it is the newest again.

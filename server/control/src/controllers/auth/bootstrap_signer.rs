@@ -13,8 +13,10 @@ use crate::intent::merge_patch;
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller { at_start: |_| vec![cluster_info()], ..Controller::new("bootstrap-signer", wakes, reconcile) };
+pub(crate) static CONTROLLER: Controller = Controller {
+    at_start: |_| vec![cluster_info()],
+    ..Controller::new("bootstrap-signer", wakes, reconcile).of(&CONFIG_MAP)
+};
 
 const NAME: &str = "cluster-info";
 /// The token's id follows it in the key of a signature.

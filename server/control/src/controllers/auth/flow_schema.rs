@@ -9,8 +9,10 @@ use crate::objects::conditions;
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller { at_start: all, ..Controller::new("api-priority-and-fairness-config-consumer-v1", wakes, reconcile) };
+pub(crate) static CONTROLLER: Controller = Controller {
+    at_start: all,
+    ..Controller::new("api-priority-and-fairness-config-consumer-v1", wakes, reconcile).of(&FLOW_SCHEMA)
+};
 
 fn all(view: &View) -> Vec<Key> {
     view.entries(&FLOW_SCHEMA, "").map(|(key, _)| key).collect()

@@ -7,7 +7,7 @@ use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
-    Controller { at_start: BootstrapToken::keys, ..Controller::new("token-cleaner", wakes, reconcile) };
+    Controller { at_start: BootstrapToken::keys, ..Controller::new("token-cleaner", wakes, reconcile).of(&SECRET) };
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     BootstrapToken::is_changed_by(change).then(|| change.key.clone()).into_iter().collect()

@@ -13,7 +13,7 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller {
     at_start: |view| candidates(view, ""),
-    ..Controller::new("serviceaccount-token-controller", wakes, reconcile)
+    ..Controller::new("serviceaccount-token-controller", wakes, reconcile).of(&SECRET)
 };
 
 const TYPE: &str = "kubernetes.io/service-account-token";

@@ -127,7 +127,11 @@ fn allowance(rules: &Value, sign: i64, history: &History, current: i64, now_us: 
     let steps = items(rules, "policies").iter().map(|policy| {
         let changed: i64 = recent(&history.changes, integer(policy, "periodSeconds"), now_us).sum();
         let value = integer(policy, "value");
-        let in_period = if policy["type"] == "Pods" { value } else { ((current - changed) * value + 99) / 100 };
+        let in_period = if policy["type"] == "Pods" {
+            value
+        } else {
+            (current - changed).saturating_mul(value).saturating_add(99) / 100
+        };
         (in_period - sign * changed).max(0)
     });
     match text(rules, "selectPolicy") {

@@ -23,10 +23,14 @@ use crate::objects::{Object, Pod, conditions};
 use crate::{Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller =
-    Controller::new("horizontal-pod-autoscaler", |_, change| change.key_if(&HORIZONTAL_POD_AUTOSCALER), reconcile);
+    Controller::new("horizontal-pod-autoscaler", |_, change| change.key_if(&HORIZONTAL_POD_AUTOSCALER), reconcile)
+        .of(&HORIZONTAL_POD_AUTOSCALER);
 
 /// Between two cycles (`--horizontal-pod-autoscaler-sync-period`).
 const PERIOD_US: i64 = 15_000_000;
+
+/// The most metrics of an autoscaler. Each costs a request and a pass over all its pods, in every cycle.
+const METRICS_MAX: usize = 100;
 
 /// What is remembered of an autoscaler.
 #[derive(Clone, Default)]
@@ -134,6 +138,12 @@ fn decide(
         return Decision::Rescale(max, "Current number of replicas above Spec.MaxReplicas".to_owned());
     } else if current < min {
         return Decision::Rescale(min, "Current number of replicas below Spec.MinReplicas".to_owned());
+    }
+    if items(spec, "metrics").len() > METRICS_MAX {
+        let message = format!("the HPA has more than {METRICS_MAX} metrics");
+        status.condition(SCALING_ACTIVE, false, "TooManyMetrics", &message);
+        status.warn("TooManyMetrics", message);
+        return Decision::Keep;
     }
     let paths = items(spec, "metrics").iter().map(|metric| metrics_api::path(view, autoscaler.meta, scale, metric));
     let paths: Vec<String> = paths.flatten().collect();

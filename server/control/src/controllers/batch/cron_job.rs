@@ -15,7 +15,7 @@ use crate::intent::merge_patch;
 use crate::objects::Meta;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("cronjob-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("cronjob-controller", wakes, reconcile).of(&CRON_JOB);
 
 /// The annotation with the scheduled time of a Job.
 const TIME: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";

@@ -7,7 +7,7 @@ use api_kinds::time;
 use super::job::finished;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("ttl-after-finished-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("ttl-after-finished-controller", wakes, reconcile).of(&JOB);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let expires = change.is(&JOB) && expires_us(view, &change.key).is_some();

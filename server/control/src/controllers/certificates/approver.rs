@@ -3,6 +3,7 @@
 
 use api_json::json;
 use api_kinds::certificates::signer::KUBELET_CLIENT;
+use api_kinds::certificates::signing_request::CERTIFICATE_SIGNING_REQUEST;
 use api_kinds::certificates::signing_request::is;
 
 use super::{profiles, request};
@@ -11,7 +12,8 @@ use crate::{Controller, Intent, Key, Plan, Target, View};
 pub(crate) static CONTROLLER: Controller =
     Controller::new("certificatesigningrequest-approving-controller", request::wakes, |view, key, _| {
         Plan::of(approval(view, key))
-    });
+    })
+    .of(&CERTIFICATE_SIGNING_REQUEST);
 
 fn approval(view: &View, key: &Key) -> Option<Intent> {
     let object = request::open(view, key)

@@ -13,7 +13,8 @@ use crate::{Controller, Intent, Now, Plan};
 pub(crate) static SIGNING_REQUESTS: Controller =
     Controller::new("certificatesigningrequest-cleaner-controller", request::wakes, |view, key, now| {
         delete_when_due(view.object(&CERTIFICATE_SIGNING_REQUEST, key), end_us, now)
-    });
+    })
+    .of(&CERTIFICATE_SIGNING_REQUEST);
 
 pub(crate) static POD_REQUESTS: Controller = Controller::new(
     "podcertificaterequest-cleaner-controller",
@@ -21,7 +22,8 @@ pub(crate) static POD_REQUESTS: Controller = Controller::new(
     |view, key, now| {
         delete_when_due(view.object(&POD_CERTIFICATE_REQUEST, key), |one| Some(created_us(one)? + POD_REQUEST_US), now)
     },
-);
+)
+.of(&POD_CERTIFICATE_REQUEST);
 
 const MINUTE_US: i64 = 60_000_000;
 /// For the requester to fetch the certificate or the refusal.

@@ -1,6 +1,7 @@
 //! Signs approved requests for the three signers of `kubernetes.io`, with the cluster's authority.
 
 use api_kinds::certificates::signer::{CLIENT, KUBELET_CLIENT, KUBELET_SERVING};
+use api_kinds::certificates::signing_request::CERTIFICATE_SIGNING_REQUEST;
 use api_kinds::certificates::signing_request::is;
 use api_kinds::path::text;
 
@@ -10,7 +11,8 @@ use crate::{Controller, Intent, Key, Now, Plan, Target, View};
 pub(crate) static CONTROLLER: Controller =
     Controller::new("certificatesigningrequest-signing-controller", request::wakes, |view, key, now| {
         Plan::of(signing(view, key, now))
-    });
+    })
+    .of(&CERTIFICATE_SIGNING_REQUEST);
 
 /// A year: the default of kube-controller-manager's `--cluster-signing-duration`.
 const DURATION_MAX_S: i64 = 365 * 24 * 3600;

@@ -9,6 +9,7 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 pub(crate) static CONTROLLER: Controller = Controller {
     at_start: |_| vec![Key::new("", NAME)],
     ..Controller::new("kube-apiserver-serving-clustertrustbundle-publisher-controller", wakes, reconcile)
+        .of(&CLUSTER_TRUST_BUNDLE)
 };
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";

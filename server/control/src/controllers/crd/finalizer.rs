@@ -7,7 +7,8 @@ use crate::intent::Deletion;
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("crd-finalizer", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("crd-finalizer", wakes, reconcile).of(&CUSTOM_RESOURCE_DEFINITION);
 
 /// Deletions of one plan: the writes of others get their turn between plans.
 const DELETIONS_MAX: usize = 500;

@@ -15,7 +15,8 @@ use super::status::StatusPatch;
 use crate::objects::{Object, conditions};
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new(STORAGE_MIGRATOR, wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new(STORAGE_MIGRATOR, wakes, reconcile).of(&STORAGE_VERSION_MIGRATION);
 
 /// Patches of one plan. Each may call a conversion webhook.
 const BATCH: usize = 100;

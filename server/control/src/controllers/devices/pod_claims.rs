@@ -1,6 +1,8 @@
 //! The ResourceClaims of a pod: created from its templates, recorded in its status, and reserved for it when it was bound
 //! without the scheduler.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api_json::json;
 use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
@@ -8,9 +10,10 @@ use api_kinds::resource::claim::{RESOURCE_CLAIM, RESOURCE_CLAIM_TEMPLATE};
 
 use crate::controllers::ownership::from_template;
 use crate::objects::{Object, Pod};
+use crate::size::PLAN_BYTES_MAX;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("resource_claim", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("resource_claim", wakes, reconcile).of(&POD);
 
 /// The annotation of a generated claim: its name in the pod's spec.
 pub(super) const POD_CLAIM_NAME: &str = "resource.kubernetes.io/pod-claim-name";
@@ -50,20 +53,27 @@ fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
     let Some(stored) = view.read_object(&POD, &pod.meta.key()) else { return Plan::default() };
     let recorded = items(&stored["status"], "resourceClaimStatuses");
     let (mut statuses, mut creations, mut warnings) = (recorded.to_vec(), Vec::new(), Vec::new());
+    let recorded_names: BTreeSet<&str> = recorded.iter().map(|status| text(status, "name")).collect();
+    let owned = view.dependents(&pod.meta.uid).filter_map(|(_, key)| view.object(&RESOURCE_CLAIM, key));
+    let mut by_name = BTreeMap::new();
+    for claim in owned.filter(|claim| claim.meta.is_controlled_by(&pod.meta.uid)) {
+        by_name.entry(claim.annotation(POD_CLAIM_NAME)).or_insert(claim);
+    }
+    let mut bytes = 0;
     for wanted in items(&stored["spec"], "resourceClaims") {
         let (name, template) = (text(wanted, "name"), text(wanted, "resourceClaimTemplateName"));
-        if template.is_empty() || recorded.iter().any(|status| status["name"] == name) {
+        if template.is_empty() || recorded_names.contains(name) {
             continue;
         }
-        let mut owned = view.dependents(&pod.meta.uid).filter_map(|(_, key)| view.object(&RESOURCE_CLAIM, key));
-        let is_it = |claim: &Object<'_>| {
-            claim.meta.is_controlled_by(&pod.meta.uid) && claim.annotation(POD_CLAIM_NAME) == Some(name)
-        };
-        if let Some(claim) = owned.find(is_it) {
+        if let Some(claim) = by_name.get(&Some(name)) {
             statuses.push(json!({"name": name, "resourceClaimName": claim.meta.name}));
             continue;
         }
+        if bytes >= PLAN_BYTES_MAX {
+            continue;
+        }
         let creation = create(view, pod, name, template);
+        bytes += creation.as_ref().map_or(0, Intent::body_bytes);
         let failure = match creation {
             Some(_) => now.refused("create").map(|why| format!("create ResourceClaim: {why}")),
             None => Some(format!("resource claim template {template:?}: not found")),

@@ -8,7 +8,8 @@ use super::pod_claims::POD_CLAIM_NAME;
 use crate::objects::{Object, Pod};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("resourceclaim-release-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("resourceclaim-release-controller", wakes, reconcile).of(&RESOURCE_CLAIM);
 
 /// The scheduler adds it before it allocates. Allocations without it are not this controller's to clear.
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";

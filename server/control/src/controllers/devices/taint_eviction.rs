@@ -12,7 +12,8 @@ use super::taints;
 use crate::controllers::pod_disruption;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("device-taint-eviction-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("device-taint-eviction-controller", wakes, reconcile).of(&POD);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let claims: Vec<&Key> = if change.is(&RESOURCE_CLAIM) {

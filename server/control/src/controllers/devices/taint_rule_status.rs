@@ -12,7 +12,8 @@ use super::taints;
 use crate::objects::{Object, conditions};
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("device-taint-rule-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("device-taint-rule-controller", wakes, reconcile).of(&DEVICE_TAINT_RULE);
 
 const TYPE: &str = "EvictionInProgress";
 const PENDING: &str = "PodsPendingEviction";

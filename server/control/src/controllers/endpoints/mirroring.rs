@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use api_json::{Map, Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
@@ -9,9 +10,11 @@ use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 
 use super::slices::{MANAGED_BY, SERVICE_NAME};
+use crate::size::{PLAN_BYTES_MAX, bytes_of};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("endpointslicemirroring-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("endpointslicemirroring-controller", wakes, reconcile).of(&ENDPOINTS);
 
 /// What `endpointslice.kubernetes.io/managed-by` says of a mirrored slice.
 const MIRRORING: &str = "endpointslicemirroring-controller.k8s.io";
@@ -54,16 +57,24 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     for ((family, _), Slice { ports, endpoints: there }) in mirror.slices {
         let has_ports = |held: &Value| held["addressType"] == family && list(&held["ports"]) == list(&ports);
         let held = take(&mut existing, has_ports);
-        wanted.push((held, slice(endpoints, family, &ports, there.into_values().take(ADDRESSES_MAX).collect())));
+        wanted.push((held, family, ports, there));
     }
-    for (held, mut object) in wanted {
+    let mut bytes = 0;
+    for (held, family, ports, there) in wanted {
+        // Each slice has all labels and annotations of the Endpoints.
+        if bytes >= PLAN_BYTES_MAX {
+            return plan;
+        }
+        let mut object = slice(endpoints, family, &ports, there.into_values().take(ADDRESSES_MAX).collect());
         // One that would go serves as well as a new one. The family of a slice never changes.
         let held = held.or_else(|| take(&mut existing, |held| held["addressType"] == object["addressType"]));
         let Some((slice, held)) = held else {
+            bytes += bytes_of(&object);
             plan.push(Intent::Create { target: Target::of(&ENDPOINT_SLICE, &key.namespace, ""), object });
             continue;
         };
         if !is_same(held, &object) {
+            bytes += bytes_of(&object);
             object["metadata"]["name"] = slice.name.clone().into();
             let target = Target::of(&ENDPOINT_SLICE, &slice.namespace, &slice.name);
             let at = view.meta(&ENDPOINT_SLICE, &slice).map_or(0, |meta| meta.revision);
@@ -111,7 +122,7 @@ struct Slice {
 #[derive(Default)]
 struct Mirror {
     /// By family and ports.
-    slices: BTreeMap<(&'static str, String), Slice>,
+    slices: BTreeMap<(&'static str, Arc<str>), Slice>,
     /// Addresses beyond what can be mirrored.
     skipped: usize,
 }
@@ -121,6 +132,7 @@ impl Mirror {
         let mut mirror = Self::default();
         for subset in endpoints["subsets"].as_array().into_iter().flatten() {
             let ports = ports(subset);
+            let ports_text = Arc::<str>::from(ports.to_string());
             let of = |field: &str, ready: bool| {
                 subset[field].as_array().into_iter().flatten().map(move |address| (address, ready))
             };
@@ -133,7 +145,7 @@ impl Mirror {
                 let ip = address["ip"].as_str().and_then(|ip| ip.parse::<IpAddr>().ok());
                 let Some(ip) = ip.map(|ip| ip.to_canonical()) else { continue };
                 let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
-                let slice = mirror.slices.entry((family, ports.to_string()));
+                let slice = mirror.slices.entry((family, ports_text.clone()));
                 let slice = slice.or_insert_with(|| Slice { ports: ports.clone(), ..Slice::default() });
                 slice.endpoints.insert(address.to_string(), endpoint(address, ip, ready));
             }

@@ -1,17 +1,23 @@
 //! The controller of a Service's EndpointSlices and Endpoints. One selection of its pods serves both.
 
+use std::collections::BTreeSet;
+
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use api_kinds::path::entries;
+use api_kinds::path::{entries, items};
 
 use super::{backends, hints, slices, subsets};
 use crate::objects::service::{label, labels_of};
 use crate::objects::{Object, Pod, node};
 use crate::{Change, Controller, Index, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("endpointslice-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("endpointslice-controller", wakes, reconcile).of(&SERVICE);
+
+/// The most ports of a Service times the distinct lists of named ports among its pods: each such list can need a slice of its
+/// own with all ports. This allows the most ports that a slice can have, during a rollout of five versions.
+const SLICE_PORTS_MAX: usize = 100_000;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&SERVICE) || change.is(&ENDPOINTS) {
@@ -55,7 +61,12 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     }
     let selector = selector(service);
     let pods = view.pods_by(Index::PodsOfLabel(label)).filter(|pod| !pod.finished() && selects(&selector, pod));
-    let mut families = backends::by_family(view, service, &pods.map(|pod| &**pod).collect::<Vec<_>>());
+    let pods: Vec<&Pod> = pods.map(|pod| &**pod).collect();
+    if has_too_many_ports(service, &pods) {
+        let message = format!("The slices of the Service would have more than {SLICE_PORTS_MAX} ports in all");
+        return Plan::report_once(now, [service.warning("FailedToUpdateEndpointSlices", message)]);
+    }
+    let mut families = backends::by_family(view, service, &pods);
     let mut plan =
         Plan::report_once(now, families.iter_mut().filter_map(|family| hints::assign(view, service, family)));
     if let Some(refusal) = &now.refusal {
@@ -66,4 +77,13 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     slices::reconcile(view, service, &families, &mut plan);
     plan.intents.extend(families.first().and_then(|primary| subsets::reconcile(view, service, &primary.backends)));
     plan
+}
+
+fn has_too_many_ports(service: Object<'_>, pods: &[&Pod]) -> bool {
+    let ports = items(service.spec(), "ports");
+    // The view keeps one copy of equal lists.
+    let lists = || pods.iter().map(|pod| pod.ports.as_ptr()).collect::<BTreeSet<_>>().len();
+    ports.len() * pods.len() > SLICE_PORTS_MAX
+        && ports.iter().any(|port| port["targetPort"].is_string())
+        && ports.len() * lists() > SLICE_PORTS_MAX
 }

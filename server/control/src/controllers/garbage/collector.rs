@@ -17,12 +17,12 @@ pub(crate) static CONTROLLER: Controller = Controller::new("generic-garbage-coll
 const UNKNOWN_OWNER_RETRY_US: i64 = 30_000_000;
 
 /// A key for objects of all kinds: its name is the storage key.
-pub(super) fn encode(kind: &Kind, key: &Key) -> Key {
+pub(crate) fn encode(kind: &Kind, key: &Key) -> Key {
     Key::new("", kind.key(&key.namespace, &key.name))
 }
 
 /// The kind and key that [`encode`] was given.
-pub(super) fn decode(view: &View, key: &Key) -> Option<(&'static Kind, Key)> {
+pub(crate) fn decode(view: &View, key: &Key) -> Option<(&'static Kind, Key)> {
     view.locate(key.name.as_bytes()).map(|(id, key)| (id.kind(), key))
 }
 

@@ -1,10 +1,10 @@
-//! Events are kept for an hour.
+//! Events are kept for an hour after their last write, whatever times their clients put into them.
 
 use api_kinds::core::event::EVENT;
 
-use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("event-ttl-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("event-ttl-controller", wakes, reconcile).of(&EVENT);
 
 const TTL_US: i64 = 3_600_000_000;
 
@@ -13,14 +13,16 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let now_us = now.wall_us;
     let mut plan = Plan::default();
-    let (Some(&last), Some(meta)) = (view.events.get(key), view.meta(&EVENT, key)) else { return plan };
-    if now_us >= last + TTL_US {
-        let deletion = Deletion { uid: Some(meta.uid.clone()), ..Deletion::default() };
-        plan.push(Intent::Delete { target: Target::of(&EVENT, &key.namespace, &key.name), deletion });
-    } else {
-        plan.again_at(last + TTL_US);
+    let (Some(&is_updated), Some(meta)) = (view.events.get(key), view.meta(&EVENT, key)) else { return plan };
+    // The server stamps a creation only. An update counts from when this leader saw it first.
+    plan.observation = is_updated.then(|| now.observe(meta.revision.to_string()));
+    plan.again_at_us = match &plan.observation {
+        Some(update) => now.until(update, TTL_US),
+        None => Some(meta.created_us + TTL_US).filter(|at_us| *at_us > now.wall_us),
+    };
+    if plan.again_at_us.is_none() {
+        plan.push(Intent::delete(&EVENT, meta));
     }
     plan
 }

@@ -9,7 +9,7 @@ use super::conditions::conditions;
 use crate::objects::Meta;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("namespace-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("namespace-controller", wakes, reconcile).of(&NAMESPACE);
 
 /// Deletes planned at a time.
 const DELETES_MAX: usize = 500;

@@ -6,7 +6,8 @@ use api_kinds::core::namespace::NAMESPACE;
 
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("root-ca-certificate-publisher", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("root-ca-certificate-publisher", wakes, reconcile).of(&NAMESPACE);
 
 const NAME: &str = "kube-root-ca.crt";
 const DESCRIPTION: &str = "kubernetes.io/description";

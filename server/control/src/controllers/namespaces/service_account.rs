@@ -7,7 +7,8 @@ use api_kinds::core::service_account::SERVICE_ACCOUNT;
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("service-account-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("service-account-controller", wakes, reconcile).of(&NAMESPACE);
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     if change.is(&NAMESPACE) {

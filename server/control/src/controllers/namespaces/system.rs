@@ -6,7 +6,8 @@ use api_kinds::core::namespace::{NAMESPACE, OF_EVERY_CLUSTER};
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("system-namespaces-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("system-namespaces-controller", wakes, reconcile).of(&NAMESPACE);
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     let lost = change.is(&NAMESPACE) && change.new.is_none();

@@ -9,7 +9,7 @@ use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use super::node_ipam::runs_containers;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("cluster-dns-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("cluster-dns-controller", wakes, reconcile).of(&SERVICE);
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-dns";

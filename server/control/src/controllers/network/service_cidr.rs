@@ -10,7 +10,8 @@ use api_kinds::time::rfc3339;
 use crate::objects::Object;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("service-cidr-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("service-cidr-controller", wakes, reconcile).of(&SERVICE_CIDR);
 
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// A deleted range is looked at after this, and then so often: a master that lags may still allocate from it.

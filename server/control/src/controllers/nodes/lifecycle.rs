@@ -12,10 +12,11 @@ use crate::controllers::pod_disruption::conditions_with;
 use crate::objects::{Object, conditions, node};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("node-lifecycle-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("node-lifecycle-controller", wakes, reconcile).of(&NODE);
 
 /// Takes the pods of a node that is not ready out of their Services.
-pub(crate) static POD_READINESS: Controller = Controller::new("node-controller", pods_of_unready_node, mark_unready);
+pub(crate) static POD_READINESS: Controller =
+    Controller::new("node-controller", pods_of_unready_node, mark_unready).of(&POD);
 
 /// How long a node may be silent (`--node-monitor-grace-period`).
 const GRACE_US: i64 = 50_000_000;

@@ -8,7 +8,7 @@ use crate::controllers::pod_disruption;
 use crate::objects::{Pod, node};
 use crate::{Change, Controller, Deletion, Index, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("pod-garbage-collector", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("pod-garbage-collector", wakes, reconcile).of(&POD);
 
 /// Deletes the oldest finished pods. One key stands for the whole cluster.
 pub(crate) static FINISHED: Controller = Controller::new(
@@ -36,7 +36,10 @@ fn abandoned(view: &View, pod: &Pod) -> Option<Abandoned> {
     if pod.node.is_empty() {
         return pod.meta.deleting.then_some(Abandoned::NeverBound);
     }
-    let Some(node) = view.get(&NODE, &Key::new("", &*pod.node)) else { return Some(Abandoned::NodeGone) };
+    let key = Key::new("", &*pod.node);
+    let Some(node) = view.get(&NODE, &key) else {
+        return view.decoding_panic(&NODE, &key).is_none().then_some(Abandoned::NodeGone);
+    };
     let is_stuck = pod.meta.deleting && node::is_out_of_service(node) && node::readiness(node) != Some("True");
     is_stuck.then_some(Abandoned::NodeOutOfService)
 }

@@ -8,7 +8,7 @@ use crate::controllers::pod_disruption;
 use crate::objects::{Toleration, node};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("taint-eviction-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("taint-eviction-controller", wakes, reconcile).of(&POD);
 
 fn evicting(node: &Value) -> impl Iterator<Item = &Value> {
     node::taints(node).iter().filter(|taint| taint["effect"] == "NoExecute")

@@ -7,7 +7,7 @@ use api_kinds::core::node::NODE;
 
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("ttl-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("ttl-controller", wakes, reconcile).of(&NODE);
 
 const TTL: &str = "node.alpha.kubernetes.io/ttl";
 /// Numbers of nodes and their seconds, as in Kubernetes. They overlap, so that a node that comes and goes changes no other.

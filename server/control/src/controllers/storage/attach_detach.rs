@@ -22,10 +22,12 @@ use crate::objects::{Object, Pod, conditions, node};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
 /// Creates and deletes the attachments of a volume.
-pub(crate) static CONTROLLER: Controller = Controller::new("attachdetach-controller", volumes_of, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("attachdetach-controller", volumes_of, reconcile).of(&PERSISTENT_VOLUME);
 
 /// Keeps `status.volumesAttached` of a node.
-pub(crate) static NODE_STATUS: Controller = Controller::new("attachdetach-status-controller", nodes_of, report);
+pub(crate) static NODE_STATUS: Controller =
+    Controller::new("attachdetach-status-controller", nodes_of, report).of(&NODE);
 
 /// The annotation with which a kubelet leaves attaching to this controller.
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";

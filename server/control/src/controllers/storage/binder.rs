@@ -18,7 +18,8 @@ use crate::objects::Object;
 use crate::objects::storage::{claim_of, class_name, stated_class};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("persistentvolume-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("persistentvolume-controller", wakes, reconcile).of(&PERSISTENT_VOLUME_CLAIM);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let unbound = |class: &str| view.keys(Index::UnboundClaims(class.to_owned())).cloned();

@@ -8,7 +8,7 @@ use crate::controllers::ownership::from_template;
 use crate::objects::Pod;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("ephemeral_volume", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("ephemeral_volume", wakes, reconcile).of(&POD);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&PERSISTENT_VOLUME_CLAIM) && change.new.is_none() {

@@ -13,7 +13,8 @@ use super::matching::{capacity, is_reserved_for, request};
 use crate::{Controller, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
-    Controller::new("volume_expand", |_, change| change.key_if(&PERSISTENT_VOLUME_CLAIM), reconcile);
+    Controller::new("volume_expand", |_, change| change.key_if(&PERSISTENT_VOLUME_CLAIM), reconcile)
+        .of(&PERSISTENT_VOLUME_CLAIM);
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let claim = view.object(&PERSISTENT_VOLUME_CLAIM, key).filter(|claim| claim.status()["phase"] == "Bound");

@@ -16,7 +16,8 @@ use crate::objects::storage::class_name;
 use crate::objects::{Object, conditions};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("local-path-provisioner", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("local-path-provisioner", wakes, reconcile).of(&PERSISTENT_VOLUME_CLAIM);
 
 /// The `provisioner` of its StorageClasses.
 pub(super) const NAME: &str = "trireme.io/local-path";

@@ -9,13 +9,15 @@ use api_kinds::time;
 use crate::objects::{Object, Pod, conditions, storage};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CLAIMS: Controller = Controller::new("pvc-protection-controller", claims_of, protect_claim);
+pub(crate) static CLAIMS: Controller =
+    Controller::new("pvc-protection-controller", claims_of, protect_claim).of(&PERSISTENT_VOLUME_CLAIM);
 
 pub(crate) static VOLUMES: Controller =
-    Controller::new("pv-protection-controller", |_, change| change.key_if(&PERSISTENT_VOLUME), protect_volume);
+    Controller::new("pv-protection-controller", |_, change| change.key_if(&PERSISTENT_VOLUME), protect_volume)
+        .of(&PERSISTENT_VOLUME);
 
 pub(crate) static ATTRIBUTES_CLASSES: Controller =
-    Controller::new("vac-protection-controller", classes_of, protect_class);
+    Controller::new("vac-protection-controller", classes_of, protect_class).of(&VOLUME_ATTRIBUTES_CLASS);
 
 /// Adds the finalizer to a live object, and removes it from a deleted one that is not in use.
 fn protect(object: Object<'_>, finalizer: &str, is_used: impl FnOnce() -> bool) -> Option<Intent> {

@@ -14,7 +14,8 @@ use crate::objects::Object;
 use crate::objects::storage::claim_of;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("persistentvolume-phase-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("persistentvolume-phase-controller", wakes, reconcile).of(&PERSISTENT_VOLUME);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&PERSISTENT_VOLUME_CLAIM) {

@@ -17,9 +17,10 @@ use self::set::{Changes, Places, Set};
 use super::revisions;
 use crate::controllers::ownership::{self, Workload};
 use crate::intent::CREATED_NAME;
+use crate::size::{burst, bytes_of};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("daemonset-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("daemonset-controller", wakes, reconcile).of(&DAEMON_SET);
 
 /// Pods made, and pods deleted, at a time (`BurstReplicas`).
 const BURST: usize = 250;
@@ -83,7 +84,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 fn carry_out(set: &Set<'_>, changes: &Changes<'_>, plan: &mut Plan) {
-    for node in changes.nodes.iter().take(BURST) {
+    let count =
+        if changes.nodes.is_empty() { 0 } else { burst(bytes_of(&set.workload.object["spec"]["template"]), BURST) };
+    for node in changes.nodes.iter().take(count) {
         plan.push(template::pod(set, node));
         plan.push(set.workload.event("Normal", "SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
     }

@@ -16,7 +16,7 @@ use crate::objects::{Deployment, Meta, ReplicaSet};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller =
-    Controller { after: sets, ..Controller::new("deployment-controller", wakes, reconcile) };
+    Controller { after: sets, ..Controller::new("deployment-controller", wakes, reconcile).of(&DEPLOYMENT) };
 
 /// The revisions that a ReplicaSet had before it was rolled back to.
 const HISTORY: &str = "deployment.kubernetes.io/revision-history";
@@ -94,7 +94,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             None
         }
         None if deployment.paused => None,
-        None => create(view, deployment, &versions, newest + 1, &mut plan),
+        None => create(view, deployment, &versions, newest.saturating_add(1), &mut plan),
     };
     // A new ReplicaSet counts with the others once the view has it.
     if created.is_none() {
@@ -220,7 +220,7 @@ fn create(
 
 /// The revisions that a ReplicaSet has had once it gets another: the earliest are forgotten when they are too many.
 fn history(set: &ReplicaSet) -> Option<String> {
-    let last = set.annotation(REVISION)?;
+    let last = set.annotation(REVISION).filter(|last| last.len() < HISTORY_MAX)?;
     let mut earlier = set.annotation(HISTORY).unwrap_or_default();
     while earlier.len() + 1 + last.len() > HISTORY_MAX {
         earlier = earlier.split_once(',').map_or("", |(_, later)| later);
@@ -233,7 +233,7 @@ fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: 
     let version = &versions[index];
     let mine = version.revision();
     let others = versions.iter().enumerate().filter(|(i, _)| *i != index).map(|(_, v)| v.revision()).max().unwrap_or(0);
-    let revision = if mine > others { mine } else { newest + 1 };
+    let revision = if mine > others { mine } else { newest.saturating_add(1) };
     let set = &version.set;
     let mut change = Map::new();
     if let Some(history) = history(set).filter(|_| revision != mine) {
@@ -254,7 +254,8 @@ fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: 
     }
     let shown = deployment.object["metadata"]["annotations"][REVISION].as_str();
     if shown != Some(revision.to_string().as_str()) {
-        plan.push(Intent::Patch {
+        // Through the status, as in Kubernetes: any other change of an annotation raises the generation.
+        plan.push(Intent::PatchStatus {
             target: Target::of(&DEPLOYMENT, &deployment.meta.namespace, &deployment.meta.name),
             at: None,
             patch: json!({"metadata": {"uid": deployment.meta.uid, "annotations": {REVISION: revision.to_string()}}}),

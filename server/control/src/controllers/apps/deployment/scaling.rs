@@ -96,7 +96,7 @@ fn share(part: Part, desired: i64, surge: i64) -> i64 {
         (_, before) => {
             // Rounded; the product of two sizes may not fit.
             let [told, allowed, before] = [part.told, desired + surge, before].map(i128::from);
-            i64::try_from((2 * told * allowed + before) / (2 * before)).unwrap_or(i64::MAX) - part.told
+            i64::from(i32::try_from((2 * told * allowed + before) / (2 * before)).unwrap_or(i32::MAX)) - part.told
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The storage of a StatefulSet's pods: a PersistentVolumeClaim for each ordinal and each template, which outlives the pod. Who owns
 //! a claim, by `persistentVolumeClaimRetentionPolicy`, decides with whom it goes.
 
+use std::collections::BTreeSet;
+
 use api_json::{Value, json};
 use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::path::{items, text};
@@ -10,6 +12,7 @@ use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use super::set::{Member, Set};
 use crate::controllers::ownership::{managed_by, own};
 use crate::objects::{Meta, Owner};
+use crate::size::PLAN_BYTES_MAX;
 use crate::view::id_of;
 use crate::{Intent, Key, Plan, Target, View};
 
@@ -47,12 +50,18 @@ fn refers(owner: &Owner, kind: &str, api_version: &str, name: &str) -> bool {
 /// Plans the claims that an ordinal lacks; whether a pod may be made there.
 pub(super) fn provide(view: &View, set: &Set<'_>, ordinal: i64, plan: &mut Plan) -> bool {
     let (namespace, pod) = (&set.workload.meta.namespace, set.pod_name(ordinal));
-    let mut is_provided = true;
+    let (mut is_provided, mut bytes) = (true, 0);
     for template in set.claim_templates() {
         let name = set.claim_name(template, ordinal);
         let Some(claim) = view.look_up(id_of(&PERSISTENT_VOLUME_CLAIM), &Key::new(namespace, &name)) else {
             is_provided = false;
-            plan.push(claim(set, template, &name));
+            // Each claim has all labels of the selector, so those of one pod can be much larger than the set.
+            if bytes >= PLAN_BYTES_MAX {
+                break;
+            }
+            let creation = claim(set, template, &name);
+            bytes += creation.body_bytes();
+            plan.push(creation);
             let message = format!("Create Claim {name} Pod {pod} in StatefulSet {} success", set.name());
             plan.push(set.workload.event("Normal", "SuccessfulCreate", message));
             continue;
@@ -71,13 +80,16 @@ fn claim(set: &Set<'_>, template: &Value, name: &str) -> Intent {
     let selected = set.spec()["selector"]["matchLabels"].as_object().into_iter().flatten();
     labels.extend(selected.map(|(label, value)| (label.clone(), value.clone())));
     let mut metadata = json!({"name": name, "namespace": namespace, "labels": labels});
-    for field in ["annotations", "finalizers"] {
+    for field in ["annotations", "finalizers", "ownerReferences"] {
         if let Some(value) = template["metadata"].get(field) {
             metadata[field] = value.clone();
         }
     }
-    if set.deletes("whenDeleted") {
-        metadata["ownerReferences"] = json!([managed_by(&STATEFUL_SET, set.workload.meta)]);
+    let owners = items(&template["metadata"], "ownerReferences");
+    // A claim that the template gives a controller is not subject to the retention policy.
+    if set.deletes("whenDeleted") && !owners.iter().any(|owner| owner["controller"] == true) {
+        metadata["ownerReferences"] =
+            owners.iter().cloned().chain([managed_by(&STATEFUL_SET, set.workload.meta)]).collect();
     }
     let object =
         json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": template["spec"]});
@@ -88,7 +100,8 @@ fn claim(set: &Set<'_>, template: &Value, name: &str) -> Intent {
 pub(super) fn volumes(set: &Set<'_>, ordinal: i64, given: &Value) -> Vec<Value> {
     let templates = set.claim_templates();
     let volume = |template: &Value| json!({"name": template["metadata"]["name"], "persistentVolumeClaim": {"claimName": set.claim_name(template, ordinal)}});
-    let is_claimed = |volume: &Value| templates.iter().any(|template| template["metadata"]["name"] == volume["name"]);
+    let claimed: BTreeSet<&str> = templates.iter().map(|template| text(&template["metadata"], "name")).collect();
+    let is_claimed = |volume: &Value| claimed.contains(text(volume, "name"));
     let others = given.as_array().into_iter().flatten().filter(|volume| !is_claimed(volume));
     templates.iter().map(volume).chain(others.cloned()).collect()
 }

@@ -18,9 +18,11 @@ use self::set::{Member, POD_INDEX, POD_NAME, Set, is_ready, revision_of};
 use super::revisions::{self, History};
 use crate::controllers::ownership;
 use crate::objects::{Phase, Pod};
+use crate::size::PLAN_BYTES_MAX;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("statefulset-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("statefulset-controller", wakes, reconcile).of(&STATEFUL_SET);
 
 /// Pods made at a time (`MaxBatchSize`).
 const BURST: usize = 500;
@@ -74,15 +76,17 @@ fn advance(view: &View, set: &Set<'_>, history: &History, members: &[Member<'_>]
     let (wanted, mut surplus): (Vec<Member<'_>>, Vec<Member<'_>>) =
         members.iter().copied().partition(|member| set.is_wanted(member.ordinal));
     let mut pods = wanted.iter().peekable();
-    let mut missing = 0;
+    let (mut missing, mut bytes) = (0, 0);
     for ordinal in set.start..set.start + set.replicas {
         let pod = pods.next_if(|member| member.ordinal == ordinal).map(|member| member.pod);
+        let before = plan.intents.len();
         let is_settled = settle(view, set, history, ordinal, pod, now_us, plan);
         if !is_settled && !set.is_parallel {
             return 0;
         }
         missing += usize::from(pod.is_none());
-        if missing == BURST {
+        bytes += plan.intents[before..].iter().map(Intent::body_bytes).sum::<usize>();
+        if missing == BURST || bytes >= PLAN_BYTES_MAX {
             break;
         }
     }
@@ -90,6 +94,9 @@ fn advance(view: &View, set: &Set<'_>, history: &History, members: &[Member<'_>]
     let before = plan.intents.len();
     for member in &surplus {
         claims::retain(view, set, *member, plan);
+        if plan.intents.len() - before >= BURST {
+            break;
+        }
     }
     // A claim goes with its pod only if it belongs to it before.
     if plan.intents.len() > before || !scale_down(set, &surplus, now_us, plan) {

@@ -35,7 +35,7 @@ use pods::PodCounts;
 use results::Results;
 use spec::Job;
 
-pub(crate) static CONTROLLER: Controller = Controller::new("job-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("job-controller", wakes, reconcile).of(&JOB);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     wakes_of(change, &JOB, |meta| adopters(view, meta))

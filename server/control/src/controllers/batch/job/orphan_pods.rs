@@ -9,7 +9,7 @@ use super::spec::Job;
 use crate::objects::Pod;
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("job-orphan-pod-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller = Controller::new("job-orphan-pod-controller", wakes, reconcile).of(&POD);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&POD) {

@@ -15,6 +15,7 @@ use super::results::Results;
 use super::spec::Job;
 use crate::intent::CREATED_NAME;
 use crate::objects::{JOB_TRACKING, Phase, Pod};
+use crate::size::{burst, bytes_of};
 use crate::{Deletion, Intent, Now, Plan, Target};
 
 /// The most pods created or deleted in one plan, as in Kubernetes (`MaxPodCreateDeletePerSync`).
@@ -91,8 +92,9 @@ pub(super) fn manage(
     if let Some(at_us) = backoff_until_us {
         return plan.again_at(at_us);
     }
+    let mut room = burst(bytes_of(&job.spec["template"]), missing);
     if !job.is_indexed {
-        (0..missing).for_each(|_| create(job, None, None, pod_counts, plan));
+        (0..room).for_each(|_| create(job, None, None, pod_counts, plan));
         return;
     }
     let failed = to_be_replaced(job, pods, results);
@@ -100,7 +102,11 @@ pub(super) fn manage(
         let before = failed.get(&index).copied();
         match before.and_then(|pod| backoff::index_backoff_until_us(pod, now)) {
             Some(at_us) => plan.again_at(at_us),
-            None => create(job, Some(index), before, pod_counts, plan),
+            None if room == 0 => break,
+            None => {
+                room -= 1;
+                create(job, Some(index), before, pod_counts, plan);
+            }
         }
     }
 }

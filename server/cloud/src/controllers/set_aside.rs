@@ -1,0 +1,47 @@
+//! The panic boundary around the work for one object, and the back-off after a panic.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use api_json::Value;
+use api_kinds::Kind;
+use api_kinds::path::text;
+use panic_boundary::{Backoff, EVENT_REASON, Part, contain_future};
+
+use super::attempts::RESYNC_PERIOD;
+use crate::cluster::Cluster;
+
+/// The objects whose last attempt panicked, by uid, each with the time of the next.
+#[derive(Default)]
+pub struct SetAside(HashMap<String, (Backoff, Instant)>);
+
+impl SetAside {
+    /// Does the work for an object, unless it is set aside.
+    pub async fn run(
+        &mut self,
+        cluster: &Cluster,
+        kind: &'static Kind,
+        object: &Value,
+        work: impl Future<Output = ()>,
+    ) {
+        let uid = text(&object["metadata"], "uid");
+        if self.0.get(uid).is_some_and(|(_, again)| *again > Instant::now()) {
+            return;
+        }
+        let mut backoff = self.0.remove(uid).map(|(backoff, _)| backoff).unwrap_or_default();
+        if let Err(panic) = contain_future(Part::Controller, work).await {
+            let again = Instant::now() + backoff.next_pause();
+            // Those that are long overdue are gone.
+            self.0.retain(|_, (_, again)| again.elapsed() < RESYNC_PERIOD);
+            self.0.insert(uid.to_owned(), (backoff, again));
+            cluster
+                .warn(
+                    kind,
+                    object,
+                    EVENT_REASON,
+                    &format!("The controller has set the object aside and will retry: {panic}"),
+                )
+                .await;
+        }
+    }
+}

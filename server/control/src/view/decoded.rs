@@ -1,0 +1,87 @@
+//! The decoding of a stored object into what the view caches of it. It changes nothing, so a panic leaves the view whole.
+
+use std::sync::Arc;
+
+use api_json::Value;
+use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
+use api_kinds::{Kind, apps, core, pod};
+use planted_bugs::planted_panic;
+use raft_state::{Entry, Revision};
+use server_scheduler::{Daemon, Node};
+
+use super::cached_kinds::is_parsed;
+use super::indexes::{self, Index};
+use crate::Key;
+use crate::objects::{Deployment, Meta, Pod, ReplicaSet};
+
+/// What is cached of an object.
+pub(super) enum Decoded {
+    Pod(Pod),
+    Other(Arc<Meta>, Content),
+}
+
+/// What is cached beside the metadata.
+pub(super) enum Content {
+    Nothing,
+    Event {
+        is_updated: bool,
+    },
+    /// A definition, and the kind in which its objects are stored.
+    Definition(Arc<Crd>, Option<&'static Kind>),
+    ReplicaSet(Arc<ReplicaSet>),
+    Deployment(Arc<Deployment>),
+    Whole {
+        object: Value,
+        indexes: Vec<Index>,
+        node: Option<Box<Node>>,
+        daemon: Option<Box<Daemon>>,
+    },
+}
+
+impl Decoded {
+    /// `None` when the bytes are not an object of the kind.
+    pub(super) fn of(kind: &'static Kind, key: &Key, entry: &Entry) -> Option<Self> {
+        planted_panic!("view", key.name);
+        let (bytes, revision) = (&*entry.value, entry.mod_revision);
+        if kind.is(&pod::POD) {
+            return Pod::read(bytes, revision).map(Self::Pod);
+        }
+        if kind.is(&core::event::EVENT) {
+            let content = Content::Event { is_updated: entry.mod_revision != entry.create_revision };
+            return Some(Self::Other(Arc::new(Meta::read_bytes(bytes, revision)?), content));
+        }
+        if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
+            let (definition, meta) = (Arc::new(Crd::parse(bytes)?), Meta::read_bytes(bytes, revision)?);
+            let stored = definition.storage_kind();
+            return Some(Self::Other(Arc::new(meta), Content::Definition(definition, stored)));
+        }
+        if !is_parsed(kind) {
+            return Self::metadata(kind, bytes, revision);
+        }
+        let object: Value = api_json::from_slice(bytes).ok()?;
+        let meta = Arc::new(Meta::read(&object, revision));
+        let content = if kind.is(&apps::replica_set::REPLICA_SET) {
+            Content::ReplicaSet(Arc::new(ReplicaSet::read(object, meta.clone())))
+        } else if kind.is(&apps::deployment::DEPLOYMENT) {
+            Content::Deployment(Arc::new(Deployment::read(object, meta.clone())))
+        } else {
+            Content::Whole {
+                indexes: indexes::of_object(kind, key, &object),
+                node: kind.is(&core::node::NODE).then(|| Box::new(Node::of(&object))),
+                daemon: kind.is(&apps::daemon_set::DAEMON_SET).then(|| Daemon::of(&object)).flatten().map(Box::new),
+                object,
+            }
+        };
+        Some(Self::Other(meta, content))
+    }
+
+    /// The metadata alone.
+    pub(super) fn metadata(kind: &'static Kind, bytes: &[u8], revision: Revision) -> Option<Self> {
+        let meta = Arc::new(Meta::read_bytes(bytes, revision)?);
+        Some(if kind.is(&pod::POD) {
+            Self::Pod(Pod { meta, ..Pod::default() })
+        } else {
+            Self::Other(meta, Content::Nothing)
+        })
+    }
+}
