@@ -1,5 +1,7 @@
 //! The lifecycle of a pod on a node: starts, restarts with backoff, and stops of its containers.
 
+use planted_bugs::planted_panic;
+
 use crate::pod::{Container, Pod};
 
 /// The first backoff of a crashed container; it doubles with each restart, as the kubelet's.
@@ -204,6 +206,7 @@ impl PodRun {
 
     /// Decides on the next actions.
     pub fn step(&mut self, pod: &Pod, now_us: i64) -> Step {
+        planted_panic!("pod", pod.spec.containers.first().map_or("", |first| &first.name));
         let mut step = Step::default();
         if pod.deleting() {
             self.stop_all(pod, &mut step);

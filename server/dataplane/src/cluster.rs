@@ -118,7 +118,7 @@ impl Cluster {
         }
     }
 
-    fn slices_of(&self, service: &Name) -> impl Iterator<Item = &EndpointSlice> {
+    pub(crate) fn slices_of(&self, service: &Name) -> impl Iterator<Item = &EndpointSlice> {
         let from_first = self.slices_by_service.range((service.clone(), Name::default())..);
         from_first.take_while(move |(owner, _)| owner == service).map(|(_, slice)| &*self.slices[slice])
     }

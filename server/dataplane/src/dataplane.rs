@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use api_json::{Text, Value};
+use panic_boundary::{Part, contain};
 
 use crate::attachment::Attachment;
 use crate::cluster::{Cluster, Outdated, Resource};
 use crate::local_node::LocalNode;
 use crate::objects::Name;
+use crate::objects::NetworkPolicy;
+use crate::problem::Problem;
 use crate::rules::{Inputs, Rules, UdpFrontend};
 
 /// The cluster as one node knows it, and the rules that the node has.
@@ -44,7 +47,18 @@ impl Dataplane {
 
     /// An object was added or modified.
     pub fn apply(&mut self, resource: Resource, object: &Value) {
-        self.cluster.set(resource, Name::of(object), Some(object), &mut self.outdated);
+        let name = Name::of(object);
+        // An object is read before anything is stored, so after a panic its last version stays.
+        if let Err(panic) =
+            contain(Part::Network, || self.cluster.set(resource, name.clone(), Some(object), &mut self.outdated))
+        {
+            self.rules.problems.push(Problem::panic(resource, &name, &panic));
+            if resource == Resource::NetworkPolicies {
+                // It may be all that protects some pods.
+                self.cluster.policies.insert(name, NetworkPolicy::deny_all());
+                self.outdated.policies = true;
+            }
+        }
     }
 
     /// An object was deleted.
@@ -92,6 +106,11 @@ impl Dataplane {
     /// The UDP frontends whose endpoints have changed since the last call.
     pub fn take_changed_udp(&mut self) -> Vec<UdpFrontend> {
         self.rules.take_changed_udp()
+    }
+
+    /// The objects that were set aside since the last call.
+    pub fn take_problems(&mut self) -> Vec<Problem> {
+        std::mem::take(&mut self.rules.problems)
     }
 
     fn update_rules(&mut self) {

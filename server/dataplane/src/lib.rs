@@ -10,6 +10,7 @@ pub mod dns;
 pub mod load_balancer;
 mod local_node;
 mod objects;
+mod problem;
 mod rules;
 
 pub use attachment::{Attachment, HostPort, next_address};
@@ -17,4 +18,5 @@ pub use cluster::{Cluster, Resource};
 pub use dataplane::Dataplane;
 pub use local_node::{API_RELAY_PORT, DNS_PORT, LocalNode, POD_LINK_PREFIX, VXLAN_PORT, gateway};
 pub use objects::{Name, Node, Protocol};
+pub use problem::Problem;
 pub use rules::{UdpFrontend, deletion_script, probe_script};

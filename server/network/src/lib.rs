@@ -8,6 +8,7 @@ mod dns;
 mod kernel;
 mod listen;
 mod options;
+mod problems;
 mod routes;
 mod run_dir;
 mod servers;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use panic_boundary::{Part, contain_future};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
@@ -26,7 +27,7 @@ where
         tokio::select! {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => drop(connections.spawn(handle(stream))),
+                Ok((stream, _)) => drop(connections.spawn(contain_future(Part::Network, handle(stream)))),
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
         }

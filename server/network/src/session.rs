@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use api_kinds::networking::cidr::IpNet;
 use api_kube::{Change, Reflector};
+use panic_boundary::{Part, contain_future};
 use server_dataplane::{LocalNode, Node, Resource};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -16,6 +17,7 @@ use crate::cni::{self, Sandboxes};
 use crate::kernel::netlink::{Netlink, Uplink};
 use crate::kernel::sysctl;
 use crate::options::{Options, PodNetwork};
+use crate::problems::Reporter;
 use crate::routes::{Routes, pod_mtu};
 use crate::state::State;
 use crate::watches::Watches;
@@ -30,7 +32,9 @@ const REPAIR_PERIOD: Duration = Duration::from_secs(10);
 pub async fn supervise(options: Options, cluster_dns: watch::Sender<Vec<IpAddr>>) {
     loop {
         let session = async { Session::open(&options, &cluster_dns).await?.run().await };
-        if let Err(error) = Box::pin(session).await {
+        if let Err(error) =
+            contain_future(Part::Network, Box::pin(session)).await.unwrap_or_else(|panic| Err(panic.into()))
+        {
             tracing::error!("the node's network starts over: {error:#}");
         }
         sleep(RETRY_PAUSE).await;
@@ -74,7 +78,7 @@ impl<'a> Session<'a> {
         let mut watches = Watches::new(&self.options.client, self.state.node.connects_pods);
         self.wait_until_listed(&mut watches).await;
         let _servers = self.start_servers().await?;
-        let mut repairs = interval(REPAIR_PERIOD);
+        let (mut repairs, mut reporter) = (interval(REPAIR_PERIOD), Reporter::default());
         repairs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let needs_routes = tokio::select! {
@@ -86,6 +90,8 @@ impl<'a> Session<'a> {
             };
             let has_waited = self.wait_until_listed(&mut watches).await;
             let committed = self.state.commit().await;
+            let problems = self.state.dataplane.write().take_problems();
+            problems.into_iter().for_each(|problem| reporter.report(&self.options.client, &self.options.node, problem));
             if needs_routes || has_waited {
                 self.update_routes().await?;
             }

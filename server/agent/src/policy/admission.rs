@@ -89,7 +89,7 @@ impl Allocations {
                 continue;
             };
             let used = in_use.get(&resource).copied().unwrap_or(0);
-            if requested > (capacity - used).max(0) {
+            if requested > capacity.saturating_sub(used).max(0) {
                 let message = format!(
                     "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}"
                 );

@@ -98,7 +98,7 @@ impl FromStr for Threshold {
 pub fn victim(signal: Signal, pods: &[(Value, i64)]) -> Option<(&Value, Kill)> {
     let resource = signal.resource();
     let (pod, _) = pods.iter().filter(|(pod, _)| !is_critical(pod)).min_by_key(|(pod, usage)| {
-        let excess = usage - pod_amounts(pod, "requests").get(resource).unwrap_or(&0);
+        let excess = usage.saturating_sub(pod_amounts(pod, "requests").get(resource).copied().unwrap_or(0));
         (excess <= 0, integer(&pod["spec"], "priority"), Reverse(excess))
     })?;
     Some((pod, Kill { disruption: true, ..evicted(format!("The node was low on resource: {resource}.")) }))

@@ -11,6 +11,46 @@ use super::projection::{Reference, SourceKind, Sources};
 /// Variables by name.
 pub type Environment = BTreeMap<String, String>;
 
+/// The most bytes of an environment, and of a command. `$(A)$(A)` doubles a value, and a short `envFrom` copies a large object.
+/// Linux passes 6 MiB to a process at most.
+pub const EXPANDED_BYTES_MAX: usize = 8 << 20;
+
+/// What is left of [`EXPANDED_BYTES_MAX`].
+struct Budget(usize);
+
+impl Budget {
+    fn new() -> Self {
+        Self(EXPANDED_BYTES_MAX)
+    }
+
+    fn take(&mut self, bytes: usize) -> Result<(), String> {
+        let left = self.0.checked_sub(bytes);
+        self.0 = left.ok_or_else(|| format!("variables expand to more than {} MiB", EXPANDED_BYTES_MAX >> 20))?;
+        Ok(())
+    }
+
+    /// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown names stay as they are.
+    fn expand(&mut self, mut input: &str, env: &Environment) -> Result<String, String> {
+        let mut output = String::new();
+        let mut push = |text: &str| self.take(text.len()).map(|()| output.push_str(text));
+        // No name ends in this tail, so none is searched for there.
+        let tail = input.rsplit(')').next().map_or(0, str::len);
+        while let Some((before, after)) = input.split_once('$') {
+            push(before)?;
+            let inner = after.strip_prefix('(').filter(|inner| inner.len() > tail);
+            if let Some((name, rest)) = inner.and_then(|inner| inner.split_once(')')) {
+                push(env.get(name).map_or(&input[before.len()..input.len() - rest.len()], String::as_str))?;
+                input = rest;
+            } else {
+                push("$")?;
+                input = after.strip_prefix('$').unwrap_or(after);
+            }
+        }
+        push(input)?;
+        Ok(output)
+    }
+}
+
 /// The ConfigMaps and Secrets that a container's environment reads.
 pub fn references(container: &Value) -> BTreeSet<Reference> {
     let single = items(container, "env").iter().map(|variable| &variable["valueFrom"]);
@@ -32,7 +72,7 @@ fn reference(source: &Value) -> Option<(Reference, &Value)> {
 /// `fileKeyRef` names.
 ///
 /// # Errors
-/// Names an object or key that is missing and not optional.
+/// Names an object or key that is missing and not optional; or the variables exceed [`EXPANDED_BYTES_MAX`].
 pub fn build(
     container: &Value,
     downward: &Downward<'_>,
@@ -42,25 +82,37 @@ pub fn build(
 ) -> Result<Environment, String> {
     let mut env: Environment = services.iter().flat_map(service_links).collect();
     let lossy = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).into_owned();
+    let mut budget = Budget::new();
+    // Each object is decoded once, however many variables read it.
+    let decoded: BTreeMap<_, _> =
+        sources.iter().map(|(reference, object)| (reference, reference.kind.data(object))).collect();
+    let data = |reference: &Reference, selector: &Value| match decoded.get(reference) {
+        None if !is_true(selector, "optional") => Err(reference.not_found()),
+        found => Ok(found),
+    };
     for from in items(container, "envFrom") {
         let Some((reference, selector)) = reference(from) else { continue };
-        let data = reference.data(sources, is_true(selector, "optional"))?;
-        env.extend(data.iter().map(|(key, value)| (format!("{}{key}", text(from, "prefix")), lossy(value))));
+        for (key, value) in data(&reference, selector)?.into_iter().flatten() {
+            let name = format!("{}{key}", text(from, "prefix"));
+            budget.take(name.len() + value.len())?;
+            env.insert(name, lossy(value));
+        }
     }
     for variable in items(container, "env") {
         let from = &variable["valueFrom"];
         let value = if let Some((reference, selector)) = reference(from) {
-            let found = reference.data(sources, is_true(selector, "optional"))?.get(text(selector, "key")).map(lossy);
+            let found = data(&reference, selector)?.and_then(|data| data.get(text(selector, "key"))).map(lossy);
             let namespace = text(&downward.pod["metadata"], "namespace");
             required(found, selector, &format!("{:?} {namespace}/{}", reference.kind, reference.name))?
         } else if let Some(selector) = from.get("fileKeyRef") {
             let found = read_file(selector).and_then(|file| file_value(&file, text(selector, "key")));
             required(found, selector, text(selector, "path"))?
         } else if from.is_null() {
-            Some(expand(text(variable, "value"), &env))
+            Some(Budget(budget.0).expand(text(variable, "value"), &env)?)
         } else {
             Some(downward.value(from, text(container, "name")))
         };
+        budget.take(value.as_ref().map_or(0, String::len))?;
         env.extend(value.map(|value| (text(variable, "name").to_owned(), value)));
     }
     Ok(env)
@@ -86,7 +138,7 @@ pub fn sub_path(mount: &Value, env: &Environment) -> Result<String, String> {
         .filter_map(|rest| Some(rest.split_once(')')?.0));
     match names.find(|name| env.get(*name).is_none_or(String::is_empty)) {
         Some(name) => Err(format!("missing value for {name}")),
-        None => Ok(expand(expression, env) + text(mount, "subPath")),
+        None => Ok(Budget::new().expand(expression, env)? + text(mount, "subPath")),
     }
 }
 
@@ -117,20 +169,13 @@ fn file_value(mut file: &str, key: &str) -> Option<String> {
     }
 }
 
-/// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown names stay as they are.
-pub fn expand(mut input: &str, env: &Environment) -> String {
-    let mut output = String::new();
-    while let Some((before, after)) = input.split_once('$') {
-        output.push_str(before);
-        if let Some((name, rest)) = after.strip_prefix('(').and_then(|inner| inner.split_once(')')) {
-            output.push_str(&env.get(name).cloned().unwrap_or_else(|| format!("$({name})")));
-            input = rest;
-        } else {
-            output.push('$');
-            input = after.strip_prefix('$').unwrap_or(after);
-        }
-    }
-    output + input
+/// The words in a list field of a container or a probe, with `$(NAME)` replaced by its value.
+///
+/// # Errors
+/// When they exceed [`EXPANDED_BYTES_MAX`].
+pub fn expand(object: &Value, field: &str, env: &Environment) -> Result<Vec<String>, String> {
+    let mut budget = Budget::new();
+    items(object, field).iter().filter_map(Value::as_str).map(|word| budget.expand(word, env)).collect()
 }
 
 /// The variables by which containers find a service without DNS.
@@ -173,7 +218,7 @@ mod tests {
         let env = Environment::from([("A".to_owned(), "1".to_owned())]);
         for (input, expected) in [("$(A)$(A)", "11"), ("$$(A)", "$(A)"), ("$$$(A)", "$1"), ("$(B) $A $(", "$(B) $A $(")]
         {
-            assert_eq!(expand(input, &env), expected);
+            assert_eq!(Budget::new().expand(input, &env).unwrap(), expected);
         }
     }
 
@@ -196,5 +241,29 @@ mod tests {
         let env = built(Sources::from([(secret, json!({"data": {"k": "dg=="}}))])).unwrap();
         assert_eq!(env["ALL"], "v l 1 1024 f tcp://10.0.0.1:5");
         assert_eq!(built(Sources::new()).unwrap_err(), "secret \"s\" not found");
+    }
+
+    #[test]
+    fn expansion_ends_at_its_limit() {
+        let pod = json!({});
+        let downward = Downward { pod: &pod, pod_ips: &[], host_ip: "", allocatable: &pod };
+        let map = Reference { kind: SourceKind::ConfigMap, name: "m".to_owned() };
+        let sources = Sources::from([(map, json!({"data": {"k": "x".repeat(1 << 20)}}))]);
+        let built = |container: Value| build(&container, &downward, &sources, &[], |_| None);
+        let doubled = |times: usize| {
+            let doublings = std::iter::repeat_n(json!({"name": "A", "value": "$(A)$(A)"}), times);
+            built(json!({"env": [json!({"name": "A", "value": "x"})].into_iter().chain(doublings).collect::<Value>()}))
+        };
+        let env = doubled(20).unwrap();
+        assert_eq!(env["A"].len(), 1 << 20);
+        let copy = json!({"name": "A", "valueFrom": {"configMapKeyRef": {"name": "m", "key": "k"}}});
+        let refusals = [
+            doubled(100).err(),
+            built(json!({"env": vec![copy; 1000]})).err(),
+            built(json!({"envFrom": vec![json!({"configMapRef": {"name": "m"}}); 1000]})).err(),
+            expand(&json!({"args": vec!["$(A)"; 1000]}), "args", &env).err(),
+            sub_path(&json!({"subPathExpr": "$(A)".repeat(1000)}), &env).err(),
+        ];
+        assert_eq!(refusals.each_ref().map(Option::as_deref), [Some("variables expand to more than 8 MiB"); 5]);
     }
 }

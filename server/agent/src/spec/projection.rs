@@ -68,8 +68,12 @@ impl Reference {
         match sources.get(self) {
             Some(object) => Ok(self.kind.data(object)),
             None if optional => Ok(BTreeMap::new()),
-            None => Err(format!("{} {:?} not found", self.kind.singular(), self.name)),
+            None => Err(self.not_found()),
         }
+    }
+
+    pub(super) fn not_found(&self) -> String {
+        format!("{} {:?} not found", self.kind.singular(), self.name)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use api_json::Value;
 use api_kinds::path::{items, text};
+use planted_bugs::planted_panic;
 
 use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
 use super::progress::Progress;
@@ -9,6 +10,9 @@ use crate::spec::containers::{self, Container, Role};
 
 /// Instances kept of each container: the last one, and the one for `kubectl logs --previous`.
 const INSTANCES_KEPT: usize = 2;
+
+/// The longest grace period: 68 years. The API takes any 64-bit number of seconds, which no time in microseconds can hold.
+const GRACE_MAX_S: i64 = i32::MAX as i64;
 
 /// A task for the runtime or the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +76,7 @@ pub struct Plan {
 
 /// Decides what to do next for a pod.
 pub fn step(pod: &Value, observed: &Observed, now_us: i64) -> Plan {
+    planted_panic!("pod", text(&pod["spec"]["containers"][0], "name"));
     let mut planner = Planner { progress: Progress::new(pod, observed), now_us, plan: Plan::default() };
     if planner.progress.outcome().is_some() {
         planner.end();
@@ -92,14 +97,14 @@ pub fn grace_s(pod: &Value, observed: &Observed) -> i64 {
     let asked = pod["metadata"]["deletionGracePeriodSeconds"]
         .as_i64()
         .or(pod["spec"]["terminationGracePeriodSeconds"].as_i64());
-    asked.unwrap_or(0).min(observed.kill.as_ref().and_then(|kill| kill.grace_max_s).unwrap_or(i32::MAX.into()))
+    let most_s = observed.kill.as_ref().and_then(|kill| kill.grace_max_s).unwrap_or(GRACE_MAX_S);
+    asked.unwrap_or(0).min(most_s).clamp(0, GRACE_MAX_S)
 }
 
 /// When a pod that has started reaches its `activeDeadlineSeconds`.
 pub fn active_deadline_us(pod: &Value, status: &Value) -> Option<i64> {
-    Some(
-        api_kinds::time::parse(text(status, "startTime"))? + pod["spec"]["activeDeadlineSeconds"].as_i64()? * 1_000_000,
-    )
+    let allowed_us = pod["spec"]["activeDeadlineSeconds"].as_i64()?.saturating_mul(1_000_000);
+    Some(api_kinds::time::parse(text(status, "startTime"))?.saturating_add(allowed_us))
 }
 
 struct Planner<'a> {
@@ -193,7 +198,9 @@ impl Planner<'_> {
             text(policy, "restartPolicy") == "RestartContainer" && resized(text(policy, "resourceName"))
         };
         if let Some(probe) = instance.health.failed {
-            let grace_s = container.spec[probe.field()]["terminationGracePeriodSeconds"].as_i64().unwrap_or(grace_s);
+            let grace_s = container.spec[probe.field()]["terminationGracePeriodSeconds"]
+                .as_i64()
+                .map_or(grace_s, |own_s| own_s.clamp(0, GRACE_MAX_S));
             let why =
                 format!("Container {name} failed {} probe, will be restarted", probe.field().trim_end_matches("Probe"));
             self.propose(Action::Stop { id, grace_s, why });

@@ -11,6 +11,9 @@ use crate::objects::{Endpoint, Name, Port, Service};
 /// The version of the specification.
 const SCHEMA_VERSION: &str = "1.1.0";
 
+/// The most SRV records of a name, which has its ports times its endpoints. No DNS message has room for more.
+const LOCATIONS_MAX: usize = 4096;
+
 /// The data of a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Record {
@@ -50,8 +53,16 @@ fn of_service(cluster: &Cluster, name: &Name, service: &Service, below: &[&str])
     let (ports, locate) = (service.ports.iter(), |port| locations(cluster, name, service, port));
     match (below, &service.external_name) {
         ([], Some(target)) => [Record::Alias(target.trim_end_matches('.').to_owned())].into(),
-        ([], None) if service.cluster_ips.is_empty() => ready.map(address).chain(ports.flat_map(locate)).collect(),
-        ([], None) => service.cluster_ips.iter().copied().map(Record::Address).chain(ports.flat_map(locate)).collect(),
+        ([], None) if service.cluster_ips.is_empty() => {
+            ready.map(address).chain(ports.flat_map(locate).take(LOCATIONS_MAX)).collect()
+        }
+        ([], None) => service
+            .cluster_ips
+            .iter()
+            .copied()
+            .map(Record::Address)
+            .chain(ports.flat_map(locate).take(LOCATIONS_MAX))
+            .collect(),
         ([host], None) => ready.filter(|endpoint| host_label(endpoint) == *host).map(address).collect(),
         ([port_name, protocol], None) => ports
             .filter(|port| format!("_{}", port.name) == *port_name && format!("_{}", port.protocol) == *protocol)

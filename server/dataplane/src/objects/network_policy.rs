@@ -62,6 +62,11 @@ impl NetworkPolicy {
         }
     }
 
+    /// Isolates all pods of its namespace.
+    pub fn deny_all() -> Self {
+        Self { pods: Selector::default(), ingress: Some(Vec::new()), egress: Some(Vec::new()) }
+    }
+
     /// `None` when the policy does not isolate its pods in this direction.
     pub fn rules(&self, direction: Direction) -> Option<&[PolicyRule]> {
         match direction {

@@ -5,7 +5,7 @@ use api_kinds::path::text;
 use serde::{Deserialize, Serialize};
 
 /// A transport protocol. It is displayed as nftables and SRV records spell it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Protocol {
     /// TCP.
     Tcp,

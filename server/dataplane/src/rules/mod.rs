@@ -11,27 +11,46 @@ mod topology;
 use balancer::Balancer;
 pub use balancer::UdpFrontend;
 pub(crate) use inputs::Inputs;
+use panic_boundary::{Part, contain};
 use ruleset::{Entries, Ruleset};
 pub use table::{deletion_script, probe_script};
 
+use crate::Resource;
 use crate::cluster::Outdated;
 use crate::local_node::LocalNode;
+use crate::problem::Problem;
+
+/// The most rules and set elements for one Service, and for the policies of one namespace: some 100 MB in the agent. A Service
+/// with 10,000 endpoints and 20 ports has less than half as many.
+const ENTRIES_MAX: usize = 500_000;
 
 pub(crate) struct Rules {
     pub ruleset: Ruleset,
     balancer: Balancer,
+    pub problems: Vec<Problem>,
 }
 
 impl Rules {
     pub fn new(node: &LocalNode) -> Self {
-        Self { ruleset: Ruleset::new(node.families()), balancer: Balancer::default() }
+        Self { ruleset: Ruleset::new(node.families()), balancer: Balancer::default(), problems: Vec::new() }
     }
 
     /// Generates the outdated rules anew. Their owners are Services, and two names that no Service can have.
     pub fn update(&mut self, inputs: &Inputs<'_>, outdated: &Outdated) {
         for name in &outdated.services {
-            let (owner, mut entries) = (name.to_string(), Entries::default());
-            self.balancer.replace(&owner, &services::groups(inputs, name), &mut entries);
+            let (owner, balancer) = (name.to_string(), &mut self.balancer);
+            let generate = || {
+                let mut entries = Entries::default();
+                balancer.replace(&owner, &services::groups(inputs, name)?, &mut entries);
+                Ok(entries)
+            };
+            let outcome = contain(Part::Network, generate)
+                .unwrap_or_else(|panic| Err(Problem::panic(Resource::Services, name, &panic)));
+            let entries = outcome.unwrap_or_else(|problem| {
+                self.problems.push(problem);
+                self.balancer.replace(&owner, &[], &mut Entries::default());
+                Entries::default()
+            });
             self.ruleset.replace(&owner, entries);
         }
         if outdated.topology {
@@ -40,7 +59,7 @@ impl Rules {
             self.ruleset.replace("/topology", entries);
         }
         if outdated.policies {
-            self.ruleset.replace("/policies", policies::entries(inputs));
+            self.ruleset.replace("/policies", policies::entries(inputs, &mut self.problems));
         }
     }
 

@@ -1,26 +1,38 @@
-//! NetworkPolicies as rules: a chain for each isolated pod of this node and direction, and a set for each selection of peers.
+//! NetworkPolicies as rules: a chain for each direction and combination of policies that isolates a pod of this node, with one
+//! rule for each peer and protocol. Selected peers and lists of ports are sets, so a policy costs its peers plus its ports.
 //!
 //! The addresses of this node's pods come from its attachments, not from their status: rules exist before the pod's link does.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{Debug, Display};
 use std::net::IpAddr;
 
 use api_kinds::networking::cidr::{Family, IpNet};
 use api_kinds::selector::Selector;
+use panic_boundary::{Part, contain};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::ENTRIES_MAX;
 use super::inputs::Inputs;
 use super::ruleset::Entries;
 use super::table::{address_type, keyword};
+use super::topology::outermost;
+use crate::Resource;
 use crate::cluster::in_namespace;
 use crate::objects::{Direction, Name, Peer, Pod, PolicyPort, PolicyRule, Port, Protocol};
+use crate::problem::Problem;
 
-pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {
-    let mut entries = Entries::default();
+/// Looking at so many pods for a set counts as much as one of its elements.
+const PODS_PER_ENTRY: usize = 64;
+
+pub(super) fn entries(inputs: &Inputs<'_>, problems: &mut Vec<Problem>) -> Entries {
+    let (mut entries, mut sizes) = (Entries::default(), BTreeMap::new());
     for attachment in inputs.attachments {
+        let (pod, size) = (&attachment.pod, sizes.entry(&attachment.pod.namespace).or_insert(0));
         for address in attachment.addresses.iter().copied() {
             for direction in [Direction::Ingress, Direction::Egress] {
                 let family = Family::of(address);
-                PodChain { inputs, entries: &mut entries, pod: &attachment.pod, family, direction }.add(address);
+                PodChain { inputs, entries: &mut entries, size, pod, family, direction }.add(address, problems);
             }
         }
     }
@@ -30,39 +42,71 @@ pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {
 struct PodChain<'a> {
     inputs: &'a Inputs<'a>,
     entries: &'a mut Entries,
+    /// The rules and set elements of the pod's namespace so far.
+    size: &'a mut usize,
     pod: &'a Name,
     family: Family,
     direction: Direction,
 }
 
 impl<'a> PodChain<'a> {
-    fn add(mut self, address: IpAddr) {
-        let Some(allowed) = self.allowed() else { return };
-        let mut rules = Vec::new();
-        for rule in allowed {
-            let peers: Vec<_> = rule.peers.iter().filter_map(|peer| self.match_peer(peer)).collect();
-            for port in rule.ports.iter().filter_map(|port| self.match_port(port)) {
-                rules.extend(peers.iter().map(|peer| format!("{peer}{port}return")));
-            }
-        }
-        rules.push("counter drop".to_owned());
+    fn add(mut self, address: IpAddr, problems: &mut Vec<Problem>) {
+        let Some(policies) = self.isolating() else { return };
         let side = if self.direction == Direction::Ingress { "ingress" } else { "egress" };
-        let name = format!("{side}-{address}").replace(':', ".");
-        self.entries.chain(self.family, &name, &rules);
+        let own_ports = self
+            .inputs
+            .cluster
+            .pods
+            .get(self.pod)
+            .filter(|_| self.direction == Direction::Ingress)
+            .map(|pod| &pod.ports);
+        let name = set_name(side, (policies.iter().map(|(name, _)| name).collect::<Vec<_>>(), own_ports));
+        if !self.entries.has_chain(self.family, &name) {
+            let mut rules = Vec::new();
+            // Rules only allow: a policy that is cut short leaves its pods isolated.
+            for (policy, allowed) in policies {
+                match contain(Part::Network, || allowed.iter().try_for_each(|rule| self.allow(rule, &mut rules))) {
+                    Ok(Some(())) => {}
+                    Ok(None) => {
+                        let message = format!(
+                            "The policy allows less than it says: those of its namespace need more than {ENTRIES_MAX} rules and addresses on this node"
+                        );
+                        problems.push(Problem::too_large(Resource::NetworkPolicies, policy, message));
+                    }
+                    Err(panic) => problems.push(Problem::panic(Resource::NetworkPolicies, policy, &panic)),
+                }
+            }
+            rules.push("counter drop".to_owned());
+            self.entries.chain(self.family, &name, &rules);
+        }
         self.entries.mapping(self.family, &format!("{side}-pods"), address, format_args!("jump {name}"));
     }
 
-    /// The rules that apply to the pod; `None` when it is not isolated. While its labels are unknown, every policy of its
-    /// namespace isolates it and none allows anything.
-    fn allowed(&self) -> Option<Vec<&'a PolicyRule>> {
+    /// The policies that apply to the pod, with their rules; `None` when it is not isolated. While its labels are unknown, every
+    /// policy of its namespace isolates it and none allows anything.
+    fn isolating(&self) -> Option<Vec<(&'a Name, &'a [PolicyRule])>> {
         let cluster = self.inputs.cluster;
         let pod = cluster.pods.get(self.pod);
         let mut isolating = in_namespace(&cluster.policies, &self.pod.namespace)
             .filter(|(_, policy)| pod.is_none_or(|pod| policy.pods.matches_json(&pod.labels)))
-            .filter_map(|(_, policy)| policy.rules(self.direction))
+            .filter_map(|(name, policy)| Some((name, policy.rules(self.direction)?)))
             .peekable();
         isolating.peek()?;
-        Some(isolating.flatten().filter(|_| pod.is_some()).collect())
+        Some(isolating.filter(|_| pod.is_some()).collect())
+    }
+
+    /// Adds the rules for one of a policy; `None` when the namespace has too many.
+    fn allow(&mut self, rule: &PolicyRule, rules: &mut Vec<String>) -> Option<()> {
+        let has_room = |chain: &Self| (*chain.size <= ENTRIES_MAX).then_some(());
+        has_room(self)?;
+        let ports = self.match_ports(&rule.ports);
+        for peer in &rule.peers {
+            has_room(self)?;
+            let Some(peer) = self.match_peer(peer) else { continue };
+            rules.extend(ports.iter().map(|port| format!("{peer}{port}return")));
+            *self.size += ports.len();
+        }
+        Some(())
     }
 
     /// The expressions that match a peer, each followed by a space; `None` when no packet can match.
@@ -74,27 +118,64 @@ impl<'a> PodChain<'a> {
             Peer::Pods { namespaces, pods } => Some(format!("{field} @{} ", self.peer_set(namespaces.as_ref(), pods))),
             Peer::Block { range, except } => (Family::of(range.addr()) == self.family).then(|| {
                 let except = except.iter().filter(|part| range.contains(*part)).map(IpNet::trunc);
-                except.fold(format!("{field} {} ", range.trunc()), |all, part| format!("{all}{field} != {part} "))
+                let except = match outermost(except.collect())[..] {
+                    [] => String::new(),
+                    [part] => format!("{field} != {part} "),
+                    // A rule has room for 128 expressions.
+                    ref parts => {
+                        format!("{field} != @{} ", self.interval_set("except", address_type(self.family), parts))
+                    }
+                };
+                format!("{field} {} {except}", range.trunc())
             }),
         }
     }
 
-    /// As [`Self::match_peer`], for a port.
-    fn match_port(&mut self, port: &PolicyPort) -> Option<String> {
-        let (protocol, first, last) = match *port {
-            PolicyPort::Any => return Some(String::new()),
-            PolicyPort::Range { protocol, first, last } => (protocol, first, last),
-            PolicyPort::Named { protocol, ref name } if self.direction == Direction::Egress => {
-                let set = self.named_port_set(name, protocol);
-                return Some(format!("meta l4proto {protocol} {} daddr . th dport @{set} ", keyword(self.family)));
+    /// As [`Self::match_peer`], for ports: alternatives, two for each protocol at most.
+    fn match_ports(&mut self, ports: &[PolicyPort]) -> Vec<String> {
+        let (mut ranges, mut names) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        for port in ports {
+            match port {
+                PolicyPort::Any => return vec![String::new()],
+                PolicyPort::Range { protocol, first, last } => {
+                    ranges.entry(*protocol).or_default().push((*first, *last.max(first)))
+                }
+                PolicyPort::Named { protocol, name } => drop(names.entry(*protocol).or_default().insert(name.as_str())),
             }
-            PolicyPort::Named { protocol, ref name } => {
-                let number = Port::find(&self.inputs.cluster.pods.get(self.pod)?.ports, name, protocol)?;
-                (protocol, number, number)
+        }
+        let mut matches = Vec::new();
+        for (protocol, names) in names {
+            if self.direction == Direction::Egress {
+                let set = self.named_port_set(&names, protocol);
+                matches.push(format!("meta l4proto {protocol} {} daddr . th dport @{set} ", keyword(self.family)));
+            } else if let Some(pod) = self.inputs.cluster.pods.get(self.pod) {
+                named_ports(pod, &names, protocol)
+                    .for_each(|number| ranges.entry(protocol).or_default().push((number, number)));
             }
-        };
-        let end = if last > first { format!("-{last}") } else { String::new() };
-        Some(format!("meta l4proto {protocol} th dport {first}{end} "))
+        }
+        for (protocol, ranges) in ranges {
+            let ports = match &merged(ranges)[..] {
+                [range] => range.clone(),
+                ranges => format!("@{}", self.interval_set("ranges", "inet_service", ranges)),
+            };
+            matches.push(format!("meta l4proto {protocol} th dport {ports} "));
+        }
+        matches
+    }
+
+    /// Adds a set of intervals that do not overlap, and returns its name.
+    fn interval_set(&mut self, prefix: &str, key_type: &str, intervals: &[impl Debug + Display]) -> String {
+        let set = set_name(prefix, intervals);
+        if !self.entries.has_set(self.family, &set) {
+            self.entries.set(self.family, &set, &format!("{key_type}; flags interval"));
+            intervals.iter().for_each(|interval| self.member(&set, interval));
+        }
+        set
+    }
+
+    fn member(&mut self, set: &str, key: impl Display) {
+        self.entries.member(self.family, set, key);
+        *self.size += 1;
     }
 
     /// Adds the set of the pods that selectors choose, and returns its name.
@@ -111,25 +192,29 @@ impl<'a> PodChain<'a> {
             None => vec![own],
         };
         let candidates = namespaces.into_iter().flat_map(|namespace| in_namespace(&cluster.pods, namespace));
-        for (name, pod) in candidates.filter(|(_, pod)| pods.matches_json(&pod.labels)) {
+        let mut examined = 0;
+        for (name, pod) in candidates.inspect(|_| examined += 1).filter(|(_, pod)| pods.matches_json(&pod.labels)) {
             for address in self.addresses(name, pod) {
-                self.entries.member(self.family, &set, address);
+                self.member(&set, address);
             }
         }
+        *self.size += examined / PODS_PER_ENTRY;
         set
     }
 
-    /// Adds the set of all pods' ports with a name, and returns the set's name.
-    fn named_port_set(&mut self, port: &str, protocol: Protocol) -> String {
-        let set = set_name("ports", (port, protocol));
+    /// Adds the set of all pods' ports with one of some names, and returns the set's name.
+    fn named_port_set(&mut self, names: &BTreeSet<&str>, protocol: Protocol) -> String {
+        let set = set_name("ports", (names, protocol));
         if self.entries.has_set(self.family, &set) {
             return set;
         }
         self.entries.set(self.family, &set, &format!("{} . inet_service", address_type(self.family)));
+        *self.size += self.inputs.cluster.pods.len() / PODS_PER_ENTRY;
         for (name, pod) in &self.inputs.cluster.pods {
-            let Some(number) = Port::find(&pod.ports, port, protocol) else { continue };
-            for address in self.addresses(name, pod) {
-                self.entries.member(self.family, &set, format_args!("{address} . {number}"));
+            for number in named_ports(pod, names, protocol) {
+                for address in self.addresses(name, pod) {
+                    self.member(&set, format_args!("{address} . {number}"));
+                }
             }
         }
         set
@@ -144,7 +229,31 @@ impl<'a> PodChain<'a> {
     }
 }
 
+/// The numbers of a pod's ports with some names. Of several with one name the first counts.
+fn named_ports(pod: &Pod, names: &BTreeSet<&str>, protocol: Protocol) -> impl Iterator<Item = u16> {
+    let mut seen = BTreeSet::new();
+    let is_meant =
+        move |port: &&Port| port.protocol == protocol && names.contains(&*port.name) && seen.insert(port.name.clone());
+    pod.ports.iter().filter(is_meant).map(|port| port.number)
+}
+
+/// Ranges of ports as `nft` reads them, with those joined that overlap or touch.
+fn merged(mut ranges: Vec<(u16, u16)>) -> Vec<String> {
+    ranges.sort_unstable();
+    ranges.dedup_by(|(first, last), (_, end)| {
+        let touches = *first <= end.saturating_add(1);
+        if touches {
+            *end = *last.max(end);
+        }
+        touches
+    });
+    ranges
+        .into_iter()
+        .map(|(first, last)| if first == last { first.to_string() } else { format!("{first}-{last}") })
+        .collect()
+}
+
 /// A name that equal definitions share.
-fn set_name(prefix: &str, definition: impl std::fmt::Debug) -> String {
+fn set_name(prefix: &str, definition: impl Debug) -> String {
     format!("{prefix}-{:032x}", xxh3_128(format!("{definition:?}").as_bytes()))
 }

@@ -36,6 +36,10 @@ impl Entries {
         self.0.contains_key(&(family, Item::Set(name.into())))
     }
 
+    pub fn has_chain(&self, family: Family, name: &str) -> bool {
+        self.0.contains_key(&(family, Item::Chain(name.into())))
+    }
+
     pub fn chain(&mut self, family: Family, name: &str, rules: &[String]) {
         self.0.insert((family, Item::Chain(name.into())), rules.join("\n").into());
     }

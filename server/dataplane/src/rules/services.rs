@@ -6,18 +6,26 @@ use std::net::{IpAddr, SocketAddr};
 use api_json::Text;
 use api_kinds::networking::cidr::Family;
 
+use super::ENTRIES_MAX;
 use super::balancer::{Frontend, Group};
 use super::inputs::Inputs;
+use crate::Resource;
 use crate::local_node::{API_RELAY_PORT, DNS_PORT};
 use crate::objects::{Endpoint, Name, Port, Service};
+use crate::problem::Problem;
 
 type Target<'a> = (SocketAddr, &'a Endpoint);
 
-pub(super) fn groups(inputs: &Inputs<'_>, name: &Name) -> Vec<Group> {
+pub(super) fn groups(inputs: &Inputs<'_>, name: &Name) -> Result<Vec<Group>, Problem> {
     let is_ours = inputs.node.proxies_services || *name == Name::dns_service();
     let Some(service) = inputs.cluster.services.get(name).filter(|service| is_ours && !service.has_other_proxy) else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
+    if size(inputs, name, service) > ENTRIES_MAX {
+        let message =
+            format!("The Service is not proxied: its ports times its addresses and endpoints exceed {ENTRIES_MAX}");
+        return Err(Problem::too_large(Resource::Services, name, message));
+    }
     let mut groups = Vec::new();
     for cluster_ip in service.cluster_ips.iter().copied() {
         for port in &service.ports {
@@ -34,7 +42,14 @@ pub(super) fn groups(inputs: &Inputs<'_>, name: &Name) -> Vec<Group> {
             groups.extend([all, local].into_iter().filter(|group| !group.frontends.is_empty()));
         }
     }
-    groups
+    Ok(groups)
+}
+
+/// About how many entries a Service needs: each port has its own for every frontend, source range and endpoint.
+fn size(inputs: &Inputs<'_>, name: &Name, service: &Service) -> usize {
+    let frontends = service.external_ips.len() + service.balancer_ips.len() * (1 + service.source_ranges.len());
+    let endpoints: usize = inputs.cluster.slices_of(name).map(|slice| slice.endpoints.len().max(1)).sum();
+    service.cluster_ips.first().map_or(0, |_| service.ports.len().saturating_mul(frontends + endpoints))
 }
 
 /// The groups of a port for the traffic policies `Cluster` and `Local`.

@@ -41,14 +41,17 @@ pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {
     entries
 }
 
-/// Adds ranges without those that lie in another: the kernel refuses intervals that overlap.
 fn add_ranges(entries: &mut Entries, set: &str, ranges: impl Iterator<Item = IpNet>) {
-    let mut ranges: Vec<_> = ranges.collect();
-    ranges.sort();
-    ranges.dedup_by(|later, earlier| earlier.contains(&*later));
-    for range in ranges {
+    for range in outermost(ranges.collect()) {
         entries.member(Family::of(range.addr()), set, range);
     }
+}
+
+/// Ranges without those that lie in another: the kernel refuses intervals that overlap.
+pub(super) fn outermost(mut ranges: Vec<IpNet>) -> Vec<IpNet> {
+    ranges.sort();
+    ranges.dedup_by(|later, earlier| earlier.contains(&*later));
+    ranges
 }
 
 pub(super) fn host_ports(inputs: &Inputs<'_>) -> Vec<Group> {

@@ -137,3 +137,54 @@ fn names_resolve_as_the_specification_says() {
         assert_eq!(dns::reverse(dataplane.cluster(), address.parse().unwrap()), expected, "{address}");
     }
 }
+
+/// A node with so many pods, all isolated by one policy with these ingress rules. Returns its script.
+fn isolate(dataplane: &mut Dataplane, pods: u8, ingress: &Value) -> String {
+    let spec = json!({"podSelector": {}, "policyTypes": ["Ingress"], "ingress": ingress});
+    dataplane.apply(Resource::NetworkPolicies, &json!({"metadata": {"namespace": "a", "name": "p"}, "spec": spec}));
+    let attach = |host: u8| {
+        dataplane.apply(
+            Resource::Pods,
+            &json!({"metadata": {"namespace": "a", "name": host.to_string()}, "nodeName": "n1"}),
+        );
+        Attachment {
+            pod: Name::new("a", &host.to_string()),
+            addresses: vec![[10, 0, 1, host].into()],
+            host_ports: vec![],
+        }
+    };
+    let attachments = (2..2 + pods).map(attach).collect();
+    dataplane.set_attachments(attachments);
+    dataplane.increment()
+}
+
+#[test]
+fn a_policy_costs_its_peers_plus_its_ports() {
+    let (mut dataplane, mut kernel) = programmed();
+    let from: Value =
+        (0..1000).map(|n| json!({"ipBlock": {"cidr": format!("11.{}.{}.0/24", n / 256, n % 256)}})).collect();
+    let ports: Value = (1..=1000).map(|n| json!({"port": 2 * n})).collect();
+    let script = isolate(&mut dataplane, 5, &json!([{"from": from, "ports": ports}]));
+    assert_eq!((script.matches("add rule").count(), dataplane.take_problems().len()), (1001, 0));
+    assert!(script.len() < 250_000, "{} bytes", script.len());
+    kernel.run(&script);
+    for (to, expected) in [("10.0.1.6:2000", "10.0.1.6:2000"), ("10.0.1.6:1999", "Dropped")] {
+        let packet = Packet { source: [11, 3, 0, 1].into(), ..from_pod(to) };
+        assert_eq!(destinations([kernel.route(packet, is_local, 0)]), [expected]);
+    }
+}
+
+#[test]
+fn an_oversized_service_is_set_aside_and_others_are_not() {
+    let (mut dataplane, mut kernel) = programmed();
+    serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"]}), &["10.0.2.3"]);
+    let ports: Value = (1..=1000).map(|port| json!({"port": port})).collect();
+    let addresses: Value = (0..1000).map(|n| json!(format!("11.0.{}.{}", n / 256, n % 256))).collect();
+    let spec = json!({"clusterIPs": ["10.0.4.2"], "ports": ports, "externalIPs": addresses});
+    dataplane.apply(Resource::Services, &json!({"metadata": {"namespace": "a", "name": "huge"}, "spec": spec}));
+    kernel.run(&dataplane.increment());
+    let problems: Vec<_> =
+        dataplane.take_problems().into_iter().map(|one| (one.name.to_string(), one.reason)).collect();
+    assert_eq!(problems, [("a/huge".to_owned(), "TooManyRules")]);
+    assert_eq!(destinations(fates(&mut kernel, from_pod("10.0.4.1:80"))), ["10.0.2.3:8080"]);
+}

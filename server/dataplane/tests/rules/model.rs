@@ -113,7 +113,7 @@ fn allows(world: &World, packet: Packet, [direction, peers]: [&str; 2], subject:
 
 fn is_peer(world: &World, peer: &Value, namespace: &Value, address: IpAddr) -> bool {
     if let Some(block) = peer.get("ipBlock") {
-        return within(&block["cidr"], address) && !within(&block["except"][0], address);
+        return within(&block["cidr"], address) && !items(block, "except").iter().any(|part| within(part, address));
     }
     let Some(pod) = pod_at(world, address) else { return false };
     let home =

@@ -179,8 +179,8 @@ impl World {
         let spec = json!({
             "podSelector": self.selector(),
             "policyTypes": self.pick([vec!["Ingress"], vec!["Egress"], vec!["Ingress", "Egress"]]),
-            "ingress": self.several(2, |it| json!({"from": it.several(2, Self::peer), "ports": it.several(2, Self::port)})),
-            "egress": self.several(2, |it| json!({"to": it.several(2, Self::peer), "ports": it.several(2, Self::port)})),
+            "ingress": self.several(2, |it| json!({"from": it.several(2, Self::peer), "ports": it.several(3, Self::port)})),
+            "egress": self.several(2, |it| json!({"to": it.several(2, Self::peer), "ports": it.several(3, Self::port)})),
         });
         json!({"metadata": {"namespace": self.pick(["a", "b"]), "name": self.pick(["p", "q"])}, "spec": spec})
     }
@@ -188,17 +188,21 @@ impl World {
     fn peer(&mut self) -> Value {
         let (pods, namespaces, family, network) =
             (self.selector(), self.selector(), self.pick([0, 0, 1]), self.pick([2, OUTSIDE]));
+        let except = self.pick([vec![(network, 7)], vec![(network, 7), (1, 2), (1, 1)]]);
+        let except: Vec<_> =
+            except.into_iter().map(|(network, bits)| ranges((network, 0), bits)[family].clone()).collect();
         self.pick([
             json!({"podSelector": pods}),
             json!({"namespaceSelector": namespaces}),
             json!({"podSelector": pods, "namespaceSelector": namespaces}),
-            json!({"ipBlock": {"cidr": ranges((0, 0), 16)[family], "except": [ranges((network, 0), 7)[family]]}}),
+            json!({"ipBlock": {"cidr": ranges((0, 0), 16)[family], "except": except}}),
         ])
     }
 
     fn port(&mut self) -> Value {
         let range = json!({"port": 8080, "endPort": 8081});
-        let mut port = self.pick([json!({}), json!({"port": 8081}), json!({"port": "web"}), range]);
+        let mut port =
+            self.pick([json!({}), json!({"port": 8081}), json!({"port": "web"}), json!({"port": 79}), range]);
         port["protocol"] = self.pick(PROTOCOLS).to_uppercase().into();
         port
     }

@@ -9,8 +9,10 @@ pub mod shutdown;
 use std::sync::Arc;
 
 use anyhow::Result;
+use panic_boundary::{Part, restarting};
 use server_agent::spec::limits::{Amounts, Limits, amounts};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::host::cgroups::BEST_EFFORT;
@@ -28,8 +30,10 @@ pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     csi::report_in_use(context);
     tasks.spawn(registration::keep_node(context.clone()));
     tasks.spawn(registration::keep_lease(context.clone()));
-    tasks.spawn(eviction::run(context.clone()));
-    tasks.spawn(housekeeping::run(context.clone()));
+    // These two read every pod.
+    let [measured, swept] = [context.clone(), context.clone()];
+    tasks.spawn(restarting(Part::Pod, sleep, move || eviction::run(measured.clone())));
+    tasks.spawn(restarting(Part::Pod, sleep, move || housekeeping::run(swept.clone())));
     tasks.spawn(csi::registration::run(context.clone()));
     Ok(())
 }

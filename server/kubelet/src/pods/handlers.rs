@@ -51,9 +51,10 @@ impl Subject<'_> {
         let Some(exec) = probe.get("exec") else {
             return Some(timeout(seconds(limit_s), self.dial(probe)).await.context("no answer").flatten());
         };
-        let literals = env::literals(self.container.spec);
-        let outcome =
-            self.exec(texts(exec, "command").iter().map(|word| env::expand(word, &literals)).collect(), limit_s).await;
+        let outcome = match env::expand(exec, "command", &env::literals(self.container.spec)) {
+            Ok(command) => self.exec(command, limit_s).await,
+            Err(why) => Err(anyhow::Error::msg(why)),
+        };
         let of_runtime =
             outcome.as_ref().err().and_then(grpc::code).is_some_and(|code| code != tonic::Code::DeadlineExceeded);
         (!of_runtime).then_some(outcome)

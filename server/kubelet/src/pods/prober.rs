@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api_json::Value;
 use api_kinds::path::{has, integer};
+use panic_boundary::{Part, restarting};
 use server_agent::spec::containers;
 use server_agent::sync::probe::{Kind, Streak};
 use server_agent::sync::{Health, Instance, Observed, State};
@@ -48,7 +49,7 @@ impl Probers {
                 let tasks = Kind::ALL
                     .into_iter()
                     .filter(|kind| has(container.spec, kind.field()))
-                    .map(|kind| prober(kind).run())
+                    .map(|kind| prober(kind).keep_running())
                     .collect();
                 (health, tasks)
             });
@@ -68,7 +69,11 @@ struct Prober {
 }
 
 impl Prober {
-    async fn run(self) {
+    async fn keep_running(self) {
+        restarting(Part::Pod, sleep, || self.run()).await;
+    }
+
+    async fn run(&self) {
         let (pod, kind) = (self.handle.pod(), self.kind);
         let Some(container) = containers::named(&pod, &self.instance.name) else { return };
         let subject = Subject { runtime: &self.context.runtime, container, id: &self.instance.id, ip: &self.ip };

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use api_kinds::path::{has, remove};
+use panic_boundary::{Part, contain};
 use server_agent::spec::limits::is_static;
 use server_agent::spec::manifest;
 use tokio::sync::watch;
@@ -36,7 +37,8 @@ impl Manifests {
             let digest = files::digest([context.name.as_bytes(), &content].concat());
             let (known, pod) = self.0.entry(path.clone()).or_default();
             if *known != digest {
-                match manifest::static_pod(&content, &context.name, &digest[..32]) {
+                let read = contain(Part::Pod, || manifest::static_pod(&content, &context.name, &digest[..32]));
+                match read.unwrap_or_else(|panic| Err(panic.to_string())) {
                     Ok(valid) => *pod = Some(valid),
                     Err(error) => tracing::warn!("{} is ignored: {error}", path.display()),
                 }

@@ -1,13 +1,18 @@
 //! The worker of one pod: observes, asks `server-agent` for the next actions, starts them as tasks, and reports.
+//!
+//! A panic fails one round or one action. The pod's containers and probes go on, and the next round observes everything again.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anyhow::Result;
-use api_json::Value;
-use api_kinds::path::{has, text};
+use api_json::{Value, json};
+use api_kinds::path::{copy, has, text};
+use panic_boundary::{Backoff, EVENT_REASON, Part, contain, contain_future, restarting};
 use server_agent::spec::limits::{Amounts, Limits};
 use server_agent::sync::{self, Action, Failure, Kill, Observed, Target, report, resize};
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use super::actions::{Done, Executor, Failed};
 use super::prober::Probers;
@@ -43,10 +48,14 @@ impl Worker {
     pub fn register(context: Arc<Context>, handle: Arc<PodHandle>) -> Self {
         let (desired, observed) = (handle.pod(), Observed::default());
         let status = desired["status"].clone();
-        let pod = resize::in_force(&desired, &status);
-        if has(&status, "startTime") && !sync::is_ending(&pod, &observed) {
-            context.allocations.lock().insert(&pod);
-        }
+        let granted = contain(Part::Pod, || {
+            let pod = resize::in_force(&desired, &status);
+            if has(&status, "startTime") && !sync::is_ending(&pod, &observed) {
+                context.allocations.lock().insert(&pod);
+            }
+            pod
+        });
+        let pod = granted.unwrap_or(desired);
         context.pods.insert(uid(&pod), handle.clone());
         let (volumes, probers, tasks) = Default::default();
         Self { context, handle, pod, observed, status, volumes, probers, tasks, limits: None, resize_pending: None }
@@ -57,24 +66,35 @@ impl Worker {
         let (context, handle) = (self.context.clone(), self.handle.clone());
         tokio::select! {
             () = self.reconcile() => context.pods.remove(uid(&self.pod)),
-            never = status_writer::run(&context.client, &handle) => match never {},
+            never = restarting(Part::Pod, sleep, || status_writer::run(&context.client, &handle)) => match never {},
         }
     }
 
     async fn reconcile(&mut self) {
         let mut desired = self.handle.desired.subscribe();
-        if !has(&self.status, "startTime") && !sync::is_ending(&self.pod, &self.observed) {
-            Box::pin(self.admit()).await;
+        if let Err(panic) = contain_future(Part::Pod, Box::pin(self.admit())).await {
+            self.handle.end(Kill::new("UnexpectedAdmissionError", format!("Pod was rejected: {panic}")));
         }
+        let (mut backoff, mut is_stripped) = (Backoff::default(), false);
         loop {
             let pod = desired.borrow_and_update().clone();
-            let outcome = match Box::pin(self.sync(pod)).await {
-                Ok(_) if self.observed.released && self.handle.is_removed() => match Box::pin(self.erase()).await {
-                    Ok(()) => return,
-                    Err(error) => Err(error),
-                },
-                outcome => outcome,
-            };
+            let outcome =
+                match contain_future(Part::Pod, Box::pin(self.round(if is_stripped { stripped(&pod) } else { pod })))
+                    .await
+                {
+                    Ok(Ok(ControlFlow::Break(()))) => return,
+                    Ok(Ok(ControlFlow::Continue(again_at_us))) => Ok(again_at_us),
+                    Ok(Err(error)) => Err(error),
+                    Err(panic) => {
+                        let message = format!("The node has set the pod aside and will retry: {panic}");
+                        self.context.events.warning(&self.handle.pod(), EVENT_REASON, &message);
+                        let is_deleted = |pod: &Value| !is_stripped && has(&pod["metadata"], "deletionTimestamp");
+                        if timeout(backoff.next_pause(), desired.wait_for(is_deleted)).await.is_ok() {
+                            (self.pod, is_stripped) = (stripped(&self.handle.pod()), true);
+                        }
+                        continue;
+                    }
+                };
             let again_at_us = outcome.unwrap_or_else(|error| {
                 tracing::warn!(pod = pod_path(&self.pod), "{error:#}");
                 Some(now_us() + RETRY_US)
@@ -88,8 +108,20 @@ impl Worker {
         }
     }
 
-    /// Waits for earlier pods of the same name, then takes the pod or rejects it.
+    /// Continues with the time at which the next round is due, until nothing is left of the pod.
+    async fn round(&mut self, pod: Value) -> Result<ControlFlow<(), Option<i64>>> {
+        let again_at_us = Box::pin(self.sync(pod)).await?;
+        if self.observed.released && self.handle.is_removed() {
+            return Box::pin(self.erase()).await.map(ControlFlow::Break);
+        }
+        Ok(ControlFlow::Continue(again_at_us))
+    }
+
+    /// Takes a new pod or rejects it, after earlier pods of the same name have ended.
     async fn admit(&self) {
+        if has(&self.status, "startTime") || sync::is_ending(&self.pod, &self.observed) {
+            return;
+        }
         let (context, metadata) = (&self.context, &self.pod["metadata"]);
         for earlier in context.pods.named(text(metadata, "namespace"), text(metadata, "name")) {
             if earlier.is_removed() && !self.handle.is_removed() {
@@ -198,7 +230,11 @@ impl Worker {
             observed: self.observed.clone(),
             volumes: self.volumes.clone(),
         };
-        self.tasks.spawn(async move { (action.target(), executor.execute(action).await) });
+        self.tasks.spawn(async move {
+            let (target, outcome) =
+                (action.target(), contain_future(Part::Pod, Box::pin(executor.execute(action))).await);
+            (target, outcome.unwrap_or_else(|panic| Err(Failed { reason: EVENT_REASON, message: panic.to_string() })))
+        });
     }
 
     fn finish(&mut self, target: Target, outcome: Result<Done, Failed>) {
@@ -259,4 +295,13 @@ impl Worker {
         }
         mounts::remove_tree(self.context.dirs(&self.pod).root).await
     }
+}
+
+/// A deleted pod without its spec, as an orphan is known: so a pod that the worker panics on can still be stopped and removed.
+fn stripped(pod: &Value) -> Value {
+    let mut metadata = json!({});
+    for field in ["namespace", "name", "uid", "deletionTimestamp", "deletionGracePeriodSeconds"] {
+        copy(&mut metadata, &pod["metadata"], field);
+    }
+    json!({"metadata": metadata})
 }

@@ -16,6 +16,7 @@ use axum::response::{IntoResponse, Response};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use panic_boundary::{Part, contain_future};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -54,7 +55,9 @@ pub async fn serve(context: Arc<Context>, listener: TcpListener, tls: ServerTls)
     let server = Arc::new(Server { context, tls, sampler: Mutex::default() });
     loop {
         match listener.accept().await {
-            Ok((socket, _)) => drop(tokio::spawn(server.clone().serve_connection(socket))),
+            Ok((socket, _)) => {
+                drop(tokio::spawn(contain_future(Part::Request, server.clone().serve_connection(socket))))
+            }
             Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
         }
     }
@@ -70,7 +73,10 @@ impl Server {
         let identity = stream.get_ref().1.peer_certificates().and_then(|chain| (self.tls.identity)(chain.first()?));
         let service = hyper::service::service_fn(move |request| {
             let (server, identity) = (self.clone(), identity.clone());
-            async move { Ok::<_, Infallible>(Box::pin(server.answer(request, identity)).await.into_response()) }
+            async move {
+                let answer = contain_future(Part::Request, Box::pin(server.answer(request, identity))).await;
+                Ok::<_, Infallible>(answer.unwrap_or_else(|panic| Err(panic.into())).into_response())
+            }
         });
         let mut http = hyper::server::conn::http1::Builder::new();
         Ok(http.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service).with_upgrades().await?)
@@ -98,7 +104,8 @@ impl Server {
             ["healthz"] => "ok".into_response(),
             ["pods" | "runningpods"] => axum::Json(self.pods()).into_response(),
             ["stats", "summary"] => axum::Json(self.summary().await?).into_response(),
-            ["metrics"] | ["metrics", "resource"] => stats::resource_metrics(&self.summary().await?).into_response(),
+            ["metrics"] => (stats::resource_metrics(&self.summary().await?) + &panic_metrics()).into_response(),
+            ["metrics", "resource"] => stats::resource_metrics(&self.summary().await?).into_response(),
             _ => return Err(Refusal(StatusCode::NOT_FOUND, "404 page not found".to_owned())),
         })
     }
@@ -117,4 +124,10 @@ impl Server {
         let containers = self.context.runtime.stats().await?;
         Ok(self.sampler.lock().summary(&self.context, &containers))
     }
+}
+
+/// The panics that the agent has contained, in Prometheus' text format.
+fn panic_metrics() -> String {
+    let rows = Part::ALL.map(|part| format!("trireme_panics_total{{part=\"{}\"}} {}\n", part.name(), part.panics()));
+    format!("# TYPE trireme_panics_total counter\n{}", rows.concat())
 }

@@ -8,6 +8,7 @@ use axum::response::Response;
 use http::{HeaderMap, Method, Request, StatusCode, Uri, header};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use panic_boundary::{Part, contain_future};
 use tokio::net::TcpStream;
 
 use super::request::{Query, Refusal};
@@ -47,13 +48,13 @@ pub async fn serve(
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         let (client, runtime) = (hyper::upgrade::on(request), hyper::upgrade::on(&mut answer));
         let translates = accepted.map(|headers| *answer.headers_mut() = headers).is_some();
-        tokio::spawn(async move {
+        tokio::spawn(contain_future(Part::Request, async move {
             let (mut client, mut runtime) = (TokioIo::new(client.await?), TokioIo::new(runtime.await?));
             if translates {
                 return translation.run(client, runtime).await;
             }
             Ok(tokio::io::copy_bidirectional(&mut client, &mut runtime).await.map(drop)?)
-        });
+        }));
     }
     Ok(answer.map(Body::new))
 }

@@ -12,6 +12,7 @@ use axum::response::IntoResponse;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use panic_boundary::{Part, contain_future};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -55,8 +56,8 @@ async fn keep_open(context: Arc<Context>, master: String) {
 async fn serve(context: Arc<Context>, master: &str) -> Result<()> {
     let connection = context.client.upgrade(master, "/trireme/tunnel", "trireme-tunnel").await?;
     let service = hyper::service::service_fn(move |request| {
-        let connecting = connect(context.clone(), request);
-        async { Ok::<_, Infallible>(connecting.await.into_response()) }
+        let connecting = contain_future(Part::Request, connect(context.clone(), request));
+        async { Ok::<_, Infallible>(connecting.await.unwrap_or_else(|panic| Err(panic.into())).into_response()) }
     });
     let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new()).keep_alive_interval(PERIOD).keep_alive_timeout(PERIOD).max_concurrent_streams(None);

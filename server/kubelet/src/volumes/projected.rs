@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Error, Result};
 use api_json::Value;
+use panic_boundary::{Part, contain_future};
 use server_agent::spec::downward::Downward;
 use server_agent::spec::projection::{Projection, SourceKind};
 use tokio::sync::watch;
@@ -65,7 +66,8 @@ impl Writer {
                 Ok(()) = self.pod.changed() => {}
                 () = sleep_until(again_at_us) => {}
             }
-            again_at_us = match self.write().await {
+            let written = contain_future(Part::Pod, Box::pin(self.write())).await;
+            again_at_us = match written.unwrap_or_else(|panic| Err(panic.into())) {
                 Ok(()) => self.renew_at_us(),
                 Err(error) => {
                     let message = format!("cannot update volume {:?}: {error:#}", files::name(&self.path));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use api_json::{Value, json};
 use api_kinds::networking::cidr::IpNet;
+use panic_boundary::{Part, contain_future};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
@@ -23,7 +24,7 @@ pub fn listen(sandboxes: Arc<Sandboxes>) -> Result<impl Future<Output = ()>> {
         let mut calls = JoinSet::new();
         loop {
             match listener.accept().await {
-                Ok((plugin, _)) => drop(calls.spawn(serve(sandboxes.clone(), plugin))),
+                Ok((plugin, _)) => drop(calls.spawn(contain_future(Part::Pod, serve(sandboxes.clone(), plugin)))),
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
             while calls.try_join_next().is_some() {}

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use panic_boundary::{Part, contain, contain_future};
 use server_dataplane::DNS_PORT;
 use server_dataplane::dns::{Zone, encode, parse};
 use tokio::net::{TcpStream, UdpSocket};
@@ -44,12 +45,12 @@ async fn serve_udp(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) {
     let mut buffer = vec![0; DATAGRAM_BYTES.into()];
     loop {
         let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
-        let Some(request) = parse(&buffer[..length]) else { continue };
+        let Ok(Some(request)) = contain(Part::Network, || parse(&buffer[..length])) else { continue };
         let (resolver, socket) = (resolver.clone(), socket.clone());
-        tokio::spawn(async move {
+        tokio::spawn(contain_future(Part::Network, async move {
             let limit = request.max_payload().min(DATAGRAM_BYTES);
             socket.send_to(&encode(resolver.respond(&request).await, limit)?, client).await
-        });
+        }));
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{RData, RecordType};
+use panic_boundary::{Part, contain_future};
 use rand::seq::SliceRandom;
 use server_dataplane::dns::Zone;
 
@@ -22,7 +23,9 @@ pub struct Resolver {
 impl Resolver {
     pub async fn respond(&self, request: &Message) -> Message {
         let mut response = match (request.metadata.op_code, &request.queries[..]) {
-            (OpCode::Query, [query]) => self.resolve(query.clone()).await,
+            (OpCode::Query, [query]) => contain_future(Part::Network, self.resolve(query.clone()))
+                .await
+                .unwrap_or_else(|_| Message::error_msg(0, OpCode::Query, ResponseCode::ServFail)),
             (OpCode::Query, _) => Message::error_msg(0, OpCode::Query, ResponseCode::FormErr),
             (other, _) => Message::error_msg(0, other, ResponseCode::NotImp),
         };

@@ -8,8 +8,10 @@ mod probe;
 use std::sync::Arc;
 
 use anyhow::Result;
+use panic_boundary::{Part, restarting};
 use server_dataplane::API_RELAY_PORT;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::kernel::netlink::Uplink;
 use crate::listen;
@@ -20,8 +22,9 @@ pub async fn start(state: &Arc<State>, api: &[String], uplink: &Uplink, tasks: &
         let (listener, api) = (listen::bind((address, API_RELAY_PORT).into()).await?, api.to_vec());
         tasks.spawn(listen::serve(listener, move |client| masters::relay(client, api.clone())));
     }
-    tasks.spawn(masters::watch_reachability(state.clone()));
-    tasks.spawn(health::run(state.clone()));
-    tasks.spawn(announcer::run(state.clone(), uplink.name.clone()));
+    let ([watched, checked, announced], link) = ([(); 3].map(|()| state.clone()), uplink.name.clone());
+    tasks.spawn(restarting(Part::Network, sleep, move || masters::watch_reachability(watched.clone())));
+    tasks.spawn(restarting(Part::Network, sleep, move || health::run(checked.clone())));
+    tasks.spawn(restarting(Part::Network, sleep, move || announcer::run(announced.clone(), link.clone())));
     Ok(())
 }

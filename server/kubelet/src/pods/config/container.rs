@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context as _, Error, Result};
 use api_json::Value;
 use api_kinds::path::{is_true, text};
-use server_agent::spec::containers::{Container, texts};
+use server_agent::spec::containers::Container;
 use server_agent::spec::downward::Downward;
 use server_agent::spec::env::{self, Environment};
 use server_agent::spec::redaction;
@@ -52,7 +52,7 @@ impl NewInstance<'_> {
         fs::create_dir_all(dirs.instance(name, attempt))?;
         files::replace(&dirs.resources(name, attempt), spec["resources"].to_string())?;
         let mounts = self.mounts(&env).await?;
-        let expanded = |field| texts(spec, field).iter().map(|word| env::expand(word, &env)).collect();
+        let expanded = |field| env::expand(spec, field, &env).map_err(Error::msg);
         let security = security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
         if pod["spec"]["securityContext"]["supplementalGroupsPolicy"] == "Strict" {
             context.runtime.require_recent("supplementalGroupsPolicy: Strict")?;
@@ -60,8 +60,8 @@ impl NewInstance<'_> {
         let config = ContainerConfig {
             metadata: Some(ContainerMetadata { name: name.to_owned(), attempt }),
             image: Some(self.images.root.id.as_str().into()),
-            command: expanded("command"),
-            args: expanded("args"),
+            command: expanded("command")?,
+            args: expanded("args")?,
             working_dir: text(spec, "workingDir").to_owned(),
             envs: env.into_iter().map(|(key, value)| KeyValue { key, value }).collect(),
             mounts,

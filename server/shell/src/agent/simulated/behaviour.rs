@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The longest delay that an annotation can ask for, ten years: sums of such delays fit every clock.
+const DELAY_MAX_MS: u64 = 10 * 365 * 86_400_000;
+
 /// Defaults of all pods of the process. A pod overrides each with the annotation `simulated.trireme.io/<name>`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Behaviour {
@@ -52,8 +55,9 @@ pub(super) struct PodScript {
 impl Behaviour {
     /// The script of a pod with these annotations. A number that cannot be read counts as absent.
     pub(super) fn script(&self, annotations: &BTreeMap<String, String>) -> PodScript {
-        let number =
-            |name: &str| annotations.get(&format!("simulated.trireme.io/{name}")).and_then(|v| v.parse::<u64>().ok());
+        let number = |name: &str| {
+            Some(annotations.get(&format!("simulated.trireme.io/{name}"))?.parse::<u64>().ok()?.min(DELAY_MAX_MS))
+        };
         let ms = |name: &str, default: u64| Duration::from_millis(number(name).unwrap_or(default));
         let exit_code = annotations.get("simulated.trireme.io/exit-code").and_then(|v| v.parse::<i32>().ok());
         let run_for = number("run-for-ms");

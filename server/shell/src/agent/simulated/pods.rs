@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use api_kinds::path::{each_mut, text};
+use panic_boundary::{Backoff, EVENT_REASON, Panic, Part, contain, contain_future};
 use parking_lot::Mutex;
 use server_agent::lifecycle::ContainerState;
 use server_agent::node::Machine;
 use server_agent::{Action, Observation, Pod, PodRun, status};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::addresses::pod_address;
@@ -48,7 +49,7 @@ pub(super) async fn run(machine: &Machine, number: u32, client: &Client, behavio
         writes: Semaphore::new(WRITES_MAX),
         addresses: Mutex::new([false; 256]),
     });
-    let mut pods: HashMap<String, mpsc::UnboundedSender<Option<Manifest>>> = HashMap::new();
+    let mut pods: HashMap<String, watch::Sender<Manifest>> = HashMap::new();
     let mut revision = None;
     loop {
         if let Err(error) = follow(&node, &mut pods, &mut revision).await {
@@ -65,7 +66,7 @@ pub(super) async fn run(machine: &Machine, number: u32, client: &Client, behavio
 /// One list, if there is no revision to resume at, and one watch to its end.
 async fn follow(
     node: &Arc<Node>,
-    pods: &mut HashMap<String, mpsc::UnboundedSender<Option<Manifest>>>,
+    pods: &mut HashMap<String, watch::Sender<Manifest>>,
     revision: &mut Option<String>,
 ) -> Result<(), Error> {
     let selector = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", node.machine.name);
@@ -79,9 +80,7 @@ async fn follow(
                 take(node, pods, item, false);
             }
             for uid in gone {
-                if let Some(pod) = pods.remove(&uid) {
-                    let _ = pod.send(None);
-                }
+                pods.remove(&uid);
             }
             list["metadata"]["resourceVersion"].as_str().unwrap_or("0").to_owned()
         }
@@ -109,14 +108,10 @@ async fn follow(
     Ok(())
 }
 
-/// Passes an update of a pod to its task, and starts the task of a new pod.
-fn take(
-    node: &Arc<Node>,
-    pods: &mut HashMap<String, mpsc::UnboundedSender<Option<Manifest>>>,
-    object: &Value,
-    gone: bool,
-) {
-    let manifest = match Manifest::read(object) {
+/// Passes an update of a pod to its task, and starts the task of a new pod. A task ends when its sender is dropped.
+fn take(node: &Arc<Node>, pods: &mut HashMap<String, watch::Sender<Manifest>>, object: &Value, gone: bool) {
+    let read = contain(Part::Pod, || Manifest::read(object)).unwrap_or_else(|panic| Err(panic.to_string()));
+    let manifest = match read {
         Ok(manifest) => manifest,
         Err(error) => {
             tracing::warn!(%error, "a pod that cannot be read");
@@ -125,24 +120,37 @@ fn take(
     };
     let uid = manifest.pod.metadata.uid.clone();
     if gone {
-        if let Some(task) = pods.remove(&uid) {
-            let _ = task.send(None);
-        }
-        return;
+        pods.remove(&uid);
+    } else if let Some(task) = pods.get(&uid) {
+        task.send_replace(manifest);
+    } else {
+        let (sender, updates) = watch::channel(manifest);
+        tokio::spawn(supervise_pod(node.clone(), updates));
+        pods.insert(uid, sender);
     }
-    let task = pods.entry(uid).or_insert_with(|| {
-        let (sender, updates) = mpsc::unbounded_channel();
-        tokio::spawn(run_pod(node.clone(), manifest.clone(), updates));
-        sender
-    });
-    let _ = task.send(Some(manifest));
+}
+
+/// Runs a pod, and starts it over after a panic. A pod that panics can still be deleted.
+async fn supervise_pod(node: Arc<Node>, mut updates: watch::Receiver<Manifest>) {
+    let (slot, mut backoff) = (node.take_address(), Backoff::default());
+    while let Err(panic) = contain_future(Part::Pod, Box::pin(run_pod(&node, slot, &mut updates))).await {
+        let pod = updates.borrow().pod.clone();
+        node.warn(&pod, &panic).await;
+        if pod.deleting() && node.remove(&pod).await.is_ok() {
+            break;
+        }
+        let is_newly_deleted = |manifest: &Manifest| manifest.pod.deleting() && !pod.deleting();
+        if let Ok(Err(_)) = tokio::time::timeout(backoff.next_pause(), updates.wait_for(is_newly_deleted)).await {
+            break;
+        }
+    }
+    node.give_back(slot);
 }
 
 /// Runs a pod until the API has deleted it.
-async fn run_pod(node: Arc<Node>, manifest: Manifest, mut updates: mpsc::UnboundedReceiver<Option<Manifest>>) {
-    let Manifest { pod, deadline_s, exits } = manifest;
+async fn run_pod(node: &Arc<Node>, slot: Option<u8>, updates: &mut watch::Receiver<Manifest>) {
+    let Manifest { pod, deadline_s, exits } = updates.borrow_and_update().clone();
     let script = node.behaviour.script(&pod.metadata.annotations);
-    let slot = node.take_address();
     let mut task = SimulatedPod {
         run: PodRun::new(&pod, now_us()),
         reported: Value::Null,
@@ -165,21 +173,15 @@ async fn run_pod(node: Arc<Node>, manifest: Manifest, mut updates: mpsc::Unbound
     loop {
         task.advance().await;
         tokio::select! {
-            update = updates.recv() => match update {
-                Some(Some(manifest)) => task.update(manifest),
-                Some(None) | None => break,
+            biased;
+            changed = updates.changed() => match changed {
+                Ok(()) => task.update(updates.borrow_and_update().clone()),
+                Err(_) => return,
             },
             () = task.next_timer() => {}
         }
-        while let Ok(update) = updates.try_recv() {
-            match update {
-                Some(manifest) => task.update(manifest),
-                None => return node.give_back(slot),
-            }
-        }
         task.fire_timers();
     }
-    node.give_back(slot);
 }
 
 /// A pod that runs: what would happen in a container happens on a timer.
@@ -306,7 +308,7 @@ impl SimulatedPod {
                 Action::Remove => remove = true,
             }
         }
-        let written = if remove { self.remove().await } else { self.report().await };
+        let written = if remove { self.node.remove(&self.pod).await } else { self.report().await };
         if let Err(error) = written {
             tracing::debug!(pod = self.pod.metadata.name, %error, "cannot write to the API");
             self.run.removal_failed();
@@ -366,21 +368,33 @@ impl SimulatedPod {
             Err(error) => Err(error),
         }
     }
+}
 
-    async fn remove(&self) -> Result<(), Error> {
-        let metadata = &self.pod.metadata;
+impl Node {
+    async fn remove(&self, pod: &Pod) -> Result<(), Error> {
+        let metadata = &pod.metadata;
         let path = format!("/api/v1/namespaces/{}/pods/{}", metadata.namespace, metadata.name);
         let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": metadata.uid}});
-        let _permit = self.node.writes.acquire().await;
-        match self.node.client.delete(&path, &options).await {
+        let _permit = self.writes.acquire().await;
+        match self.client.delete(&path, &options).await {
             Ok(_) => Ok(()),
             Err(error) if matches!(error.code(), 404 | 409) => Ok(()),
             Err(error) => Err(error),
         }
     }
-}
 
-impl Node {
+    /// Records the event about a panic. Later ones of the pod have the same name, and are refused.
+    async fn warn(&self, Pod { metadata, .. }: &Pod, panic: &Panic) {
+        let now = api_kinds::time::rfc3339(now_us());
+        let event = json!({
+            "metadata": {"name": format!("{}.panic", metadata.uid)},
+            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": metadata.namespace, "name": metadata.name, "uid": metadata.uid},
+            "type": "Warning", "reason": EVENT_REASON, "message": format!("The node has set the pod aside and will retry: {panic}"),
+            "source": {"component": "kubelet", "host": self.machine.name}, "count": 1, "firstTimestamp": now, "lastTimestamp": now,
+        });
+        drop(self.client.create(&format!("/api/v1/namespaces/{}/events", metadata.namespace), &event).await);
+    }
+
     /// A free slot among the node's addresses; `None` when all are taken.
     fn take_address(&self) -> Option<u8> {
         let mut addresses = self.addresses.lock();
