@@ -1,5 +1,7 @@
 //! Planted bugs: runs rounds against a binary that has one, until a checker finds it. This shows that the black-box
-//! test finds bugs.
+//! test finds bugs. Planted panics are the exception: with them no checker may find anything.
+
+mod panics;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,6 +49,7 @@ static SCENARIOS: &[Scenario] = &[
     Scenario { bug: Bug::EventLostAtResume, workloads: &["watch"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::EventRepeatedAtResume, workloads: &["watch"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::RenewalForgotten, workloads: &["lease"], nemeses: &[], length: SHORT },
+    Scenario { bug: Bug::MarkedObjectsPanic, workloads: &["controllers", "set"], nemeses: &["kill"], length: SHORT },
     Scenario { bug: Bug::FenceIgnored, workloads: &["append", "bank", "lock"], nemeses: &[], length: SHORT },
 ];
 
@@ -98,7 +101,7 @@ async fn find(bug: Bug, site: CreateSite<'_>, disks: bool) -> Result<SearchResul
             return Ok(SearchResult::Impossible(why));
         }
         let disks = nemeses.iter().any(|nemesis| nemesis.requires == Requirement::Disk);
-        let plan = RoundPlan {
+        let mut plan = RoundPlan {
             masters: 3,
             length: scenario.length,
             seed,
@@ -110,6 +113,13 @@ async fn find(bug: Bug, site: CreateSite<'_>, disks: bool) -> Result<SearchResul
             keep: false,
             prints_progress: false,
         };
+        if bug == Bug::MarkedObjectsPanic {
+            plan.workloads.push(&panics::WORKLOAD);
+            return match first_anomaly(&runner::run(plan).await?) {
+                Some(anomaly) => bail!("a panic was not contained: {anomaly}"),
+                None => Ok(SearchResult::Found("each panic was contained, and counted or reported".to_owned())),
+            };
+        }
         if let Some(how) = first_anomaly(&runner::run(plan).await?) {
             return Ok(SearchResult::Found(how));
         }
