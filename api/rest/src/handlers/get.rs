@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use http::StatusCode;
+use planted_bugs::planted_panic;
 
 use crate::request::{Context, Query};
 use crate::response::negotiation::{Encoding, ResponseFormat};
@@ -18,6 +19,7 @@ pub(crate) async fn serve(
     query: &Query,
     format: ResponseFormat,
 ) -> Result<Response, Status> {
+    planted_panic!("handler", name);
     let snapshot = read::fresh(api, context, query).await?;
     let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
     let entry = &custom::served(api, context, entry).await?;

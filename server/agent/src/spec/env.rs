@@ -212,6 +212,7 @@ mod tests {
     use api_json::json;
 
     use super::*;
+    use crate::spec::projection::Projection;
 
     #[test]
     fn references_expand_and_escapes_do_not() {
@@ -265,5 +266,8 @@ mod tests {
             sub_path(&json!({"subPathExpr": "$(A)".repeat(1000)}), &env).err(),
         ];
         assert_eq!(refusals.each_ref().map(Option::as_deref), [Some("variables expand to more than 8 MiB"); 5]);
+        let volume = json!({"configMap": {"name": "m", "items": vec![json!({"key": "k", "path": "p"}); 1000]}});
+        let files = Projection::of(&volume).unwrap().files(&downward, &sources, &[]);
+        assert_eq!(files.unwrap_err(), "the files of the volume exceed 64 MiB");
     }
 }

@@ -9,6 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::downward::Downward;
 
+/// The most bytes of one volume. Each of its items can copy the same large value; no object has more than a sixty-fourth of this.
+const VOLUME_BYTES_MAX: usize = 64 << 20;
+
 /// The kinds of objects that pods read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceKind {
@@ -107,27 +110,32 @@ impl Projection {
     /// Its files. `credentials` are paths with their contents.
     ///
     /// # Errors
-    /// Names an object or key that is missing and not optional.
+    /// Names an object or key that is missing and not optional; or the files are too large.
     pub fn files(
         &self,
         downward: &Downward<'_>,
         sources: &Sources,
         credentials: &[(String, String)],
     ) -> Result<Files, String> {
-        let mut files = Files::new();
+        let (mut files, mut bytes) = (Files::new(), 0);
         let mut add = |path: &str, content: Vec<u8>, mode: Option<u32>| {
+            bytes += path.len() + content.len();
+            if bytes > VOLUME_BYTES_MAX {
+                return Err(format!("the files of the volume exceed {} MiB", VOLUME_BYTES_MAX >> 20));
+            }
             files.insert(path.to_owned(), File { content, mode: mode.unwrap_or(self.default_mode) });
+            Ok(())
         };
         for source in &self.sources {
             for item in items(&source["downwardAPI"], "items") {
-                add(text(item, "path"), downward.value(item, "").into_bytes(), mode(&item["mode"]));
+                add(text(item, "path"), downward.value(item, "").into_bytes(), mode(&item["mode"]))?;
             }
             let Some((reference, selector)) = reference(source) else { continue };
             let (optional, chosen) = (is_true(selector, "optional"), items(selector, "items"));
             let data = reference.data(sources, optional)?;
             for item in chosen {
                 match data.get(text(item, "key")) {
-                    Some(content) => add(text(item, "path"), content.clone(), mode(&item["mode"])),
+                    Some(content) => add(text(item, "path"), content.clone(), mode(&item["mode"]))?,
                     None if optional => {}
                     None => {
                         return Err(format!(
@@ -139,12 +147,12 @@ impl Projection {
                 }
             }
             if chosen.is_empty() {
-                data.into_iter().for_each(|(key, content)| add(&key, content, None));
+                data.into_iter().try_for_each(|(key, content)| add(&key, content, None))?;
             }
         }
         // With an fsGroup the group reads the credentials, so others need not.
         let private = has(&downward.pod["spec"]["securityContext"], "fsGroup").then_some(0o600);
-        credentials.iter().for_each(|(path, content)| add(path, content.clone().into_bytes(), private));
+        credentials.iter().try_for_each(|(path, content)| add(path, content.clone().into_bytes(), private))?;
         Ok(files)
     }
 }
