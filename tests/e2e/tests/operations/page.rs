@@ -1,6 +1,8 @@
-//! The web page in a real browser, through a failover; `TRIREME_SCREENSHOTS=docs/images` saves screenshots.
+//! The web page in a real browser, through a failover and beside pages of others.
+//! `TRIREME_SCREENSHOTS=docs/images` saves screenshots.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
@@ -194,4 +196,98 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     page.wait_for_text(&["deleted"])?;
     page.press("u")?;
     page.wait_for("location.hash === '#/pods'")
+}
+
+/// The address of a pod. Masters proxy to no loopback address, so the test gives itself this one.
+const POD_IP: &str = "192.0.2.1";
+
+/// Tries to read the token of `/ui`, to read the API, to write, and to open a WebSocket; `window.done` says what worked.
+const CURIOUS_PAGE: &str = r#"<script type="module">
+const api = new URLSearchParams(location.search).get("api"), name = location.hash.slice(1);
+const maps = `${api}/api/v1/namespaces/default/configmaps`, worked = [];
+const attempt = async (what, work) => { try { if (await work()) worked.push(what); } catch {} };
+await attempt("token", () => sessionStorage.getItem("token"));
+await attempt("read", async () => (await (await fetch(maps)).json()).items);
+// A body without a type needs no preflight.
+await attempt("write", async () => (await fetch(maps, { method: "POST", mode: "no-cors", body: new Blob([`{"metadata":{"name":"${name}"}}`]) })).ok);
+await attempt("socket", () => new Promise((opened, failed) => Object.assign(new WebSocket(`${maps.replace("http", "ws")}?watch=1`), { onopen: opened, onerror: failed })));
+window.done = `${name}: ${worked.join(" ")}`;
+</script>"#;
+
+/// Runs a test again in a network namespace of its own, with [`POD_IP`]. True inside of it.
+fn is_in_namespace(test: &str) -> bool {
+    const INSIDE: &str = "TRIREME_TEST_IN_NAMESPACE";
+    if std::env::var_os(INSIDE).is_some() {
+        return true;
+    }
+    let unshared = |then: &str| {
+        let script = format!("ip link set lo up && ip address add {POD_IP}/32 dev lo && {then}");
+        let mut command = Command::new("unshare");
+        command.args(["--net", "sh", "-c", &script]).arg(std::env::current_exe().expect("this program"));
+        command.env(INSIDE, "1").status().is_ok_and(|status| status.success())
+    };
+    if unshared("true") {
+        assert!(unshared(&format!("exec \"$0\" --exact {test} --nocapture")));
+    } else {
+        eprintln!("SKIPPED: a network namespace needs root and iproute2");
+    }
+    false
+}
+
+/// Serves [`CURIOUS_PAGE`] on all addresses of the namespace; returns the port.
+fn serve_curious_page() -> Result<u16> {
+    let listener = TcpListener::bind("0.0.0.0:0")?;
+    let port = listener.local_addr()?.port();
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            // A browser opens connections that it does not use.
+            std::thread::spawn(move || {
+                BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
+                write!(client, "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n{CURIOUS_PAGE}")
+            });
+        }
+    });
+    Ok(port)
+}
+
+#[test]
+fn pages_of_others_get_nothing_of_the_credentials() -> Result<()> {
+    let has_kubectl = Command::new("kubectl").args(["version", "--client"]).output().is_ok();
+    let Some(program) = browser::find_program().filter(|_| has_kubectl) else {
+        eprintln!("SKIPPED: chromium or kubectl is not installed");
+        return Ok(());
+    };
+    if !is_in_namespace("pages_of_others_get_nothing_of_the_credentials") {
+        return Ok(());
+    }
+    let (cluster, port) = (Cluster::up(1, 0)?, serve_curious_page()?);
+    let status = format!(r#"{{"status":{{"podIP":"{POD_IP}","podIPs":[{{"ip":"{POD_IP}"}}]}}}}"#);
+    for args in [
+        &["wait", "--for=create", "serviceaccount/default"][..],
+        &["run", "tenant", "--image=page", &format!("--port={port}")],
+        &["patch", "pod/tenant", "--subresource=status", "--type=merge", "--patch", &status],
+    ] {
+        assert!(cluster.kubectl(args)?.status.success(), "{args:?}");
+    }
+    let (proxy, mut page) = (Proxy::start(&cluster)?, Browser::start(program, 800, 600)?);
+    let api = proxy.address.trim_end_matches("/ui/");
+    let outcome = |page: &mut Browser, name: &str| -> Result<(serde_json::Value, bool)> {
+        page.wait_for(&format!("window.done?.startsWith('{name}')"))?;
+        Ok((page.value("window.done")?, cluster.kubectl(&["get", "configmap", name])?.status.success()))
+    };
+
+    // On the origin of /ui the script succeeds, but for the WebSocket: `kubectl proxy` replaces the host that its origin names.
+    page.open(&format!("{api}/version?api={api}#own"))?;
+    page.wait_for_text(&["gitVersion"])?;
+    let script = CURIOUS_PAGE.trim_start_matches(r#"<script type="module">"#).trim_end_matches("</script>");
+    page.value(&format!("sessionStorage.setItem('token', 'secret'); (async () => {{ {script} }})()"))?;
+    assert_eq!(outcome(&mut page, "own")?, ("own: token read write".into(), true));
+
+    page.open(&format!("{api}/api/v1/namespaces/default/pods/tenant/proxy/?api={api}#tenant"))?;
+    assert_eq!(outcome(&mut page, "tenant")?, ("tenant: ".into(), false));
+    assert_eq!(page.value("window.origin")?, "null");
+
+    page.open(&format!("http://127.0.0.1:{port}/?api={api}#foreign"))?;
+    assert_eq!(outcome(&mut page, "foreign")?, ("foreign: ".into(), false));
+    Ok(())
 }
