@@ -1,5 +1,7 @@
 //! Validation of `metadata`, the same for all kinds (`ValidateObjectMeta` and `ValidateObjectMetaUpdate`).
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use crate::findings::Findings;
@@ -142,9 +144,9 @@ pub(crate) fn is_standard_finalizer(finalizer: &str) -> bool {
 
 /// Once an object is being deleted its finalizers only go.
 fn new_finalizers(new: &Value, old: &Value, findings: &mut Findings) {
-    let known = items(old, "finalizers");
+    let known: BTreeSet<&str> = items(old, "finalizers").iter().filter_map(Value::as_str).collect();
     let mut added: Vec<&str> =
-        items(new, "finalizers").iter().filter(|f| !known.contains(f)).filter_map(Value::as_str).collect();
+        items(new, "finalizers").iter().filter_map(Value::as_str).filter(|f| !known.contains(f)).collect();
     if !added.is_empty() {
         added.sort_unstable();
         let list: Vec<String> = added.iter().map(|f| format!("{f:?}")).collect();

@@ -1,5 +1,6 @@
 //! Field paths (`field.Path`), and helpers that read and default the fields of an object.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use api_json::Value;
@@ -70,6 +71,11 @@ pub fn text<'a>(value: &'a Value, name: &str) -> &'a str {
 /// The items of a list field; none when it is absent.
 pub fn items<'a>(value: &'a Value, name: &str) -> &'a [Value] {
     value.get(name).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+/// The items of a list field by their names. Of several with one name the first counts.
+pub fn by_name<'a>(value: &'a Value, name: &str) -> BTreeMap<&'a str, &'a Value> {
+    items(value, name).iter().rev().map(|item| (text(item, "name"), item)).collect()
 }
 
 /// The entries of a map field; none when it is absent.

@@ -2,7 +2,7 @@
 
 use api_json::Value;
 use api_kinds::core::limit_range::LIMIT_RANGE;
-use api_kinds::path::{each_mut, entries, has, items, text};
+use api_kinds::path::{count, each_mut, entries, has, items, text};
 use api_kinds::pod::POD;
 use api_kinds::quantity::Quantity;
 
@@ -25,8 +25,26 @@ fn ranges(review: &Review<'_>) -> Vec<Value> {
 fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     if review.kind.is(&POD) {
         let ranges = ranges(review);
+        check_size(&ranges, object)?;
         let limits = ranges.iter().flat_map(|range| items(&range["spec"], "limits"));
         limits.filter(|limit| limit["type"] == "Container").for_each(|limit| set_defaults(limit, object));
+    }
+    Ok(())
+}
+
+/// Refuses a pod for which each amount of the ranges, set or checked in each container, would be too much work.
+fn check_size(ranges: &[Value], pod: &Value) -> Result<(), Refusal> {
+    /// A hundred containers under a thousand amounts; a real pod has some tens.
+    const PRODUCT_MAX: usize = 100_000;
+    let limits = ranges.iter().flat_map(|range| items(&range["spec"], "limits"));
+    let amounts = |limit: &Value| {
+        ["default", "defaultRequest", "min", "max", "maxLimitRequestRatio"].map(|list| count(limit, list))
+    };
+    let amounts: usize = limits.map(|limit| 1 + amounts(limit).iter().sum::<usize>()).sum();
+    let containers: usize = LISTS.iter().map(|(list, _)| count(&pod["spec"], list)).sum();
+    if amounts.saturating_mul(containers) > PRODUCT_MAX {
+        let why = format!("{containers} containers times {amounts} amounts of LimitRanges are more than {PRODUCT_MAX}");
+        return Err(Refusal::Forbidden(why));
     }
     Ok(())
 }
@@ -69,6 +87,9 @@ fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Faults that a refusal names: more than anybody reads.
+const FAULTS_MAX: usize = 100;
+
 /// A pod, a container or a claim.
 struct Consumer<'a> {
     /// The `type` of the limits for it.
@@ -95,7 +116,7 @@ impl Consumer<'_> {
         let found = min.iter().filter_map(|(name, min)| self.below(name, min));
         let found = found.chain(max.iter().filter_map(|(name, max)| self.above(name, max)));
         for fault in found.chain(ratios.iter().filter_map(|(name, max)| self.beyond_ratio(name, max))) {
-            if !faults.contains(&fault) {
+            if faults.len() < FAULTS_MAX && !faults.contains(&fault) {
                 faults.push(fault);
             }
         }

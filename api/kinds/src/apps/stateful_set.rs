@@ -1,5 +1,7 @@
 //! StatefulSet.
 
+use std::collections::BTreeSet;
+
 use api_json::{Value, json};
 
 use super::{SPEC, at_most_all, count, number_or_percent, validate_collisions, validate_counts};
@@ -164,8 +166,8 @@ fn with_claims(spec: &Value) -> Value {
     let name = |claim: &Value| text(&claim["metadata"], "name").to_owned();
     let mut volumes: Vec<Value> =
         claims.iter().map(name).map(|n| json!({"name": n, "persistentVolumeClaim": {"claimName": n}})).collect();
-    let claimed: Vec<String> = claims.iter().map(name).collect();
-    volumes.extend(items(pod, "volumes").iter().filter(|v| !claimed.iter().any(|n| n == text(v, "name"))).cloned());
+    let claimed: BTreeSet<String> = claims.iter().map(name).collect();
+    volumes.extend(items(pod, "volumes").iter().filter(|v| !claimed.contains(text(v, "name"))).cloned());
     set(pod, "volumes", volumes.into());
     template
 }

@@ -1,5 +1,7 @@
 //! Validation of a Job's `podFailurePolicy` and `successPolicy`.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use super::job_indexes;
@@ -68,11 +70,12 @@ fn exit_codes(spec: &Value, codes: &Value, at: Path<'_>, findings: &mut Findings
         count if count > EXIT_CODES_MAX => findings.too_many(list, count, EXIT_CODES_MAX),
         _ => {}
     }
+    let mut seen = BTreeSet::new();
     for (index, value) in values.iter().enumerate() {
         if *value == 0 && text(codes, "operator") == "In" {
             findings.invalid(list.index(index), 0, "must not be 0 for the In operator");
         }
-        if values[..index].contains(value) {
+        if !seen.insert(value) {
             findings.duplicate(list.index(index), *value);
         }
     }

@@ -4,6 +4,8 @@
 //! and its counters do not decrease. Most rules apply only to changed fields: a change of the spec may have made the others
 //! invalid, until the controller updates them.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use super::job_indexes;
@@ -32,16 +34,14 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
 }
 
 fn uncounted(new: &Value, findings: &mut Findings) {
-    let (at, mut seen) = (AT.field("uncountedTerminatedPods"), Vec::new());
+    let (at, mut seen) = (AT.field("uncountedTerminatedPods"), BTreeSet::new());
     for field in ["succeeded", "failed"] {
         let list = at.field(field);
         for (index, uid) in items(&new["uncountedTerminatedPods"], field).iter().enumerate() {
             if uid == "" {
                 findings.invalid(list.index(index), uid, "must not be empty");
-            } else if seen.contains(&uid) {
+            } else if !seen.insert(uid.as_str()) {
                 findings.duplicate(list.index(index), uid);
-            } else {
-                seen.push(uid);
             }
         }
     }

@@ -1,5 +1,7 @@
 //! LimitRange: defaults and bounds for the resources of pods and claims. `api/admission` applies them.
 
+use std::collections::BTreeSet;
+
 use api_json::{Map, Value, json};
 
 use crate::findings::Findings;
@@ -55,7 +57,7 @@ fn set_defaults(limit: &mut Value) {
 fn validate(object: &Value) -> Causes {
     let mut findings = Findings::default();
     let list = Path::root("spec.limits");
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, limit) in items(&object["spec"], "limits").iter().enumerate() {
         let at = list.index(index);
         let kind = text(limit, "type");
@@ -66,7 +68,7 @@ fn validate(object: &Value) -> Causes {
         if seen.contains(&kind) {
             findings.duplicate(at.field("type"), kind);
         }
-        seen.push(kind);
+        seen.insert(kind);
         for field in LISTS {
             for (name, _) in entries(limit, field) {
                 resource_name(name, at.field(field).key(name), &mut findings);

@@ -1,5 +1,7 @@
 //! Node.
 
+use std::collections::BTreeSet;
+
 use api_json::{Value, json};
 
 use crate::findings::Findings;
@@ -128,7 +130,7 @@ fn validate(node: &Value) -> Causes {
 /// Kubernetes, too, says `metadata.taints` here.
 fn taints(spec: &Value, findings: &mut Findings) {
     let list = Path::root("metadata.taints");
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, taint) in items(spec, "taints").iter().enumerate() {
         let at = list.index(index);
         let (key, value, effect) = (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
@@ -141,19 +143,18 @@ fn taints(spec: &Value, findings: &mut Findings) {
         if seen.contains(&(key, effect)) {
             findings.duplicate_because(at, taint, "taints must be unique by key and effect pair");
         }
-        seen.push((key, effect));
+        seen.insert((key, effect));
     }
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
     let mut findings = Findings::default();
-    let mut seen: Vec<&Value> = Vec::new();
+    let mut seen = BTreeSet::new();
     let at = Path::root("status.addresses");
     for (index, address) in items(&new["status"], "addresses").iter().enumerate() {
-        if seen.contains(&address) {
+        if !seen.insert((text(address, "type"), text(address, "address"))) {
             findings.duplicate(at.index(index), address);
         }
-        seen.push(address);
     }
     let (new, old) = (&new["spec"], &old["spec"]);
     if !items(old, "podCIDRs").is_empty() && items(new, "podCIDRs") != items(old, "podCIDRs") {

@@ -1,5 +1,7 @@
 //! EndpointSlice (discovery.k8s.io/v1).
 
+use std::collections::BTreeSet;
+
 use api_json::{Value, json};
 
 use crate::core::endpoints::{endpoint_ip, protocol, shorten};
@@ -109,7 +111,7 @@ fn ports(object: &Value, findings: &mut Findings) {
     if ports.len() > PORTS_MAX {
         return findings.too_many(list, ports.len(), PORTS_MAX);
     }
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, port) in ports.iter().enumerate() {
         let (at, name) = (list.index(index), text(port, "name"));
         if !name.is_empty() {
@@ -118,7 +120,7 @@ fn ports(object: &Value, findings: &mut Findings) {
         if seen.contains(&name) {
             findings.duplicate(at.field("name"), name);
         }
-        seen.push(name);
+        seen.insert(name);
         protocol(port, at, findings);
     }
 }

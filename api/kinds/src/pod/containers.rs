@@ -1,5 +1,7 @@
 //! Validation of containers.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use super::field_formats::{port_number, pull_policy};
@@ -36,11 +38,11 @@ impl PodScope<'_> {
 pub(super) fn validate(pod: &PodScope<'_>, at: Path<'_>, findings: &mut Findings) {
     let (regular, init) = (items(pod.spec, "containers"), items(pod.spec, "initContainers"));
     let list = at.field("containers");
-    let mut names: Vec<&str> = Vec::with_capacity(regular.len() + init.len());
+    let mut names = BTreeSet::new();
     if regular.is_empty() {
         findings.required(list, "");
     }
-    let mut ports = Vec::new();
+    let mut ports = BTreeSet::new();
     for (index, container) in regular.iter().enumerate() {
         let at = list.index(index);
         common(pod, container, at, findings);
@@ -57,7 +59,7 @@ pub(super) fn validate(pod: &PodScope<'_>, at: Path<'_>, findings: &mut Findings
         common(pod, container, at, findings);
         restarts(container, at, findings);
         unique_name(container, at, &mut names, findings);
-        host_ports(container, at, &mut Vec::new(), findings);
+        host_ports(container, at, &mut BTreeSet::new(), findings);
         if text(container, "restartPolicy") == "Always" {
             hooks_and_probes(pod, container, at, findings);
         } else {
@@ -87,7 +89,7 @@ const NOT_EPHEMERAL: &[&str] = &[
 /// Findings about `ephemeralContainers` of a spec.
 pub(super) fn validate_ephemeral(pod: &PodScope<'_>, at: Path<'_>, findings: &mut Findings) {
     let others = items(pod.spec, "containers").iter().chain(items(pod.spec, "initContainers"));
-    let others: Vec<&str> = others.map(|container| text(container, "name")).collect();
+    let others: BTreeSet<&str> = others.map(|container| text(container, "name")).collect();
     let mut names = others.clone();
     let (list, never) = (at.field("ephemeralContainers"), "cannot be set for an Ephemeral Container");
     for (index, container) in items(pod.spec, "ephemeralContainers").iter().enumerate() {
@@ -120,12 +122,10 @@ fn is_set(value: &Value) -> bool {
     }
 }
 
-fn unique_name<'a>(container: &'a Value, at: Path<'_>, names: &mut Vec<&'a str>, findings: &mut Findings) {
+fn unique_name<'a>(container: &'a Value, at: Path<'_>, names: &mut BTreeSet<&'a str>, findings: &mut Findings) {
     let name = text(container, "name");
-    if names.contains(&name) {
+    if !names.insert(name) {
         findings.duplicate(at.field("name"), name);
-    } else {
-        names.push(name);
     }
 }
 
@@ -152,7 +152,7 @@ fn common(pod: &PodScope<'_>, container: &Value, at: Path<'_>, findings: &mut Fi
 }
 
 fn ports(container: &Value, list: Path<'_>, findings: &mut Findings) {
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, port) in items(container, "ports").iter().enumerate() {
         let at = list.index(index);
         let name = text(port, "name");
@@ -162,7 +162,7 @@ fn ports(container: &Value, list: Path<'_>, findings: &mut Findings) {
                 findings.duplicate(at.field("name"), name);
             }
             findings.names(at.field("name"), name, messages);
-            seen.push(name);
+            seen.insert(name);
         }
         match integer(port, "containerPort") {
             0 => findings.required(at.field("containerPort"), ""),
@@ -179,7 +179,7 @@ fn ports(container: &Value, list: Path<'_>, findings: &mut Findings) {
     }
 }
 
-fn host_ports(container: &Value, at: Path<'_>, taken: &mut Vec<String>, findings: &mut Findings) {
+fn host_ports(container: &Value, at: Path<'_>, taken: &mut BTreeSet<String>, findings: &mut Findings) {
     let list = at.field("ports");
     for (index, port) in items(container, "ports").iter().enumerate() {
         let number = integer(port, "hostPort");
@@ -187,10 +187,8 @@ fn host_ports(container: &Value, at: Path<'_>, taken: &mut Vec<String>, findings
             continue;
         }
         let id = format!("{}/{}/{number}", text(port, "protocol"), text(port, "hostIP"));
-        if taken.contains(&id) {
+        if let Some(id) = taken.replace(id) {
             findings.duplicate(list.index(index).field("hostPort"), id.as_str());
-        } else {
-            taken.push(id);
         }
     }
 }
@@ -235,13 +233,13 @@ fn restarts(container: &Value, at: Path<'_>, findings: &mut Findings) {
 }
 
 fn resize_policy(container: &Value, spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, policy) in items(container, "resizePolicy").iter().enumerate() {
         let (resource, restart) = (text(policy, "resourceName"), text(policy, "restartPolicy"));
         if seen.contains(&resource) {
             findings.duplicate(at.index(index), resource);
         }
-        seen.push(resource);
+        seen.insert(resource);
         for (value, supported) in
             [(resource, &["cpu", "memory"][..]), (restart, &["NotRequired", "RestartContainer"][..])]
         {

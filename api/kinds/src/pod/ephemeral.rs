@@ -7,7 +7,7 @@ use crate::Causes;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::bump_generation;
-use crate::path::{Path, items, part, remove, set, text};
+use crate::path::{Path, by_name, items, part, remove, set, text};
 use crate::strategy::PartialUpdate;
 
 const FIELD: &str = "ephemeralContainers";
@@ -48,9 +48,10 @@ pub(super) fn validate_create(pod: &Value) -> Causes {
 pub fn validate_update(new: &Value, old: &Value) -> Causes {
     let mut findings = Findings::default();
     let at = Path::root("spec");
+    let now = by_name(&new["spec"], FIELD);
     for before in items(&old["spec"], FIELD) {
         let name = text(before, "name");
-        let message = match items(&new["spec"], FIELD).iter().find(|container| text(container, "name") == name) {
+        let message = match now.get(name) {
             None => "removed",
             Some(after) if !same(after, before) => "changed",
             Some(_) => continue,

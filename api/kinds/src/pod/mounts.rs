@@ -1,5 +1,7 @@
 //! Validation of volume mounts and devices.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use super::field_formats::{no_backsteps, relative_path};
@@ -13,9 +15,14 @@ pub(super) fn validate(container: &Value, volumes: &Volumes<'_>, at: Path<'_>, f
     devices(container, volumes, at.field("volumeDevices"), findings);
 }
 
+/// One field of each item of a list.
+fn texts<'a>(container: &'a Value, list: &str, field: &str) -> BTreeSet<&'a str> {
+    items(container, list).iter().map(|item| text(item, field)).collect()
+}
+
 fn mounts(container: &Value, volumes: &Volumes<'_>, list: Path<'_>, findings: &mut Findings) {
-    let devices = items(container, "volumeDevices");
-    let mut seen = Vec::new();
+    let [device_names, device_paths] = ["name", "devicePath"].map(|field| texts(container, "volumeDevices", field));
+    let mut seen = BTreeSet::new();
     for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
         let at = list.index(index);
         let (name, target) = (text(mount, "name"), text(mount, "mountPath"));
@@ -31,11 +38,11 @@ fn mounts(container: &Value, volumes: &Volumes<'_>, list: Path<'_>, findings: &m
         if seen.contains(&target) {
             findings.invalid(at.field("mountPath"), target, "must be unique");
         }
-        seen.push(target);
-        if devices.iter().any(|d| text(d, "name") == name) {
+        seen.insert(target);
+        if device_names.contains(name) {
             findings.invalid(at.field("name"), name, "must not already exist in volumeDevices");
         }
-        if devices.iter().any(|d| text(d, "devicePath") == target) {
+        if device_paths.contains(target) {
             findings.invalid(at.field("mountPath"), target, "must not already exist as a path in volumeDevices");
         }
         let (path, expression) = (text(mount, "subPath"), text(mount, "subPathExpr"));
@@ -78,8 +85,11 @@ fn propagation(mount: &Value, container: &Value, list: Path<'_>, findings: &mut 
 }
 
 fn devices(container: &Value, volumes: &Volumes<'_>, list: Path<'_>, findings: &mut Findings) {
-    let mounts = items(container, "volumeMounts");
-    let (mut names, mut paths) = (Vec::new(), Vec::new());
+    if items(container, "volumeDevices").is_empty() {
+        return;
+    }
+    let [mount_names, mount_paths] = ["name", "mountPath"].map(|field| texts(container, "volumeMounts", field));
+    let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for (index, device) in items(container, "volumeDevices").iter().enumerate() {
         let at = list.index(index);
         let (name, path) = (text(device, "name"), text(device, "devicePath"));
@@ -106,13 +116,13 @@ fn devices(container: &Value, volumes: &Volumes<'_>, list: Path<'_>, findings: &
         if !no_backsteps(path) {
             findings.invalid(at.field("devicePath"), path, "can not contain backsteps ('..')");
         }
-        if mounts.iter().any(|m| text(m, "name") == name) {
+        if mount_names.contains(name) {
             findings.invalid(at.field("name"), name, "must not already exist in volumeMounts");
         }
-        if mounts.iter().any(|m| text(m, "mountPath") == path) {
+        if mount_paths.contains(path) {
             findings.invalid(at.field("devicePath"), path, "must not already exist as a path in volumeMounts");
         }
-        names.push(name);
-        paths.push(path);
+        names.insert(name);
+        paths.insert(path);
     }
 }

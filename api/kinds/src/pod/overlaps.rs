@@ -1,10 +1,15 @@
 //! Overlapping paths in projected volumes: the later file wins, or the container does not start.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use crate::findings::quoted;
-use crate::path::{has, items, text};
+use crate::path::{has, items, shown_key, text};
 use crate::warnings::Warnings;
+
+/// Overlaps of one volume that are looked for: more than a response shows. A thousand files can have half a million.
+const PAIRS_MAX: usize = 100;
 
 /// A file of a volume, and where it comes from when that is not plain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,17 +20,11 @@ struct File {
 
 impl File {
     fn new(path: &str, source: &str) -> Self {
-        Self { path: path.trim_end_matches('/').to_owned(), source: source.to_owned() }
+        Self { path: path.trim_end_matches('/').to_owned(), source: shown_key(source).to_owned() }
     }
 
     fn shown(&self) -> String {
         if self.source.is_empty() { quoted(&self.path) } else { format!("{} ({})", quoted(&self.path), self.source) }
-    }
-
-    /// Whether one is where the other is, or below it.
-    fn meets(&self, other: &Self) -> bool {
-        let (one, other) = (format!("{}/", self.path), format!("{}/", other.path));
-        one.len() > 1 && other.len() > 1 && (one.starts_with(&other) || other.starts_with(&one))
     }
 }
 
@@ -52,8 +51,19 @@ pub(super) fn of_volumes(volumes: &[Value], warnings: &mut Warnings) {
 }
 
 fn report(volume: &str, what: &str, files: Vec<File>, warnings: &mut Warnings) {
-    for (index, file) in files.iter().enumerate() {
-        for earlier in files[..index].iter().filter(|earlier| earlier.meets(file)) {
+    // With `/` as the lowest character, a path is followed at once by those that are the same or lie below it.
+    let mut sorted: Vec<usize> = (0..files.len()).filter(|index| !files[*index].path.is_empty()).collect();
+    sorted.sort_by(|a, b| files[*a].path.split('/').cmp(files[*b].path.split('/')));
+    let pairs = sorted.iter().enumerate().flat_map(|(place, upper)| {
+        let is_below = |lower: &&usize| {
+            let rest = files[**lower].path.strip_prefix(&files[*upper].path);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        sorted[place + 1..].iter().take_while(is_below).map(move |lower| (*upper.max(lower), *upper.min(lower)))
+    });
+    for (later, earlier) in pairs.take(PAIRS_MAX).collect::<BTreeSet<_>>() {
+        if !warnings.is_full() {
+            let (file, earlier) = (&files[later], &files[earlier]);
             let pair = format!("{} with {}", file.shown(), earlier.shown());
             warnings.say(format!("volume {volume} ({what}): overlapping paths: {pair}"));
         }

@@ -1,9 +1,11 @@
 //! Table columns of a pod, with the status that `kubectl get pods` shows.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use crate::kind::age;
-use crate::path::{has, integer, is_true, items, text};
+use crate::path::{by_name, has, integer, is_true, items, text};
 use crate::{Cell, time};
 
 /// What the containers of a pod come to.
@@ -79,10 +81,10 @@ fn is_sidecar(container: &Value) -> bool {
 
 /// Whether init containers still run, and what the first of them says.
 fn init(pod: &Value, reason: &mut String, all: &mut Sum, sidecars: &mut Sum) -> bool {
-    let specs = items(&pod["spec"], "initContainers");
+    let (specs, named) = (items(&pod["spec"], "initContainers"), by_name(&pod["spec"], "initContainers"));
     for (index, container) in items(&pod["status"], "initContainerStatuses").iter().enumerate() {
         all.count(container);
-        let sidecar = specs.iter().any(|c| text(c, "name") == text(container, "name") && is_sidecar(c));
+        let sidecar = named.get(text(container, "name")).is_some_and(|spec| is_sidecar(spec));
         if sidecar {
             sidecars.count(container);
         }
@@ -141,8 +143,9 @@ fn gates(pod: &Value) -> String {
     if gates.is_empty() {
         return "<none>".to_owned();
     }
-    let open =
-        |gate: &&Value| conditions(&pod["status"]).any(|c| c["type"] == gate["conditionType"] && c["status"] == "True");
+    let met: BTreeSet<&str> =
+        conditions(&pod["status"]).filter(|c| c["status"] == "True").map(|c| text(c, "type")).collect();
+    let open = |gate: &&Value| met.contains(text(gate, "conditionType"));
     format!("{}/{}", gates.iter().filter(open).count(), gates.len())
 }
 

@@ -1,5 +1,7 @@
 //! Validation of resource requests and limits.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use crate::findings::{Findings, NEGATIVE};
@@ -204,7 +206,7 @@ fn is_huge_page(name: &str) -> bool {
 /// Findings about the names of a pod's claims on devices.
 pub(super) fn claims(spec: &Value, at: Path<'_>, findings: &mut Findings) {
     let list = at.field("resourceClaims");
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, claim) in items(spec, "resourceClaims").iter().enumerate() {
         let (at, name) = (list.index(index), text(claim, "name"));
         if name.is_empty() {
@@ -214,7 +216,7 @@ pub(super) fn claims(spec: &Value, at: Path<'_>, findings: &mut Findings) {
         } else {
             findings.names(at.field("name"), name, names::dns1123_label(name));
         }
-        seen.push(name);
+        seen.insert(name);
         match (has(claim, "resourceClaimName"), has(claim, "resourceClaimTemplateName")) {
             (true, true) => {
                 let message = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified";
@@ -239,7 +241,7 @@ pub(super) fn claims(spec: &Value, at: Path<'_>, findings: &mut Findings) {
     }
 }
 
-fn container_claims(resources: &Value, known: &[&str], list: Path<'_>, findings: &mut Findings) {
+fn container_claims(resources: &Value, known: &BTreeSet<&str>, list: Path<'_>, findings: &mut Findings) {
     for (index, claim) in items(resources, "claims").iter().enumerate() {
         match text(claim, "name") {
             "" => findings.required(list.index(index), ""),

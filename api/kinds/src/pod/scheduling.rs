@@ -1,5 +1,7 @@
 //! Validation of scheduling constraints: affinity, tolerations, topology spread, gates.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api_json::{Value, json};
 
 use crate::findings::Findings;
@@ -131,6 +133,8 @@ pub(crate) fn taint_effect(effect: &str, at: Path<'_>, findings: &mut Findings) 
 pub(super) fn spread(spec: &Value, at: Path<'_>, findings: &mut Findings) {
     let list = at.field("topologySpreadConstraints");
     let constraints = items(spec, "topologySpreadConstraints");
+    let keys = constraints.iter().map(|one| (text(one, "topologyKey"), text(one, "whenUnsatisfiable")));
+    let last: BTreeMap<_, usize> = keys.zip(0..).collect();
     for (index, constraint) in constraints.iter().enumerate() {
         let at = list.index(index);
         let (key, action) = (text(constraint, "topologyKey"), text(constraint, "whenUnsatisfiable"));
@@ -141,8 +145,7 @@ pub(super) fn spread(spec: &Value, at: Path<'_>, findings: &mut Findings) {
             findings.required(at.field("topologyKey"), "can not be empty");
         }
         findings.one_of(at.field("whenUnsatisfiable"), action, &["DoNotSchedule", "ScheduleAnyway"]);
-        let again = |other: &&Value| text(other, "topologyKey") == key && text(other, "whenUnsatisfiable") == action;
-        if constraints[index + 1..].iter().any(|other| again(&other)) {
+        if last.get(&(key, action)) != Some(&index) {
             let both = format!("{{{key}, {action}}}");
             findings.duplicate(at.field("{topologyKey, whenUnsatisfiable}"), both.as_str());
         }
@@ -172,14 +175,14 @@ pub(super) fn gates(spec: &Value, at: Path<'_>, findings: &mut Findings) {
         findings.names(list.index(index).field("conditionType"), kind, names::qualified_name(kind));
     }
     let list = at.field("schedulingGates");
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, gate) in items(spec, "schedulingGates").iter().enumerate() {
         let name = text(gate, "name");
         findings.names(list.index(index), name, names::qualified_name(name));
         if seen.contains(&name) {
             findings.duplicate(list.index(index), name);
         }
-        seen.push(name);
+        seen.insert(name);
     }
 }
 
@@ -204,15 +207,23 @@ pub(super) fn merge_label_keys(pod: &mut Value) {
     }
 }
 
+const LABEL_BYTES_MAX: usize = 63;
+
 fn merge(term: &mut Value, labels: &Value) {
     for (field, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
         let keys: Vec<Value> = items(term, field).to_vec();
         let Some(selector) = part(term, "labelSelector") else { return };
+        let identity = |requirement: &Value| ["key", "operator", "values"].map(|part| requirement[part].to_string());
+        let mut present: BTreeSet<_> = items(selector, "matchExpressions").iter().map(identity).collect();
         for key in keys {
-            let Some(value) = key.as_str().and_then(|k| labels.get(k)) else { continue };
+            // A longer value is no label's, and the pod is refused for it.
+            let is_short = |value: &&Value| value.as_str().is_some_and(|value| value.len() <= LABEL_BYTES_MAX);
+            let Some(value) = key.as_str().and_then(|k| labels.get(k)).filter(is_short) else { continue };
             let requirement = json!({"key": key, "operator": operator, "values": [value]});
             default(selector, "matchExpressions", || json!([]));
-            if let Some(list) = selector["matchExpressions"].as_array_mut().filter(|l| !l.contains(&requirement)) {
+            if let Some(list) =
+                selector["matchExpressions"].as_array_mut().filter(|_| present.insert(identity(&requirement)))
+            {
                 list.push(requirement);
             }
         }

@@ -1,5 +1,7 @@
 //! Validation of security contexts.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use super::field_formats::{id, relative_path};
@@ -114,7 +116,7 @@ fn app_armor(profile: &Value, at: Path<'_>, findings: &mut Findings) {
 }
 
 fn sysctls(context: &Value, list: Path<'_>, findings: &mut Findings) {
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for (index, sysctl) in items(context, "sysctls").iter().enumerate() {
         let at = list.index(index);
         let name = text(sysctl, "name");
@@ -125,7 +127,7 @@ fn sysctls(context: &Value, list: Path<'_>, findings: &mut Findings) {
         } else if seen.contains(&name) {
             findings.duplicate(at.field("name"), name);
         }
-        seen.push(name);
+        seen.insert(name);
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use api_json::Value;
 
 use crate::findings::Findings;
-use crate::path::{Path, has, integer, items, text};
+use crate::path::{Path, by_name, has, integer, items, text};
 use crate::{Causes, names};
 
 /// Findings about an update of a pod's status.
@@ -46,15 +46,16 @@ fn transitions(new: &Value, old: &Value, field: &str, list: Path<'_>, findings: 
         "initContainerStatuses" => "initContainers",
         _ => "ephemeralContainers",
     };
+    let (statuses, specs) = (by_name(&new["status"], field), by_name(&old["spec"], containers));
     for (index, before) in items(&old["status"], field).iter().enumerate() {
         let ended = &before["state"]["terminated"];
         let name = text(before, "name");
         if !ended.is_object() {
             continue;
         }
-        let now = items(&new["status"], field).iter().find(|s| text(s, "name") == name);
+        let now = statuses.get(name);
         let revived = now.is_some_and(|s| !has(&s["state"], "terminated"));
-        let container = items(&old["spec"], containers).iter().find(|c| text(c, "name") == name);
+        let container = specs.get(name).copied();
         if revived && !may_restart(&old["spec"], container, field, ended) {
             findings.forbidden(list.index(index).field("state"), "may not be transitioned to non-terminated state");
         }

@@ -1,12 +1,14 @@
 //! Validation of a pod's update (`ValidatePodUpdate`).
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
 
 use crate::Causes;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, has, integer, items, remove, set, text};
+use crate::path::{Path, by_name, has, integer, items, remove, set, text};
 
 const FIXED: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
@@ -63,13 +65,11 @@ fn deadline(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) -> 
 }
 
 fn tolerations(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) {
-    let without_time = |toleration: &Value| {
-        let mut toleration = toleration.clone();
-        remove(&mut toleration, "tolerationSeconds");
-        toleration
-    };
-    let kept: Vec<Value> = items(new, "tolerations").iter().map(without_time).collect();
-    let missing = |toleration: &Value| !kept.iter().any(|k| same(k, &without_time(toleration)));
+    fn without_time(toleration: &Value) -> [&str; 4] {
+        ["key", "operator", "value", "effect"].map(|field| text(toleration, field))
+    }
+    let kept: BTreeSet<_> = items(new, "tolerations").iter().map(without_time).collect();
+    let missing = |toleration: &Value| !kept.contains(&without_time(toleration));
     if items(old, "tolerations").iter().any(missing) {
         findings
             .forbidden(at.field("tolerations"), "existing toleration can not be modified except its tolerationSeconds");
@@ -78,10 +78,10 @@ fn tolerations(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) 
 
 fn gates(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) {
     let list = at.field("schedulingGates");
-    let before = items(old, "schedulingGates");
+    let before = by_name(old, "schedulingGates");
     for (index, gate) in items(new, "schedulingGates").iter().enumerate() {
         let name = text(gate, "name");
-        if !before.iter().any(|g| text(g, "name") == name) {
+        if !before.contains_key(name) {
             let message = format!("only deletion is allowed, but found new scheduling gate '{name}'");
             findings.forbidden(list.index(index).field("name"), &message);
         }

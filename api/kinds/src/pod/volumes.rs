@@ -1,6 +1,6 @@
 //! Validation of a pod's volumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 
@@ -8,7 +8,7 @@ use super::env::{FILE_FIELDS, field_ref, resource_ref};
 use super::field_formats::{no_backsteps, pull_policy, relative_path};
 use crate::certificates::pod_request;
 use crate::findings::Findings;
-use crate::path::{Path, has, items, text};
+use crate::path::{Path, by_name, has, items, text};
 use crate::quantity::Quantity;
 use crate::validation::Field;
 use crate::{meta, names, selector, storage};
@@ -219,7 +219,7 @@ fn local_path(path: &str, at: Path<'_>, findings: &mut Findings) {
 fn projected(source: &Value, at: Path<'_>, findings: &mut Findings) {
     mode(source, "defaultMode", at, findings);
     let list = at.field("sources");
-    let mut paths: Vec<&str> = Vec::new();
+    let mut paths = BTreeSet::new();
     for (index, one) in items(source, "sources").iter().enumerate() {
         let at_source = list.index(index);
         for kind in ["secret", "configMap"].into_iter().filter(|kind| has(one, kind)) {
@@ -271,14 +271,12 @@ fn pod_certificate(projection: Field<'_>, findings: &mut Findings) {
 }
 
 /// A path that no other source of the same volume has taken.
-fn once<'a>(path: &'a str, shown: &str, paths: &mut Vec<&'a str>, at: Path<'_>, findings: &mut Findings) {
+fn once<'a>(path: &'a str, shown: &str, paths: &mut BTreeSet<&'a str>, at: Path<'_>, findings: &mut Findings) {
     if path.is_empty() {
         return;
     }
-    if paths.contains(&path) {
+    if !paths.insert(path) {
         findings.invalid(at, shown, "conflicting duplicate paths");
-    } else {
-        paths.push(path);
     }
 }
 
@@ -347,7 +345,7 @@ fn ephemeral(source: &Value, name: &str, pod_name: &str, at: Path<'_>, findings:
 
 /// Volumes that hold files of variables must be empty directories (KEP-3721).
 pub(super) fn file_keys(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let all = items(spec, "volumes");
+    let all = by_name(spec, "volumes");
     for list in ["initContainers", "containers"] {
         let at_list = at.field(list);
         for (index, container) in items(spec, list).iter().enumerate() {
@@ -362,7 +360,7 @@ pub(super) fn file_keys(spec: &Value, at: Path<'_>, findings: &mut Findings) {
                 let at_variable = at_env.index(index);
                 let at_from = at_variable.field("valueFrom");
                 let at_reference = at_from.field("fileKeyRef");
-                match all.iter().find(|v| text(v, "name") == name) {
+                match all.get(name) {
                     None => findings.not_found(at_reference.field("volumeName"), name),
                     Some(volume) if !has(volume, "emptyDir") => {
                         let message = "referenced volume must be of type emptyDir";

@@ -1,6 +1,6 @@
 //! Warnings about pods and pod templates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::{Value, json};
 
@@ -146,8 +146,9 @@ fn volumes(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
 
 /// Items that say the same as an earlier one.
 fn repeated(list: &[Value], field: &str, at: Path<'_>, warnings: &mut Warnings) {
+    let mut seen = BTreeSet::new();
     for (index, value) in list.iter().map(|item| text(item, field)).enumerate() {
-        if list[..index].iter().any(|earlier| text(earlier, field) == value) {
+        if !seen.insert(value) {
             warnings.at(at.index(index).field(field), format_args!("duplicate {field} {}", quoted(value)));
         }
     }
@@ -195,12 +196,14 @@ fn apparmor_profile(annotation: &str) -> Option<Value> {
 /// Variables that come twice, but where the second is made of the first.
 fn environment(container: &Value, at: Path<'_>, warnings: &mut Warnings) {
     let (variables, list) = (items(container, "env"), at.field("env"));
+    let mut seen = BTreeSet::new();
     for (index, variable) in variables.iter().enumerate() {
         let name = text(variable, "name");
-        let reference = format!("$({name})");
-        let value = text(variable, "value");
-        let hides = has(variable, "valueFrom") || value == reference || !value.contains(&reference);
-        if hides && variables[..index].iter().any(|earlier| text(earlier, "name") == name) {
+        if seen.insert(name) {
+            continue;
+        }
+        let (reference, value) = (format!("$({name})"), text(variable, "value"));
+        if has(variable, "valueFrom") || value == reference || !value.contains(&reference) {
             let hidden = format!("hides previous definition of {}", quoted(name));
             warnings.at(list.index(index), format_args!("{hidden}, which may be dropped when using apply"));
         }
@@ -209,7 +212,9 @@ fn environment(container: &Value, at: Path<'_>, warnings: &mut Warnings) {
 
 /// Ports that other containers, or the same one, have as well.
 fn ports(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    let mut seen: Vec<(&Value, String)> = Vec::new();
+    // By number and protocol. Ports that differ only in the host's are not warned of, so the comparisons have a bound too.
+    const COMPARED_MAX: usize = 64;
+    let mut seen: BTreeMap<(i64, &str), Vec<(&Value, &str)>> = BTreeMap::new();
     let mut all: Vec<(&Value, String)> = Vec::new();
     for sort in ["initContainers", "containers", "ephemeralContainers"] {
         let list = at.field(sort);
@@ -225,10 +230,8 @@ fn ports(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
             let shown = format!("{{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{ip}}}");
             warnings.say(format!("{at}: hostIP set without hostPort: {shown}"));
         }
-        let same = |(other, _): &&(&Value, String)| {
-            other["containerPort"] == port["containerPort"] && text(other, "protocol") == text(port, "protocol")
-        };
-        for (other, other_at) in seen.iter().filter(same) {
+        let same = seen.entry((integer(port, "containerPort"), text(port, "protocol"))).or_default();
+        for (other, other_at) in same.iter().take(if warnings.is_full() { 0 } else { COMPARED_MAX }) {
             let (other_ip, other_on_host) = (text(other, "hostIP"), integer(other, "hostPort"));
             let how = if ip == other_ip && on_host == other_on_host {
                 "duplicate"
@@ -241,7 +244,7 @@ fn ports(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
             };
             warnings.say(format!("{at}: {how} port definition with {other_at}"));
         }
-        seen.push((*port, at.clone()));
+        same.push((port, at));
     }
     let mut named: BTreeMap<&str, &str> = BTreeMap::new();
     for (port, at) in all.iter().filter(|(port, _)| !text(port, "name").is_empty()) {

@@ -1,7 +1,7 @@
 //! Prevention of privilege escalation: users grant only rights that they hold, unless they may `escalate` the role that
 //! they write, or `bind` the role that they refer to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use api_json::Value;
 use api_kinds::path::{entries, items, text};
@@ -17,6 +17,10 @@ use crate::{Api, Status};
 /// The most combinations of verb, group, resource and name that are checked: the role `admin` has about five hundred, and a
 /// request of a few kilobytes can name billions.
 const PERMISSIONS_MAX: usize = 50_000;
+/// These times the names in the user's own rules: all of them against the role `admin` with many custom kinds.
+const COMPARISONS_MAX: usize = 100_000_000;
+/// Missing permissions that a refusal names: twice those of the role `admin`.
+const SHOWN_MAX: usize = 1000;
 
 /// Checks an object that is about to be written; objects other than roles and bindings pass.
 pub(crate) async fn prevent(api: &Api, context: &Context, object: &Value, old: Option<&Value>) -> Result<(), Status> {
@@ -77,7 +81,14 @@ fn check_held(api: &Api, context: &Context, name: &str, granted: &[Rule]) -> Res
     }
     let identity = &context.identity;
     let (held, _) = with_policy(api, |rbac| rbac.rules_of(identity, &context.namespace));
-    let missing: BTreeSet<String> = uncovered(&held, granted).iter().map(ToString::to_string).collect();
+    let same: HashSet<&Rule> = held.iter().collect();
+    let others: Vec<Rule> = granted.iter().filter(|rule| !same.contains(rule)).cloned().collect();
+    let held_names: usize = held.iter().map(Rule::size).sum();
+    if others.iter().map(Rule::permissions).sum::<usize>().saturating_mul(held_names) > COMPARISONS_MAX {
+        let why = "so many permissions can be granted only with the verb escalate or bind, or by fewer roles at a time";
+        return Err(Status::forbidden(context.kind, name, why));
+    }
+    let missing: BTreeSet<String> = uncovered(&held, &others).iter().map(ToString::to_string).collect();
     if missing.is_empty() {
         return Ok(());
     }
@@ -85,7 +96,7 @@ fn check_held(api: &Api, context: &Context, name: &str, granted: &[Rule]) -> Res
         "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}",
         identity.user,
         go_list(identity.all_groups()),
-        Vec::from_iter(missing).join("\n"),
+        Vec::from_iter(missing.into_iter().take(SHOWN_MAX)).join("\n"),
     );
     Err(Status::forbidden(context.kind, name, &why))
 }

@@ -1,5 +1,7 @@
 //! Allocations: keys that are written before the Service that needs them, so that nobody else can have the same.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Payload, Refusal};
 
@@ -11,12 +13,12 @@ pub(super) const DRAWS_MAX: usize = 200;
 
 /// The keys allocated for a write that is yet to come.
 #[derive(Debug, Default)]
-pub(crate) struct Allocations(Vec<String>);
+pub(crate) struct Allocations(BTreeSet<String>);
 
 impl Allocations {
     /// Whether a key is among them.
     pub(super) fn contains(&self, key: &str) -> bool {
-        self.0.iter().any(|allocated| allocated == key)
+        self.0.contains(key)
     }
 
     /// Writes a key if nobody has it. `false` when somebody does.
@@ -29,7 +31,7 @@ impl Allocations {
     ) -> Result<bool, Status> {
         let is_free = take(api, context, &key, payload).await?;
         if is_free {
-            self.0.push(key);
+            self.0.insert(key);
         }
         Ok(is_free)
     }

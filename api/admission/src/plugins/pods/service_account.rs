@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use api_json::{Value, json};
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
-use api_kinds::path::{count, each_mut, items, text};
+use api_kinds::path::{by_name, count, each_mut, items, text};
 
 use crate::pod;
 use crate::review::{Plugin, Refusal, Review, append, require};
@@ -110,17 +110,17 @@ fn validate(review: &mut Review<'_>, pod: &Value) -> Result<(), Refusal> {
 }
 
 fn check_mountable_secrets(account: &Value, pod: &Value) -> Result<(), Refusal> {
-    let lists = |list: &str, name: &str| items(account, list).iter().any(|secret| secret["name"] == name);
+    let [secrets, pull_secrets] = ["secrets", "imagePullSecrets"].map(|list| by_name(account, list));
     let reason = format!(
         "is not allowed because service account {} does not reference that",
         text(&account["metadata"], "name")
     );
     for name in pod::mounted_secrets(pod) {
-        require!(lists("secrets", name), "secret.secretName={name:?} {reason} secret");
+        require!(secrets.contains_key(name), "secret.secretName={name:?} {reason} secret");
     }
     for (index, secret) in items(&pod["spec"], "imagePullSecrets").iter().enumerate() {
         let name = text(secret, "name");
-        require!(lists("imagePullSecrets", name), "imagePullSecrets[{index}].name={name:?} {reason} imagePullSecret");
+        require!(pull_secrets.contains_key(name), "imagePullSecrets[{index}].name={name:?} {reason} imagePullSecret");
     }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! Updates of a Service: allocated fields that are kept or released, and immutable ones.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api_json::Value;
 
 use super::exposure::{
@@ -47,16 +49,18 @@ fn keep_allotted(new: &mut Value, old: &Value) {
 /// Ports that name no number on the nodes keep theirs. They are the same port by name, or else by number and protocol.
 fn keep_node_ports(new: &mut Value, old: &Value) {
     let Some(ports) = new["spec"]["ports"].as_array_mut() else { return };
-    let same_name = |one: &Value, other: &Value| text(one, "name") == text(other, "name");
-    let same_place = |one: &Value, other: &Value| one["port"] == other["port"] && one["protocol"] == other["protocol"];
-    for same in [&same_name as &dyn Fn(&Value, &Value) -> bool, &same_place] {
-        for index in 0..ports.len() {
-            let port = &ports[index];
-            let before = items(&old["spec"], "ports").iter().find(|before| same(before, port));
-            let number = before.map_or(0, |before| integer(before, "nodePort"));
-            let mut others = ports.iter().filter(|other| other["protocol"] == port["protocol"]);
-            if number != 0 && integer(port, "nodePort") == 0 && !others.any(|o| integer(o, "nodePort") == number) {
-                set(&mut ports[index], "nodePort", number.into());
+    let by_name = |port: &Value| (text(port, "name").to_owned(), 0_i64);
+    let by_place = |port: &Value| (text(port, "protocol").to_owned(), integer(port, "port"));
+    let on_nodes = |port: &Value, number: i64| (text(port, "protocol").to_owned(), number);
+    let mut taken: BTreeSet<_> = ports.iter().map(|port| on_nodes(port, integer(port, "nodePort"))).collect();
+    for key in [&by_name as &dyn Fn(&Value) -> (String, i64), &by_place] {
+        // In reverse, so that the first of several counts.
+        let before = items(&old["spec"], "ports").iter().rev();
+        let before: BTreeMap<_, _> = before.map(|port| (key(port), integer(port, "nodePort"))).collect();
+        for port in ports.iter_mut().filter(|port| integer(port, "nodePort") == 0) {
+            let number = before.get(&key(port)).copied().unwrap_or(0);
+            if number != 0 && taken.insert(on_nodes(port, number)) {
+                set(port, "nodePort", number.into());
             }
         }
     }
@@ -82,7 +86,7 @@ fn drop_dependent(new: &mut Value, old: &Value) {
         }
     }
     if may_have_node_ports(old) && !may_have_node_ports(new) {
-        let before: Vec<i64> = items(&old["spec"], "ports").iter().map(|p| integer(p, "nodePort")).collect();
+        let before: BTreeSet<i64> = items(&old["spec"], "ports").iter().map(|p| integer(p, "nodePort")).collect();
         let known =
             items(&new["spec"], "ports").iter().map(|p| integer(p, "nodePort")).all(|n| n == 0 || before.contains(&n));
         if known {

@@ -1,5 +1,7 @@
 //! Validation of a Service.
 
+use std::collections::BTreeSet;
+
 use api_json::{Value, json};
 
 use super::exposure::{has_health_check, is_headless, is_reachable_from_outside, kind};
@@ -70,7 +72,7 @@ fn by_type(object: &Value, findings: &mut Findings) {
 fn ports(object: &Value, findings: &mut Findings) {
     let ports = items(&object["spec"], "ports");
     let list = SPEC.field("ports");
-    let mut names_seen = Vec::new();
+    let mut names_seen = BTreeSet::new();
     for (index, port) in ports.iter().enumerate() {
         let at = list.index(index);
         match text(port, "name") {
@@ -81,14 +83,14 @@ fn ports(object: &Value, findings: &mut Findings) {
                 if names_seen.contains(&name) {
                     findings.duplicate(at.field("name"), name);
                 }
-                names_seen.push(name);
+                names_seen.insert(name);
             }
         }
         check_port_number(at.field("port"), integer(port, "port"), findings);
         protocol(port, at, findings);
         check_port(at.field("targetPort"), &port["targetPort"], findings);
     }
-    let (mut own, mut of_nodes) = (Vec::new(), Vec::new());
+    let (mut own, mut of_nodes) = (BTreeSet::new(), BTreeSet::new());
     for (index, port) in ports.iter().enumerate() {
         let at = list.index(index);
         let (number, node, protocol) = (integer(port, "port"), integer(port, "nodePort"), text(port, "protocol"));
@@ -99,12 +101,12 @@ fn ports(object: &Value, findings: &mut Findings) {
             if of_nodes.contains(&(node, protocol)) {
                 findings.duplicate(at.field("nodePort"), node);
             }
-            of_nodes.push((node, protocol));
+            of_nodes.insert((node, protocol));
         }
         if own.contains(&(number, protocol)) {
             findings.duplicate(at, &json!({"port": number, "protocol": protocol}));
         }
-        own.push((number, protocol));
+        own.insert((number, protocol));
     }
 }
 
@@ -144,9 +146,10 @@ fn addresses(object: &Value, findings: &mut Findings) {
     }
     let at = SPEC.field("ipFamilies");
     let families: Vec<&str> = items(spec, "ipFamilies").iter().filter_map(Value::as_str).collect();
+    let mut seen = BTreeSet::new();
     for (index, family) in families.iter().enumerate() {
         findings.one_of(at.index(index), family, &["IPv4", "IPv6"]);
-        if families[..index].contains(family) {
+        if !seen.insert(family) {
             findings.duplicate(at.index(index), *family);
         }
     }

@@ -10,7 +10,7 @@ use crate::authorization::attributes::Attributes;
 type Names = Box<[Box<str>]>;
 
 /// `rbac/v1 PolicyRule`
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Rule {
     verbs: Names,
     groups: Names,
@@ -71,7 +71,14 @@ impl Rule {
     /// A bound on how many single permissions it stands for.
     pub(crate) fn permissions(&self) -> usize {
         let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths];
-        lists.iter().map(|list| list.len().max(1)).fold(1, usize::saturating_mul)
+        // Each combination has a copy of its names, so very long ones count several times.
+        let longest: usize = lists.iter().filter_map(|list| list.iter().map(|name| name.len()).max()).sum();
+        lists.iter().map(|list| list.len().max(1)).fold(1 + longest / 512, usize::saturating_mul)
+    }
+
+    /// The names in it: what one question to the rule compares at most.
+    pub(crate) fn size(&self) -> usize {
+        [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths].iter().map(|list| list.len()).sum()
     }
 
     pub(crate) fn to_json(&self) -> Value {
@@ -116,7 +123,7 @@ pub(crate) fn path_matches(pattern: &str, path: &str) -> bool {
 /// What `wanted` allows and `held` does not.
 pub(crate) fn uncovered(held: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
     let mut missing = Vec::new();
-    for rule in wanted.iter().filter(|rule| !held.contains(rule)) {
+    for rule in wanted {
         for target in rule.targets() {
             let lacking = rule.verbs.iter().filter(|verb| !held.iter().any(|held| held.covers(verb, &target)));
             let verbs: Names = lacking.cloned().collect();
