@@ -68,6 +68,8 @@ x-joiner: &joiner
     TRIREME_PEER_LISTEN: *peer
     TRIREME_BACKUP_TO: *backups
     TRIREME_BACKUP_EVERY: *often
+    # From the environment: one that was removed comes back only with a token of `cluster add`.
+    TRIREME_TOKEN:
 
 x-worker: &worker
   <<: *service

@@ -259,6 +259,22 @@ class Node(Case):
         self.kubectl("certificate", "approve", nodes.until(serving, lambda found: found["items"])["items"][0]["metadata"]["name"])
         curl = f"curl -s --cacert {nodes.folder}/trust/ca.crt https://{NODES['n2']}:10250 || true"
         wait_for("a certificate of the cluster", lambda: nodes.shell("lan", curl) == "Unauthorized", pause=1)
+        nodes.shell("lan", f"{BINARY} cluster remove-node n2")
+        self.assertNotIn("n2", self.kubectl("get", "nodes"))
+        nodes.restart("n2", list)
+        nodes.until("/api/v1/nodes?fieldSelector=metadata.name=n2", lambda found: found["items"] and holds(found["items"][0]))
+
+    def test_the_port_of_a_node_drops_a_revoked_certificate(self):
+        self.start("followed", container(f"echo begun; {IDLE}"), nodeName="n1")
+        jane = nodes.folder / "jane"
+        nodes.shell("lan", f"{BINARY} certs client --authority={nodes.folder}/authority --user=jane --group=system:masters --out={jane}")
+        curl = f"curl -skN --cert {jane}/jane.crt --key {jane}/jane.key https://{NODES['n1']}:10250"
+        follow = nodes.inside("lan", *f"{curl}/containerLogs/default/followed/c?follow=true".split())
+        with subprocess.Popen(follow, stdout=subprocess.PIPE, env=nodes.variables) as log:
+            self.assertEqual(log.stdout.readline(), b"begun\n")
+            nodes.shell("lan", f"{BINARY} certs revoke {jane}/jane.crt")
+            wait_for("the end of the log", lambda: log.poll() is not None, 20)
+        self.assertEqual(nodes.shell("lan", f"{curl}/healthz"), "Unauthorized")
 
     def test_a_local_cluster_runs_containers_and_leaves_none(self):
         folder = nodes.folder / "local"

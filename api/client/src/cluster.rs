@@ -31,6 +31,24 @@ impl Client {
         self.masters.call(RetryPolicy::Always, request, send).await
     }
 
+    /// Revokes certificates. A word about masters that may not enforce it, empty when all do.
+    ///
+    /// # Errors
+    /// When a serial number is none, or no master answers.
+    pub async fn revoke(&self, request: v1::RevokeRequest) -> Result<String, Error> {
+        let send = |channel, request| async move { cluster(channel).revoke(request).await };
+        Ok(self.masters.call(RetryPolicy::Always, request, send).await?.note)
+    }
+
+    /// The revocations that are in force.
+    ///
+    /// # Errors
+    /// When no master answers, or there is no leader.
+    pub async fn revocations(&self) -> Result<Vec<v1::Revocation>, Error> {
+        let send = |channel, request| async move { cluster(channel).list_revocations(request).await };
+        Ok(self.masters.call(RetryPolicy::Always, v1::ListRevocationsRequest {}, send).await?.revocations)
+    }
+
     /// Lets a master vote that was demoted. A word about what it waits for, empty when it votes.
     ///
     /// # Errors

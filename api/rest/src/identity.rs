@@ -56,6 +56,14 @@ impl Identity {
         }
     }
 
+    /// The identity without the groups of masters and read replicas, which only certificates of the cluster's CA give.
+    /// Their members may run commands in every pod.
+    #[must_use]
+    pub fn without_member_groups(mut self) -> Self {
+        self.groups.retain(|group| !["trireme:masters", "trireme:replicas"].contains(&group.as_str()));
+        self
+    }
+
     /// Whether it belongs to a group.
     pub fn is_in(&self, group: &str) -> bool {
         self.groups.iter().any(|g| g == group)

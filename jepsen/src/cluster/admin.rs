@@ -74,17 +74,17 @@ impl Cluster {
         self.masters
     }
 
-    /// Starts the further master, which asks the others to join: a process with a token, a container with its certificate.
+    /// Starts the further master, which asks the others to join with a token. A container keeps its certificate.
     ///
     /// # Errors
     /// When no token is issued, or the master does not start.
     pub async fn join(&self, limit: Duration) -> Result<()> {
         let index = self.further_master();
-        if let Some(containers) = self.site().containers() {
-            return containers.join(index);
-        }
         let made = self.run_command(&["add", &format!("--name={}", name(index))], limit).await?;
         let token = made["token"].as_str().context("an answer without a token")?;
+        if let Some(containers) = self.site().containers() {
+            return containers.join(index, token);
+        }
         self.wipe(index, &["data", "tls"])?;
         let mut command = self.server(index, &Build::current());
         command.args((0..self.masters).map(|other| format!("--join={}", self.site.api(other))));

@@ -133,12 +133,18 @@ impl Compose {
 
     /// Runs compose on the project.
     fn compose(&self, arguments: &[&str]) -> Result<String> {
+        self.compose_with_token(arguments, None)
+    }
+
+    /// The same, with a join token for the further master.
+    fn compose_with_token(&self, arguments: &[&str], token: Option<&str>) -> Result<String> {
         let mut words = self.compose.split(' ');
         let mut command = self.engine.command(words.next().unwrap_or_default());
         command.args(words).arg("--file").arg(root().join("docker-compose.yml")).arg("--file").arg(self.file());
         command.args(["--project-name", &self.project]).args(arguments);
         command.env("TRIREME_IMAGE", &self.images[0].1).env("TRIREME_NET", self.net.to_string());
         command.env("TRIREME_PORT", self.front.to_string()).env("COMPOSE_PROFILES", "five");
+        command.envs(token.map(|token| ("TRIREME_TOKEN", token)));
         blocking(|| engine_error(run(&mut command)))
     }
 
@@ -163,8 +169,8 @@ impl Compose {
     }
 
     /// Creates a container for a master that has none, on its existing volume, without starting it.
-    fn create(&self, index: usize, master: &mut Container) -> Result<()> {
-        self.compose(&["up", "--no-start", "--no-deps", &name(index)])?;
+    fn create(&self, index: usize, master: &mut Container, token: Option<&str>) -> Result<()> {
+        self.compose_with_token(&["up", "--no-start", "--no-deps", &name(index)], token)?;
         *master = Container { id: self.find(&name(index))?, ..Container::default() };
         Ok(())
     }
@@ -211,15 +217,15 @@ impl Containers for Compose {
             let mut master = self.masters[index].lock();
             self.write_overrides()?;
             self.docker(&["rm", "--force", &master.id])?;
-            self.create(index, &mut master)?;
+            self.create(index, &mut master, None)?;
         }
         self.docker(&["start", &self.id(index)])?;
         Ok(())
     }
 
-    fn join(&self, index: usize) -> Result<()> {
+    fn join(&self, index: usize, token: &str) -> Result<()> {
         self.remove_container(index)?;
-        self.create(index, &mut self.masters[index].lock())?;
+        self.create(index, &mut self.masters[index].lock(), Some(token))?;
         self.docker(&["start", &self.id(index)])?;
         Ok(())
     }
@@ -275,7 +281,7 @@ impl Containers for Compose {
 
     fn wipe(&self, index: usize) -> Result<()> {
         self.remove_container(index)?;
-        self.create(index, &mut self.masters[index].lock())
+        self.create(index, &mut self.masters[index].lock(), None)
     }
 
     fn unplug(&self, index: usize, unplugged: bool) -> Result<()> {

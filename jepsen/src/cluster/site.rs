@@ -64,11 +64,11 @@ pub trait Containers: Send + Sync {
     /// When it does not start.
     fn start(&self, index: usize, build: &Build) -> Result<()>;
 
-    /// Starts the further master with an empty volume: it asks the others to join.
+    /// Starts the further master with an empty volume: it asks the others to join, with a token in case it was removed.
     ///
     /// # Errors
     /// When it does not start.
-    fn join(&self, index: usize) -> Result<()>;
+    fn join(&self, index: usize, token: &str) -> Result<()>;
 
     /// Whether a master has exited by itself since it was started; the engine restarts it then.
     ///

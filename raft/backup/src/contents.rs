@@ -1,6 +1,6 @@
 //! The contents of a backup in any format, and raising their revisions for a restore.
 
-use raft_state::{Lease, Revision, RevisionKey, Scalars, VersionRecord};
+use raft_state::{Lease, Revision, RevisionKey, Revocation, Scalars, VersionRecord};
 
 use crate::Error;
 
@@ -19,6 +19,8 @@ pub struct Contents {
     pub versions: Vec<Version>,
     /// Leases, ascending by id.
     pub leases: Vec<(i64, Lease)>,
+    /// Revoked certificates.
+    pub revocations: Vec<Revocation>,
 }
 
 /// The amount by which a restore raises all revisions, as `etcdutl snapshot restore --bump-revision` does. Clients may have
@@ -75,7 +77,7 @@ mod tests {
             (RevisionKey { revision: *revision, sub: 0 }, record)
         };
         let scalars = Scalars { revision, ..Scalars::default() };
-        Contents { scalars, versions: versions.iter().map(version).collect(), leases: Vec::new() }
+        Contents { scalars, versions: versions.iter().map(version).collect(), ..Contents::default() }
     }
 
     #[test]

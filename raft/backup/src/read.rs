@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use api_proto::backup as pb;
-use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
+use raft_state::{Lease, Payload, RevisionKey, Revocation, RevocationKind, Scalars, VersionRecord};
 use sha2::{Digest, Sha256};
 
 use crate::frame::{self, FrameKind, MAGIC};
@@ -77,7 +77,9 @@ impl<R: Read> Reader<R> {
     pub fn contents(mut self) -> Result<Contents, Error> {
         let pb::Header { revision, compacted, epoch, grants, lease_office, .. } = self.header;
         let scalars = Scalars { revision, epoch, compacted, hash: 0, grants, lease_epoch: lease_office };
-        let mut contents = Contents { scalars, ..Contents::default() };
+        let revocations = self.header.revocations.iter().map(revocation).collect::<Option<_>>();
+        let unknown = || Error::damaged(MAGIC.len() as u64, "a revocation in its header cannot be read");
+        let mut contents = Contents { scalars, revocations: revocations.ok_or_else(unknown)?, ..Contents::default() };
         self.walk(|part| match part {
             BackupItem::Lease(id, lease) => contents.leases.push((id, lease)),
             BackupItem::Version(version) => contents.versions.push(version),
@@ -175,4 +177,9 @@ fn version(at: u64, newest: u64, entry: pb::Entry) -> Result<Version, Error> {
         previous: None,
     };
     Ok((at, record))
+}
+
+fn revocation(message: &pb::Revocation) -> Option<Revocation> {
+    let revocation = Revocation::new(RevocationKind::parse(&message.kind)?, &message.name, message.at_us);
+    Some(Revocation { kept_key: message.kept_key[..].try_into().ok()?, ..revocation })
 }

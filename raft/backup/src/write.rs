@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api_proto::backup as pb;
 use bytes::Bytes;
-use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Snapshot};
+use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Revocation, Snapshot};
 use sha2::{Digest, Sha256};
 
 use crate::frame::{self, FrameKind, MAGIC};
@@ -67,6 +67,7 @@ impl Backup {
             grants: scalars.grants,
             lease_office: scalars.lease_epoch,
             keys: origin.keys,
+            revocations: self.snapshot.cluster_metadata().revocations().map(revocation_message).collect(),
         }
     }
 
@@ -98,6 +99,12 @@ impl Backup {
     fn frame(&self, kind: FrameKind, message: &impl prost::Message) -> Vec<u8> {
         frame::write(self.offset, kind, message)
     }
+}
+
+/// The message of a revocation, without the member's id: a restored cluster has ids of its own.
+fn revocation_message(revocation: Revocation) -> pb::Revocation {
+    let Revocation { kind, name, at_us, kept_key, .. } = revocation;
+    pb::Revocation { kind: kind.as_str().to_owned(), name, at_us, kept_key: kept_key.to_vec().into() }
 }
 
 /// The message of an entry.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use raft_log::{Identity, StateStore};
 use tokio::sync::oneshot;
 
+use crate::certificates::revocations::Revocations;
 use crate::config::NodeConfig;
 use crate::environment::simulation::{is_simulated, run_blocking};
 use crate::environment::{Hooks, OpenedStorage};
@@ -31,6 +32,7 @@ pub(crate) struct SharedParts {
     pub(crate) pending_writes: Arc<PendingWrites>,
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) removed_ids: RemovedIds,
+    pub(crate) revocations: Revocations,
     pub(crate) hash_history: Arc<HashHistory>,
     pub(crate) hooks: Hooks,
 }
@@ -98,6 +100,7 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
         metrics: metrics.clone(),
         pending: shared.pending.clone(),
         removed_ids: shared.removed_ids.clone(),
+        revocations: shared.revocations.clone(),
         hash_history: shared.hash_history.clone(),
         fence: Fence::new(&folder, exit),
         environment: environment.clone(),

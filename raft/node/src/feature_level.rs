@@ -24,10 +24,12 @@ pub enum Feature {
     SharedTokens = 4,
     /// One command writes an object and the quotas that it is charged to.
     AtomicObjects = 5,
+    /// Revoked certificates are refused, and one command claims a join token.
+    Revocations = 6,
 }
 
 /// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::AtomicObjects as u32;
+pub const FEATURE_LEVEL: u32 = Feature::Revocations as u32;
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]

@@ -8,6 +8,7 @@
 //! - `start` opens the data folder and starts every task; `node` is what the layers above see;
 //! - `log`, `state`: what is on the disk, and the state machine;
 //! - `peer`, `service`: the two sides of the peer protocol;
+//! - `certificates`: which are revoked, and the end of their connections;
 //! - `propose`, `read`, `leases`: what clients ask for;
 //! - `election`, `members`: who leads, and who belongs;
 //! - `maintenance`, `repair`: upkeep, and what happens after damage;
@@ -21,6 +22,7 @@
 //! - a leader that no quorum has answered within the lease refuses writes and reads, and says so in its status;
 //! - a learner votes only when it has caught up; a removed id, or one whose data folder was emptied, never votes again;
 //! - every peer message has protocol version, cluster, sender and addressee, and is refused when one of them is wrong;
+//! - the sender of a peer message is the member that its certificate names, and the certificate is not revoked;
 //! - members compare the hashes of their states at equal log indexes; one that differs from a majority is fenced;
 //! - data on the disk are read and checked in the background; a member that finds damage steps down when the others are
 //!   a quorum without it, and a received snapshot is checked as a whole before it is installed;
@@ -28,6 +30,7 @@
 //!   rebuilt from its peers under a new id.
 
 mod burst;
+mod certificates;
 mod config;
 mod context;
 mod cpu_pressure;
@@ -60,17 +63,20 @@ mod status;
 mod threads;
 mod types;
 
+pub use certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
+pub use certificates::guard::{Guarded, Validity};
+pub use certificates::revocations::Revocations;
 pub use config::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
 pub use environment::Hooks;
 pub use exit::Exit;
 pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels};
 pub use members::admin::{AdminError, ClusterStatus, MemberStatus};
 pub use members::recover::{REVISION_BUMP, Survivor, inspect, recover};
+pub use members::removal::RejoinRefusal;
 pub use members::restore::{RestoreError, RestoredState, restore};
 pub use metrics::{Histogram, Metrics};
 pub use node::{Node, StateHash};
 pub use peer::headers::PROTOCOL_VERSION;
-pub use peer::identity::{MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
 pub use raft_status::{RaftStatus, Role};
 pub use start::StartError;
 

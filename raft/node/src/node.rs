@@ -17,6 +17,8 @@ use raft_state::{Command, Outcome, Revision, Snapshot};
 use raft_trace::Span;
 use tokio::sync::watch;
 
+use crate::certificates::certificate::Certificate;
+use crate::certificates::revocations::Revocations;
 use crate::config::Autopilot;
 use crate::context::Context;
 use crate::election::successor::{choose_successor, choose_successor_except};
@@ -24,6 +26,7 @@ use crate::feature_level::FeatureLevels;
 use crate::leases::request::LeaseQueue;
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::members::admin::{AdminClient, AdminError, ClusterStatus};
+use crate::members::removal::RejoinRefusal;
 use crate::metrics::{Metrics, increment};
 use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::ProposalQueue;
@@ -63,6 +66,8 @@ pub struct Node {
     pub(crate) closing: watch::Sender<bool>,
     /// Ends reads that wait.
     pub(crate) ending: watch::Sender<bool>,
+    /// Set by [`Node::end_watches`].
+    pub(crate) watches_ended: watch::Sender<bool>,
     /// `None` once this member has stopped, and where it is simulated.
     pub(crate) threads: Mutex<Option<MemberThreads>>,
 }
@@ -146,13 +151,31 @@ impl Node {
         self.admin.set_kind(id, MemberKind::Standby, deadline.into()).await.map(drop)
     }
 
-    /// Removes a member for good. While it lives it has [`Autopilot::drain`](crate::Autopilot::drain) to finish what it
+    /// Removes a member for good, and revokes its certificates. While it lives it has [`Autopilot::drain`](crate::Autopilot::drain) to finish what it
     /// serves, or until it calls [`Node::leave`].
     ///
     /// # Errors
     /// When the other voters would be no quorum, or no leader did it before the deadline.
     pub async fn remove(&self, id: u64, deadline: Instant) -> Result<(), AdminError> {
-        self.admin.set_kind(id, MemberKind::Leaving, deadline.into()).await.map(drop)
+        self.admin.remove(id, deadline.into()).await
+    }
+
+    /// Why the holder of a member's certificate may not join at this peer address without a token; `None` when it may.
+    ///
+    /// # Errors
+    /// When no leader answers before the deadline.
+    pub async fn rejoin_refusal(
+        &self,
+        certificate: &Certificate,
+        peer_address: &str,
+        deadline: Instant,
+    ) -> Result<Option<RejoinRefusal>, AdminError> {
+        self.admin.rejoin_refusal(certificate, peer_address, deadline.into()).await
+    }
+
+    /// The revoked certificates.
+    pub fn revocations(&self) -> &Revocations {
+        &self.context.peers.headers.revocations
     }
 
     /// Sets the peer address of a member in the membership. The member itself must be configured to listen there.
@@ -223,6 +246,13 @@ impl Node {
     /// Ends every watch, for good: clients watch on at another member. Reads and writes are served as before.
     pub fn end_watches(&self) {
         self.context.reader.stop("the member is stopping");
+        self.watches_ended.send_replace(true);
+    }
+
+    /// Waits for [`Node::end_watches`]: for other requests that last as long as watches.
+    pub async fn wait_for_end_of_watches(&self) {
+        // An error needs the sender to be gone, which is borrowed here.
+        let _ = self.watches_ended.subscribe().wait_for(|ended| *ended).await;
     }
 
     /// Ends every call that still waits for the cluster, and refuses new ones, so that clients get an answer while

@@ -15,6 +15,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 
+use crate::certificates::revocations::Revocations;
 use crate::config::NodeConfig;
 use crate::context::Context;
 use crate::data_folder::{self, OpenedData, SharedParts};
@@ -150,12 +151,14 @@ impl Drop for StartingRuntime {
 /// Opens the data folder and the peer port, settles this member's identity, and starts Raft on them.
 async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResources), StartError> {
     let config = Arc::new(config);
-    let listener = listen(&config, &hooks).await?;
+    let revocations = Revocations::default();
+    let listener = listen(&config, &hooks, &revocations).await?;
     let shared = SharedParts {
         metrics: Arc::default(),
         pending_writes: Arc::default(),
         pending: Arc::new(PendingProposals::new(RandomSource.id())),
         removed_ids: RemovedIds::default(),
+        revocations,
         hash_history: Arc::default(),
         hooks,
     };
@@ -164,6 +167,8 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
             cluster: identity.cluster.clone(),
             id: identity.member,
             removed_ids: shared.removed_ids.clone(),
+            revocations: shared.revocations.clone(),
+            caller: None,
         };
         let configured = removal_check::configured_peers(&config).into_iter().map(|(_, address)| address);
         let addresses = AddressBook::new(&config.peer_address, configured);
@@ -226,15 +231,15 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
 }
 
 /// Opens the peer port. Nothing is served on it yet.
-async fn listen(config: &NodeConfig, hooks: &Hooks) -> Result<PeerListener, StartError> {
+async fn listen(config: &NodeConfig, hooks: &Hooks, revocations: &Revocations) -> Result<PeerListener, StartError> {
     if let Some(environment) = &hooks.environment {
         return Ok(PeerListener::Environment(environment.clone()));
     }
     let listener = TcpListener::bind(config.peer_listen)
         .await
         .map_err(|source| StartError::Listen { address: config.peer_listen, source })?;
-    let certificate = ServerCertificate::new(config.tls.clone()).map_err(StartError::Tls)?;
-    Ok(PeerListener::Tls(listener, certificate))
+    let certificate = ServerCertificate::new(config.tls.clone(), &config.name, revocations.clone());
+    Ok(PeerListener::Tls(listener, certificate.map_err(StartError::Tls)?))
 }
 
 /// The Raft core, not running yet, and what it was built from.
@@ -260,7 +265,7 @@ struct PeerPort {
 /// Starts Raft and every task of this member.
 fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort, joined: JoinOutcome) -> Arc<Node> {
     let Core { raft, peers, reader, applied, replication_pause, damage_reports, maintained } = core;
-    let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks } = shared;
+    let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
     let JoinOutcome { identity, first_members } = joined;
     let (leader_sender, leader) = watch::channel(LeaderView::default());
     let status = StoreStatus { id: identity.member, name: config.name.clone(), ..StoreStatus::default() };
@@ -290,6 +295,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         admin: members::admin(&context, removed_ids, node.clone()),
         closing: port.closing,
         ending: watch::Sender::new(false),
+        watches_ended: watch::Sender::new(false),
         threads: Mutex::new(None),
     });
     let handlers = PeerHandlers {

@@ -206,6 +206,9 @@ impl StatusPublisher {
             let changed = *old != status;
             if changed {
                 self.count(old, &status, is_leader);
+                if (old.ready, old.leads, &old.members) != (status.ready, status.leads, &status.members) {
+                    self.context.peers.headers.revocations.set_members(&status);
+                }
                 *old = status;
             }
             changed

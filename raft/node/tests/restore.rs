@@ -34,7 +34,12 @@ fn restored_state() -> RestoredState {
     let versions = (0..2500).map(|n| record(&format!("old{n}"), 1_000_000_000 + n / 10, i64::from(n == 0) * 9));
     // Several versions share a revision, as after a transaction.
     let versions = versions.zip(0..).map(|((place, record), n)| (RevisionKey { sub: n % 10, ..place }, record));
-    RestoredState { scalars, versions: versions.collect(), leases: vec![(9, Lease { ttl_s: 3600, grant: 1 })] }
+    RestoredState {
+        scalars,
+        versions: versions.collect(),
+        leases: vec![(9, Lease { ttl_s: 3600, grant: 1 })],
+        revocations: Vec::new(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -162,6 +162,7 @@ impl State {
             }
             Command::AllocateMemberId => Ok(self.allocate_member_id(applied)),
             Command::JoinToken { id, token } => Ok(self.set_token(id, token.as_ref(), applied)),
+            Command::ClaimJoinToken { id, unused, claimed } => self.claim_token(id, unused, claimed, applied),
             Command::BumpRevision { by } => Ok(self.bump_revision(*by, applied)),
             Command::Compact { revision } => self.compact(*revision, applied),
         };

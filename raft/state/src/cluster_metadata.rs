@@ -1,6 +1,9 @@
-//! Cluster metadata beside the membership: which member ids were allocated, which are retired, and the tokens to join with.
+//! Cluster metadata beside the membership: which member ids were allocated, which are retired, the tokens to join with, and
+//! revocations of certificates.
 //!
 //! The current membership belongs to the Raft log. This part takes no revision and has no keys.
+
+pub mod revocation;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
@@ -119,7 +122,7 @@ impl ClusterMetadata {
     }
 
     /// The part of the state's hash that the metadata adds, kept up to date with each change.
-    pub(crate) fn sum(&self) -> u128 {
+    pub fn sum(&self) -> u128 {
         self.sum
     }
 

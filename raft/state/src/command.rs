@@ -89,6 +89,15 @@ pub enum Command {
     /// Write objects of different keys if the preconditions of all hold, else none: an object and the quotas that it is charged
     /// to. Each takes a revision of its own, in order; the outcome names that of the first. Builds of level 4 cannot read it.
     Objects(Vec<ObjectCommand>),
+    /// Bind a join token to the machine that uses it, unless another has been first. Builds of level 5 cannot read it.
+    ClaimJoinToken {
+        /// The token's public part.
+        id: String,
+        /// The hash that the token must still have.
+        unused: [u8; 32],
+        /// The hash that it gets.
+        claimed: [u8; 32],
+    },
 }
 
 /// A conditional write of one key. It touches no other key, so that a watch cut after any event resumes without a gap.

@@ -33,6 +33,7 @@ pub mod version_record;
 pub mod watch_cache;
 
 pub use apply::{ApplyResult, State};
+pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 pub use command::{Action, Command, CommandId, Expect, ObjectCommand, SequencedCommand};
 pub use entry::Entry;

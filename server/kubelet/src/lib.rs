@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 pub use context::Options;
 pub use flags::Flags;
 pub use host::machine::{default_address, hostname};
-pub use server::ServerTls;
+pub use server::{PortClient, PortStream, ServerTls};
 
 use containerd::Containerd;
 use context::Context;

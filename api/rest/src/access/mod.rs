@@ -11,6 +11,8 @@ pub(crate) mod webhook;
 pub use cross_site::refuse_cross_site;
 pub use options::{AccessOptions, Audit, AuditLog, RequestHeaders, ReviewWebhook, Webhook};
 
+pub use crate::audit::annotations::annotate;
+pub use crate::audit::grpc_call::AuditedCall;
 pub use crate::audit::policy::AuditPolicy;
 pub use crate::authentication::front_proxy::FrontProxy;
 pub use crate::authentication::oidc::configuration::AuthenticationConfiguration;

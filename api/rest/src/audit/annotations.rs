@@ -13,7 +13,7 @@ tokio::task_local! {
 }
 
 /// Annotates the request that is being served, if it is audited. The first value of a key stays.
-pub(crate) fn annotate(key: &str, value: &str) {
+pub fn annotate(key: &str, value: &str) {
     // An error says that the request is not audited.
     let _ = CURRENT.try_with(|annotations| {
         annotations.lock().entry(key.to_owned()).or_insert_with(|| value.to_owned());

@@ -15,7 +15,7 @@ pub(crate) async fn authenticate(
 ) -> Result<Bearer, TokenError> {
     let mut check = TokenCheck { api, token, fingerprint: fingerprint(token.as_bytes()), audiences, barrier };
     if let Some(identity) = api.config.access.static_tokens.get(&check.fingerprint) {
-        return check.accept_for_api(identity.clone());
+        return check.accept_for_api(identity.clone().without_member_groups());
     }
     let mut answer = service_account::authenticate(&mut check).await;
     if matches!(answer, Err(TokenError::Foreign)) {
@@ -30,5 +30,5 @@ pub(crate) async fn authenticate(
     if matches!(answer, Err(TokenError::Foreign)) {
         answer = Box::pin(webhook::authenticate(&mut check)).await;
     }
-    answer
+    answer.map(|(identity, audiences)| (identity.without_member_groups(), audiences))
 }

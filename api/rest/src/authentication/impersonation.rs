@@ -104,6 +104,7 @@ impl ImpersonationRequest {
             groups.push(AUTHENTICATED.to_owned());
         }
         Identity { user: self.user, groups, uid: self.uid, extra: self.extra, has_all_groups: true }
+            .without_member_groups()
     }
 }
 

@@ -9,25 +9,49 @@ use axum::response::Response;
 
 use super::impersonation::{impersonate, impersonate_without_rbac};
 use super::request_identity::authenticate;
+use crate::audit::record::Record;
+use crate::audit::{annotations, grpc_call};
 use crate::authorization::read_barrier::{Freshness, ReadBarrier};
 use crate::authorization::with_policy;
 use crate::request::body;
 use crate::{Api, Identity, Status, StatusReason};
 
-/// Gives a request its [`Identity`] and the [`Api`] as extensions; without valid credentials it has no identity.
+/// Gives a request its [`Identity`] and the [`Api`] as extensions; without valid credentials it has no identity. An
+/// [`AuditedCall`](crate::access::AuditedCall) is recorded.
 ///
 /// # Errors
 /// When a token cannot be checked, or an impersonation is not allowed.
 pub async fn identified(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Result<Response, Status> {
     let mut barrier = ReadBarrier::new(Freshness::BestEffort, Instant::now() + api.config.request_timeout);
     let sender = match authenticate(&api, &mut request, &mut barrier).await {
-        Err(status) if status.reason == StatusReason::Unauthorized => None,
-        other => other?,
+        Err(status) if status.reason == StatusReason::Unauthorized => Ok(None),
+        other => other,
     };
+    let Some(mut record) = grpc_call::begin(&api, sender.as_ref().ok().and_then(Option::as_ref), &request) else {
+        return serve(api, sender?, barrier.deadline, None, request, next).await;
+    };
+    let own = record.annotations.clone();
+    let serving = async { serve(api, sender?, barrier.deadline, Some(&mut record), request, next).await };
+    let answer = Box::pin(annotations::CURRENT.scope(own, serving)).await;
+    Ok(grpc_call::end(*record, answer))
+}
+
+/// Impersonation and routing.
+async fn serve(
+    api: Arc<Api>,
+    sender: Option<Identity>,
+    deadline: Instant,
+    record: Option<&mut Record>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Status> {
     if let Some(sender) = sender {
         // An impersonated administrator can do more here than read metrics.
-        let mut barrier = ReadBarrier::new(Freshness::Linearizable, barrier.deadline);
+        let mut barrier = ReadBarrier::new(Freshness::Linearizable, deadline);
         let impersonated = impersonate(&api, &sender, request.headers_mut(), &mut barrier).await?;
+        if let (Some(record), Some(identity)) = (record, &impersonated) {
+            record.set_impersonated(identity);
+        }
         request.extensions_mut().insert(impersonated.unwrap_or(sender));
     }
     request.extensions_mut().insert(api);

@@ -29,7 +29,9 @@ pub(crate) async fn authenticate(
     let token = take_header_token(request.headers_mut()).or(take_protocol_token(request.headers_mut()));
     let proxy = request.extensions().get::<FrontProxy>();
     let proxied = proxy.and_then(|_| front_proxy::identity(&api.config.access.request_headers, request.headers()));
-    if let Some(identity) = proxied.or(request.extensions_mut().remove::<Identity>()) {
+    if let Some(identity) =
+        proxied.map(Identity::without_member_groups).or(request.extensions_mut().remove::<Identity>())
+    {
         return Ok(Some(identity));
     }
     let Some(token) = token else { return Ok(None) };

@@ -4,6 +4,7 @@ use api_json::{Value, json};
 use api_kinds::findings::Findings;
 use api_kinds::path::{Path, has, items, text};
 use api_kinds::selector;
+use raft_state::RevocationKind;
 
 use crate::authorization::rbac::rule::Rule;
 use crate::authorization::read_barrier::ReadBarrier;
@@ -20,7 +21,7 @@ pub(super) async fn access(
     barrier: &mut ReadBarrier,
 ) -> Result<Value, Status> {
     validate(resource, spec)?;
-    let identity = if resource.plural == "selfsubjectaccessreviews" { sender } else { &subject(spec) };
+    let identity = if resource.plural == "selfsubjectaccessreviews" { sender } else { &subject(api, spec) };
     let wanted = &spec["resourceAttributes"];
     let (fields, labels) = (field_selector(&wanted["fieldSelector"]), label_selector(&wanted["labelSelector"]));
     let attributes = match spec.get("nonResourceAttributes").filter(|wanted| wanted.is_object()) {
@@ -110,9 +111,13 @@ fn validate(resource: &Resource<'_>, spec: &Value) -> Result<(), Status> {
     if findings.is_empty() { Ok(()) } else { Err(Status::invalid_virtual(resource.group, "", "", &findings.done())) }
 }
 
-/// The user that a review asks about, in the groups that it names and no others.
-fn subject(spec: &Value) -> Identity {
-    Identity { has_all_groups: true, ..Identity::described_by(text(spec, "user"), spec) }
+/// The user that a review asks about, in the groups that it names and no others. A stock kubelet asks about a removed
+/// master as about any other, for it knows no revocations.
+fn subject(api: &Api, spec: &Value) -> Identity {
+    let identity = Identity { has_all_groups: true, ..Identity::described_by(text(spec, "user"), spec) };
+    let removal = api.store.snapshot().cluster_metadata().revocation(RevocationKind::RemovedMember, &identity.user);
+    let is_member = || api.store.status().borrow().members.iter().any(|member| member.name == identity.user);
+    if removal.is_some() && !is_member() { identity.without_member_groups() } else { identity }
 }
 
 /// A requirement that the text form cannot express is left out, which asks for more and so is safe.

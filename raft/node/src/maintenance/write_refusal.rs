@@ -43,7 +43,8 @@ fn frees_space(command: &Command) -> bool {
         Command::OpenEpoch { .. }
         | Command::OpenLeaseEpoch { .. }
         | Command::AllocateMemberId
-        | Command::JoinToken { .. } => true,
+        | Command::JoinToken { .. }
+        | Command::ClaimJoinToken { .. } => true,
         _ => false,
     }
 }

@@ -6,9 +6,10 @@
 //! - all first members are there with empty folders: they form a new cluster, with these births;
 //! - a cluster exists, and its membership has this birth: this is that first member, which starts a little late;
 //! - a cluster exists without this birth: the folder was emptied since, or is new. The member asks for a new id, and
-//!   starts as a learner. Its certificate proves that it may.
+//!   starts as a learner. Its certificate proves that it may, unless the member was removed.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use futures::future::join_all;
 use raft_log::Identity;
 use raft_state::store::Member;
 use tokio::time::Instant;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::config::NodeConfig;
 use crate::election::quorum_loss::Reminder;
@@ -44,7 +45,7 @@ pub(crate) struct JoinOutcome {
 }
 
 /// The identity in a data folder. At the first use it is made, with a new birth. Blocks.
-pub(crate) fn load_identity(folder: &Path, config: &NodeConfig, log_is_empty: bool) -> std::io::Result<Identity> {
+pub(crate) fn load_identity(folder: &Path, config: &NodeConfig, log_is_empty: bool) -> io::Result<Identity> {
     if let Some(mut known) = Identity::read(folder)? {
         // A folder made by a restore gets its cluster and its member at its first start.
         let before = known.clone();
@@ -71,15 +72,15 @@ pub(crate) fn is_settled(identity: &Identity, config: &NodeConfig, log_is_empty:
 }
 
 /// Says hello to the others until this member has joined a cluster, or may form one.
-async fn join_or_form(config: &NodeConfig, known: Identity, peers: &Peers) -> JoinOutcome {
+async fn join_or_form(config: &NodeConfig, known: Identity, peers: &Peers) -> io::Result<JoinOutcome> {
     let mut reminder = Reminder::new();
     loop {
         let round = HelloRound::send(config, &known, peers).await;
-        if let Some(identity) = round.join(config, &known, peers).await {
-            return JoinOutcome { identity, first_members: None };
+        if let Some(identity) = round.join(config, &known, peers).await? {
+            return Ok(JoinOutcome { identity, first_members: None });
         }
         if let Some(outcome) = round.form(config, &known) {
-            return outcome;
+            return Ok(outcome);
         }
         if reminder.is_due() {
             round.log_errors();
@@ -90,13 +91,13 @@ async fn join_or_form(config: &NodeConfig, known: Identity, peers: &Peers) -> Jo
 
 /// Says hello to the others until this member has joined under a new id. It has data that it cannot use, and so it
 /// never forms a cluster.
-pub(crate) async fn rejoin(config: &NodeConfig, known: &Identity, peers: &Peers) -> Identity {
+pub(crate) async fn rejoin(config: &NodeConfig, known: &Identity, peers: &Peers) -> io::Result<Identity> {
     let begun = Instant::now();
     let mut reminder = Reminder::new();
     loop {
         let round = HelloRound::send(config, known, peers).await;
-        if let Some(identity) = round.join(config, known, peers).await {
-            return identity;
+        if let Some(identity) = round.join(config, known, peers).await? {
+            return Ok(identity);
         }
         if reminder.is_due() {
             round.log_errors();
@@ -113,7 +114,7 @@ pub(crate) async fn rejoin(config: &NodeConfig, known: &Identity, peers: &Peers)
 /// The answers to one round of hellos.
 struct HelloRound {
     /// With the address, and the id if it is known.
-    answers: Vec<(String, Option<u64>, Result<pb::HelloResponse, tonic::Status>)>,
+    answers: Vec<(String, Option<u64>, Result<pb::HelloResponse, Status>)>,
 }
 
 impl HelloRound {
@@ -134,24 +135,27 @@ impl HelloRound {
         members.map(|(address, id, _)| (address, *id))
     }
 
-    /// Joins an existing cluster, if there is one.
-    async fn join(&self, config: &NodeConfig, known: &Identity, peers: &Peers) -> Option<Identity> {
+    /// Joins an existing cluster, if there is one. Fails when the cluster refuses this member's certificate.
+    async fn join(&self, config: &NodeConfig, known: &Identity, peers: &Peers) -> io::Result<Option<Identity>> {
         // A membership counts here that is not committed yet: its commit may wait for this very member.
         let has_our_birth =
             |answer: &Result<pb::HelloResponse, _>| answer.as_ref().is_ok_and(|a| a.yours == known.birth);
         if config.is_first_member(config.id) && self.answers.iter().any(|(.., answer)| has_our_birth(answer)) {
-            return Some(Identity { member: config.id, ..known.clone() });
+            return Ok(Some(Identity { member: config.id, ..known.clone() }));
         }
         for (address, id) in self.in_cluster() {
             match request_id(config, known, peers, id.unwrap_or(0), address).await {
                 Ok(member) => {
                     tracing::info!(member, "this folder has no past to go on from: taken in under a new id");
-                    return Some(Identity { member, ..known.clone() });
+                    return Ok(Some(Identity { member, ..known.clone() }));
                 }
-                Err(why) => tracing::info!("{address} does not take this member in yet: {why}"),
+                Err(why) if why.code() == Code::PermissionDenied => {
+                    return Err(io::Error::new(io::ErrorKind::PermissionDenied, why.message()));
+                }
+                Err(why) => tracing::info!("{address} does not take this member in yet: {}", why.message()),
             }
         }
-        None
+        Ok(None)
     }
 
     /// Forms a new cluster when every first member is there with an empty folder.
@@ -193,8 +197,8 @@ async fn request_id(
     peers: &Peers,
     to: u64,
     address: &str,
-) -> Result<u64, String> {
-    let mut client = peers.client_at(to, address).map_err(|e| e.to_string())?;
+) -> Result<u64, Status> {
+    let mut client = peers.client_at(to, address).map_err(|e| Status::unavailable(e.to_string()))?;
     let request = pb::EnlistRequest {
         protocol: PROTOCOL_VERSION,
         cluster: known.cluster.clone(),
@@ -202,9 +206,8 @@ async fn request_id(
         timeout_ms: u32::try_from(JOIN_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
     };
     let answer = tokio::time::timeout(JOIN_TIMEOUT * 2, client.enlist(request)).await;
-    let answer = answer.map_err(|_| "no answer".to_owned())?.map_err(|status| status.message().to_owned())?;
-    let answer = answer.into_inner();
-    if answer.refusal.is_empty() && answer.id != 0 { Ok(answer.id) } else { Err(answer.refusal) }
+    let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
+    if answer.refusal.is_empty() && answer.id != 0 { Ok(answer.id) } else { Err(Status::unavailable(answer.refusal)) }
 }
 
 /// Settles this member's identity, with the help of the others when the data folder does not have it.
@@ -213,11 +216,11 @@ pub(crate) async fn settle(
     known: Identity,
     log_is_empty: bool,
     peers: &Peers,
-) -> std::io::Result<JoinOutcome> {
+) -> io::Result<JoinOutcome> {
     if is_settled(&known, config, log_is_empty) {
         return Ok(JoinOutcome { identity: known, first_members: None });
     }
-    let outcome = join_or_form(config, known, peers).await;
+    let outcome = join_or_form(config, known, peers).await?;
     // Saved before the first vote.
     let (folder, identity) = (config.data_dir.clone(), outcome.identity.clone());
     run_blocking(move || Ok(identity.write(&folder)?)).await?;

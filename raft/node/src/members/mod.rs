@@ -31,6 +31,7 @@ pub(crate) mod membership_changes;
 pub(crate) mod observer;
 pub(crate) mod recover;
 pub(crate) mod relocation;
+pub(crate) mod removal;
 pub(crate) mod removal_check;
 pub(crate) mod restore;
 pub(crate) mod step_down_permit;

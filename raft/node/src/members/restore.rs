@@ -7,7 +7,9 @@ use std::{fs, io};
 
 use raft_log::{Identity, StateStore};
 use raft_state::store::Member;
-use raft_state::{ClusterMetadataChange, Keyring, Lease, RevisionKey, Scalars, State, StateDelta, VersionRecord};
+use raft_state::{
+    ClusterMetadataChange, Keyring, Lease, RevisionKey, Revocation, Scalars, State, StateDelta, VersionRecord,
+};
 
 use crate::state::applied::encode_applied;
 use crate::types::{Address, Membership, StoredMembership, log_id};
@@ -24,6 +26,8 @@ pub struct RestoredState {
     pub versions: Vec<(RevisionKey, VersionRecord)>,
     /// Leases by id.
     pub leases: Vec<(i64, Lease)>,
+    /// Revoked certificates.
+    pub revocations: Vec<Revocation>,
 }
 
 /// Why no folder was made. Existing data are never touched.
@@ -125,7 +129,7 @@ fn write(
         storage.write(&delta, &applied).map_err(disk)?;
     }
     let leases = restored.leases.iter().map(|(id, lease)| (*id, Some(*lease))).collect();
-    let cluster_metadata = last_id.into_iter().collect();
+    let cluster_metadata = last_id.into_iter().chain(restored.revocations.iter().map(Revocation::change)).collect();
     storage
         .write(&StateDelta { leases, cluster_metadata, scalars, ..StateDelta::default() }, &applied)
         .map_err(disk)?;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use raft_state::store::StoreStatus;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
+use tonic::transport::Endpoint;
 
 use crate::config::{PeerTls, Timing};
 use crate::environment::Environment;
@@ -20,12 +20,11 @@ use crate::peer::acks::Acks;
 use crate::peer::address_book::AddressBook;
 use crate::peer::channel::PeerChannel;
 use crate::peer::headers::MessageHeaders;
-use crate::peer::identity::PEER_NAME;
 use crate::peer::link::{Ends, Link};
 use crate::peer::log_match::LogMatch;
 use crate::peer::resolver::Resolver;
-use crate::peer::socket;
 use crate::peer::stored_logs::StoredLogs;
+use crate::peer::{socket, tls};
 use crate::types::LeaderId;
 
 /// A message may be this large: one log entry and what surrounds it.
@@ -189,8 +188,9 @@ impl Peers {
         if let Some(environment) = &self.environment {
             return Ok(PeerChannel::Environment(environment.clone(), address.to_owned(), lane as usize));
         }
-        let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .and_then(|endpoint| endpoint.tls_config(client_tls(&self.tls.lock().borrow())))
+        let config = tls::client_config(&self.tls.lock().borrow()).map_err(io::Error::other)?;
+        // The connector does TLS, because tonic does not show the other end's certificate.
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(io::Error::other)?
             .connect_timeout(self.connect_timeout * HANDSHAKE_TIMES)
             .initial_stream_window_size(WINDOW_BYTES)
@@ -203,14 +203,16 @@ impl Peers {
         // The receiver of a snapshot may be slow to take it.
         let unacknowledged_max = if lane == Lane::Bulk { self.keep_alive * 2 } else { self.unacknowledged_max };
         let (timeout, resolver) = (self.connect_timeout, self.resolver.clone());
+        let revocations = self.headers.revocations.clone();
         Ok(PeerChannel::Tls(endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
             let (faults, address) = (faults.clone(), address.clone());
             let (disconnected, resolver) = (disconnected.clone(), resolver.clone());
+            let (config, revocations) = (config.clone(), revocations.clone());
             async move {
                 let addresses = resolver.resolve(&address).await?;
                 let link = tokio::time::timeout(timeout, Link::connect(&addresses, ends, faults)).await??;
                 socket::set_user_timeout(link.stream(), unacknowledged_max)?;
-                Ok::<_, io::Error>(TokioIo::new(link.notifies(disconnected)))
+                Box::pin(tls::connect(link.notifies(disconnected), config, &revocations)).await.map(TokioIo::new)
             }
         }))))
     }
@@ -263,13 +265,6 @@ impl Peers {
             _ => false,
         }
     }
-}
-
-fn client_tls(tls: &PeerTls) -> ClientTlsConfig {
-    ClientTlsConfig::new()
-        .domain_name(PEER_NAME)
-        .ca_certificate(Certificate::from_pem(&tls.ca_pem))
-        .identity(tonic::transport::Identity::from_pem(&tls.cert_pem, &tls.key_pem))
 }
 
 fn client_of(channel: PeerChannel) -> Client {

@@ -2,24 +2,34 @@
 //! refused.
 
 use api_proto::peer as pb;
-use tonic::Status;
+use tonic::{Request, Status};
 
+use crate::certificates::revocations::Revocations;
+use crate::peer::identity::PeerIdentity;
 use crate::state::removed_ids::RemovedIds;
 
 /// The version of the peer protocol. Peers with another version are refused.
 pub const PROTOCOL_VERSION: u32 = 1;
 
 /// Makes the headers of outgoing messages and checks those of incoming ones.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct MessageHeaders {
     pub(crate) cluster: String,
     /// This member's id.
     pub(crate) id: u64,
     /// Messages of these members are refused.
     pub(crate) removed_ids: RemovedIds,
+    pub(crate) revocations: Revocations,
+    /// The peer whose call the messages belong to; `None` for answers to this member's own calls.
+    pub(crate) caller: Option<PeerIdentity>,
 }
 
 impl MessageHeaders {
+    /// The headers of one call of a peer: the sender in each message must be the one in its certificate.
+    pub(crate) fn of_call<T>(&self, request: &Request<T>) -> Self {
+        Self { caller: PeerIdentity::of(request), ..self.clone() }
+    }
+
     /// The header of a message to a peer.
     pub(crate) fn to(&self, peer: u64) -> Option<pb::Header> {
         Some(pb::Header { protocol: PROTOCOL_VERSION, cluster: self.cluster.clone(), from: self.id, to: peer })
@@ -36,6 +46,9 @@ impl MessageHeaders {
         }
         if header.to != self.id {
             return Err(Status::failed_precondition(format!("this is member {}, not {}", self.id, header.to)));
+        }
+        if let Some(caller) = &self.caller {
+            caller.check(header.from, &self.revocations)?;
         }
         Ok(header.from)
     }
@@ -61,7 +74,7 @@ mod tests {
     fn headers() -> MessageHeaders {
         let removed_ids = RemovedIds::default();
         removed_ids.set(&imbl::OrdSet::unit(9));
-        MessageHeaders { cluster: "c1".to_owned(), id: 2, removed_ids }
+        MessageHeaders { cluster: "c1".to_owned(), id: 2, removed_ids, ..MessageHeaders::default() }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use api_proto::peer as pb;
-use tonic::{Response, Status};
+use tonic::Status;
 
 use crate::peer::connections::Peers;
 use crate::peer::headers::PROTOCOL_VERSION;
@@ -26,8 +26,8 @@ pub(crate) async fn hello(
     let peer_address = peers.addresses.own().to_owned();
     let request =
         pb::HelloRequest { protocol: PROTOCOL_VERSION, cluster: cluster.to_owned(), from, entries, peer_address };
-    match tokio::time::timeout(TIMEOUT, client.hello(request)).await {
-        Ok(answer) => answer.map(Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded("no answer")),
-    }
+    let answer = tokio::time::timeout(TIMEOUT, client.hello(request)).await;
+    let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
+    peers.headers.revocations.learn(answer.names.iter().map(|member| (member.id, member.name.as_str())));
+    Ok(answer)
 }

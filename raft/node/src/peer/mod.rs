@@ -26,6 +26,7 @@ pub(crate) mod resolver;
 pub(crate) mod snapshot_transfer;
 pub(crate) mod socket;
 pub(crate) mod stored_logs;
+pub(crate) mod tls;
 
 /// Starts to follow the membership's addresses, and to keep connections to the voters open.
 pub(crate) fn start(peers: &Arc<Peers>, status: &watch::Receiver<StoreStatus>) {

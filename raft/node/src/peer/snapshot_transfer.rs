@@ -424,7 +424,7 @@ mod tests {
     async fn dropping_an_earlier_snapshot_keeps_the_files_of_a_later_one() {
         let folder = tempfile::tempdir().expect("a folder");
         let receiver = receiver(folder.path());
-        let headers = MessageHeaders { cluster: "c".to_owned(), id: 1, removed_ids: Default::default() };
+        let headers = MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
         let sender = MessageHeaders { id: 2, ..headers.clone() };
         let mut received = Vec::new();
         for number in 0..2 {
@@ -460,7 +460,7 @@ mod tests {
         let receiver = receiver(folder.path());
         let offer = meta(7, &[("a", b"abcdef")]);
         receiver.offer(Some(&offer)).await.expect("an answer");
-        let headers = MessageHeaders { cluster: "c".to_owned(), id: 1, removed_ids: Default::default() };
+        let headers = MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
         let sender = MessageHeaders { id: 2, ..headers.clone() };
         let leader = Some(convert::vote_to_pb(&Vote::new_committed(1, 2)));
         let first =

@@ -180,7 +180,6 @@ mod tests {
     use crate::config::{PeerTls, Timing};
     use crate::peer::address_book::AddressBook;
     use crate::peer::headers::MessageHeaders;
-    use crate::state::removed_ids::RemovedIds;
 
     const OWN: u64 = 1;
     const NEVER: Duration = Duration::from_secs(3600);
@@ -190,7 +189,7 @@ mod tests {
     #[tokio::test]
     async fn proposals_are_sent_again_after_entries_were_skipped() {
         let pending = Arc::new(PendingProposals::new(7));
-        let headers = MessageHeaders { cluster: String::new(), id: OWN, removed_ids: RemovedIds::default() };
+        let headers = MessageHeaders { id: OWN, ..MessageHeaders::default() };
         let tls = watch::Sender::new(PeerTls::default()).subscribe();
         let peers = Peers::new(headers, &tls, &Timing::default(), AddressBook::default(), None, None);
         let view = LeaderView { term: 1, leader: Some(OWN), address: String::new() };

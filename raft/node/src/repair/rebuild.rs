@@ -87,7 +87,7 @@ pub(crate) async fn rejoin(
     .await?;
     // With a new birth, so that no member takes it for the one that it was.
     let asking = Identity { cluster, member: config.id, birth: RandomSource.id() };
-    let joined = join::rejoin(config, &asking, &peers(&asking)).await;
+    let joined = join::rejoin(config, &asking, &peers(&asking)).await?;
     let folder = config.data_dir.clone();
     run_blocking(move || {
         move_aside(&folder)?;

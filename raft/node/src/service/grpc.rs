@@ -8,7 +8,7 @@ use api_proto::peer::peer_server::Peer;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::peer::headers::check_cluster;
-use crate::peer::identity;
+use crate::peer::identity::PeerIdentity;
 use crate::service::append::AppendStream;
 use crate::service::handlers::{ForwardStream, PeerHandlers, ReadIndexStream};
 
@@ -86,17 +86,19 @@ impl Peer for PeerService {
     }
 
     async fn hello(&self, request: Request<pb::HelloRequest>) -> Result<Response<pb::HelloResponse>, Status> {
-        let from = identity::remote_ip(&request);
+        let caller = PeerIdentity::of(&request);
         let request = request.into_inner();
         check_cluster(&self.cluster, request.protocol, &request.cluster)?;
         let empty = || pb::HelloResponse { birth: self.birth, ..pb::HelloResponse::default() };
-        Ok(Response::new(self.handlers.get().map_or_else(empty, |handlers| handlers.hello(&request, from, self.birth))))
+        let answer = |handlers: &PeerHandlers| handlers.hello(&request, caller.as_ref(), self.birth);
+        Ok(Response::new(self.handlers.get().map_or_else(empty, answer)))
     }
 
     async fn enlist(&self, request: Request<pb::EnlistRequest>) -> Result<Response<pb::EnlistResponse>, Status> {
+        let caller = PeerIdentity::of(&request);
         let request = request.into_inner();
         check_cluster(&self.cluster, request.protocol, &request.cluster)?;
-        Ok(Response::new(self.handlers()?.enlist(request).await))
+        self.handlers()?.enlist(request, caller).await.map(Response::new)
     }
 
     async fn compare(&self, request: Request<pb::CompareRequest>) -> Result<Response<pb::CompareResponse>, Status> {

@@ -1,6 +1,5 @@
 //! The handlers of the peer protocol: what a running member answers.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use api_proto::peer as pb;
 use futures::stream::{self, BoxStream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
+use raft_state::store::MemberKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -15,10 +15,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::leases::request::LeaseQueue;
 use crate::maintenance::consistency_check::HashResponder;
-use crate::members::admin::AdminClient;
+use crate::members::admin::{AdminClient, AdminError};
 use crate::peer::address_book::address_from;
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
+use crate::peer::identity::PeerIdentity;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::stored_logs::{check_rollback, stored_entries};
 use crate::propose::batch::{LogResult, QueuedProposal, ResultSender};
@@ -55,16 +56,22 @@ impl PeerHandlers {
         &self.append.headers
     }
 
+    /// Checks the header of a call with one message, and returns the sender.
+    fn sender<T>(&self, request: &Request<T>, header: Option<&pb::Header>) -> Result<u64, Status> {
+        self.headers().of_call(request).check(header)
+    }
+
     pub(crate) async fn append(
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<AppendStream>, Status> {
-        Ok(Response::new(append::answers(self.append.clone(), request.into_inner())))
+        let context = AppendContext { headers: self.headers().of_call(&request), ..self.append.clone() };
+        Ok(Response::new(append::answers(context, request.into_inner())))
     }
 
     pub(crate) async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
+        let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = request.into_inner();
-        let from = self.headers().check(request.header.as_ref())?;
         let answer = self.raft().vote(convert::vote_request_from_pb(&request)?).await.map_err(unavailable)?;
         Ok(Response::new(convert::vote_response_to_pb(&answer, self.headers().to(from))))
     }
@@ -73,8 +80,8 @@ impl PeerHandlers {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteResponse>, Status> {
+        let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = request.into_inner();
-        let from = self.headers().check(request.header.as_ref())?;
         let answer = self.raft().pre_vote(convert::vote_request_from_pb(&request)?).await.map_err(unavailable)?;
         Ok(Response::new(convert::vote_response_to_pb(&answer, self.headers().to(from))))
     }
@@ -83,8 +90,8 @@ impl PeerHandlers {
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
+        let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = request.into_inner();
-        let from = self.headers().check(request.header.as_ref())?;
         let (raft, request) = (self.raft().clone(), convert::transfer_request_from_pb(&request)?);
         // In a task of its own: the leader may stop waiting before this member has the log that the request names.
         let transfer = tokio::spawn(async move { raft.handle_transfer_leader(request).await });
@@ -97,8 +104,8 @@ impl PeerHandlers {
         &self,
         request: Request<pb::SnapshotOffer>,
     ) -> Result<Response<pb::SnapshotProgress>, Status> {
+        let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let offer = request.into_inner();
-        let from = self.headers().check(offer.header.as_ref())?;
         let vote = self.raft().metrics().borrow_watched().vote;
         let header = self.headers().to(from);
         if convert::vote_from_pb(offer.leader.as_ref())? < vote {
@@ -117,7 +124,8 @@ impl PeerHandlers {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotInstalled>, Status> {
-        let (from, vote, snapshot) = self.snapshots.receive(self.headers(), request.into_inner()).await?;
+        let headers = self.headers().of_call(&request);
+        let (from, vote, snapshot) = self.snapshots.receive(&headers, request.into_inner()).await?;
         let installed = self.raft().install_full_snapshot(vote, snapshot).await.map_err(|f| raft_stopped(&f))?;
         let header = self.headers().to(from);
         Ok(Response::new(pb::SnapshotInstalled { header, vote: Some(convert::vote_to_pb(&installed.vote)) }))
@@ -127,10 +135,10 @@ impl PeerHandlers {
         &self,
         request: Request<Streaming<pb::ForwardRequest>>,
     ) -> Result<Response<ForwardStream>, Status> {
+        let (headers, batch) = (self.headers().of_call(&request), self.batch.clone());
         let mut inbound = request.into_inner();
         let (results, answered) = mpsc::unbounded_channel();
         let (failed, failure) = oneshot::channel();
-        let (headers, batch) = (self.headers().clone(), self.batch.clone());
         let peer = Arc::new(Mutex::new(0));
         let sender = peer.clone();
         tokio::spawn(async move {
@@ -172,7 +180,7 @@ impl PeerHandlers {
         &self,
         request: Request<Streaming<pb::ReadIndexRequest>>,
     ) -> Result<Response<ReadIndexStream>, Status> {
-        let parts = Arc::new((self.headers().clone(), self.read_index.clone()));
+        let parts = Arc::new((self.headers().of_call(&request), self.read_index.clone()));
         let answers = stream::try_unfold(request.into_inner(), move |mut requests| {
             let parts = parts.clone();
             async move {
@@ -192,8 +200,8 @@ impl PeerHandlers {
         &self,
         request: Request<pb::LeasesRequest>,
     ) -> Result<Response<pb::LeasesResponse>, Status> {
+        let header = self.headers().to(self.sender(&request, request.get_ref().header.as_ref())?);
         let request = request.into_inner();
-        let header = self.headers().to(self.headers().check(request.header.as_ref())?);
         let timeout = Duration::from_millis(u64::from(request.timeout_ms));
         let renewed = lease_times(&self.leases, request.renew, true, timeout);
         let asked = lease_times(&self.leases, request.ask, false, timeout);
@@ -203,10 +211,22 @@ impl PeerHandlers {
         Ok(Response::new(pb::LeasesResponse { header, confirmed: true, renewed, asked }))
     }
 
-    pub(crate) fn hello(&self, request: &pb::HelloRequest, ip: Option<IpAddr>, birth: u64) -> pb::HelloResponse {
+    pub(crate) fn hello(
+        &self,
+        request: &pb::HelloRequest,
+        caller: Option<&PeerIdentity>,
+        birth: u64,
+    ) -> pb::HelloResponse {
         let (from, addresses) = (request.from, &self.admin.peers.addresses);
-        if from != self.headers().id && !self.headers().removed_ids.contains(from) {
-            let seen = ip.and_then(|ip| address_from(ip, &request.peer_address));
+        let (id, removed) = (self.headers().id, self.headers().removed_ids.contains(from));
+        if caller.is_some_and(|caller| !caller.validity.is_valid()) {
+            // Enough for a removed master to end, or to ask for an id and be told why it gets none.
+            return pb::HelloResponse { formed: true, begun: true, removed, id, ..pb::HelloResponse::default() };
+        }
+        // A member without data says hello under an id that is not its own any longer, so it is answered all the same.
+        let is_genuine = caller.is_none_or(|caller| caller.check(from, &self.headers().revocations).is_ok());
+        if is_genuine && from != id && !removed {
+            let seen = caller.and_then(|caller| address_from(caller.ip?, &request.peer_address));
             // What the member itself reports comes last, and is tried first.
             seen.iter().chain([&request.peer_address]).for_each(|address| addresses.report(from, address));
         }
@@ -215,7 +235,8 @@ impl PeerHandlers {
         // A leader knows more than it has told the others.
         logs.update(stored_entries(&metrics));
         let stored = logs.entries(from);
-        if request.entries > 0
+        if is_genuine
+            && request.entries > 0
             && let Some(why) = check_rollback(request.entries, stored)
         {
             logs.set_rolled_back(from);
@@ -227,30 +248,47 @@ impl PeerHandlers {
             birth,
             formed: is_committed || !self.is_first_member,
             yours: membership.get_node(&from).map_or(0, |address| address.birth),
-            removed: self.headers().removed_ids.contains(from),
+            removed,
             begun: membership.nodes().next().is_some() || !self.is_first_member,
             stored,
-            id: self.headers().id,
+            id,
+            names: membership.nodes().map(|(id, known)| pb::MemberName { id: *id, name: known.name.clone() }).collect(),
             others: addresses.reached().into_iter().map(|(id, address)| pb::PeerAddress { id, address }).collect(),
         }
     }
 
-    pub(crate) async fn enlist(&self, request: pb::EnlistRequest) -> pb::EnlistResponse {
+    /// A refusal in the answer may pass. One as `PERMISSION_DENIED` does not.
+    pub(crate) async fn enlist(
+        &self,
+        request: pb::EnlistRequest,
+        caller: Option<PeerIdentity>,
+    ) -> Result<pb::EnlistResponse, Status> {
         let member = request.member.unwrap_or_default();
         let member = convert::address_from_pb(&member).member(0, false);
         let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
-        match self.admin.add(&member, deadline).await {
-            Ok(id) => pb::EnlistResponse { id, refusal: String::new() },
-            Err(e) => pb::EnlistResponse { id: 0, refusal: e.to_string() },
+        let not_yet = |e: AdminError| pb::EnlistResponse { id: 0, refusal: e.to_string() };
+        if let Some(PeerIdentity { certificate, is_named, .. }) = caller {
+            let (own, name) = (&certificate.user, &member.name);
+            if (is_named && own != name) || !certificate.is_for_kind(member.kind == MemberKind::Replica) {
+                let why = format!("the certificate of {own} is not that of a member like {name}");
+                return Err(Status::permission_denied(why));
+            }
+            match self.admin.rejoin_refusal(&certificate, &member.peer_address, deadline).await {
+                Ok(None) => {}
+                Ok(Some(refusal)) => return Err(Status::permission_denied(refusal.to_string())),
+                Err(e) => return Ok(not_yet(e)),
+            }
         }
+        let added = self.admin.add(&member, deadline).await;
+        Ok(added.map_or_else(not_yet, |id| pb::EnlistResponse { id, refusal: String::new() }))
     }
 
     pub(crate) async fn compare(
         &self,
         request: Request<pb::CompareRequest>,
     ) -> Result<Response<pb::CompareResponse>, Status> {
+        let header = self.headers().to(self.sender(&request, request.get_ref().header.as_ref())?);
         let request = request.into_inner();
-        let header = self.headers().to(self.headers().check(request.header.as_ref())?);
         self.check_own_log(&request.logs).await;
         Ok(Response::new(self.responder.respond(&request, header).await))
     }
@@ -277,8 +315,8 @@ impl PeerHandlers {
         &self,
         request: Request<pb::AdministerRequest>,
     ) -> Result<Response<pb::AdministerResponse>, Status> {
+        let header = self.headers().to(self.sender(&request, request.get_ref().header.as_ref())?);
         let request = request.into_inner();
-        let header = self.headers().to(self.headers().check(request.header.as_ref())?);
         let order = request.order.ok_or_else(|| Status::invalid_argument("an order of nothing"))?;
         let result = Some(self.admin.handler.handle(order).await);
         Ok(Response::new(pb::AdministerResponse { header, result }))

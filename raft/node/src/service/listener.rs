@@ -1,14 +1,15 @@
 //! The listener of the peer port: accepts TLS connections from members.
 
+use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use api_proto::peer::peer_server::PeerServer;
 use futures::FutureExt;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::ServerConfig;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsAcceptor;
@@ -16,13 +17,17 @@ use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
+use tonic::transport::server::Connected;
 use tower::Service;
 
+use crate::certificates::certificate::Certificate;
+use crate::certificates::guard::Guarded;
+use crate::certificates::revocations::Revocations;
 use crate::config::{PeerTls, Timing};
 use crate::environment::Environment;
 use crate::peer::connections::{MESSAGE_BYTES_MAX, WINDOW_BYTES};
-use crate::peer::identity::require_member;
-use crate::peer::socket;
+use crate::peer::identity::{PeerIdentity, require_member};
+use crate::peer::{socket, tls};
 use crate::service::grpc::PeerService;
 
 /// A connection without a finished TLS handshake is dropped after this time.
@@ -33,48 +38,113 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The certificate for new connections: the latest that is usable.
 pub(crate) struct ServerCertificate {
     source: watch::Receiver<PeerTls>,
-    config: Arc<ServerConfig>,
+    /// This member's name.
+    name: String,
+    handshake: Handshake,
 }
 
 impl ServerCertificate {
-    pub(crate) fn new(mut source: watch::Receiver<PeerTls>) -> Result<Self, String> {
-        let config = server_config(&source.borrow_and_update())?;
-        Ok(Self { source, config })
+    pub(crate) fn new(
+        mut source: watch::Receiver<PeerTls>,
+        name: &str,
+        revocations: Revocations,
+    ) -> Result<Self, String> {
+        let handshake = Handshake::new(&source.borrow_and_update(), name, revocations)?;
+        Ok(Self { source, name: name.to_owned(), handshake })
     }
 
-    fn latest(&mut self) -> Arc<ServerConfig> {
+    fn latest(&mut self) -> Handshake {
         if self.source.has_changed().unwrap_or(false) {
-            match server_config(&self.source.borrow_and_update()) {
-                Ok(config) => self.config = config,
+            match Handshake::new(&self.source.borrow_and_update(), &self.name, self.handshake.revocations.clone()) {
+                Ok(handshake) => self.handshake = handshake,
                 Err(e) => tracing::error!("the new peer certificate is not usable, the old one stays: {e}"),
             }
         }
-        self.config.clone()
+        self.handshake.clone()
     }
 }
 
-/// A TLS configuration that asks clients for a certificate of the same authority.
-fn server_config(tls: &PeerTls) -> Result<Arc<ServerConfig>, String> {
-    let certificates = |pem: &str| -> Result<Vec<CertificateDer<'static>>, String> {
-        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(|e| e.to_string())
-    };
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(&tls.ca_pem)? {
-        roots.add(certificate).map_err(|e| e.to_string())?;
+/// Makes a peer's connection of a socket.
+#[derive(Clone)]
+struct Handshake {
+    config: Arc<ServerConfig>,
+    own: Arc<Certificate>,
+    /// Whether this member's certificate has its name. If not, those of the others will not have theirs either.
+    is_named: bool,
+    revocations: Revocations,
+}
+
+impl Handshake {
+    fn new(tls: &PeerTls, name: &str, revocations: Revocations) -> Result<Self, String> {
+        let (config, own) = tls::server_config(tls).map_err(|e| e.to_string())?;
+        let is_named = own.user == name;
+        if !is_named {
+            tracing::warn!(
+                "the peer certificate is for {}, not for {name}: member ids are not tied to certificates until each master has one with its name (`trireme certs issue`)",
+                own.user
+            );
+        }
+        Ok(Self { config, own, is_named, revocations })
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
-        .build()
-        .map_err(|e| e.to_string())?;
-    let key = PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes()).map_err(|e| e.to_string())?;
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|e| e.to_string())?
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(certificates(&tls.cert_pem)?, key)
-        .map_err(|e| e.to_string())?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(Arc::new(config))
+
+    async fn accept(self, socket: TcpStream) -> io::Result<PeerStream> {
+        let ip = socket.peer_addr().ok().map(|address| address.ip());
+        let stream = TlsAcceptor::from(self.config).accept(socket).await?;
+        let certificate = Arc::new(tls::peer_certificate(stream.get_ref().1)?);
+        let (stream, validity) = self.revocations.guard(stream, &certificate);
+        let is_named = self.is_named && certificate.key_hash != self.own.key_hash;
+        Ok(PeerStream { stream, identity: PeerIdentity { ip, certificate, validity, is_named } })
+    }
+}
+
+/// A connection of a peer. tonic gives each of its requests the identity.
+struct PeerStream {
+    stream: Guarded<TlsStream<TcpStream>>,
+    identity: PeerIdentity,
+}
+
+impl Connected for PeerStream {
+    type ConnectInfo = PeerIdentity;
+
+    fn connect_info(&self) -> PeerIdentity {
+        self.identity.clone()
+    }
+}
+
+impl AsyncRead for PeerStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for PeerStream {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
 }
 
 /// Where requests of peers arrive.
@@ -132,13 +202,11 @@ fn serve(
     });
 }
 
-type Connected = Result<TlsStream<TcpStream>, std::io::Error>;
-
 /// Accepts connections. Each handshake runs in a task of its own, so that a slow one delays no other.
 async fn accept(
     listener: TcpListener,
     mut certificate: ServerCertificate,
-    connected: mpsc::UnboundedSender<Connected>,
+    connected: mpsc::UnboundedSender<io::Result<PeerStream>>,
     unacknowledged_max: Duration,
 ) {
     loop {
@@ -150,7 +218,7 @@ async fn accept(
                 continue;
             }
         };
-        let (acceptor, connected) = (TlsAcceptor::from(certificate.latest()), connected.clone());
+        let (handshake, connected) = (certificate.latest(), connected.clone());
         tokio::spawn(async move {
             if let Err(e) =
                 socket::set_options(&stream).and_then(|()| socket::set_user_timeout(&stream, unacknowledged_max))
@@ -158,7 +226,7 @@ async fn accept(
                 tracing::debug!("a connection to the peer port that ended at once: {e}");
                 return;
             }
-            match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
+            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake.accept(stream)).await {
                 // An error: this member stops.
                 Ok(Ok(stream)) => drop(connected.send(Ok(stream))),
                 Ok(Err(e)) => tracing::debug!("a handshake on the peer port failed: {e}"),

@@ -16,6 +16,7 @@ use raft_state::{Command, CommandId, Event, Keyring, Revision, SequencedCommand,
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::certificates::revocations::Revocations;
 use crate::cpu_pressure::CpuPressure;
 use crate::environment::simulation::{is_simulated, simulated_delay, spawn_thread};
 use crate::environment::state_storage::StateStorage;
@@ -62,6 +63,7 @@ pub(crate) struct ApplyListeners {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) removed_ids: RemovedIds,
+    pub(crate) revocations: Revocations,
     pub(crate) hash_history: Arc<HashHistory>,
     pub(crate) fence: Fence,
     /// For tests: it sees every applied entry.
@@ -90,7 +92,8 @@ pub(crate) fn open(
     keyring: Arc<dyn Keyring>,
     listeners: ApplyListeners,
 ) -> io::Result<OpenedState> {
-    let ApplyListeners { metrics, pending, removed_ids, hash_history, fence, environment, is_skipped } = listeners;
+    let ApplyListeners { metrics, pending, removed_ids, revocations, hash_history, fence, environment, is_skipped } =
+        listeners;
     let (storage, state, applied) = loaded;
     let fence_of_reads = fence.clone();
     storage.on_unreadable(Box::new(move |error| fence_of_reads.unreadable(error)));
@@ -110,6 +113,7 @@ pub(crate) fn open(
         metrics,
         pending,
         removed_ids,
+        revocations,
         hash_history,
         fence,
         environment,
@@ -119,6 +123,7 @@ pub(crate) fn open(
         to_compact: None,
         applied: applied_sender,
     };
+    applier.publish_members();
     applier.publish_position();
     applier.reset_hash_history();
     applier.report_state();
@@ -141,6 +146,7 @@ struct Applier {
     metrics: Arc<Metrics>,
     pending: Arc<PendingProposals>,
     removed_ids: RemovedIds,
+    revocations: Revocations,
     hash_history: Arc<HashHistory>,
     fence: Fence,
     environment: Option<Arc<dyn Environment>>,
@@ -294,6 +300,7 @@ impl Applier {
         self.watch_cache.reset(self.state.snapshot());
         self.reset_hash_history();
         self.report_state();
+        self.publish_members();
         self.publish_position();
         self.pending.notify_skipped();
         increment(&self.metrics.snapshots_installed);
@@ -328,11 +335,18 @@ impl Applier {
         }
     }
 
+    /// Tells the revocations who the members of a loaded or installed state are: some may have been removed earlier.
+    fn publish_members(&self) {
+        let position = self.position.borrow();
+        self.revocations.learn(position.last_membership.membership().nodes().map(|(id, known)| (*id, &*known.name)));
+    }
+
     fn publish_position(&self) {
         let snapshot = self.state.snapshot();
         let index = self.position.borrow().last_log_id.map_or(0, |id| id.index);
         let (revision, epoch, hash) = (snapshot.revision(), snapshot.epoch(), self.hash());
         self.removed_ids.set(snapshot.cluster_metadata().retired());
+        self.revocations.set(snapshot.cluster_metadata());
         self.applied.send_replace(AppliedState { index, revision, epoch, hash });
     }
 }

@@ -1,6 +1,6 @@
 //! Applying commands about members: allocated ids, join tokens, the raised revision of a recovered cluster.
 
-use crate::{ClusterMetadataChange, JoinToken, Outcome, Revision, State};
+use crate::{ClusterMetadataChange, JoinToken, Outcome, Refusal, Revision, State};
 
 use super::ApplyResult;
 
@@ -14,6 +14,19 @@ impl State {
     pub(super) fn set_token(&mut self, id: &str, token: Option<&JoinToken>, applied: &mut ApplyResult) -> Outcome {
         self.change_cluster_metadata(ClusterMetadataChange::Token(id.to_owned(), token.cloned()), applied);
         Outcome::JoinTokenSet
+    }
+
+    /// A token that has the claimed hash already keeps it: the same machine asks again.
+    pub(super) fn claim_token(
+        &mut self,
+        id: &str,
+        unused: &[u8; 32],
+        claimed: &[u8; 32],
+        applied: &mut ApplyResult,
+    ) -> Result<Outcome, Refusal> {
+        let token = self.live.cluster_metadata.token(id).filter(|token| [unused, claimed].contains(&&token.hash));
+        let token = JoinToken { hash: *claimed, ..token.ok_or(Refusal::NotFound)?.clone() };
+        Ok(self.set_token(id, Some(&token), applied))
     }
 
     pub(super) fn bump_revision(&mut self, by: Revision, applied: &mut ApplyResult) -> Outcome {
@@ -75,6 +88,19 @@ mod tests {
         assert_eq!(apply(&mut state, 3, Command::AllocateMemberId), Outcome::MemberIdAllocated { id: 6 });
         assert!(state.snapshot().cluster_metadata().is_retired(5));
         assert!(!state.snapshot().cluster_metadata().is_retired(4));
+    }
+
+    #[test]
+    fn a_token_goes_to_the_first_that_claims_it() {
+        let mut state = State::new(Arc::new(NoKeys));
+        let token = crate::JoinToken { hash: [1; 32], replica: false, name: None, expires_s: 5 };
+        let claim = |by: u8| Command::ClaimJoinToken { id: "t".to_owned(), unused: [1; 32], claimed: [by; 32] };
+        let refused = Outcome::Refused(crate::Refusal::NotFound);
+        assert_eq!(apply(&mut state, 1, claim(2)), refused);
+        apply(&mut state, 2, Command::JoinToken { id: "t".to_owned(), token: Some(token) });
+        assert_eq!(apply(&mut state, 3, claim(2)), Outcome::JoinTokenSet);
+        assert_eq!(apply(&mut state, 4, claim(3)), refused);
+        assert_eq!(apply(&mut state, 5, claim(2)), Outcome::JoinTokenSet);
     }
 
     #[test]

@@ -13,16 +13,18 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use panic_boundary::{Part, contain_future};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
-use rustls::pki_types::CertificateDer;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use crate::context::Context;
 use crate::stats::{self, Sampler};
@@ -41,9 +43,22 @@ type Identity = (String, Vec<String>);
 pub struct ServerTls {
     /// The present configuration. It verifies client certificates.
     pub config: watch::Receiver<Arc<ServerConfig>>,
-    /// Gives user and groups of a verified certificate.
-    pub identity: fn(&CertificateDer<'_>) -> Option<Identity>,
+    /// Finds out who the client of a connection is.
+    pub identify: Box<dyn Fn(TlsStream<TcpStream>) -> BoxFuture<'static, PortClient> + Send + Sync>,
 }
+
+/// A client of the node's port.
+pub struct PortClient {
+    /// Its connection, which ends when its certificate is revoked or expires.
+    pub stream: Box<dyn PortStream>,
+    /// Gives user and groups of its certificate, while that is good.
+    pub identity: Box<dyn Fn() -> Option<Identity> + Send + Sync>,
+}
+
+/// A connection to the node's port.
+pub trait PortStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> PortStream for S {}
 
 struct Server {
     context: Arc<Context>,
@@ -70,9 +85,9 @@ impl Server {
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let stream =
             tokio::time::timeout(HANDSHAKE_LIMIT, TlsAcceptor::from(Arc::new(config)).accept(socket)).await??;
-        let identity = stream.get_ref().1.peer_certificates().and_then(|chain| (self.tls.identity)(chain.first()?));
+        let PortClient { stream, identity } = (self.tls.identify)(stream).await;
         let service = hyper::service::service_fn(move |request| {
-            let (server, identity) = (self.clone(), identity.clone());
+            let (server, identity) = (self.clone(), identity());
             async move {
                 let answer = contain_future(Part::Request, Box::pin(server.answer(request, identity))).await;
                 Ok::<_, Infallible>(answer.unwrap_or_else(|panic| Err(panic.into())).into_response())

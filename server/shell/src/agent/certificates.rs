@@ -30,12 +30,14 @@ const RENEW_AT_PERCENT: i64 = 70;
 const CHECK_PERIOD: Duration = Duration::from_secs(30);
 /// The first wait for a request's signature. It doubles up to [`CHECK_PERIOD`], since a person may have to approve.
 const POLL_MIN: Duration = Duration::from_millis(100);
+/// How long a node with a token and a certificate waits at its start to learn whether that is revoked: masters may be down.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
 
 /// How a node gets its certificates.
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "certificates")]
 pub struct Flags {
-    /// A token of `trireme cluster add-node`; used only while the node has no valid certificate.
+    /// A token of `trireme cluster add-node`; used only while the node has no valid certificate, or a revoked one.
     #[arg(long, env = "TRIREME_NODE_TOKEN", hide_env_values = true)]
     token: Option<NodeToken>,
     /// How long the certificates last that the node asks for, seconds.
@@ -56,7 +58,7 @@ pub struct NodeCertificates {
 }
 
 impl NodeCertificates {
-    /// Joins the cluster with the token, unless the node has a valid certificate.
+    /// Joins the cluster with the token, unless the node has a certificate that is neither expired nor revoked.
     pub async fn open(node: String, api: Vec<String>, ca: &Path, tls_dir: PathBuf, flags: Flags) -> Result<Self> {
         let stem = tls_dir.join(&node);
         let missing = || {
@@ -72,12 +74,21 @@ impl NodeCertificates {
         }
         let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
         let this = Self { node, api, ca_pem, tls_dir, flags };
-        if let Some(token) = token {
+        let is_refused = token.is_none() && this.flags.token.is_some() && this.is_refused().await?;
+        if let Some(token) = token.or_else(|| this.flags.token.clone().filter(|_| is_refused)) {
             let client =
                 Client::new(client::Options::with_token(this.api.clone(), this.ca_pem.clone(), token.bearer()))?;
-            this.request(&client, &stem, &[]).await.context("joining with the token, which may have expired")?;
+            // With a new key: that of a revoked certificate may be in other hands.
+            let joined = this.request(&client, &stem, KeyPair::generate()?, &[]).await;
+            joined.context("joining with the token, which may have expired")?;
         }
         Ok(this)
+    }
+
+    /// Whether the masters refuse the node's certificate.
+    async fn is_refused(&self) -> Result<bool> {
+        let answer = tokio::time::timeout(REFUSAL_LIMIT, self.client()?.get("/api")).await;
+        Ok(matches!(answer, Ok(Err(error)) if error.code() == 401))
     }
 
     pub fn client(&self) -> Result<Client> {
@@ -105,8 +116,13 @@ impl NodeCertificates {
 
     async fn renew(self: Arc<Self>, client: Client, stem: PathBuf, names: Vec<String>) {
         loop {
+            let renewal = async {
+                let pair = CertifiedKey::read(&stem);
+                let key = pair.map_or_else(|_| KeyPair::generate(), |pair| KeyPair::from_pem(&pair.key_pem))?;
+                self.request(&client, &stem, key, &names).await
+            };
             if is_past(&stem, RENEW_AT_PERCENT)
-                && let Err(error) = self.request(&client, &stem, &names).await
+                && let Err(error) = renewal.await
             {
                 tracing::warn!("cannot renew {}.crt: {error:#}", stem.display());
             }
@@ -115,9 +131,7 @@ impl NodeCertificates {
     }
 
     /// Has a certificate signed and writes it: a server's for `names`, or without any the node's client certificate.
-    async fn request(&self, client: &Client, stem: &Path, names: &[String]) -> Result<()> {
-        let key =
-            CertifiedKey::read(stem).map_or_else(|_| KeyPair::generate(), |pair| KeyPair::from_pem(&pair.key_pem))?;
+    async fn request(&self, client: &Client, stem: &Path, key: KeyPair, names: &[String]) -> Result<()> {
         let mut params = CertificateParams::new(names)?;
         params.distinguished_name.push(DnType::CommonName, format!("system:node:{}", self.node));
         params.distinguished_name.push(DnType::OrganizationName, "system:nodes");

@@ -1,6 +1,7 @@
 //! `trireme agent`: a node that runs containers, or many simulated ones.
 
 mod certificates;
+mod port_clients;
 mod real;
 pub mod simulated;
 

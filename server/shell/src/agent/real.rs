@@ -35,8 +35,11 @@ pub struct Flags {
 pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::Receiver<bool>) -> Result<()> {
     let (name, api, client) = (certificates.node.clone(), certificates.api.clone(), certificates.client()?);
     let address = flags.node_ip.or_else(|| server_kubelet::default_address(&api)).unwrap_or(Ipv4Addr::LOCALHOST.into());
-    let tls =
-        ServerTls { config: Arc::new(certificates).keep_fresh(&client, address)?, identity: crate::pki::tls::subject };
+    let masters = client.clone();
+    let tls = ServerTls {
+        config: Arc::new(certificates).keep_fresh(&client, address)?,
+        identify: Box::new(move |stream| Box::pin(super::port_clients::identify(masters.clone(), stream))),
+    };
     let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
     let network = Network::start(server_network::Options {
         node: name.clone(),

@@ -15,7 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use panic_boundary::{Part, contain_future};
-use raft_node::{AdminError, Feature, Node};
+use raft_node::{AdminError, Certificate, Feature, Node, Revocations, Validity};
 use raft_state::store::{self, BoxFuture, MemberKind, Store};
 use rustls::ServerConfig;
 use server_etcd::{Certified, Code, EtcdApi, LocalMember, Membership, Status};
@@ -75,14 +75,21 @@ impl EtcdPort {
     }
 
     /// Serves until `stop` turns true, then ends the streams and lets calls in flight finish.
-    pub async fn serve(self, api: Arc<EtcdApi>, tracing: Option<TraceSampler>, stop: watch::Receiver<bool>) {
+    pub async fn serve(
+        self,
+        api: Arc<EtcdApi>,
+        revocations: Revocations,
+        tracing: Option<TraceSampler>,
+        stop: watch::Receiver<bool>,
+    ) {
         let Self { listener, tls } = self;
         let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
             let tls = tls.as_ref().map(|latest| latest.borrow().clone());
             let service = ConnectionService { api: api.clone(), tracing: tracing.clone(), stop: stop.clone() };
+            let revocations = revocations.clone();
             async move {
                 match tls {
-                    Some(tls) => secured(socket, tls, service).await,
+                    Some(tls) => secured(socket, tls, &revocations, service).await,
                     None => plain(socket, service).await,
                 }
             }
@@ -116,12 +123,12 @@ struct ConnectionService {
 }
 
 /// How a client is authenticated.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone)]
 enum Client {
     /// Plain text: by nothing. While etcd's authentication is on, tokens tell.
     Unknown,
-    /// By a certificate in [`ADMINISTRATORS`].
-    Certified,
+    /// By a certificate in [`ADMINISTRATORS`], while that is good.
+    Certified(Validity),
     /// By another certificate, which admits it to nothing.
     Refused,
 }
@@ -131,14 +138,20 @@ async fn plain(socket: TcpStream, service: ConnectionService) -> Result<()> {
     serve(socket, service, Client::Unknown).await
 }
 
-async fn secured(socket: TcpStream, tls: Arc<ServerConfig>, service: ConnectionService) -> Result<()> {
+async fn secured(
+    socket: TcpStream,
+    tls: Arc<ServerConfig>,
+    revocations: &Revocations,
+    service: ConnectionService,
+) -> Result<()> {
     socket.set_nodelay(true)?;
     let handshake = TlsAcceptor::from(tls).accept(socket);
     let stream = tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await.context("handshake")??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let groups = certificate.and_then(tls::subject).map(|(_, groups)| groups).unwrap_or_default();
-    let is_administrator = groups.iter().any(|group| group == ADMINISTRATORS);
-    serve(stream, service, if is_administrator { Client::Certified } else { Client::Refused }).await
+    let certificate = certificate.and_then(|der| Certificate::parse(der)).context("an unreadable certificate")?;
+    let (stream, validity) = revocations.guard(stream, &certificate);
+    let is_administrator = !certificate.user.is_empty() && certificate.is_in(ADMINISTRATORS);
+    serve(stream, service, if is_administrator { Client::Certified(validity) } else { Client::Refused }).await
 }
 
 async fn serve<S>(mut stream: S, service: ConnectionService, client: Client) -> Result<()>
@@ -151,11 +164,16 @@ where
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (api, last_answer) = (api.clone(), last_answer.clone());
         let span = tracing.as_ref().and_then(|tracing| tracing.begin_call(&request));
+        let (is_refused, is_certified) = match &client {
+            Client::Unknown => (false, false),
+            Client::Certified(validity) if validity.is_valid() => (false, true),
+            Client::Certified(_) | Client::Refused => (true, false),
+        };
         async move {
-            if client == Client::Refused {
+            if is_refused {
                 return Ok::<_, Infallible>(EtcdApi::deny(&request));
             }
-            if client == Client::Certified {
+            if is_certified {
                 request.extensions_mut().insert(Certified);
             }
             let is_grpc = is_grpc(&request);

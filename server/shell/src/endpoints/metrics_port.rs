@@ -56,7 +56,14 @@ impl Args {
             shown.put("metrics", &fresh.cert_pem);
             Ok(())
         }));
-        tokio::spawn(https_server::serve(listener, tls, monitoring::metrics_router(registry), stop));
+        // This process has no replica of the state, so it knows of no revocations.
+        tokio::spawn(https_server::serve(
+            listener,
+            tls,
+            raft_node::Revocations::default(),
+            monitoring::metrics_router(registry),
+            stop,
+        ));
         Ok(())
     }
 }

@@ -6,4 +6,5 @@ pub mod master_discovery;
 pub mod metrics_port;
 pub mod monitoring;
 pub mod reencryption;
+pub mod revocation_check;
 pub mod ui;

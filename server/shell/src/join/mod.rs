@@ -17,7 +17,8 @@ use api_proto::v1;
 use rcgen::{CertificateParams, KeyPair};
 use tonic::Code;
 
-use crate::pki::{CertifiedKey, write_private};
+use crate::pki::{CertifiedKey, certificates, write_private};
+use crate::process::clock::now_us;
 
 pub use node_token::NodeToken;
 pub use token::Token;
@@ -25,12 +26,16 @@ pub use token::Token;
 /// Between two rounds over the masters: an election takes no longer.
 const RETRY: Duration = Duration::from_millis(300);
 
+/// Holds the key of the peer port until it is certified. A token is good for one key, so a master that is started again after a
+/// lost answer must ask with the same.
+const JOINING_KEY: &str = "joining.key";
+
 /// What a master joins with.
 #[derive(Clone, Debug)]
 pub struct JoinOptions {
     /// API addresses of masters.
     pub masters: Vec<String>,
-    /// Needed unless the folder holds a master's certificate.
+    /// Needed unless the folder holds the certificate of a master that was not removed.
     pub token: Option<Token>,
     /// The member's name.
     pub name: String,
@@ -91,7 +96,10 @@ impl Keys {
         if dir.join("peer.crt").exists() {
             let ca = dir.join("ca.crt");
             let ca_pem = std::fs::read_to_string(&ca).with_context(|| format!("reading {}", ca.display()))?;
-            return Ok(Self::Certified { ca_pem, peer: CertifiedKey::read(&dir.join("peer"))? });
+            let peer = CertifiedKey::read(&dir.join("peer"))?;
+            if options.token.is_none() || certificates::parse(&peer.cert_pem)?.not_after_s >= now_us() / 1_000_000 {
+                return Ok(Self::Certified { ca_pem, peer });
+            }
         }
         if options.token.is_none() {
             bail!(
@@ -99,7 +107,13 @@ impl Keys {
                 dir.display()
             );
         }
-        Ok(Self::Fresh { api: Box::new(KeyPair::generate()?), peer: Box::new(KeyPair::generate()?) })
+        let path = dir.join(JOINING_KEY);
+        if !path.exists() {
+            std::fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))?;
+            write_secret(&path, &KeyPair::generate()?.serialize_pem())?;
+        }
+        let peer = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        Ok(Self::Fresh { api: Box::new(KeyPair::generate()?), peer: Box::new(KeyPair::from_pem(&peer)?) })
     }
 }
 
@@ -130,13 +144,13 @@ async fn attempt(options: &JoinOptions, master: &str, keys: &Keys) -> Result<v1:
         api_address: options.api_address.clone(),
         etcd_url: options.etcd_url.clone(),
         replica: options.replica,
+        token: options.token.as_ref().map(Token::to_string).unwrap_or_default(),
         ..v1::JoinRequest::default()
     };
     let mut client = match (keys, &options.token) {
         (Keys::Certified { ca_pem, peer }, _) => dial::as_master(master, ca_pem, peer).map_err(JoinError::Permanent)?,
         (Keys::Fresh { api, peer }, Some(token)) => {
             let ca_pem = dial::authority(master, |ca_pem| token.trusts(ca_pem)).await?;
-            request.token = token.to_string();
             request.api_csr_pem = certificate_request(api).map_err(JoinError::Permanent)?;
             request.peer_csr_pem = certificate_request(peer).map_err(JoinError::Permanent)?;
             write_public(options, &ca_pem).map_err(JoinError::Permanent)?;
@@ -153,9 +167,7 @@ fn certificate_request(key: &KeyPair) -> Result<String> {
 }
 
 fn write_public(options: &JoinOptions, ca_pem: &str) -> Result<()> {
-    let dir = &options.tls_dir;
-    std::fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))?;
-    let path = dir.join("ca.crt");
+    let path = options.tls_dir.join("ca.crt");
     std::fs::write(&path, ca_pem).with_context(|| format!("writing {}", path.display()))
 }
 
@@ -172,6 +184,7 @@ fn write_credentials(options: &JoinOptions, keys: &Keys, answer: v1::JoinRespons
         write_secret(&at("peer.key"), &peer.key_pem)?;
         let path = at("peer.crt");
         std::fs::write(&path, &peer.cert_pem).with_context(|| format!("writing {}", path.display()))?;
+        std::fs::remove_file(at(JOINING_KEY)).with_context(|| format!("removing {JOINING_KEY}"))?;
     }
     tracing::info!(id = answer.id, cluster = answer.cluster_id, "taken into the cluster");
     Ok(Membership { cluster_id: answer.cluster_id, id: answer.id })

@@ -9,6 +9,9 @@ use ring::rand::{SecureRandom, SystemRandom};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+/// Half of a SHA-256, in bytes: as long as the secret.
+const HALF: usize = 16;
+
 /// A join token: `<id>.<secret>.<hash of the authority>`, all hexadecimal.
 ///
 /// The cluster stores a hash of the secret under the id. By the hash of the authority the joining master knows the cluster.
@@ -33,6 +36,24 @@ impl Token {
     pub fn hash(&self) -> [u8; 32] {
         let hash = digest(&SHA256, self.secret.as_bytes());
         hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
+    }
+
+    /// The hash that the cluster stores once a machine has used the token: the first half of [`Token::hash`], and half a hash of
+    /// the secret and these facts of the machine.
+    pub fn claimed_hash(&self, machine: &[&[u8]]) -> [u8; 32] {
+        let mut claim = ring::digest::Context::new(&SHA256);
+        for part in [self.secret.as_bytes()].iter().chain(machine) {
+            claim.update(&(part.len() as u64).to_be_bytes());
+            claim.update(part);
+        }
+        let mut hash = self.hash();
+        hash[HALF..].copy_from_slice(&claim.finish().as_ref()[HALF..]);
+        hash
+    }
+
+    /// Whether a stored hash is that of this token, used or not.
+    pub fn is_stored_as(&self, hash: &[u8; 32]) -> bool {
+        self.hash()[..HALF] == hash[..HALF]
     }
 
     /// Whether this certificate is that of the token's cluster.
@@ -86,6 +107,16 @@ impl fmt::Debug for Token {
 mod tests {
     use super::*;
     use crate::pki::CertificateAuthority;
+
+    #[test]
+    fn a_used_token_is_recognised_and_bound_to_its_machine() {
+        let ca_pem = CertificateAuthority::generate().unwrap().cert_pem;
+        let (token, other) = (Token::generate(&ca_pem).unwrap(), Token::generate(&ca_pem).unwrap());
+        let claimed = token.claimed_hash(&[b"m4", b"key"]);
+        assert!(token.is_stored_as(&token.hash()) && token.is_stored_as(&claimed) && !other.is_stored_as(&claimed));
+        assert_eq!(token.claimed_hash(&[b"m4", b"key"]), claimed);
+        assert!(![token.hash(), token.claimed_hash(&[b"m4k", b"ey"])].contains(&claimed));
+    }
 
     #[test]
     fn a_token_is_read_as_it_was_written_and_trusts_one_authority() {

@@ -252,11 +252,11 @@ pub async fn start(options: Options, mut stop: watch::Receiver<bool>) -> Result<
         Some(tracing) => api.router.layer(from_fn_with_state(Arc::new(tracing), traces::trace_request)),
         None => api.router,
     };
-    tasks.spawn_server(|stop| https_server::serve(api_listener, tls, router, stop));
+    tasks.spawn_server(|stop| https_server::serve(api_listener, tls, node.revocations().clone(), router, stop));
     if let Some(port) = etcd {
         let member = EtcdMember { node: node.clone(), data_dir: data_dir.clone() };
         let etcd_api = etcd::api(node.clone(), member, node.cluster_id().to_owned(), mode == Mode::StoreOnly);
-        tasks.spawn_server(|stop| port.serve(etcd_api, tracing, stop));
+        tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));
     }
     if let Some(manager) = api.manager {
         tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));

@@ -8,14 +8,14 @@ use api_rest::access::AccessOptions;
 use api_rest::token::Issuer;
 use api_rest::{AdmissionChain, Api};
 use axum::Router;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::{from_fn, from_fn_with_state, map_request};
 use raft_node::{Feature, Node};
 use raft_state::store::Store;
 
 use super::manager_runtime::TokioRuntime;
 use crate::backups::{BackupSource, BackupStatus};
 use crate::endpoints::monitoring::{self, MasterStatus};
-use crate::endpoints::{grpc, master_discovery, reencryption, ui};
+use crate::endpoints::{grpc, master_discovery, reencryption, revocation_check, ui};
 use crate::outbound::{AgentTunnels, NetworkDialer};
 use crate::pki::CertificateAuthority;
 use crate::pki::certificates::ActiveCertificates;
@@ -132,6 +132,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     };
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
     let router = router.merge(ui::router()).layer(from_fn_with_state(api.clone(), api_rest::identified));
+    let router = router.layer(map_request(grpc::mark_audited)).merge(revocation_check::router(node.clone()));
     let router = router.merge(tunnels.router()).merge(grpc::objects_router(api.clone())).merge(api.clone().router());
     let router = router.layer(from_fn(api_rest::access::refuse_cross_site));
     let (runtime, boot_id) = (Arc::new(TokioRuntime { signer }), node.boot_id());

@@ -10,6 +10,7 @@ use axum::body::Body;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use raft_node::Revocations;
 use server_wire::rewrite::long_uri::{self, LongUriRewriter};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -20,7 +21,8 @@ use super::containment::{self, StreamExecutor};
 use super::drained_body::DrainedBody;
 use super::graceful_shutdown::{self, LastAnswer, first_bytes};
 use super::tcp;
-use crate::pki::client_authentication::{CertifiedClient, ServerTls};
+use crate::pki::client_authentication::ServerTls;
+use crate::pki::connection_identity::ConnectionIdentity;
 
 /// A client that does not finish its handshake within this is dropped.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
@@ -47,12 +49,13 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
 pub async fn serve(
     listener: TcpListener,
     tls: watch::Receiver<Arc<impl ServerTls>>,
+    revocations: Revocations,
     router: Router,
     stop: watch::Receiver<bool>,
 ) {
     let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
         let tls = tls.borrow().clone();
-        connection(socket, tls, router.clone(), stop.clone())
+        connection(socket, tls, revocations.clone(), router.clone(), stop.clone())
     });
     connections.await.drain(DRAIN_LIMIT).await;
 }
@@ -60,24 +63,21 @@ pub async fn serve(
 async fn connection(
     socket: TcpStream,
     tls: Arc<dyn ServerTls>,
+    revocations: Revocations,
     router: Router,
     mut stop: watch::Receiver<bool>,
 ) -> Result<()> {
     tcp::set_options(&socket)?;
     let (address, acceptor) = (socket.peer_addr()?, TlsAcceptor::from(tls.clone().config()));
-    let mut stream = tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(socket)).await.context("handshake")??;
+    let stream = tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(socket)).await.context("handshake")??;
+    let (mut stream, client) = ConnectionIdentity::of(stream, &*tls, &revocations);
     let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
-    let client = stream.get_ref().1.peer_certificates().and_then(|chain| tls.client(chain));
     let last_answer = LastAnswer::new(protocol, &stop);
     let service = router
         .map_request(move |mut request: http::Request<hyper::body::Incoming>| {
             let extensions = request.extensions_mut();
             extensions.insert(address);
-            match &client {
-                Some(CertifiedClient::User(identity)) => _ = extensions.insert(identity.clone()),
-                Some(CertifiedClient::FrontProxy) => _ = extensions.insert(api_rest::access::FrontProxy),
-                None => {}
-            }
+            client.insert_into(extensions);
             if let Some(query) = long_uri::restore(&mut request) {
                 request.extensions_mut().insert(api_rest::LongQuery(query));
             }
@@ -156,7 +156,7 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let stop = watch::Sender::new(false);
             let router = Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
-            let ended = tokio::spawn(serve(listener, config, router, stop.subscribe()));
+            let ended = tokio::spawn(serve(listener, config, Revocations::default(), router, stop.subscribe()));
             Self { address, ca_pem: authority.cert_pem, stop, ended }
         }
 

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use raft_node::{MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
+use raft_node::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
@@ -112,6 +112,7 @@ impl Subject {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         }
         params.use_authority_key_identifier_extension = true;
+        params.serial_number = Some(Certificate::new_serial().into());
         valid_for_days(&mut params, days.into());
         Ok(params)
     }

@@ -6,6 +6,9 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
+use raft_node::Certificate;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 use x509_parser::pem::Pem;
 
@@ -39,6 +42,15 @@ impl CertificateInfo {
             not_after: validity.not_after.timestamp(),
         })
     }
+}
+
+/// Reads the first certificate of a PEM text as the ports read it.
+///
+/// # Errors
+/// When there is none.
+pub fn parse(pem: &str) -> Result<Certificate> {
+    let der = CertificateDer::from_pem_slice(pem.as_bytes()).context("no PEM certificate")?;
+    Certificate::parse(&der).context("no X.509 certificate")
 }
 
 /// The certificates in use, which may be replaced while the process runs.

@@ -18,8 +18,10 @@ use super::{CertifiedKey, tls};
 /// Whom a client certificate stands for.
 #[derive(Clone)]
 pub enum CertifiedClient {
-    /// The user in its subject.
+    /// The user in its subject, by the cluster's own CA.
     User(Identity),
+    /// The user in its subject, by a CA of `--client-ca-file`.
+    ForeignUser(Identity),
     /// A proxy that names users in headers.
     FrontProxy,
 }
@@ -59,6 +61,7 @@ pub struct ClientAuthorities {
 /// The TLS of a master's API port.
 pub struct ApiTls {
     config: Arc<ServerConfig>,
+    own: Arc<dyn ClientCertVerifier>,
     users: Arc<dyn ClientCertVerifier>,
     proxies: Option<Arc<dyn ClientCertVerifier>>,
     proxy_names: Vec<String>,
@@ -71,6 +74,7 @@ impl ApiTls {
         let all = verifier(&format!("{users}\n{}", others.proxies.as_deref().unwrap_or_default()))?;
         Ok(Arc::new(Self {
             config: tls::server(Arc::new(ProofOfPossession(all)), pair)?,
+            own: verifier(ca_pem)?,
             users: verifier(&users)?,
             proxies: others.proxies.as_deref().map(verifier).transpose()?,
             proxy_names: others.proxy_names.clone(),
@@ -88,13 +92,18 @@ impl ServerTls for ApiTls {
         let has_signed = |authority: &Arc<dyn ClientCertVerifier>| {
             authority.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
         };
-        let (is_user, is_proxy) = (has_signed(&self.users), self.proxies.as_ref().is_some_and(has_signed));
+        let is_own = has_signed(&self.own);
+        let (is_user, is_proxy) = (is_own || has_signed(&self.users), self.proxies.as_ref().is_some_and(has_signed));
         let (name, groups) = (is_user || is_proxy).then(|| tls::subject(own))??;
         // Where one authority signs both, a proxy must be named: else every user could be anybody.
         if is_proxy && (self.proxy_names.contains(&name) || (self.proxy_names.is_empty() && !is_user)) {
             return Some(CertifiedClient::FrontProxy);
         }
-        is_user.then(|| CertifiedClient::User(Identity::new(name, groups)))
+        let identity = Identity::new(name, groups);
+        match is_own {
+            true => Some(CertifiedClient::User(identity)),
+            false => is_user.then(|| CertifiedClient::ForeignUser(identity.without_member_groups())),
+        }
     }
 }
 
@@ -161,7 +170,7 @@ mod tests {
         let pair = own.issue(&Subject::api_server(&[])).unwrap();
         for (row, (signer, of_proxies, allowed, expected)) in [
             (&own, &proxies, None, "user"),
-            (&people, &proxies, None, "user"),
+            (&people, &proxies, None, "foreign user"),
             (&foreign, &proxies, Some("jane"), "nobody"),
             (&proxies, &proxies, None, "proxy"),
             (&proxies, &proxies, Some("other"), "nobody"),
@@ -180,6 +189,7 @@ mod tests {
             let chain = [CertificateDer::from_pem_slice(issued.cert_pem.as_bytes()).unwrap()];
             let found = match ApiTls::new(&own.cert_pem, &pair, &others).unwrap().client(&chain) {
                 Some(CertifiedClient::User(_)) => "user",
+                Some(CertifiedClient::ForeignUser(_)) => "foreign user",
                 Some(CertifiedClient::FrontProxy) => "proxy",
                 None => "nobody",
             };

@@ -4,6 +4,7 @@ mod authority;
 pub mod certificates;
 mod certified_key;
 pub mod client_authentication;
+pub mod connection_identity;
 pub mod credentials;
 pub mod keyring;
 pub mod reload;

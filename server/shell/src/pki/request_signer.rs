@@ -51,7 +51,7 @@ impl RequestSigner {
                 other => anyhow::bail!("the usage {other} is not signed"),
             }
         }
-        // rcgen derives the serial number from this key, which makes it random.
+        params.serial_number = Some(raft_node::Certificate::new_serial().into());
         let draft = params.signed_by(&KeyPair::generate()?, &self.issuer)?;
         let block = pem::Pem::new("CERTIFICATE", self.readdressed(draft.der(), request)?);
         Ok(pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF)))

@@ -4,6 +4,7 @@ pub mod access;
 mod add_node;
 mod print;
 mod recover;
+mod remove_node;
 
 use std::time::Duration;
 
@@ -60,10 +61,15 @@ enum Command {
         /// Name or id.
         member: String,
     },
-    /// Remove a member for good, dead or alive.
+    /// Remove a member for good, dead or alive, and revoke its certificates.
     Remove {
         /// Name or id.
         member: String,
+    },
+    /// Delete a Node, and revoke its certificates: the machine needs a token to come back.
+    RemoveNode {
+        /// The name of the Node.
+        node: String,
     },
     /// Hand leadership to a member.
     Transfer {
@@ -100,6 +106,7 @@ pub async fn run(args: Args) -> Result<()> {
             let note = client.remove(&member).await.with_context(|| format!("removing {member}"))?;
             print::changed(output, &member, "is removed", &note)
         }
+        Command::RemoveNode { node } => remove_node::run(&client, args.access.kubernetes()?, output, &node).await,
         Command::Transfer { member } => {
             let note = client.transfer_leadership(&member).await;
             print::changed(output, &member, "leads", &note.with_context(|| format!("handing leadership to {member}"))?)

@@ -69,6 +69,7 @@ pub(super) fn run(args: &Args, mut backup: CheckedBackup, output: Output) -> Res
         scalars: backup.contents.scalars,
         versions: backup.contents.versions,
         leases: backup.contents.leases,
+        revocations: backup.contents.revocations,
     };
     match &args.dir {
         Some(dir) => restore_local(args, dir, keyring, &seed)?,

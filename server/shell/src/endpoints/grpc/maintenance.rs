@@ -10,7 +10,7 @@ use raft_state::{Command, Outcome};
 use tonic::{Request, Response, Status};
 
 use super::deadline::deadline;
-use super::{backup, status};
+use super::{audit, backup, join, status};
 use crate::backups::BackupSource;
 
 /// The service.
@@ -30,6 +30,10 @@ impl v1::maintenance_server::Maintenance for Service {
     type BackupStream = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+        if !request.get_ref().passphrase.is_empty() {
+            audit::annotate("keys", "secrets.key");
+            join::require_certified_administrator(&request, "a backup with the keys of Secrets")?;
+        }
         let read = self.node.read(ReadLevel::Linearizable, deadline(request.metadata())).await;
         let snapshot = read.map_err(|error| status::reading(&error))?;
         backup::stream(&self.source, snapshot, request.get_ref()).map(Response::new)

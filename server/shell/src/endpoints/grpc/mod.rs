@@ -3,14 +3,17 @@
 //! The services are routes of the router that serves the Kubernetes API, so both have one listener and one identity. Health is for
 //! everybody, reflection for authenticated clients, objects are as in REST, and everything else is for administrators.
 
+mod audit;
 mod backup;
 mod cluster;
 mod deadline;
+mod join;
 mod maintenance;
 mod messages;
 mod objects;
 mod request_body;
 mod rest_call;
+mod revocations;
 mod status;
 mod store;
 mod txn;
@@ -34,7 +37,8 @@ use tonic::server::NamedService;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-pub use cluster::JoinCredentials;
+pub use audit::mark_audited;
+pub use join::JoinCredentials;
 
 use crate::backups::BackupSource;
 

@@ -1,5 +1,6 @@
 //! Maps the store's errors to gRPC status codes.
 
+use raft_node::AdminError;
 use raft_state::store::{Interruption, ProposeError, ReadError, Rejection, WatchError};
 use raft_state::{Refusal, Revision};
 use tonic::Status;
@@ -23,6 +24,17 @@ fn compacted(requested: Revision, floor: Revision) -> Status {
     let mut status = Status::out_of_range(format!("revision {requested} is compacted, the floor is {floor}"));
     status.metadata_mut().insert(COMPACTED, MetadataValue::from(floor));
     status
+}
+
+/// The status of a request about the membership that was not carried out.
+pub(super) fn administering(error: &AdminError) -> Status {
+    let said = error.to_string();
+    match error {
+        AdminError::Unknown(_) => Status::not_found(said),
+        AdminError::Refused(_) => Status::failed_precondition(said),
+        AdminError::DeadlineExceeded(_) => Status::deadline_exceeded(said),
+        AdminError::Stopping => Status::unavailable(said),
+    }
 }
 
 /// The status of a failed proposal. Clients usually retry on `UNAVAILABLE`, so a proposal that may have been applied never gets it.

@@ -1,5 +1,7 @@
 //! `trireme certs`: the certificates of a cluster whose masters do not share a folder (docker compose, machines).
 
+mod revocations;
+
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 
 use crate::client::kubeconfig;
-use crate::pki::certificates::CertificateInfo;
+use crate::pki::certificates::{self, CertificateInfo};
 use crate::pki::keyring::Keyring;
 use crate::pki::{CertificateAuthority, RenewalPolicy, Subject, write_private};
 
@@ -24,7 +26,11 @@ enum Command {
     Issue(Issue),
     /// Issue a client certificate: for Prometheus (--group=system:monitoring), for a person.
     Client(Client),
-    /// Print when certificates expire.
+    /// Revoke client certificates: every master and node refuses them within a second, on open connections too.
+    Revoke(revocations::Revoke),
+    /// List the revocations that are in force.
+    Revocations(revocations::List),
+    /// Print when certificates expire, and their serial numbers.
     Show {
         /// PEM files.
         #[arg(required = true)]
@@ -139,6 +145,8 @@ pub async fn run(args: Args) -> Result<()> {
     match args.command {
         Command::Issue(issue) => issue.run_every().await,
         Command::Client(client) => client.run(),
+        Command::Revoke(revoke) => revoke.run().await,
+        Command::Revocations(list) => list.run().await,
         Command::Show { files } => show(&files),
         Command::Kubeconfig { admin } => {
             let path = admin.join("kubeconfig");
@@ -155,7 +163,8 @@ fn show(files: &[PathBuf]) -> Result<()> {
         let certificate = CertificateInfo::read("", &pem).with_context(|| path.display().to_string())?;
         let days = (certificate.not_after - crate::process::clock::now_us() / 1_000_000) as f64 / 86_400.0;
         let until = api_kinds::time::rfc3339(certificate.not_after * 1_000_000);
-        say!("{}\t{}\tuntil {until} ({days:.1} days)", path.display(), certificate.subject);
+        let serial = certificates::parse(&pem)?.serial;
+        say!("{}\t{}\tuntil {until} ({days:.1} days)\tserial {serial}", path.display(), certificate.subject);
     }
     Ok(())
 }

@@ -1,0 +1,62 @@
+//! Audit of gRPC calls that are served beside the API. Each is recorded as a request for its path.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::response::Response;
+use http::HeaderName;
+use percent_encoding::percent_decode_str;
+
+use super::record::Record;
+use crate::authorization::Attributes;
+use crate::request::header;
+use crate::{Api, Identity, Status, StatusReason};
+
+const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+
+/// A request extension: the call is audited.
+#[derive(Clone, Copy, Debug)]
+pub struct AuditedCall {
+    /// Its verb, for the policy and the event.
+    pub verb: &'static str,
+}
+
+/// Begins the record of a request, if it is an [`AuditedCall`] and the policy wants one.
+pub(crate) fn begin(api: &Arc<Api>, sender: Option<&Identity>, request: &Request) -> Option<Box<Record>> {
+    let AuditedCall { verb } = request.extensions().get()?;
+    Record::begin(api, sender, Attributes { verb, path: request.uri().path(), ..Attributes::default() }, request)
+}
+
+/// Ends a record. A refusal of gRPC travels in the headers of a response of 200, and is recorded by what it means.
+pub(crate) fn end(record: Record, answer: Result<Response, Status>) -> Response {
+    match answer {
+        Ok(response) => match refusal(&response) {
+            Some(status) => {
+                drop(record.respond(Err(status)));
+                response
+            }
+            None => record.respond(Ok(response)),
+        },
+        refused => record.respond(refused),
+    }
+}
+
+/// By the mapping to HTTP in `google/rpc/code.proto`.
+fn refusal(response: &Response) -> Option<Status> {
+    let (code, reason) = match header::text(response.headers(), GRPC_STATUS) {
+        "" | "0" => return None,
+        "3" | "9" | "11" => (400, StatusReason::BadRequest),
+        "16" => (401, StatusReason::Unauthorized),
+        "7" => (403, StatusReason::Forbidden),
+        "5" => (404, StatusReason::NotFound),
+        "6" | "10" => (409, StatusReason::Conflict),
+        "8" => (429, StatusReason::Unknown),
+        "12" => (501, StatusReason::Unknown),
+        "14" => (503, StatusReason::Unknown),
+        "4" => (504, StatusReason::Unknown),
+        _ => (500, StatusReason::Unknown),
+    };
+    let message = percent_decode_str(header::text(response.headers(), GRPC_MESSAGE)).decode_utf8_lossy();
+    Some(Status::new(code, reason, message))
+}

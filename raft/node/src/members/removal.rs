@@ -1,0 +1,76 @@
+//! Removal of a member: it revokes the member's certificates, so that the machine stays out until it gets a token.
+
+use raft_state::store::{MemberKind, ReadLevel};
+use raft_state::{ClusterMetadata, Revocation, RevocationKind};
+use tokio::time::Instant;
+
+use crate::certificates::certificate::{Certificate, now_us};
+use crate::members::admin::{AdminClient, AdminError};
+
+/// Why a member's certificate is not enough to join again.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RejoinRefusal {
+    /// The member was removed, or another machine has taken its name. A token lets it join with the same certificate.
+    #[error("{0} was removed from the cluster, or replaced: start it with --join and a token of `trireme cluster add`")]
+    Removed(String),
+    /// An administrator has revoked the certificate.
+    #[error("the certificate of {0} is revoked: issue another, or remove peer.crt and join with a token")]
+    Revoked(String),
+}
+
+impl AdminClient {
+    /// Removes a member. The revocation is stored first, so that no crash leaves a removed member without one; it takes
+    /// effect when the id is retired.
+    pub(crate) async fn remove(&self, id: u64, deadline: Instant) -> Result<(), AdminError> {
+        // Simulated members have no certificates, and no wall clock.
+        if self.peers.has_connections() {
+            self.revoke_member(id, deadline).await?;
+        }
+        self.set_kind(id, MemberKind::Leaving, deadline).await.map(drop)
+    }
+
+    async fn revoke_member(&self, id: u64, deadline: Instant) -> Result<(), AdminError> {
+        let members = self.status(deadline).await?.members;
+        let named = members.iter().map(|known| &known.member).find(|known| known.id == id && !known.name.is_empty());
+        let Some(member) = named else { return Ok(()) };
+        let earlier = self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, &member.name);
+        if earlier.is_some_and(|earlier| earlier.member_id >= id) {
+            return Ok(());
+        }
+        let revocation = Revocation::new(RevocationKind::RemovedMember, &member.name, now_us());
+        let commands = vec![Revocation { member_id: id, ..revocation }.command()];
+        let store = self.store.upgrade().ok_or(AdminError::Stopping)?;
+        let stored = store.propose(commands, deadline.into_std()).await;
+        stored.map(drop).map_err(|e| AdminError::DeadlineExceeded(e.to_string()))
+    }
+
+    /// Why the holder of a member's certificate may not join at this peer address without a token; `None` when it may.
+    pub(crate) async fn rejoin_refusal(
+        &self,
+        certificate: &Certificate,
+        peer_address: &str,
+        deadline: Instant,
+    ) -> Result<Option<RejoinRefusal>, AdminError> {
+        // The members first: the revocation of one that is leaving or gone is then in the state that is read.
+        let members = self.status(deadline).await?.members;
+        let members = || members.iter().map(|known| &known.member).filter(|known| known.kind != MemberKind::Leaving);
+        let name = &certificate.user;
+        let removal = self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, name);
+        // `etcdctl member add` reserves an id for an address, which is an administrator's consent as a token is.
+        let is_expected = members().any(|known| known.name.is_empty() && known.peer_address == peer_address);
+        let stays = |removal: &Revocation| members().any(|known| known.name == *name && known.id >= removal.member_id);
+        let is_removed = !is_expected && removal.is_some_and(|removal| !stays(&removal));
+        Ok(match self.peers.headers.revocations.find(certificate).map(|found| found.kind) {
+            Some(RevocationKind::Serial | RevocationKind::User) => Some(RejoinRefusal::Revoked(name.clone())),
+            Some(RevocationKind::ReplacedMember) => Some(RejoinRefusal::Removed(name.clone())),
+            Some(RevocationKind::RemovedMember) | None => is_removed.then(|| RejoinRefusal::Removed(name.clone())),
+        })
+    }
+
+    /// The latest metadata of the cluster.
+    async fn metadata(&self, deadline: Instant) -> Result<ClusterMetadata, AdminError> {
+        let store = self.store.upgrade().ok_or(AdminError::Stopping)?;
+        let state = store.read(ReadLevel::Linearizable, deadline.into_std()).await;
+        Ok(state.map_err(|e| AdminError::DeadlineExceeded(e.to_string()))?.cluster_metadata().clone())
+    }
+}

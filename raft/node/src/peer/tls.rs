@@ -1,0 +1,76 @@
+//! TLS of the peer protocol: both ends show a certificate of the cluster's CA.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{ClientConfig, CommonState, RootCertStore, ServerConfig};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::certificates::certificate::{Certificate, PEER_NAME};
+use crate::certificates::guard::Guarded;
+use crate::certificates::revocations::Revocations;
+use crate::config::PeerTls;
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+    Ok(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?)
+}
+
+fn roots(tls: &PeerTls) -> Result<RootCertStore, Error> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(&tls.ca_pem)? {
+        roots.add(certificate)?;
+    }
+    Ok(roots)
+}
+
+/// The configuration of the peer port, and the certificate that it shows.
+pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Certificate>), Error> {
+    let (provider, chain) = (Arc::new(default_provider()), certificates(&tls.cert_pem)?);
+    let own = chain.first().and_then(|leaf| Certificate::parse(leaf)).ok_or("there is no certificate")?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(tls)?), provider.clone()).build()?;
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(chain, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok((Arc::new(config), Arc::new(own)))
+}
+
+/// The configuration of connections to other members.
+pub(crate) fn client_config(tls: &PeerTls) -> Result<Arc<ClientConfig>, Error> {
+    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots(tls)?)
+        .with_client_auth_cert(certificates(&tls.cert_pem)?, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(Arc::new(config))
+}
+
+/// The certificate of the other end, after the handshake.
+pub(crate) fn peer_certificate(connection: &CommonState) -> io::Result<Certificate> {
+    let leaf = connection.peer_certificates().and_then(<[_]>::first);
+    leaf.and_then(|leaf| Certificate::parse(leaf)).ok_or_else(|| io::Error::other("its certificate cannot be read"))
+}
+
+/// Makes the handshake with another member. One whose certificate is revoked is sent nothing: no log, and no snapshot.
+pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    config: Arc<ClientConfig>,
+    revocations: &Revocations,
+) -> io::Result<Guarded<TlsStream<S>>> {
+    let name = ServerName::try_from(PEER_NAME).map_err(io::Error::other)?;
+    let stream = TlsConnector::from(config).connect(name, stream).await?;
+    let certificate = peer_certificate(stream.get_ref().1)?;
+    match revocations.guard(stream, &certificate) {
+        (stream, validity) if validity.is_valid() => Ok(stream),
+        _ => Err(io::Error::other(format!("the certificate of {} is revoked", certificate.user))),
+    }
+}

@@ -1,0 +1,57 @@
+//! Revocation checks: a node asks a master about the certificate of a client of its own port.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_rest::{Identity, Status};
+use axum::extract::{Request, State};
+use axum::routing::post;
+use axum::{Json, Router};
+use futures::StreamExt;
+use raft_node::{Certificate, Node};
+use serde::{Deserialize, Serialize};
+
+/// The path of the checks.
+pub const PATH: &str = "/trireme/revocation-check";
+
+/// How long an answer may wait for a change: less than the 65 s after which the nodes' client gives up.
+const WAIT_MAX: Duration = Duration::from_secs(50);
+/// The largest question: TLS takes no certificate above 64 KiB, and JSON adds to it.
+const BODY_BYTES_MAX: usize = 128 << 10;
+/// How long a question may take to arrive: it is sent in one piece.
+const BODY_LIMIT: Duration = Duration::from_secs(10);
+
+/// What a node asks. The answer is `true` for a revoked certificate.
+#[derive(Serialize, Deserialize)]
+pub struct RevocationCheck {
+    /// The client's certificate.
+    pub certificate: Certificate,
+    /// The answer that the node has already: the master waits for another one.
+    pub known: Option<bool>,
+}
+
+/// A master's route.
+pub fn router(node: Arc<Node>) -> Router {
+    Router::new().route(PATH, post(check)).with_state(node)
+}
+
+async fn check(State(node): State<Arc<Node>>, request: Request) -> Result<Json<bool>, Status> {
+    // Not 403, which a node takes for the answer of an earlier build.
+    request.extensions().get::<Identity>().and_then(Identity::node).ok_or_else(Status::unauthorized)?;
+    let body = tokio::time::timeout(BODY_LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
+    let body = body.map_err(|_| Status::timeout("the request's body did not arrive"))?;
+    let body = body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?;
+    let RevocationCheck { certificate, known } =
+        api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
+    let (mut is_revoked, changes) = node.revocations().follow(certificate);
+    let (mut changes, mut timeout) = (pin!(changes), pin!(tokio::time::sleep(WAIT_MAX)));
+    while known == Some(is_revoked) {
+        tokio::select! {
+            Some(changed) = changes.next() => is_revoked = changed,
+            () = &mut timeout => break,
+            () = node.wait_for_end_of_watches() => return Err(Status::unavailable("this master is stopping")),
+        }
+    }
+    Ok(Json(is_revoked))
+}
