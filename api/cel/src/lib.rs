@@ -5,6 +5,7 @@
 //!
 //! Expressions come from users. Their length and depth are limited, and so are the time and the memory of a run (`meter`).
 
+mod alphabet;
 mod check;
 mod device;
 mod error;
@@ -25,7 +26,7 @@ pub use check::Env;
 pub use device::DeviceSelector;
 pub use error::{CompileError, EvalError};
 pub use meter::{Budget, CALL_COST_MAX};
-pub use pattern::compile_regex;
+pub use pattern::{Regex, compile_regex};
 pub use program::{Activation, Program};
 pub use types::Type;
 pub use value::time::parse_duration;

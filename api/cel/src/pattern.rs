@@ -2,10 +2,43 @@
 //!
 //! In Go `\d`, `\s`, `\w` and `\b` are ASCII, classes neither nest nor have operators, and a brace that repeats nothing is a brace.
 
-use regex::{Regex, RegexBuilder};
+use std::borrow::Cow;
+
+use regex::RegexBuilder;
+use regex_syntax::ParserBuilder;
+
+use crate::alphabet::Alphabet;
 
 /// The size of a compiled expression. Go's largest repetition, `.{1000}`, takes about a quarter.
 const COMPILED_BYTES_MAX: usize = 4 << 20;
+
+/// A compiled regular expression.
+#[derive(Debug)]
+pub struct Regex {
+    compiled: regex::Regex,
+    /// Set when the expression was compiled over a reduced alphabet.
+    alphabet: Option<Alphabet>,
+}
+
+impl Regex {
+    /// Whether it matches somewhere in a text.
+    pub fn is_match(&self, text: &str) -> bool {
+        self.compiled.is_match(&self.spell(text))
+    }
+
+    /// Gives `read` the successive matches in a text, each with its offset.
+    pub(crate) fn find_all<'t, T>(
+        &self,
+        text: &'t str,
+        read: impl FnOnce(&mut dyn Iterator<Item = (usize, &'t str)>) -> T,
+    ) -> T {
+        read(&mut self.compiled.find_iter(&self.spell(text)).map(|found| (found.start(), &text[found.range()])))
+    }
+
+    fn spell<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        self.alphabet.as_ref().map_or(text.into(), |alphabet| alphabet.spell(text))
+    }
+}
 
 /// Compiles a regular expression of Go. Matching takes linear time.
 pub fn compile_regex(source: &str) -> Result<Regex, String> {
@@ -13,10 +46,22 @@ pub fn compile_regex(source: &str) -> Result<Regex, String> {
 }
 
 pub(crate) fn compile_within(source: &str, bytes_max: usize) -> Result<Regex, String> {
-    RegexBuilder::new(&translate(source)).octal(true).size_limit(bytes_max).build().map_err(|error| {
+    let translated = translate(source);
+    let (alphabet, reduced) = reduce(&translated).unzip();
+    let compiled = RegexBuilder::new(&reduced.unwrap_or(translated)).octal(true).size_limit(bytes_max).build();
+    compiled.map(|compiled| Regex { compiled, alphabet }).map_err(|error| {
         let text = error.to_string();
         format!("error parsing regexp: {}: `{source}`", text.rsplit("error: ").next().unwrap_or_default())
     })
+}
+
+/// An expression with Unicode classes, over its own alphabet. `None` for any other, and for one that does not parse.
+fn reduce(source: &str) -> Option<(Alphabet, String)> {
+    if !source.contains(r"\p") && !source.contains(r"\P") {
+        return None;
+    }
+    let (alphabet, reduced) = Alphabet::reduce(&ParserBuilder::new().octal(true).build().parse(source).ok()?)?;
+    Some((alphabet, reduced.to_string()))
 }
 
 fn translate(mut rest: &str) -> String {
@@ -91,4 +136,34 @@ fn class_item(rest: &mut &str) -> Option<String> {
         '[' if rest.strip_prefix(':').is_some_and(is_name) => format!("[{}]", take_until(rest, "]")),
         other => regex::escape(&other.to_string()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn unicode_classes_repeat_as_often_as_in_go() {
+        let regex = compile_regex(r"^[\p{L}\p{Z}\p{N}_.:/=+\-@]{1,1000}$").unwrap();
+        assert!(regex.is_match("Größe 大 𐐀") && regex.is_match(&"ü".repeat(1000)));
+        assert!(!regex.is_match(&"ü".repeat(1001)) && !regex.is_match("€"));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn a_reduced_alphabet_finds_the_same(
+            source in r"(\(\?i\))?\\p\{Lu\}\??((\\pN|\\P\{Greek\}|\[\^ä-ü\]|\.|é|€|k|\\b|\(\?:ß\+\)|\(ö\|\\p\{Han\}\))[*+?]?){1,4}",
+            text in "[aAkK1 äéöÖßẞλΛ٣€大小𐐀😀\u{212a}\u{d7ff}\u{e000}\u{10ffff}]{0,24}",
+        ) {
+            let plain = regex::Regex::new(&translate(&source)).unwrap();
+            let expected: Vec<_> = plain.find_iter(&text).map(|found| (found.start(), found.as_str())).collect();
+            let reduced = compile_regex(&source).unwrap();
+            prop_assert!(reduced.alphabet.is_some());
+            prop_assert_eq!(reduced.find_all(&text, |found| found.collect::<Vec<_>>()), expected);
+        }
+    }
 }

@@ -18,7 +18,6 @@ pub struct CustomResource {
     /// In the order of the definition's versions.
     versions: Vec<Compiled>,
     storage_index: usize,
-    webhook: OnceLock<Value>,
 }
 
 struct Compiled {
@@ -44,7 +43,7 @@ impl CustomResource {
         let versions =
             crd.spec.versions.iter().map(|version| crd.kind(&version.name).map(compiled)).collect::<Option<_>>()?;
         let storage_index = crd.spec.versions.iter().position(|version| version.storage)?;
-        Some(Arc::new(Self { crd, revision, json, versions, storage_index, webhook: OnceLock::new() }))
+        Some(Arc::new(Self { crd, revision, json, versions, storage_index }))
     }
 
     /// The definition without its schemas.
@@ -74,8 +73,7 @@ impl CustomResource {
 
     /// `spec.conversion.webhook`; `None` when the versions differ in their name only.
     pub fn webhook(&self) -> Option<&Value> {
-        let webhook = self.webhook.get_or_init(|| self.source()["spec"]["conversion"]["webhook"].clone());
-        webhook.get("clientConfig").map(|_| webhook)
+        self.crd.conversion_webhook()
     }
 
     fn source(&self) -> Value {

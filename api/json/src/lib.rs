@@ -15,8 +15,8 @@ mod entry;
 mod index;
 mod macros;
 mod map;
-mod patch;
 mod serialize;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -27,11 +27,11 @@ pub use deserializer::from_value;
 pub use entry::Entry;
 pub use index::Index;
 pub use map::Map;
-pub use patch::patched;
 pub use serde_json::value::RawValue;
 pub use serde_json::{
     Deserializer, Error, Number, Result, from_reader, from_str, to_string, to_string_pretty, to_vec, to_vec_pretty,
     to_writer,
 };
 pub use serialize::write_string;
+pub use settings::from_settings;
 pub use value::{Text, Value};

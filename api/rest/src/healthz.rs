@@ -1,4 +1,7 @@
 //! `/livez`, `/readyz` and `/healthz`, which anybody may ask.
+//!
+//! Probes exclude kube-apiserver's checks by name, and tools wait for them, so its names answer here too. A member has two
+//! conditions behind them. Neither fails `/livez`: a restart does not bring a quorum back.
 
 use std::sync::atomic::Ordering;
 
@@ -7,10 +10,60 @@ use api_kinds::core::namespace::{NAMESPACE, OF_EVERY_CLUSTER};
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use percent_encoding::percent_decode_str;
 use raft_state::Snapshot;
 use raft_state::store::WatchError;
 
 use crate::Api;
+
+/// What a check stands for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    /// The process answers.
+    Running,
+    /// The store serves.
+    Store,
+    /// The objects of every cluster exist.
+    Bootstrapped,
+}
+
+/// The checks of all three probes.
+const CHECKS: [(&str, Condition); 6] = [
+    ("ping", Condition::Running),
+    ("log", Condition::Running),
+    ("etcd", Condition::Store),
+    ("store", Condition::Store),
+    ("bootstrap", Condition::Bootstrapped),
+    ("autoregister-completion", Condition::Bootstrapped),
+];
+/// Those that `/readyz` has beside them.
+const READINESS_CHECKS: [(&str, Condition); 3] = [
+    ("etcd-readiness", Condition::Store),
+    ("informer-sync", Condition::Bootstrapped),
+    ("shutdown", Condition::Running),
+];
+/// The steps in which kube-apiserver starts. All are done here once the cluster is bootstrapped.
+const START_CHECKS: [&str; 19] = [
+    "poststarthook/start-apiserver-admission-initializer",
+    "poststarthook/generic-apiserver-start-informers",
+    "poststarthook/priority-and-fairness-config-consumer",
+    "poststarthook/priority-and-fairness-config-producer",
+    "poststarthook/priority-and-fairness-filter",
+    "poststarthook/start-apiextensions-informers",
+    "poststarthook/start-apiextensions-controllers",
+    "poststarthook/crd-informer-synced",
+    "poststarthook/start-system-namespaces-controller",
+    "poststarthook/start-cluster-authentication-info-controller",
+    "poststarthook/rbac/bootstrap-roles",
+    "poststarthook/scheduling/bootstrap-system-priority-classes",
+    "poststarthook/bootstrap-controller",
+    "poststarthook/start-kube-aggregator-informers",
+    "poststarthook/apiservice-registration-controller",
+    "poststarthook/apiservice-status-local-available-controller",
+    "poststarthook/apiservice-status-remote-available-controller",
+    "poststarthook/kube-apiserver-autoregistration",
+    "poststarthook/apiservice-openapi-controller",
+];
 
 impl Api {
     /// Whether the cluster has its default namespaces and account. Until then this member is not ready.
@@ -49,34 +102,42 @@ fn has_default_objects(snapshot: &Snapshot) -> bool {
 
 /// The answer to a health path; `None` for any other.
 pub(crate) fn answer(api: &Api, path: &str, query: &str) -> Option<Response> {
-    let status = api.store.status();
-    let status = status.borrow();
-    let all = [("ping", true), ("store", status.ready), ("bootstrap", api.is_bootstrapped())];
     let (probe, one) = path.trim_matches('/').split_once('/').unwrap_or((path.trim_matches('/'), ""));
-    let of_probe = match probe {
-        "livez" => &all[..1],
-        "readyz" | "healthz" => &all[..],
+    let own = match probe {
+        "livez" | "healthz" => &[][..],
+        "readyz" => &READINESS_CHECKS,
         _ => return None,
     };
-    let checks: Vec<(&str, bool)> =
-        of_probe.iter().filter(|(name, _)| one.is_empty() || *name == one).copied().collect();
+    let all = CHECKS.iter().chain(own).copied().chain(START_CHECKS.map(|name| (name, Condition::Bootstrapped)));
+    let checks: Vec<_> = all.filter(|(name, _)| one.is_empty() || *name == one).collect();
     if checks.is_empty() {
         return Some((StatusCode::NOT_FOUND, "404 page not found\n").into_response());
     }
-    let sound = checks.iter().all(|(_, sound)| *sound);
-    let code = if sound { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
-    if sound && !query.contains("verbose") {
-        return Some((code, "ok").into_response());
+    let parameters = || query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let is_named = |check: &str| {
+        parameters().any(|(name, value)| name == "exclude" && percent_decode_str(value).eq(check.bytes()))
+    };
+    let (is_serving, is_bootstrapped) = (api.store.status().borrow().ready, api.is_bootstrapped());
+    let (mut lines, mut is_sound) = (String::new(), true);
+    for (check, condition) in checks {
+        let holds = match condition {
+            Condition::Running => true,
+            Condition::Store => is_serving,
+            Condition::Bootstrapped => is_bootstrapped,
+        };
+        lines += &if one.is_empty() && (is_named(check) || (check == "store" && is_named("etcd"))) {
+            format!("[+]{check} excluded: ok\n")
+        } else if holds || probe == "livez" {
+            format!("[+]{check} ok\n")
+        } else {
+            is_sound = false;
+            format!("[-]{check} failed: reason withheld\n")
+        };
     }
     let name = path.trim_matches('/');
-    let mut lines: String = checks
-        .iter()
-        .map(
-            |(check, sound)| {
-                if *sound { format!("[+]{check} ok\n") } else { format!("[-]{check} failed: reason withheld\n") }
-            },
-        )
-        .collect();
-    lines.push_str(&if sound { format!("{name} check passed\n") } else { format!("{name} check failed\n") });
-    Some((code, lines).into_response())
+    Some(match is_sound {
+        true if parameters().all(|(name, _)| name != "verbose") => "ok".into_response(),
+        true => format!("{lines}{name} check passed\n").into_response(),
+        false => (StatusCode::INTERNAL_SERVER_ERROR, format!("{lines}{name} check failed\n")).into_response(),
+    })
 }

@@ -138,7 +138,7 @@ async fn dispatch(
         "delete" => handlers::delete::serve(&api, &context, &name, &query, &RequestBody::read(request).await?).await,
         _ => handlers::delete_collection::serve(&api, &context, &query, &RequestBody::read(request).await?).await,
     };
-    answer.map(|answer| warning::about_kind(answer, &context))
+    warning::about_kind(answer, &context)
 }
 
 /// Refuses names that no object can have, and writes without a namespace: a script whose variable is empty means no object.

@@ -138,7 +138,8 @@ impl Status {
         }
     }
 
-    pub(crate) fn with_warnings(self, warnings: Vec<String>) -> Self {
+    pub(crate) fn with_warnings(self, mut warnings: Vec<String>) -> Self {
+        warnings.extend(self.warnings.0);
         Self { warnings: RefusalWarnings(warnings.into()), ..self }
     }
 

@@ -12,7 +12,7 @@
 //! - What leaves [`decode`] or [`check`] has only fields of its schema, of the right types, without nulls but where Go would write one.
 //! - What leaves [`fill_zero_values`] has every field that Go's encoder would write, empty as it may be.
 //! - A write that changes nothing leaves `managedFields` as they are, byte for byte.
-//! - Applying a configuration twice is applying it once.
+//! - Applying a configuration twice is applying it once, but for a struct that `{}` empties: that is null the first time.
 
 pub mod apply;
 mod check;

@@ -176,7 +176,7 @@ fn one_write(
         let mut patched = live.clone();
         patch(schema, step, &mut patched).map_err(|error| match error {
             // Of these Kubernetes says nothing more.
-            PatchError::DoesNotApply(_) if text(step, "op") == "json" => {
+            PatchError::DoesNotApply(_) | PatchError::TestFailed(_) if text(step, "op") == "json" => {
                 "the server rejected our request due to an error in our request".to_owned()
             }
             other => other.to_string(),

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use regex::Regex;
-
 use super::Price::Match;
 use super::strings::limit;
 use super::{Row, row};
 use crate::error::{Result, failed};
 use crate::meter::Meter;
-use crate::pattern::{compile_regex, compile_within};
+use crate::pattern::{Regex, compile_regex, compile_within};
 use crate::value::{ITEM_BYTES, Val};
 
 /// Most expressions compile into less. The time of a compilation grows with its size.
@@ -22,16 +20,16 @@ pub(super) const ROWS: &[Row] = &[
     row("matches(string, string) -> bool", Match, matches),
     row(".matches(string, string) -> bool", Match, matches),
     row(".find(string, string) -> string", Match, |a, meter| {
-        Ok(regex(&a[1], meter)?.find(a[0].text()?).map_or("", |found| found.as_str()).into())
+        Ok(regex(&a[1], meter)?.find_all(a[0].text()?, |found| found.next().map_or("", |(_, found)| found)).into())
     }),
     row(".findAll(string, string, int?) -> list<string>", Match, |a, meter| {
         let (regex, text) = (regex(&a[1], meter)?, a[0].text()?);
-        let keep = |found: regex::Match<'_>| {
+        let keep = |(start, found): (usize, &str)| {
             // Each search may read to the end.
-            meter.read(text.len() - found.start())?;
-            meter.allocate(ITEM_BYTES + found.len()).map(|()| Val::from(found.as_str()))
+            meter.read(text.len() - start)?;
+            meter.allocate(ITEM_BYTES + found.len()).map(|()| Val::from(found))
         };
-        regex.find_iter(text).take(limit(a.get(2))).map(keep).collect()
+        regex.find_all(text, |found| found.take(limit(a.get(2))).map(keep).collect())
     }),
 ];
 

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use api_json::Text;
 use api_kinds::quantity::Quantity;
 use jiff::civil::DateTime;
-use regex::Regex;
 
 pub use access::{AccessCheck, Authorizer, Decision};
 pub(crate) use access::{CheckBuilder, Stage};
@@ -23,6 +22,7 @@ pub(crate) use semver::Version;
 pub(crate) use url::Url;
 
 use crate::error::{Result, no_overload};
+use crate::pattern::Regex;
 
 /// The memory that an item of a list takes.
 pub(crate) const ITEM_BYTES: usize = size_of::<Val<'_>>();

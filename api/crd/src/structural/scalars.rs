@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use api_cel::Regex;
 use api_json::{Text, Value};
 use api_kinds::path::{has, is_true, text};
 use api_kinds::{Cause, Reason};
-use regex::Regex;
 
 use super::formats;
 use super::place::Place;

@@ -2,6 +2,7 @@
 
 use api_json::Value;
 
+use crate::certificates::x509;
 use crate::findings::Findings;
 use crate::names;
 use crate::path::{Path, has, integer, items, text};
@@ -24,6 +25,20 @@ pub(super) fn validate(conversion: &Value, findings: &mut Findings) {
         if has(webhook, field) {
             findings.forbidden(at, "should not be set when strategy is not set to Webhook");
         }
+    }
+}
+
+/// Whether a conversion has a `caBundle` without a certificate, such as the placeholder of a manifest.
+pub(super) fn has_invalid_bundle(conversion: &Value) -> bool {
+    let bundle = x509::bytes(&conversion["webhook"]["clientConfig"]["caBundle"]);
+    !bundle.is_empty() && !x509::has_certificate(&bundle)
+}
+
+/// For an established definition: a placeholder must not replace the bundle that was injected.
+pub(super) fn validate_update(new: &Value, old: &Value, findings: &mut Findings) {
+    if has_invalid_bundle(new) && !has_invalid_bundle(old) {
+        let why = "unable to load root certificates: unable to parse bytes as PEM block";
+        findings.invalid(CLIENT.field("caBundle"), &new["webhook"]["clientConfig"]["caBundle"], why);
     }
 }
 

@@ -1,10 +1,11 @@
 //! A stored CustomResourceDefinition without its schemas, which are nearly all of its bytes.
 
+use api_json::Value;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::approval::Approval;
-use super::custom_kind;
+use super::{conversion, custom_kind};
 use crate::{Kind, registry};
 
 /// What routing, discovery and controllers read of a definition.
@@ -51,6 +52,7 @@ pub struct Spec {
     pub scope: String,
     /// All versions, served or not.
     pub versions: Vec<CrdVersion>,
+    conversion: Value,
 }
 
 /// The names of a custom resource.
@@ -191,6 +193,16 @@ impl Crd {
     /// Whether its names were accepted once. From then on it is served.
     pub fn is_established(&self) -> bool {
         self.holds("Established")
+    }
+
+    /// Whether the `caBundle` of its conversion webhook has no certificate. Such a definition is not established.
+    pub fn has_invalid_ca_bundle(&self) -> bool {
+        conversion::has_invalid_bundle(&self.spec.conversion)
+    }
+
+    /// `spec.conversion.webhook`; `None` when the versions differ in their name only.
+    pub fn conversion_webhook(&self) -> Option<&Value> {
+        self.spec.conversion.get("webhook").filter(|webhook| webhook.get("clientConfig").is_some())
     }
 
     /// Whether the condition of a type is true.

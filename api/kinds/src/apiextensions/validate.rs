@@ -77,6 +77,7 @@ pub(super) fn validate_update(new: &Value, old: &Value) -> Causes {
     if is_established(old) {
         findings.immutable(SPEC.field("scope"), &spec["scope"], &before["scope"]);
         findings.immutable(SPEC.field("names.kind"), &spec["names"]["kind"], &before["names"]["kind"]);
+        conversion::validate_update(&spec["conversion"], &before["conversion"], &mut findings);
     }
     findings.immutable(SPEC.field("group"), &spec["group"], &before["group"]);
     findings.immutable(SPEC.field("names.plural"), &spec["names"]["plural"], &before["names"]["plural"]);

@@ -29,8 +29,10 @@ pub static DEPLOYMENT: Kind = Kind {
         },
         prepare_status: |new, old| {
             keep_all_but_status(new, old);
-            let labels = old["metadata"].get("labels").cloned();
-            set(&mut new["metadata"], "labels", labels.unwrap_or_else(|| json!({})));
+            match old["metadata"].get("labels") {
+                Some(labels) => set(&mut new["metadata"], "labels", labels.clone()),
+                None => drop(crate::path::remove(&mut new["metadata"], "labels")),
+            }
         },
         validate,
         validate_update: |new, old| {
@@ -256,5 +258,12 @@ mod tests {
             [json!("web"), json!("2/3"), json!(3), json!(1), json!("5m"), json!("c"), json!("i"), json!("app=web")]
         );
         assert_eq!(DEPLOYMENT.table_columns().count(), row.len());
+    }
+
+    #[test]
+    fn a_status_leaves_no_labels_where_there_were_none() {
+        let (old, mut new) = (json!({"metadata": {}}), json!({"metadata": {"labels": {"a": "b"}}}));
+        (DEPLOYMENT.strategy.prepare_status)(&mut new, &old);
+        assert_eq!(new["metadata"], json!({}));
     }
 }

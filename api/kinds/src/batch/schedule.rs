@@ -65,8 +65,9 @@ impl Schedule {
             Some((zone, rest)) if zone.starts_with("TZ=") || zone.starts_with("CRON_TZ=") => rest.trim(),
             _ => schedule,
         };
-        if let Some(seconds) = schedule.strip_prefix("@every ").and_then(duration_s) {
-            return Ok(Self::Every(seconds.max(1)));
+        if let Some(duration) = schedule.strip_prefix("@every ") {
+            let invalid = || format!("failed to parse duration {schedule}: time: invalid duration {duration:?}");
+            return Ok(Self::Every(duration_s(duration).ok_or_else(invalid)?.max(1)));
         }
         let descriptor = DESCRIPTORS.iter().find(|(name, _)| *name == schedule);
         if descriptor.is_none() && schedule.starts_with('@') {
@@ -123,7 +124,7 @@ impl Schedule {
 /// Parses a field. Returns its bit set, and whether it contains `*`.
 fn field(field: &str, bounds: &Bounds) -> Result<(u64, bool), String> {
     let mut found = (0, false);
-    for expression in field.split(',') {
+    for expression in field.split(',').filter(|expression| !expression.is_empty()) {
         let (bits, is_any) = range(expression, bounds)?;
         found = (found.0 | bits, found.1 | is_any);
     }
@@ -137,8 +138,10 @@ fn range(expression: &str, bounds: &Bounds) -> Result<(u64, bool), String> {
         [span, step] => (span, Some(step)),
         _ => return Err(format!("too many slashes: {expression}")),
     };
+    // What follows `*-` is ignored.
+    let is_any = matches!(span.split('-').next(), Some("*" | "?"));
     let (start, end) = match span.split('-').collect::<Vec<_>>()[..] {
-        ["*" | "?"] => (bounds.min, bounds.max),
+        _ if is_any => (bounds.min, bounds.max),
         [one] => {
             let start = number(one, bounds)?;
             (start, if step.is_some() { bounds.max } else { start })
@@ -165,7 +168,7 @@ fn range(expression: &str, bounds: &Bounds) -> Result<(u64, bool), String> {
         return Err(format!("beginning of range ({start}) beyond end of range ({end}): {expression}"));
     }
     let bits = (start..=end).step_by(step).fold(0, |bits, number| bits | (1 << number));
-    Ok((bits, matches!(span, "*" | "?") && step == 1))
+    Ok((bits, is_any && step == 1))
 }
 
 fn number(text: &str, bounds: &Bounds) -> Result<u32, String> {
@@ -178,17 +181,20 @@ fn number(text: &str, bounds: &Bounds) -> Result<u32, String> {
 
 /// Parses a duration in the format of Go, as `1h30m`, to seconds.
 fn duration_s(text: &str) -> Option<i64> {
-    const UNITS: [(&str, f64); 6] = [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-    let (mut rest, mut seconds) = (text, 0.0);
+    const UNITS: [(&str, f64); 8] =
+        [("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("μs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 6e10), ("h", 3.6e12)];
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    let text = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let (mut rest, mut nanoseconds) = (if text == "0" { "" } else { text }, 0.0);
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let (amount, after) = rest.split_at(digits);
         let unit = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
         let (_, length) = UNITS.iter().find(|(name, _)| *name == &after[..unit])?;
-        seconds += amount.parse::<f64>().ok()? * length;
+        nanoseconds += (amount.parse::<f64>().ok()? * length).round();
         rest = &after[unit..];
     }
-    (!text.is_empty()).then_some(seconds as i64)
+    (!text.is_empty() && nanoseconds < i64::MAX as f64).then_some(sign * (nanoseconds / 1e9) as i64)
 }
 
 #[cfg(test)]
@@ -202,6 +208,16 @@ mod tests {
             ["* * * * *", "*/15 0-6 1,15 jan-mar MON", "0 0 ? * 0", "@every 1h30m", "@midnight", "5/10 * * * *"]
         {
             assert!(Schedule::parse(sound).is_ok(), "{sound}");
+        }
+        for (lenient, plain) in [
+            ("0,,30, * * * *", "0,30 * * * *"),
+            ("*-5/10 * ?-1 * 1", "*/10 * * * 1"),
+            ("@every +4.1m", "@every 246s"),
+            ("@every 2000000µs", "@every 2s"),
+            ("@every -1h", "@every 1s"),
+            ("@every 0", "@every 1s"),
+        ] {
+            assert_eq!(Schedule::parse(lenient).unwrap(), Schedule::parse(plain).unwrap(), "{lenient}");
         }
         let check = |schedule: &str, expected: &str| assert_eq!(Schedule::parse(schedule).unwrap_err(), expected);
         check("60 * * * *", "end of range (60) above maximum (59): 60");

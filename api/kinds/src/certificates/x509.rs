@@ -156,6 +156,11 @@ pub fn certificates(pem: &[u8]) -> Vec<Result<Certificate, X509Error>> {
     found
 }
 
+/// Whether a PEM text has a certificate. Other blocks are skipped, as when Go reads trusted authorities.
+pub fn has_certificate(pem: &[u8]) -> bool {
+    Pem::iter_from_buffer(pem).map_while(Result::ok).any(|block| certificate(block).is_ok())
+}
+
 fn certificate(block: Pem) -> Result<Certificate, X509Error> {
     if block.label != "CERTIFICATE" {
         return Err(X509Error::NoCertificate(block.label));

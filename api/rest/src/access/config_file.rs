@@ -1,10 +1,16 @@
 //! kube-apiserver's configuration files: YAML or JSON with a kind.
 
+use api_json::Value;
 use api_kinds::path::{remove, text};
+use api_schema::yaml::with_line;
 use serde::de::DeserializeOwned;
 
-/// Reads a file of a kind, in any version of an API group.
-pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], group: &str, kind: &str) -> Result<T, String> {
+/// Reads a file of a kind, in any version of an API group. What `validate` finds begins with the path of a field.
+pub(crate) fn parse<T: DeserializeOwned>(
+    bytes: &[u8],
+    (group, kind): (&str, &str),
+    validate: impl FnOnce(&T) -> Result<(), String>,
+) -> Result<T, String> {
     let mut file = api_schema::parse::yaml(bytes).map_err(|error| error.to_string())?.value;
     if text(&file, "kind") != kind || text(&file, "apiVersion").split('/').next() != Some(group) {
         return Err(format!("expected apiVersion {group}/v1 and kind {kind}"));
@@ -12,5 +18,53 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], group: &str, kind: &str) 
     for field in ["apiVersion", "kind", "metadata"] {
         remove(&mut file, field);
     }
-    api_json::from_value(file).map_err(|error| error.to_string())
+    drop_empty_strings(&mut file);
+    let read = api_json::from_settings(&file).and_then(|read| validate(&read).map(|()| read));
+    read.map_err(|fault| with_line(bytes, &fault))
+}
+
+/// In Go an empty string is a field that is not set, and templates write many. Only `prefix` tells the two apart.
+fn drop_empty_strings(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.retain(|name, value| {
+            drop_empty_strings(value);
+            *value != "" || name == "prefix"
+        }),
+        Value::Array(items) => items.iter_mut().for_each(drop_empty_strings),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::audit::policy::AuditPolicy;
+    use crate::authentication::oidc::configuration::AuthenticationConfiguration;
+
+    const POLICY: &str = "\u{feff}apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages:\nrules:\n- level: None\n";
+    const ISSUER: &str = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\njwt:\n\
+        - issuer: {url: 'https://issuer.test', audiences: [a], discoveryURL: '', certificateAuthority: ''}\n  \
+        claimMappings:\n    username: {claim: sub, prefix: '', expression: ''}\n";
+
+    #[test]
+    fn empty_values_are_not_set() {
+        format!("{POLICY}  resources:\n  - group:\n    resources: [secrets]\n").parse::<AuditPolicy>().unwrap();
+        let file = format!("{ISSUER}    groups: {{claim: '', prefix: ''}}\n    uid:\n  claimValidationRules: null\n");
+        assert_eq!(file.parse::<AuthenticationConfiguration>().err(), None);
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_line_and_field() {
+        for (rest, expected) in [
+            ("- level: metadata", "line 6: rules[1].level: unknown variant"),
+            ("  verb: [get]", "line 6: rules[0].verb: unknown field"),
+            ("  users: jane", "line 6: rules[0].users: invalid type"),
+            ("  resources:\n  - {}\n  - group: apps/v1", "line 8: rules[0].resources[1].group: Invalid value"),
+            ("- level:", "line 6: rules[1].level: Required value"),
+        ] {
+            let error = format!("{POLICY}{rest}").parse::<AuditPolicy>().unwrap_err();
+            assert!(error.starts_with(expected), "{error}");
+        }
+        let error = format!("{ISSUER}    uid: {{expression: '1 +'}}").parse::<AuthenticationConfiguration>().err();
+        assert!(error.as_ref().unwrap().starts_with("line 7: jwt[0].claimMappings.uid.expression: "), "{error:?}");
+    }
 }

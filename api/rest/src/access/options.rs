@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::HeaderName;
 
 use crate::audit::policy::AuditPolicy;
 use crate::authentication::oidc::configuration::AuthenticationConfiguration;
 use crate::authentication::static_tokens::StaticTokens;
-use crate::dialer::ClientCertificate;
+use crate::dialer::{ClientCertificate, Trust};
 
 /// Who is let in, how many at once, and what is recorded of it.
 #[derive(Clone)]
@@ -77,12 +76,14 @@ pub struct RequestHeaders {
 pub struct Webhook {
     /// Where requests are posted.
     pub url: String,
-    /// Its authorities, PEM; else the system's.
-    pub ca: Option<Bytes>,
+    /// Who must have signed its certificate.
+    pub trust: Trust,
+    /// The name in its certificate, if that is not its host.
+    pub server_name: Option<String>,
     /// What this master shows.
     pub certificate: ClientCertificate,
-    /// This master's bearer token.
-    pub token: Option<String>,
+    /// This master's `Authorization` header.
+    pub authorization: Option<String>,
 }
 
 /// A webhook that answers reviews, and how long its answers are kept.

@@ -18,9 +18,10 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis
 
 /// Posts JSON, again after a failure that may pass.
 pub(crate) async fn post(api: &Api, webhook: &Webhook, body: &[u8]) -> Result<Bytes, DialError> {
-    let endpoint = Endpoint::from_url(&webhook.url)?.with_certificate(webhook.certificate.clone());
-    let endpoint = webhook.ca.iter().cloned().fold(endpoint, Endpoint::with_ca_bundle);
-    let endpoint = webhook.token.as_deref().into_iter().fold(endpoint, Endpoint::with_bearer_token);
+    let endpoint = Endpoint::from_url(&webhook.url)?.with_clean_path().with_trust(webhook.trust.clone());
+    let endpoint = endpoint.with_certificate(webhook.certificate.clone());
+    let endpoint = webhook.server_name.as_deref().into_iter().fold(endpoint, Endpoint::with_server_name);
+    let endpoint = webhook.authorization.as_deref().into_iter().fold(endpoint, Endpoint::with_authorization);
     let mut pauses = PAUSES.into_iter();
     loop {
         match (endpoint.post_json(api, body.to_vec(), CALL_LIMIT).await, pauses.next()) {

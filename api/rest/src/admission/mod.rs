@@ -10,7 +10,7 @@ mod request;
 mod server_fields;
 
 pub(crate) use api_admission::Operation;
-pub(crate) use dynamic::expression_warnings;
+pub(crate) use dynamic::{expression_warnings, may_mutate};
 pub(crate) use quota::put;
 pub(crate) use request::Request;
 
@@ -21,12 +21,22 @@ use crate::{Api, Status};
 
 /// The mutating phase. Returns warnings.
 pub(crate) async fn mutate(api: &Api, request: &Request<'_>, object: &mut Value) -> Result<Vec<String>, Status> {
+    mutate_new(api, request, object, &mut None).await
+}
+
+/// As [`mutate`], for an object whose managedFields are beside it, as JSON. They move into it if a webhook or policy may look.
+pub(crate) async fn mutate_new(
+    api: &Api,
+    request: &Request<'_>,
+    object: &mut Value,
+    managers: &mut Option<Vec<u8>>,
+) -> Result<Vec<String>, Status> {
     let mut warnings = Vec::new();
     if request.is_admitted() {
         return Ok(warnings);
     }
     chain::mutate(api, request, object, &mut warnings).await?;
-    dynamic::mutate(api, request, object, &mut warnings).await?;
+    dynamic::mutate(api, request, object, managers, &mut warnings).await?;
     server_fields::set(api, request, object);
     Ok(warnings)
 }

@@ -18,6 +18,8 @@ pub(crate) struct Request<'a> {
     pub(crate) old: Option<&'a Value>,
     /// The DeleteOptions of a deletion.
     pub(crate) options: Option<&'a Value>,
+    /// Whether the server made the name of a new object from its `generateName`.
+    pub(crate) is_name_generated: bool,
 }
 
 impl<'a> Request<'a> {
@@ -35,7 +37,7 @@ impl<'a> Request<'a> {
 
     /// A request to a subresource with an object of its own: a Binding, an Eviction, the options of a connection.
     pub(crate) fn subresource(context: &'a Context, operation: Operation, name: &'a str, subresource: &'a str) -> Self {
-        Self { context, operation, subresource, name, old: None, options: None }
+        Self { context, operation, subresource, name, old: None, options: None, is_name_generated: false }
     }
 
     /// Whether this only carries out a request that has passed admission: the update of a pod by its Binding.

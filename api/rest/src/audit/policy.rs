@@ -69,11 +69,13 @@ impl FromStr for AuditPolicy {
     type Err = String;
 
     fn from_str(file: &str) -> Result<Self, String> {
-        let policy: Self = config_file::parse(file.as_bytes(), "audit.k8s.io", "Policy")?;
-        for (index, rule) in policy.rules.iter().enumerate() {
-            rule.validate().map_err(|fault| format!("rules[{index}].{fault}"))?;
-        }
-        if policy.rules.is_empty() { Err("rules: Required value".to_owned()) } else { Ok(policy) }
+        config_file::parse(file.as_bytes(), ("audit.k8s.io", "Policy"), |policy: &Self| {
+            for (index, rule) in policy.rules.iter().enumerate() {
+                rule.validate().map_err(|fault| format!("rules[{index}].{fault}"))?;
+                rule.validate_groups().map_err(|fault| format!("rules[{index}].{fault}"))?;
+            }
+            if policy.rules.is_empty() { Err("rules: Required value".to_owned()) } else { Ok(()) }
+        })
     }
 }
 
@@ -104,6 +106,16 @@ impl Rule {
         } else {
             Ok(())
         }
+    }
+
+    /// A rule for `apps/v1` would match nothing, and nobody would notice what is not audited.
+    fn validate_groups(&self) -> Result<(), String> {
+        for (index, GroupResources { group, .. }) in self.resources.iter().enumerate() {
+            if !matches!(group.as_str(), "" | "*") && !api_kinds::names::dns1123_subdomain(group).is_empty() {
+                return Err(format!("resources[{index}].group: Invalid value: {group:?}: a group, without a version"));
+            }
+        }
+        Ok(())
     }
 
     fn is_about_resources(&self) -> bool {
@@ -176,7 +188,7 @@ mod tests {
             ("level: None, user: [a]", "unknown field `user`"),
             ("level: None, nonResourceURLs: [a]", "rules[0].nonResourceURLs"),
         ] {
-            assert!(policy(rule).unwrap_err().starts_with(expected), "{rule}");
+            assert!(policy(rule).unwrap_err().contains(expected), "{rule}");
         }
     }
 }

@@ -26,6 +26,10 @@ pub(crate) async fn authenticate(
     }
     if matches!(answer, Err(TokenError::Foreign)) {
         answer = Box::pin(oidc::authenticator::authenticate(&mut check)).await;
+        // A token of a known issuer may be meant for the webhook: it has another audience, say.
+        if matches!(answer, Err(TokenError::Refused(_))) {
+            return Box::pin(webhook::authenticate(&mut check)).await.or(answer);
+        }
     }
     if matches!(answer, Err(TokenError::Foreign)) {
         answer = Box::pin(webhook::authenticate(&mut check)).await;

@@ -22,12 +22,16 @@ impl FromStr for StaticTokens {
     fn from_str(file: &str) -> Result<Self, String> {
         let mut tokens = HashMap::new();
         for (line, number) in file.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty()) {
-            let columns = columns(line).ok_or_else(|| format!("line {number} has a quote that is not closed"))?;
+            let columns = columns(line).map_err(|fault| format!("line {number} has {fault}"))?;
             let [token, user, uid, rest @ ..] = &columns[..] else {
                 return Err(format!("line {number} must have at least 3 columns (token, user name, user uid)"));
             };
-            if token.is_empty() || user.is_empty() {
-                return Err(format!("line {number} has an empty token or user name"));
+            if token.is_empty() {
+                tracing::warn!(line = number, "a line of the token file has no token, and is skipped");
+                continue;
+            }
+            if user.is_empty() {
+                return Err(format!("line {number} has an empty user name"));
             }
             let groups = rest.iter().take(1).flat_map(|list| list.split(',')).filter(|group| !group.is_empty());
             let identity = Identity { uid: uid.clone(), ..Identity::new(user, groups.map(str::to_owned).collect()) };
@@ -37,18 +41,22 @@ impl FromStr for StaticTokens {
     }
 }
 
-/// The columns of a line (RFC 4180).
-fn columns(line: &str) -> Option<Vec<String>> {
-    let (mut columns, mut is_quoted) = (vec![String::new()], false);
+/// The columns of a line (RFC 4180). Spaces belong to their column, as in Go.
+fn columns(line: &str) -> Result<Vec<String>, String> {
+    let (mut columns, mut column, mut is_quoted) = (Vec::new(), String::new(), false);
     let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {
         match character {
-            '"' if !is_quoted || characters.next_if_eq(&'"').is_none() => is_quoted = !is_quoted,
-            ',' if !is_quoted => columns.push(String::new()),
-            _ => columns.last_mut()?.push(character),
+            '"' if is_quoted && characters.next_if_eq(&'"').is_some() => column.push('"'),
+            '"' if is_quoted && characters.peek().is_none_or(|next| *next == ',') => is_quoted = false,
+            '"' if !is_quoted && column.is_empty() => is_quoted = true,
+            '"' => return Err(format!("a quote inside column {}: is there a space beside it?", columns.len() + 1)),
+            ',' if !is_quoted => columns.push(std::mem::take(&mut column)),
+            _ => column.push(character),
         }
     }
-    (!is_quoted).then_some(columns)
+    columns.push(column);
+    if is_quoted { Err("a quote that is not closed".to_owned()) } else { Ok(columns) }
 }
 
 #[cfg(test)]
@@ -57,10 +65,17 @@ mod tests {
 
     #[test]
     fn a_bad_line_is_named_without_its_token() {
-        for file in ["\nsecret,jane", "\nsecret,jane,1,\"a", "\n,jane,1", "\nsecret,,1"] {
+        for file in ["\nsecret,jane", "\nsecret,jane,1,\"a", "\nsecret,jane,1, \"a,b\"", "\nsecret,,1"] {
             let error = file.parse::<StaticTokens>().err().unwrap();
             assert!(error.starts_with("line 2") && !error.contains("secret"), "{error}");
         }
         assert_eq!(columns(r#"a,"b,""c""",,"""#).unwrap(), ["a", "b,\"c\"", "", ""]);
+    }
+
+    #[test]
+    fn a_line_without_a_token_is_skipped() {
+        let tokens: StaticTokens = ",jane,1\r\nsecret,joe,\r\n".parse().unwrap();
+        assert!(tokens.get(&fingerprint(b"")).is_none());
+        assert_eq!(tokens.get(&fingerprint(b"secret")).unwrap().user, "joe");
     }
 }

@@ -8,10 +8,12 @@ mod conversion;
 mod cursor;
 mod definitions;
 mod reading;
+mod versions;
 mod writing;
 
 pub(crate) use conversion::convert;
 pub(crate) use cursor::cursor;
 pub(crate) use definitions::{all, by_plural, by_resource, resolve};
 pub(crate) use reading::{serve_all, served};
+pub(crate) use versions::Versions;
 pub(crate) use writing::{check_creation, confirm_creation, encode};

@@ -1,5 +1,6 @@
 //! POST: creates an object.
 
+use std::mem::take;
 use std::pin::pin;
 
 use api_json::Value;
@@ -32,7 +33,10 @@ pub(crate) async fn serve(
     form: Form,
 ) -> Result<Response, Status> {
     let (object, mut warnings) = stage::DECODE.run(|| decode::sent_object(context, incoming))?;
-    let mut written = run(api, context, object).await?;
+    let mut written = match run(api, context, object).await {
+        Ok(written) => written,
+        Err(refusal) => return Err(refusal.with_warnings(warnings)),
+    };
     warnings.append(&mut written.warnings);
     let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
     Ok(json(code, form.one(context, written.bytes, api.now_us())?, &warnings))
@@ -60,22 +64,25 @@ async fn create(api: &Api, context: &Context, mut object: Value, ownership: Owne
     let mut context = context.clone();
     resolve_namespace(&mut context, &mut object)?;
     let context = &context;
+    let mut warnings = Vec::new();
     let Some(base) = generated_base(&object).map(str::to_owned) else {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        return match try_create(api, context, &name, object, ownership).await {
+        return match try_create(api, Request::create(context, &name), object, ownership, &mut warnings).await {
             Err(WriteError::Refused(Refusal::Exists { .. })) => Err(already_exists(api, context, &name)),
             other => other.map_err(|error| error.status(kind, &name)),
-        };
+        }
+        .map_err(|refusal| refusal.with_warnings(warnings));
     };
     let mut attempt = 0;
     loop {
         attempt += 1;
         let name = format!("{base}{}", api.config.suffix());
         metadata(&mut object).insert("name".to_owned(), name.as_str().into());
-        match try_create(api, context, &name, object.clone(), ownership).await {
+        let request = Request { is_name_generated: true, ..Request::create(context, &name) };
+        match try_create(api, request, object.clone(), ownership, &mut warnings).await {
             Err(WriteError::Refused(Refusal::Exists { .. })) if attempt < NAMES_MAX => {}
             Err(WriteError::Refused(Refusal::Exists { .. })) => return Err(Status::no_unique_name(kind, &name)),
-            Err(failure) => return Err(failure.status(kind, &name)),
+            Err(failure) => return Err(failure.status(kind, &name).with_warnings(warnings)),
             Ok(written) => return Ok(written),
         }
     }
@@ -95,6 +102,14 @@ pub(crate) fn name(api: &Api, object: &mut Value) -> String {
         object["metadata"]["name"] = name.into();
     }
     object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
+}
+
+/// Generates a name again if a mutator has changed the `generateName` that it was made from.
+fn follow_generate_name(api: &Api, generated: &str, base: &Value, object: &mut Value) {
+    if object["metadata"]["generateName"] != *base && object["metadata"]["name"] == generated {
+        metadata(object).remove("name");
+        name(api, object);
+    }
 }
 
 /// 409, which says so when the name will be free soon.
@@ -180,13 +195,15 @@ fn validate(context: &Context, object: &Value, warnings: &mut Vec<String>) -> Ca
     causes
 }
 
+/// On a failure, `warnings` has those that were found before it.
 async fn try_create(
     api: &Api,
-    context: &Context,
-    name: &str,
+    request: Request<'_>,
     mut object: Value,
     ownership: Ownership,
+    warnings: &mut Vec<String>,
 ) -> Result<Written, WriteError> {
+    let Request { context, name, .. } = request;
     custom::check_creation(api, context, name).map_err(WriteError::Final)?;
     let (kind, ty) = (context.kind, context.object_type());
     let now_us = api.now_us();
@@ -201,14 +218,17 @@ async fn try_create(
         ty.default(&mut object);
     });
     // Before admission and allocation: no manager owns what they add.
-    let managers = stage::MANAGED_FIELDS
+    let mut managers = stage::MANAGED_FIELDS
         .run(|| managed_fields_of_new(context, &mut object, applied.as_ref(), now_us))
         .map_err(WriteError::Final)?;
-    let request = Request::create(context, name);
-    let mut warnings = stage::ADMISSION
-        .run_async(pin!(admission::mutate(api, &request, &mut object)))
+    let base = request.is_name_generated.then(|| object["metadata"]["generateName"].clone());
+    *warnings = stage::ADMISSION
+        .run_async(pin!(admission::mutate_new(api, &request, &mut object, &mut managers)))
         .await
         .map_err(WriteError::Final)?;
+    if let Some(base) = base {
+        follow_generate_name(api, name, &base, &mut object);
+    }
     // A webhook may have chosen another name.
     let name = object["metadata"]["name"].clone();
     let name = name.as_str().unwrap_or_default();
@@ -217,7 +237,7 @@ async fn try_create(
         ty.default(&mut object);
         (kind.strategy.prepare_create)(&mut object);
     });
-    let causes = stage::VALIDATION.run(|| validate(context, &object, &mut warnings));
+    let causes = stage::VALIDATION.run(|| validate(context, &object, warnings));
     if !causes.is_empty() {
         return Err(WriteError::Final(Status::invalid(kind, name, &causes)));
     }
@@ -244,12 +264,12 @@ async fn try_create(
         if let Some(entry) = api.store.snapshot().get(context.key(name).as_bytes()) {
             return Err(WriteError::Refused(Refusal::Exists { mod_revision: entry.mod_revision }));
         }
-        return Ok(Written { bytes: encoded.unrevised(), revision: 0, created: true, warnings });
+        return Ok(Written { bytes: encoded.unrevised(), revision: 0, created: true, warnings: take(warnings) });
     }
     match admission::put(api, &request, &object, Expect::Absent, &encoded).await {
         Ok(revision) => {
             custom::confirm_creation(api, context, name, revision).await?;
-            Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings })
+            Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings: take(warnings) })
         }
         Err(failure) => {
             if !matches!(failure, WriteError::Final(_)) {

@@ -3,10 +3,10 @@
 use api_json::Value;
 use api_kinds::path::{has, text};
 use api_kinds::{Cause, Kind, Reason};
-use api_schema::apply::{ApplyError, Writer, apply, typed};
+use api_schema::apply::{ApplyError, Converter, Writer, apply_across, typed};
 use api_schema::go::text_of;
 use api_schema::patch::{PatchError, json as json_patch, merge, strategic};
-use api_schema::{FieldValidation, Schema, parse, set_twice};
+use api_schema::{FieldValidation, Schema, parse, report_strays, set_twice};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::Refusal;
@@ -14,6 +14,7 @@ use raft_state::Refusal;
 use super::create;
 use super::decode;
 use super::update::{self, Change};
+use crate::custom::Versions;
 use crate::request::{Context, ObjectType, Query, RequestBody, allowance};
 use crate::response::json;
 use crate::response::table::Form;
@@ -55,10 +56,26 @@ pub(crate) async fn serve(
     form: Form,
 ) -> Result<Response, Status> {
     let (patch, mut warnings) = read(context.object_type(), context, query, incoming)?;
+    let mut written = match patch_or_create(api, context, name, subresource, &patch).await {
+        Ok(written) => written,
+        Err(refusal) => return Err(refusal.with_warnings(warnings)),
+    };
+    warnings.append(&mut written.warnings);
+    let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
+    Ok(json(code, form.one(context, written.bytes, api.now_us())?, &warnings))
+}
+
+async fn patch_or_create(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    subresource: &str,
+    patch: &Patch,
+) -> Result<Written, Status> {
     let mut attempt = 0;
-    let mut written = loop {
+    loop {
         attempt += 1;
-        let config = match (try_run(api, context, name, subresource, &patch, true).await, &patch) {
+        let config = match (try_run(api, context, name, subresource, patch, true).await, patch) {
             (Err(WriteError::Refused(Refusal::NotFound)), Patch::Apply { config, .. }) if subresource.is_empty() => {
                 config
             }
@@ -67,17 +84,14 @@ pub(crate) async fn serve(
                 let Status { code, reason, .. } = error.status(context.kind, name);
                 return Err(Status::new(code, reason, format!("the patch is refused: {}", redaction::REDACTED)));
             }
-            (other, _) => break other.map_err(|error| error.status(context.kind, name))?,
+            (other, _) => return other.map_err(|error| error.status(context.kind, name)),
         };
         match create(api, context, name, config).await {
             // Another client was quicker: the object exists and can be updated.
             Err(status) if status.reason == StatusReason::AlreadyExists && attempt < CREATE_ATTEMPTS => {}
-            other => break other?,
+            other => return other,
         }
-    };
-    warnings.append(&mut written.warnings);
-    let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok(json(code, form.one(context, written.bytes, api.now_us())?, &warnings))
+    }
 }
 
 /// Creates the object that a configuration describes.
@@ -112,7 +126,7 @@ pub(crate) fn read(
         .map_err(|why| Status::bad_request(format!("error decoding patch: {}", redaction::syntax(ty.kind, why))))?;
     allowance::hold(&parsed.value)?;
     let patch = match incoming.content_type.as_str() {
-        "application/json-patch+json" => Patch::Json(parsed.value),
+        "application/json-patch+json" => return read_operations(ty.kind, context.validation, parsed),
         "application/merge-patch+json" => Patch::Merge(parsed.value),
         _ if context.kind.is_custom() => {
             let accepted: Vec<&str> =
@@ -123,6 +137,21 @@ pub(crate) fn read(
         _ => return Err(Status::unsupported_media_type(&PATCHES)),
     };
     Ok((patch, Vec::new()))
+}
+
+/// A JSON patch, with warnings about fields of its operations that are unknown or set twice.
+fn read_operations(
+    kind: &Kind,
+    validation: FieldValidation,
+    parsed: parse::Parsed,
+) -> Result<(Patch, Vec<String>), Status> {
+    let unknown = match validation {
+        FieldValidation::Ignore => Vec::new(),
+        _ => json_patch::unknown_fields(&parsed.value).map_err(|error| patch_error(kind, error))?,
+    };
+    let strays = report_strays(&unknown, &parsed.duplicates, validation)
+        .map_err(|error| invalid_result(&redaction::quote(kind, &parsed.value), &error.to_string()))?;
+    Ok((Patch::Json(parsed.value), strays.iter().map(|stray| format!("json patch {stray}")).collect()))
 }
 
 fn read_configuration(
@@ -199,16 +228,18 @@ async fn try_run(
         now_us: api.now_us(),
         reset: context.object_type().resets(subresource),
     };
-    let dropped = parking_lot::Mutex::new(Vec::new());
+    let (dropped, versions) = (parking_lot::Mutex::new(Vec::new()), Versions::of(context));
     let make = |old: &Value| {
-        let (new, warnings) = patch.apply_to(context.object_type(), context.validation, old, &writer)?;
+        let (new, warnings) = patch.apply_to(context.object_type(), &versions, context.validation, old, &writer)?;
         update::check_name_and_namespace(context, name, &new)?;
         *dropped.lock() = warnings;
         Ok(new)
     };
     let change =
         Change { subresource, make: &make, tracked: matches!(patch, Patch::Apply { .. }), is_patch: is_of_client };
-    let mut written = update::try_run(api, context, name, change).await?;
+    let mut written = update::try_run(api, context, name, change, &versions)
+        .await
+        .map_err(|failure| failure.with_warnings(dropped.lock().clone()))?;
     written.warnings.splice(0..0, dropped.into_inner());
     Ok(written)
 }
@@ -218,6 +249,7 @@ impl Patch {
     pub(crate) fn apply_to(
         &self,
         ty: ObjectType<'_>,
+        versions: &dyn Converter,
         validation: FieldValidation,
         old: &Value,
         writer: &Writer<'_>,
@@ -225,8 +257,8 @@ impl Patch {
         let schema = ty.schema()?;
         if let Self::Apply { config, force } = self {
             let config = relevant_part(ty, config, writer.subresource);
-            let mut new =
-                apply(schema, Some(old), &config, writer, *force).map_err(|error| apply_error(&config, &error))?;
+            let mut new = apply_across(versions, schema, Some(old), &config, writer, *force)
+                .map_err(|error| apply_error(&config, &error))?;
             // After the apply: an empty value is owned, although it is not stored.
             decode::shape(ty, &mut new, &[], FieldValidation::Ignore)?;
             return Ok((new, Vec::new()));
@@ -259,15 +291,19 @@ impl Patch {
             Self::Strategic(patch) => strategic::apply(schema, target, patch),
             Self::Apply { .. } => Ok(()),
         }
-        .map_err(|error| match error {
-            PatchError::Malformed(message) => Status::bad_request(message),
-            PatchError::Failed(message) => Status::unknown(redaction::quote(kind, message)),
-            PatchError::TooLarge { .. } => Status::new(413, StatusReason::RequestEntityTooLarge, error.to_string()),
-            PatchError::DoesNotApply(message) => {
-                tracing::debug!(why = redaction::quote(kind, message), "a patch does not apply");
-                Status::unprocessable("the server rejected our request due to an error in our request")
-            }
-        })
+        .map_err(|error| patch_error(kind, error))
+    }
+}
+
+fn patch_error(kind: &Kind, error: PatchError) -> Status {
+    match error {
+        PatchError::Malformed(message) => Status::bad_request(message),
+        PatchError::Failed(message) => Status::unknown(redaction::quote(kind, message)),
+        PatchError::TooLarge { .. } => Status::new(413, StatusReason::RequestEntityTooLarge, error.to_string()),
+        PatchError::DoesNotApply(_) | PatchError::TestFailed(_) => {
+            tracing::debug!(why = redaction::quote(kind, &error), "a patch does not apply");
+            Status::unprocessable("the server rejected our request due to an error in our request")
+        }
     }
 }
 

@@ -1,13 +1,14 @@
 //! PUT, and the update of an existing object that patches and subresources share.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use api_json::{Map, Value};
 use api_kinds::apiextensions::STORAGE_MIGRATOR;
 use api_kinds::registry::partial_update;
 use api_kinds::{Causes, Kind, meta};
-use api_schema::apply::{Writer, track_update};
-use api_schema::{Schema, fill_zero_values};
+use api_schema::apply::{Writer, has_same_managers, track_update_across};
+use api_schema::fill_zero_values;
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::{Action, Entry, Expect, Refusal};
@@ -15,6 +16,7 @@ use raft_state::{Action, Entry, Expect, Refusal};
 use super::decode;
 use super::delete::has_no_finalizers;
 use crate::admission::{self, Request};
+use crate::custom::Versions;
 use crate::request::{Context, RequestBody, allowance};
 use crate::response::table::Form;
 use crate::response::{json, warning};
@@ -45,7 +47,10 @@ pub(crate) async fn serve(
     form: Form,
 ) -> Result<Response, Status> {
     let (object, mut warnings) = decode::sent_object(context, incoming)?;
-    let mut written = replace(api, context, name, "", object).await?;
+    let mut written = match replace(api, context, name, "", object).await {
+        Ok(written) => written,
+        Err(refusal) => return Err(refusal.with_warnings(warnings)),
+    };
     warnings.append(&mut written.warnings);
     let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
     Ok(json(code, form.one(context, written.bytes, api.now_us())?, &warnings))
@@ -67,7 +72,8 @@ pub(crate) async fn replace(
         if pinned || kind.strategy.unconditional_update { Ok(object.clone()) } else { Err(unversioned(kind, name)) }
     };
     let creates = kind.strategy.create_on_update && subresource.is_empty();
-    match try_run(api, context, name, Change { subresource, make: &make, tracked: false, is_patch: false }).await {
+    let change = Change { subresource, make: &make, tracked: false, is_patch: false };
+    match try_run(api, context, name, change, &Versions::of(context)).await {
         Err(WriteError::Refused(Refusal::NotFound)) if creates => {
             crate::authorization::check_creation(api, context, name).await?;
             super::create::run(api, context, object).await
@@ -88,31 +94,40 @@ fn unversioned(kind: &Kind, name: &str) -> Status {
 
 /// Updates an object. An update that names no revision is repeated when the object has changed meanwhile.
 pub(crate) async fn run(api: &Api, context: &Context, name: &str, change: Change<'_>) -> Result<Written, Status> {
-    try_run(api, context, name, change).await.map_err(|error| error.status(context.kind, name))
+    try_run(api, context, name, change, &Versions::of(context)).await.map_err(|error| error.status(context.kind, name))
 }
 
-/// As [`run`], for callers that create an object that does not exist.
+/// As [`run`], for callers that create an object that does not exist, or whose change converts by `versions`.
 pub(super) async fn try_run(
     api: &Api,
     context: &Context,
     name: &str,
     change: Change<'_>,
+    versions: &Versions,
 ) -> Result<Written, WriteError> {
-    retry::on_conflict(api, context, name, |entry| try_update(api, context, name, entry, &change)).await
+    let once = |entry| async {
+        let mut warnings = Vec::new();
+        let tried = try_update(api, context, name, entry, &change, versions, &mut warnings).await;
+        tried.map_err(|failure| failure.with_warnings(warnings))
+    };
+    retry::on_conflict(api, context, name, once).await
 }
 
+/// On a failure, `warnings` has those that were found before it.
 async fn try_update(
     api: &Api,
     context: &Context,
     name: &str,
     entry: Arc<Entry>,
     change: &Change<'_>,
+    versions: &Versions,
+    warnings: &mut Vec<String>,
 ) -> Result<(Written, AnswerBasis), WriteError> {
     let (kind, ty) = (context.kind, context.object_type());
     let served = custom::served(api, context, &entry).await.map_err(WriteError::OnSnapshot)?;
     let old = codec::decode(kind, &served).map_err(WriteError::OnSnapshot)?;
     let _held = allowance::share_of(&old).map_err(WriteError::Final)?;
-    let mut new = (change.make)(&old).map_err(WriteError::OnSnapshot)?;
+    let mut new = versions.run(api, || (change.make)(&old)).await.flatten().map_err(WriteError::OnSnapshot)?;
     check_preconditions(context, name, &old, &new, change.is_patch).map_err(WriteError::OnSnapshot)?;
     let patched_uid =
         new["metadata"]["uid"].as_str().filter(|uid| change.is_patch && !uid.is_empty()).map(str::to_owned);
@@ -124,7 +139,12 @@ async fn try_update(
     let strategy = &kind.strategy;
     ty.default(&mut new);
     let request = Request::update(context, name, change.subresource, &old);
-    let mut warnings = admission::mutate(api, &request, &mut new).await.map_err(WriteError::OnSnapshot)?;
+    // No manager owns what webhooks and policies add. Without them the strategy comes first, so that none owns what it resets.
+    let tracks_early = !change.tracked && admission::may_mutate(api, &request);
+    if tracks_early {
+        track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
+    }
+    *warnings = admission::mutate(api, &request, &mut new).await.map_err(WriteError::OnSnapshot)?;
     if change.subresource != "status" {
         ty.default(&mut new);
     }
@@ -135,14 +155,11 @@ async fn try_update(
     }
     let schema = ty.schema().map_err(WriteError::OnSnapshot)?;
     // Before validation, which need not see the managedFields that clients send.
-    match kind.builtin_name() {
-        _ if change.tracked => {}
-        // These change often, and nobody applies them.
-        "Event" | "Lease" => drop(metadata(&mut new).remove("managedFields")),
-        _ => track_managed_fields(api, context, schema, change.subresource, &old, &mut new),
+    if !change.tracked && !tracks_early {
+        track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
     }
     let mut causes = validate(context, change.subresource, &new, &old);
-    causes.extend(ty.validate_by_schema(&new, Some(&old), &mut warnings));
+    causes.extend(ty.validate_by_schema(&new, Some(&old), warnings));
     if !causes.is_empty() {
         return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &causes)));
     }
@@ -153,12 +170,16 @@ async fn try_update(
         _ => service_allocator::Allocations::default(),
     };
     fill_zero_values(schema, &mut new);
+    if change.tracked || tracks_early {
+        keep_managers_if_unchanged(&old, &mut new);
+    }
     let encoded = custom::encode(api, context, &new, None).await.map_err(WriteError::OnSnapshot)?;
     let unchanged = is_unchanged(context, &entry, &encoded, &new, &old);
     if unchanged || context.dry_run {
         allocations.release(api, context).await;
         let bytes = if unchanged { cached_forms::json(kind, &served) } else { encoded.at(entry.mod_revision) };
-        return Ok((Written { bytes, revision: entry.mod_revision, created: false, warnings }, AnswerBasis::Snapshot));
+        let written = Written { bytes, revision: entry.mod_revision, created: false, warnings: take(warnings) };
+        return Ok((written, AnswerBasis::Snapshot));
     }
     let expect = Expect::At(entry.mod_revision);
     let outcome = if completes_deletion(kind, &new) {
@@ -169,7 +190,8 @@ async fn try_update(
     match outcome {
         Ok(revision) => {
             service_allocator::release_unused(api, context, Some(&old), Some(&new)).await;
-            Ok((Written { bytes: encoded.at(revision), revision, created: false, warnings }, AnswerBasis::Committed))
+            let written = Written { bytes: encoded.at(revision), revision, created: false, warnings: take(warnings) };
+            Ok((written, AnswerBasis::Committed))
         }
         Err(failure) => {
             if !matches!(failure, WriteError::Final(_)) {
@@ -181,15 +203,19 @@ async fn try_update(
 }
 
 /// Records the writer as the manager of the fields that change.
-fn track_managed_fields(
+async fn track_managed_fields(
     api: &Api,
-    context: &Context,
-    schema: Schema<'_>,
-    subresource: &str,
-    old: &Value,
+    request: &Request<'_>,
+    versions: &Versions,
     new: &mut Value,
-) {
-    let api_version = context.kind.api_version();
+) -> Result<(), Status> {
+    let Request { context, subresource, old, .. } = *request;
+    // These change often, and nobody applies them.
+    if matches!(context.kind.builtin_name(), "Event" | "Lease") {
+        metadata(new).remove("managedFields");
+        return Ok(());
+    }
+    let (schema, api_version) = (context.object_type().schema()?, context.kind.api_version());
     let writer = Writer {
         manager: &context.manager,
         api_version: &api_version,
@@ -197,7 +223,33 @@ fn track_managed_fields(
         now_us: api.now_us(),
         reset: context.object_type().resets(subresource),
     };
-    track_update(schema, Some(old), new, &writer);
+    if context.custom().is_none_or(|version| version.resource().webhook().is_none()) {
+        track_update_across(versions, schema, old, new, &writer);
+        return Ok(());
+    }
+    let tracked = versions.run(api, || {
+        let mut tracked = new.clone();
+        track_update_across(versions, schema, old, &mut tracked, &writer);
+        tracked
+    });
+    match (tracked.await, old.and_then(|old| old["metadata"].get("managedFields"))) {
+        (Ok(tracked), _) => *new = tracked,
+        // As in Kubernetes, a webhook that is down does not stop updates in the storage version.
+        (Err(_), Some(managers)) => new["metadata"]["managedFields"] = managers.clone(),
+        (Err(_), None) => drop(metadata(new).remove("managedFields")),
+    }
+    Ok(())
+}
+
+/// Makes a write none whose only effect is on the times of managers. Defaults, admission and the strategy may undo what looked
+/// like a change when the times were set: `stringData`, an empty map, a list whose items have defaults.
+fn keep_managers_if_unchanged(old: &Value, new: &mut Value) {
+    if let Some(managers) = old["metadata"].get("managedFields")
+        && differs_only_in(&["resourceVersion", "managedFields"], new, old)
+        && has_same_managers(new, old)
+    {
+        new["metadata"]["managedFields"] = managers.clone();
+    }
 }
 
 /// Validation of an update, by subresource.
@@ -227,19 +279,18 @@ fn is_unchanged(context: &Context, entry: &Entry, encoded: &EncodedObject, new: 
     let is_current =
         || !context.kind.is_custom() || parsed(&entry.value) == parsed(&encoded.stored_at(entry.mod_revision));
     // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
-    entry.same_as(&encoded.json) || (differs_only_in_version(new, old) && is_current())
+    entry.same_as(&encoded.json) || (differs_only_in(&["resourceVersion"], new, old) && is_current())
 }
 
-/// Whether two objects are equal but for their resourceVersion. Kind and apiVersion may be missing.
-fn differs_only_in_version(new: &Value, old: &Value) -> bool {
+/// Whether two objects are equal but for some fields of their metadata. Kind and apiVersion may be missing.
+fn differs_only_in(of_metadata: &[&str], new: &Value, old: &Value) -> bool {
     let same = |new: &Value, old: &Value, but: &[&str]| {
         let (Value::Object(new), Value::Object(old)) = (new, old) else { return false };
         let counted = |fields: &Map| fields.keys().filter(|name| !but.contains(&name.as_str())).count();
         let mut fields = new.iter().filter(|(name, _)| !but.contains(&name.as_str()));
         counted(new) == counted(old) && fields.all(|(name, value)| old.get(name) == Some(value))
     };
-    same(new, old, &["kind", "apiVersion", "metadata"])
-        && same(&new["metadata"], &old["metadata"], &["resourceVersion"])
+    same(new, old, &["kind", "apiVersion", "metadata"]) && same(&new["metadata"], &old["metadata"], of_metadata)
 }
 
 /// Whether an object is being deleted and this update removes its last finalizer: then it is deleted.

@@ -8,7 +8,7 @@ use axum::body::Body;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, Uri, header};
+use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 
 use super::service_resolver::{self, ServicePort};
@@ -17,6 +17,10 @@ use crate::dialer::{ClientCertificate, DialError, Peer, Tls, Trust};
 
 /// The longest answer that is read into memory. The largest honest ones are converted lists and OpenAPI documents.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// As in client-go.
+const RETRIES_MAX: usize = 10;
+/// As in Go's HTTP client.
+const REDIRECTS_MAX: usize = 10;
 
 /// A server and a path on it.
 #[derive(Clone, Debug)]
@@ -81,7 +85,23 @@ impl Endpoint {
             endpoint.trust =
                 Trust::Bundle(pem.map_err(|error| DialError::Configuration(format!("caBundle: {error}")))?.into());
         }
-        Ok(endpoint)
+        Ok(endpoint.with_clean_path())
+    }
+
+    /// Sends the path as client-go does: without empty steps, `.`, `..` and a slash at the end. Go's servers redirect any other
+    /// form.
+    #[must_use]
+    pub fn with_clean_path(self) -> Self {
+        let (path, query) = self.path.split_at(self.path.find('?').unwrap_or(self.path.len()));
+        let mut steps = Vec::new();
+        for step in path.split('/') {
+            match step {
+                "" | "." => {}
+                ".." => drop(steps.pop()),
+                _ => steps.push(step),
+            }
+        }
+        Self { path: format!("/{}{query}", steps.join("/")), ..self }
     }
 
     /// Trusts these authorities (PEM) and no others.
@@ -108,10 +128,10 @@ impl Endpoint {
         Self { certificate, ..self }
     }
 
-    /// Sends a bearer token. One that no header can hold is left out, and the server refuses the request.
+    /// Sends an `Authorization` header. A value that no header can hold is left out, and the server refuses the request.
     #[must_use]
-    pub fn with_bearer_token(mut self, token: &str) -> Self {
-        self.authorization = HeaderValue::try_from(format!("Bearer {token}")).ok();
+    pub fn with_authorization(mut self, value: &str) -> Self {
+        self.authorization = HeaderValue::try_from(value).ok();
         if let Some(authorization) = &mut self.authorization {
             authorization.set_sensitive(true);
         }
@@ -126,28 +146,57 @@ impl Endpoint {
         self
     }
 
-    /// Posts JSON, and returns the body of a successful answer.
+    /// Posts JSON, and returns the body of a successful answer. As client-go, it asks again while the server names a `Retry-After`.
     pub async fn post_json(&self, api: &Api, body: Vec<u8>, timeout: Duration) -> Result<Bytes, DialError> {
-        let request = Request::builder().method(Method::POST).uri(&self.path);
-        let request =
-            request.header(header::CONTENT_TYPE, "application/json").header(header::ACCEPT, "application/json");
-        self.fetch(api, request.body(body.into())?, timeout).await
+        let body = Bytes::from(body);
+        let exchange = async {
+            let mut retries = 0..RETRIES_MAX;
+            loop {
+                let request = Request::post(&self.path).header(header::CONTENT_TYPE, "application/json");
+                let request = request.header(header::ACCEPT, "application/json").body(body.clone().into())?;
+                let response = self.send(api, request).await?;
+                let Some((pause, _)) = retry_after(&response).zip(retries.next()) else {
+                    return body_of(response).await;
+                };
+                drop(response);
+                tokio::time::sleep(pause).await;
+            }
+        };
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
     }
 
-    /// Gets a document, and returns the body of a successful answer.
+    /// Gets a document, and returns the body of a successful answer. Redirects are followed, within `https`.
     pub async fn get(&self, api: &Api, accept: &str, timeout: Duration) -> Result<Bytes, DialError> {
-        self.fetch(api, Request::get(&self.path).header(header::ACCEPT, accept).body(Body::empty())?, timeout).await
+        let exchange = async {
+            let (mut endpoint, mut redirects) = (self.clone(), 0..REDIRECTS_MAX);
+            loop {
+                let request = Request::get(&endpoint.path).header(header::ACCEPT, accept).body(Body::empty())?;
+                let response = endpoint.send(api, request).await?;
+                let Some((next, _)) = endpoint.redirected(&response).zip(redirects.next()) else {
+                    return body_of(response).await;
+                };
+                endpoint = next;
+            }
+        };
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
+    }
+
+    /// Where an answer redirects to. Another server is trusted by the same authorities, and is shown no credentials.
+    fn redirected(&self, response: &Response<Body>) -> Option<Self> {
+        let location = response.headers().get(header::LOCATION).filter(|_| response.status().is_redirection())?;
+        let location = location.to_str().ok()?;
+        if location.starts_with("https://") || location.starts_with("//") {
+            let next = Self::from_url(&format!("https:{}", location.trim_start_matches("https:"))).ok()?;
+            return Some(next.with_trust(self.trust.clone()));
+        }
+        let (directory, _) = self.path.split('?').next()?.rsplit_once('/')?;
+        let path = if location.starts_with('/') { location.to_owned() } else { format!("{directory}/{location}") };
+        (!location.starts_with("http://")).then(|| Self { path, ..self.clone() })
     }
 
     /// Sends a request for any path of this server, and returns the body of a successful answer.
     pub(crate) async fn fetch(&self, api: &Api, request: Request<Body>, timeout: Duration) -> Result<Bytes, DialError> {
-        let exchange = async {
-            let response = self.send(api, request).await?;
-            if !response.status().is_success() {
-                return Err(DialError::Status(response.status()));
-            }
-            read_limited(response.into_body(), ANSWER_BYTES_MAX).await
-        };
+        let exchange = async { body_of(self.send(api, request).await?).await };
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
     }
 
@@ -193,6 +242,21 @@ impl From<http::Error> for DialError {
     fn from(error: http::Error) -> Self {
         Self::Configuration(error.to_string())
     }
+}
+
+/// The pause that a busy or failing server asks for.
+fn retry_after(response: &Response<Body>) -> Option<Duration> {
+    let may_pass = response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error();
+    let seconds = response.headers().get(header::RETRY_AFTER).filter(|_| may_pass)?;
+    seconds.to_str().ok()?.parse().ok().map(Duration::from_secs)
+}
+
+/// The body of a successful answer.
+async fn body_of(response: Response<Body>) -> Result<Bytes, DialError> {
+    if !response.status().is_success() {
+        return Err(DialError::Status(response.status()));
+    }
+    read_limited(response.into_body(), ANSWER_BYTES_MAX).await
 }
 
 /// Reads a body of at most `limit` bytes.

@@ -6,6 +6,7 @@ use api_json::Value;
 use axum::response::Response;
 use http::{HeaderMap, HeaderValue, header};
 
+use crate::Status;
 use crate::request::Context;
 
 /// Characters of all warnings of a response, as in kube-apiserver: proxies refuse larger headers.
@@ -43,16 +44,18 @@ pub(crate) fn write(headers: &mut HeaderMap, warnings: &[String]) {
 }
 
 /// Puts the warning that every client of a kind gets (a deprecation) before all others.
-pub(crate) fn about_kind(mut answer: Response, context: &Context) -> Response {
+pub(crate) fn about_kind(answer: Result<Response, Status>, context: &Context) -> Result<Response, Status> {
     let custom = context.custom().and_then(api_crd::CustomVersion::deprecation_warning);
-    if let Some(first) = custom.as_deref().or(context.kind.warning).and_then(value) {
+    let Some(text) = custom.as_deref().or(context.kind.warning) else { return answer };
+    let mut answer = answer.map_err(|refusal| refusal.with_warnings(vec![text.to_owned()]))?;
+    if let Some(first) = value(text) {
         let others: Vec<HeaderValue> = answer.headers().get_all(header::WARNING).iter().cloned().collect();
         answer.headers_mut().insert(header::WARNING, first);
         for other in others {
             answer.headers_mut().append(header::WARNING, other);
         }
     }
-    answer
+    Ok(answer)
 }
 
 /// `299 - "text"`; `None` for text that no header can hold.

@@ -17,6 +17,15 @@ pub(crate) enum WriteError {
 }
 
 impl WriteError {
+    /// Puts warnings before those that the failure has.
+    pub(crate) fn with_warnings(self, warnings: Vec<String>) -> Self {
+        match self {
+            Self::Refused(_) => self,
+            Self::OnSnapshot(status) => Self::OnSnapshot(status.with_warnings(warnings)),
+            Self::Final(status) => Self::Final(status.with_warnings(warnings)),
+        }
+    }
+
     pub(crate) fn status(self, kind: &Kind, name: &str) -> Status {
         match self {
             Self::Refused(refusal) => Status::refused(&refusal, kind, name),

@@ -2,7 +2,7 @@
 
 use api_json::Value;
 use api_kinds::scale::SCALE;
-use api_schema::apply::{Writer, show_managers, take_managers, track_update};
+use api_schema::apply::{Builtin, Writer, show_managers, take_managers, track_update};
 use axum::response::Response;
 use http::{Method, StatusCode};
 
@@ -93,7 +93,9 @@ fn scaled(
     show_managers(old, ty.replicas_path(), &mut before);
     let (mut after, warnings) = match change {
         ScaleChange::Replace(sent) => (sent.clone(), Vec::new()),
-        ScaleChange::Patch(patch) => patch.apply_to((&SCALE).into(), context.validation, &before, &writer)?,
+        ScaleChange::Patch(patch) => {
+            patch.apply_to((&SCALE).into(), &Builtin(decode::schema(&SCALE)?), context.validation, &before, &writer)?
+        }
     };
     update::check_name_and_namespace(context, name, &after)?;
     if !matches!(change, ScaleChange::Patch(Patch::Apply { .. })) {

@@ -70,6 +70,7 @@ fn stored(server: &Server, name: &str) -> Option<Value> {
 #[tokio::test]
 async fn objects_are_pruned_defaulted_and_validated() {
     let server = establish(Server::new().await).await;
+    assert!(server.get(&format!("{V1}/a")).await.headers["warning"].to_str().unwrap().contains("deprecated"));
     let created = create(&server, V1, "a", json!({"stray": 1})).await;
     assert_eq!(created.ok()["spec"], json!({"size": 1}));
     assert_eq!(
@@ -171,7 +172,7 @@ fn convert(body: &[u8]) -> String {
         if request["desiredAPIVersion"] == "example.com/v2" { ("size", "count") } else { ("count", "size") };
     let objects = request["objects"].as_array().unwrap().iter().cloned().map(|mut object| {
         object["apiVersion"] = request["desiredAPIVersion"].clone();
-        object["spec"] = json!({to: object["spec"][from]});
+        object["spec"] = object["spec"].get(from).map_or_else(|| json!({}), |size| json!({to: size}));
         object["metadata"]["finalizers"] = json!(["example.com/ignored"]);
         object["metadata"]["name"] = object["metadata"]["name"].as_str().unwrap().replace("bad", "worse").into();
         object
@@ -181,6 +182,63 @@ fn convert(body: &[u8]) -> String {
     review.to_string()
 }
 
+async fn converting(webhook: Router) -> Server {
+    let first = Server::new().await;
+    let dialer = Arc::new(api_rest::outbound::InProcess(webhook));
+    let server = establish(first.member(first.store.clone(), |config| config.dialer = dialer).await).await;
+    let webhook = json!({"clientConfig": {"url": "https://127.0.0.1/convert"}, "conversionReviewVersions": ["v1"]});
+    change_definition(&server, &[("/spec/conversion", json!({"strategy": "Webhook", "webhook": webhook}))]).await;
+    server
+}
+
+async fn apply(server: &Server, version: &str, manager: &str, spec: Value) -> Answer {
+    let api_version = format!("example.com/{version}");
+    let path = format!("/apis/{api_version}/namespaces/default/services/a?fieldManager={manager}");
+    let config = json!({"apiVersion": api_version, "kind": "Service", "metadata": {"name": "a"}, "spec": spec});
+    server.patch(&path, "application/apply-patch+yaml", &config).await
+}
+
+#[tokio::test]
+async fn ownership_is_carried_through_a_conversion() {
+    let server = converting(Router::new().fallback(async |body: Bytes| convert(&body))).await;
+    apply(&server, "v1", "one", json!({"size": 2})).await.ok();
+    let conflict = apply(&server, "v2", "two", json!({"count": 3})).await.refusal().2;
+    assert!(conflict.ends_with(r#"conflict with "one": .spec.size"#), "{conflict}");
+    apply(&server, "v2", "two", json!({"count": 2})).await.ok();
+    assert_eq!(apply(&server, "v1", "one", json!({})).await.ok()["spec"]["size"], 2, "the other still owns it");
+    assert_eq!(apply(&server, "v1", "two", json!({})).await.ok()["spec"]["size"], 1, "back to the default");
+    apply(&server, "v1", "one", json!({"size": 4})).await.ok();
+    server.patch(&format!("{V2}/a?fieldManager=three"), MERGE, &json!({"spec": {"count": 5}})).await.ok();
+    let conflict = apply(&server, "v1", "one", json!({"size": 4})).await.refusal().2;
+    assert!(conflict.ends_with(r#""three" using example.com/v2: .spec.count"#), "{conflict}");
+}
+
+#[tokio::test]
+async fn ownership_follows_a_schema_that_becomes_atomic() {
+    let server = establish(Server::new().await).await;
+    apply(&server, "v1", "one", json!({"color": "red"})).await.ok();
+    let at = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/x-kubernetes-map-type";
+    change_definition(&server, &[(at, json!("atomic"))]).await;
+    assert!(apply(&server, "v1", "two", json!({"size": 2})).await.refusal().2.ends_with(r#""one": .spec"#));
+}
+
+#[tokio::test]
+async fn an_object_that_is_applied_empty_stays() {
+    let server = establish(Server::new().await).await;
+    let emptied = json!({"policy": {"automated": {}}});
+    let path = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/x-kubernetes-preserve-unknown-fields";
+    change_definition(&server, &[(path, true.into())]).await;
+    apply(&server, "v2", "one", json!({"policy": {"automated": {"heal": true}}})).await.ok();
+    assert_eq!(apply(&server, "v2", "one", emptied.clone()).await.ok()["spec"]["policy"], emptied["policy"]);
+}
+
+#[tokio::test]
+async fn a_placeholder_does_not_replace_a_ca_bundle() {
+    let server = converting(Router::new()).await;
+    let patch = json!({"spec": {"conversion": {"webhook": {"clientConfig": {"caBundle": "Cg=="}}}}});
+    assert!(server.patch(CRD, MERGE, &patch).await.refusal().2.ends_with("unable to parse bytes as PEM block"));
+}
+
 #[tokio::test]
 async fn a_webhook_converts_between_versions() {
     static CALLS: AtomicUsize = AtomicUsize::new(0);
@@ -188,15 +246,7 @@ async fn a_webhook_converts_between_versions() {
         CALLS.fetch_add(1, Ordering::Relaxed);
         convert(&body)
     });
-    let first = Server::new().await;
-    let server = establish(
-        first
-            .member(first.store.clone(), |config| config.dialer = Arc::new(api_rest::outbound::InProcess(webhook)))
-            .await,
-    )
-    .await;
-    let webhook = json!({"clientConfig": {"url": "https://127.0.0.1/convert"}, "conversionReviewVersions": ["v1"]});
-    change_definition(&server, &[("/spec/conversion", json!({"strategy": "Webhook", "webhook": webhook}))]).await;
+    let server = converting(webhook).await;
     for name in ["a", "b"] {
         create(&server, V1, name, json!({"size": 2})).await.ok();
     }

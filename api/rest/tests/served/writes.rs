@@ -239,3 +239,26 @@ async fn fractions_of_binary_amounts_are_kept() {
     let expected = json!({"requests.memory": "1288490188800m", "limits.memory": "512Mi", "requests.cpu": "1m"});
     assert_eq!(quota["spec"]["hard"], expected);
 }
+
+#[tokio::test]
+async fn the_same_text_applied_again_is_no_write() {
+    let server = Server::new().await;
+    let subjects = json!([{"kind": "User", "name": "u"}]);
+    for (group, plural, mut config) in [
+        ("api/v1", "secrets", json!({"kind": "Secret", "stringData": {"a": "b"}})),
+        ("api/v1", "configmaps", json!({"kind": "ConfigMap", "data": {}})),
+        (
+            "apis/rbac.authorization.k8s.io/v1",
+            "rolebindings",
+            json!({"kind": "RoleBinding", "roleRef": {"kind": "Role", "name": "r"}, "subjects": subjects}),
+        ),
+    ] {
+        (config["apiVersion"], config["metadata"]) = (group.split_once('/').unwrap().1.into(), json!({"name": "a"}));
+        let path = format!("/{group}/namespaces/default/{plural}/a?fieldManager=m");
+        let mut stored = server.patch(&path, "application/apply-patch+yaml", &config).await.ok();
+        stored["metadata"]["managedFields"][0]["time"] = json!("2001-01-01T00:00:00Z");
+        let aged = server.put(&path, &stored).await.ok();
+        assert_eq!(aged["metadata"]["managedFields"], stored["metadata"]["managedFields"]);
+        assert_eq!(server.patch(&path, "application/apply-patch+yaml", &config).await.ok(), aged);
+    }
+}

@@ -150,6 +150,8 @@ impl<'a> Walk<'a> {
         reset: &[&[&str]],
     ) -> Diff<'a> {
         // What is owned in parts has none while it is null.
+        // It is still there, though: its owners keep it.
+        let implied_null = Implied { new: implied.new || sides.new.is_some_and(Value::is_null), ..implied };
         let sides = if *granularity == Granularity::Leaf { sides } else { sides.without_nulls() };
         match granularity {
             Granularity::Leaf => leaf(sides),
@@ -167,7 +169,7 @@ impl<'a> Walk<'a> {
                     Granularity::Map(inner) => self.entries(inner, maps),
                     _ => Diff::default(),
                 };
-                container(&mut diff, sides, implied);
+                container(&mut diff, sides, implied_null);
                 diff
             }
             Granularity::Set | Granularity::Keyed { .. } => {
@@ -180,7 +182,7 @@ impl<'a> Walk<'a> {
                     Granularity::Keyed { keys, item } => self.items(keys, *item, old, new),
                     _ => set_items(old, new),
                 };
-                container(&mut diff, sides, implied);
+                container(&mut diff, sides, implied_null);
                 diff
             }
         }
@@ -240,15 +242,20 @@ fn leaf<'a>(sides: OldAndNew<'_, Value>) -> Diff<'a> {
 }
 
 fn set_items<'a>(old: &[Value], new: &[Value]) -> Diff<'a> {
-    let mut diff = Diff::default();
-    for value in new.iter().filter(|value| !old.contains(value)) {
-        diff.written.push(Cow::Owned(path_element::of_value(value)), FieldSet::leaf());
+    if old == new {
+        return Diff::default();
     }
-    for value in old.iter().filter(|value| !new.contains(value)) {
-        diff.removed.push(Cow::Owned(path_element::of_value(value)), FieldSet::leaf());
-    }
-    diff.sort();
-    diff
+    let set_of = |items: &[Value]| {
+        let mut set = FieldSet::default();
+        items.iter().for_each(|item| set.push(Cow::Owned(path_element::of_value(item)), FieldSet::leaf()));
+        set.sort();
+        set
+    };
+    let (mut written, mut removed) = (set_of(new), set_of(old));
+    let both = written.intersection(&removed);
+    written.subtract(&both);
+    removed.subtract(&both);
+    Diff { written, removed }
 }
 
 /// Calls `visit` for every name of either map. Objects keep their order from write to write: most names are found where the

@@ -8,6 +8,9 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::path_element;
 
+/// Names of a dotted path that count: no object that can be read is deeper.
+const DEPTH_MAX: usize = 100;
+
 /// A set of paths, as a trie with sorted branches. Labels are borrowed from schemas and from objects where they can be: a
 /// write compares and merges sets without copying a name.
 ///
@@ -24,6 +27,14 @@ impl<'a> FieldSet<'a> {
     /// A path without anything below it.
     pub(super) fn leaf() -> Self {
         Self { member: true, children: Vec::new() }
+    }
+
+    /// The one field at a dotted path: `.spec.replicas`.
+    pub(super) fn at(path: &str) -> Self {
+        path.rsplit('.').filter(|name| !name.is_empty()).take(DEPTH_MAX).fold(Self::leaf(), |below, name| Self {
+            member: false,
+            children: vec![(Cow::Owned(path_element::of_entry(name)), below)],
+        })
     }
 
     /// Whether it holds nothing.

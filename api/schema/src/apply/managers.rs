@@ -114,6 +114,22 @@ pub(super) fn read(list: &[Value]) -> Option<Vec<Entry<'_>>> {
         .collect()
 }
 
+/// Whether an object's `managedFields` can be read.
+pub fn has_valid_managers(object: &Value) -> bool {
+    read(of(object)).is_some()
+}
+
+/// Whether two objects have the same managers with the same fields, whatever their times and their order.
+pub fn has_same_managers(a: &Value, b: &Value) -> bool {
+    let timeless = |object| {
+        let mut entries = read(of(object))?;
+        entries.iter_mut().for_each(|entry| (entry.time, entry.stored) = (Cow::Borrowed(""), None));
+        entries.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
+        Some(entries)
+    };
+    timeless(a).is_some_and(|entries| Some(entries) == timeless(b))
+}
+
 /// A list that a client sent, elements spelled as ours. `None` when it is malformed.
 pub(super) fn canonical(list: &[Value]) -> Option<Vec<Value>> {
     list.iter()

@@ -1,5 +1,7 @@
 //! Merging an applied configuration into the live object.
 
+use std::collections::BTreeMap;
+
 use api_json::{Map, Value};
 
 use super::path_element;
@@ -8,87 +10,103 @@ use crate::definitions::{Definition, Definitions, Granularity};
 
 /// Merges a configuration into an object.
 pub(super) fn merge(schema: Schema<'_>, live: &mut Value, config: &Value) {
-    structure(schema.definitions(), schema.root, live, config);
+    Merger { definitions: schema.definitions(), only_nulls: false }.structure(schema.root, live, config);
 }
 
-fn structure(definitions: &Definitions, definition: &Definition, live: &mut Value, config: &Value) {
-    let (Value::Object(fields), Value::Object(wanted)) = (live, config) else { return };
-    for (name, value) in wanted {
-        let granularity = definition.member(name).map_or(&Granularity::Leaf, |field| &field.granularity);
-        member(definitions, granularity, fields, name, value);
-    }
+/// Replaces the nulls of an object by what the configuration has in their place, and changes nothing else.
+pub(super) fn fill_nulls(schema: Schema<'_>, live: &mut Value, config: &Value) {
+    Merger { definitions: schema.definitions(), only_nulls: true }.structure(schema.root, live, config);
 }
 
-fn member(definitions: &Definitions, granularity: &Granularity, fields: &mut Map, name: &str, config: &Value) {
-    match fields.get_mut(name) {
-        Some(live) => value(definitions, granularity, live, config),
-        None => drop(fields.insert(name.to_owned(), config.clone())),
-    }
+#[derive(Clone, Copy)]
+struct Merger<'a> {
+    definitions: &'a Definitions,
+    only_nulls: bool,
 }
 
-fn value(definitions: &Definitions, granularity: &Granularity, live: &mut Value, config: &Value) {
-    match (granularity, &mut *live, config) {
-        (Granularity::Struct(index), Value::Object(_), Value::Object(_)) => {
-            structure(definitions, definitions.at(*index), live, config);
+impl Merger<'_> {
+    fn structure(self, definition: &Definition, live: &mut Value, config: &Value) {
+        let (Value::Object(fields), Value::Object(wanted)) = (live, config) else { return };
+        for (name, value) in wanted {
+            let granularity = definition.member(name).map_or(&Granularity::Leaf, |field| &field.granularity);
+            self.member(granularity, fields, name, value);
         }
-        (Granularity::Map(inner), Value::Object(fields), Value::Object(wanted)) => {
-            for (name, value) in wanted {
-                member(definitions, inner, fields, name, value);
+    }
+
+    fn member(self, granularity: &Granularity, fields: &mut Map, name: &str, config: &Value) {
+        match fields.get_mut(name) {
+            Some(live) => self.value(granularity, live, config),
+            None if self.only_nulls => {}
+            None => drop(fields.insert(name.to_owned(), config.clone())),
+        }
+    }
+
+    fn value(self, granularity: &Granularity, live: &mut Value, config: &Value) {
+        match (granularity, &mut *live, config) {
+            (Granularity::Struct(index), Value::Object(_), Value::Object(_)) => {
+                self.structure(self.definitions.at(*index), live, config);
             }
+            (Granularity::Map(inner), Value::Object(fields), Value::Object(wanted)) => {
+                for (name, value) in wanted {
+                    self.member(inner, fields, name, value);
+                }
+            }
+            (Granularity::Keyed { keys, item }, Value::Array(items), Value::Array(wanted)) => {
+                let granularity = self.definitions.granularity(*item);
+                *items =
+                    self.list(granularity, std::mem::take(items), wanted, |item| path_element::of_item(keys, item));
+            }
+            (Granularity::Set, Value::Array(items), Value::Array(wanted)) => {
+                *items = self.list(&Granularity::Leaf, std::mem::take(items), wanted, path_element::of_value);
+            }
+            // Null names no field and no item, so it takes none away from other managers.
+            (Granularity::Struct(_) | Granularity::Map(_), Value::Object(fields), Value::Null)
+                if !fields.is_empty() => {}
+            (Granularity::Keyed { .. } | Granularity::Set, Value::Array(items), Value::Null) if !items.is_empty() => {}
+            (_, kept, _) if self.only_nulls && !kept.is_null() => {}
+            _ => live.clone_from(config),
         }
-        (Granularity::Keyed { keys, item }, Value::Array(items), Value::Array(wanted)) => {
-            let granularity = definitions.granularity(*item);
-            let same = |a: &Value, b: &Value| path_element::same_item(keys, a, b);
-            *items = merge_lists(std::mem::take(items), wanted, same, |live, config| {
-                value(definitions, granularity, live, config)
-            });
-        }
-        (Granularity::Set, Value::Array(items), Value::Array(wanted)) => {
-            *items = merge_lists(std::mem::take(items), wanted, |a, b| a == b, |_, _| {});
-        }
-        _ => live.clone_from(config),
     }
-}
 
-/// Items of both lists. Those of the configuration stand in its order; live ones that it does not name stay where they are
-/// among the live ones that it does.
-fn merge_lists(
-    live: Vec<Value>,
-    config: &[Value],
-    same: impl Fn(&Value, &Value) -> bool,
-    merge: impl Fn(&mut Value, &Value),
-) -> Vec<Value> {
-    let place_in_config = |item: &Value| config.iter().position(|wanted| same(wanted, item));
-    let mut merged = Vec::with_capacity(live.len().max(config.len()));
-    let mut shared: Vec<Option<Value>> = vec![None; config.len()];
-    // Strangers, each with the number of configured items that stand before it.
-    let mut strangers: Vec<(usize, Value)> = Vec::new();
-    let mut before = 0;
-    for item in live {
-        match place_in_config(&item) {
-            Some(place) => {
-                // Where the orders disagree the configuration wins, and strangers go behind what came before them so far.
-                before = before.max(place + 1);
-                shared[place].get_or_insert(item);
-            }
-            None => strangers.push((before, item)),
+    /// Items of both lists, in the order of structured-merge-diff. Those of the configuration stand in its order. A live item
+    /// that it does not name stands behind the shared items that both lists have before it in the same order, and before all
+    /// others.
+    fn list(
+        self,
+        granularity: &Granularity,
+        live: Vec<Value>,
+        config: &[Value],
+        element: impl Fn(&Value) -> String,
+    ) -> Vec<Value> {
+        let places: BTreeMap<String, usize> = config.iter().map(&element).zip(0..).collect();
+        let live_places: Vec<Option<usize>> = live.iter().map(|item| places.get(&element(item)).copied()).collect();
+        let mut counts = vec![0_usize; config.len()];
+        live_places.iter().flatten().for_each(|place| counts[*place] += 1);
+        let mut shared_places = (0..config.len()).filter(|place| counts[*place] > 0).peekable();
+        let mut shared: Vec<Option<Value>> = vec![None; config.len()];
+        // Each with the number of configured items that stand before it.
+        let (mut strangers, mut before) = (Vec::new(), 0);
+        for (item, place) in live.into_iter().zip(live_places) {
+            let Some(place) = place else {
+                strangers.push((before, item));
+                continue;
+            };
+            before = shared_places.next_if_eq(&place).map_or(before, |place| place + 1);
+            // Live items with the same key are replaced, not merged.
+            shared[place] = (counts[place] == 1).then_some(item);
         }
-    }
-    let mut strangers = strangers.into_iter().peekable();
-    for (place, wanted) in config.iter().enumerate() {
-        while let Some((_, stranger)) = strangers.next_if(|(before, _)| *before <= place) {
-            merged.push(stranger);
-        }
-        merged.push(match shared[place].take() {
-            Some(mut item) => {
-                merge(&mut item, wanted);
-                item
+        let (mut merged, mut strangers) = (Vec::with_capacity(config.len()), strangers.into_iter().peekable());
+        for (place, (wanted, item)) in config.iter().zip(shared).enumerate() {
+            while let Some((_, stranger)) = strangers.next_if(|(before, _)| *before <= place) {
+                merged.push(stranger);
             }
-            None => wanted.clone(),
-        });
+            let mut item = item.unwrap_or_default();
+            self.value(granularity, &mut item, wanted);
+            merged.push(item);
+        }
+        merged.extend(strangers.map(|(_, stranger)| stranger));
+        merged
     }
-    merged.extend(strangers.map(|(_, stranger)| stranger));
-    merged
 }
 
 #[cfg(test)]
@@ -128,11 +146,22 @@ mod tests {
         check(named("axb"), named("ab"), named("axb"));
         check(named("xab"), named("ba"), named("xba"));
         check(named("abx"), named("ca"), named("cabx"));
+        check(named("bxa"), named("ab"), named("xab"));
+        check(named("bax"), named("ab"), named("axb"));
         check(named("xy"), named("a"), named("xya"));
         check(
             json!({"containers": [{"name": "a", "image": "1", "tty": true}]}),
             json!({"containers": [{"name": "a", "image": "2"}]}),
             json!({"containers": [{"name": "a", "image": "2", "tty": true}]}),
+        );
+    }
+
+    #[test]
+    fn null_takes_nothing_away_from_a_granular_value() {
+        check(
+            json!({"securityContext": {"runAsUser": 1}, "volumes": [{"name": "v"}], "nodeSelector": {"a": "1"}}),
+            json!({"securityContext": null, "volumes": null, "nodeSelector": null}),
+            json!({"securityContext": {"runAsUser": 1}, "volumes": [{"name": "v"}], "nodeSelector": null}),
         );
     }
 }

@@ -23,8 +23,10 @@ mod writer;
 
 pub use error::{ApplyError, Conflict, gvk};
 pub use field_set::FieldSet;
+pub use managers::{has_same_managers, has_valid_managers};
 pub use scale::{REPLICAS_PATH, show_managers, take_managers};
-pub use server_side::{apply, typed};
-pub use track::{managers_of_new, track_update};
+pub use server_side::{apply, apply_across, typed};
+pub use track::{managers_of_new, track_update, track_update_across};
 pub use unowned::merge_unowned;
+pub use versions::{Builtin, Converter};
 pub use writer::{Writer, default_manager, resets};

@@ -1,35 +1,54 @@
 //! Removing fields that a manager applied before and does not apply again, unless another manager owns them.
 
+use std::collections::BTreeMap;
+
 use api_json::{Map, Value};
 
 use super::to_field_set::{all, with_named_fields};
+use super::versions::Version;
 use super::{FieldSet, path_element};
 use crate::Schema;
 use crate::definitions::{Definition, Definitions, Granularity, Key};
 
-/// Removes from `merged` what was in `last` and is owned by nobody: `owned` is everything that any manager owns, the applying
-/// one's new fields included.
+/// Removes from `merged`, which is in the version `own`, what was in `last` and is owned by nobody. `owned` is everything that
+/// any manager owns, the applying one's new fields included.
 ///
 /// The three steps are those of structured-merge-diff: remove all that was applied before; of what went with it, bring back
-/// what is owned; bring back what was never applied by this manager (defaults, say), for it is not this manager's to remove.
-pub(super) fn prune(schema: Schema<'_>, merged: Value, last: &FieldSet<'_>, owned: &FieldSet<'_>) -> Value {
+/// what is owned, version by version; bring back what was never applied by this manager (defaults, say), for it is not this
+/// manager's to remove.
+pub(super) fn prune<'a>(
+    own: Version<'a>,
+    merged: &Value,
+    (applied_in, last): (Version<'a>, &FieldSet<'_>),
+    owned: Vec<(Version<'a>, FieldSet<'a>)>,
+) -> Value {
+    let extent = |schema: Schema<'a>, object: &Value| with_named_fields(schema, &all(schema, object));
+    // The version of `last` comes first: a conversion may need the fields that it brings back.
+    let mut by_version = BTreeMap::from([((false, applied_in.name), (applied_in, FieldSet::default()))]);
+    for (version, fields) in owned {
+        let key = (version.name != applied_in.name, version.name);
+        let (_, known) = by_version.entry(key).or_insert_with(|| (version, FieldSet::default()));
+        *known = std::mem::take(known).union(fields);
+    }
+
+    let (schema, merged) = (applied_in.schema, own.convert(merged, applied_in));
     let last = with_named_fields(schema, last);
-    let owned = with_named_fields(schema, owned);
-    let everything = with_named_fields(schema, &all(schema, &merged));
-    let extent = |object: &Value| with_named_fields(schema, &all(schema, object));
+    let (mut pruned, mut pruned_in) = (without(schema, merged.clone(), &last), applied_in);
+    for (version, owned) in by_version.into_values() {
+        let whole = applied_in.convert(&merged, version);
+        let mut unowned = extent(version.schema, &whole);
+        unowned.subtract(&extent(version.schema, &pruned_in.convert(&pruned, version)));
+        unowned.subtract(&with_named_fields(version.schema, &owned.union(FieldSet::at(".metadata.name"))));
+        (pruned, pruned_in) = (without(version.schema, whole, &unowned), version);
+    }
 
-    let bare = without(schema, merged.clone(), &last);
-    let mut unowned = everything.clone();
-    unowned.subtract(&extent(&bare));
-    unowned.subtract(&owned);
-    let with_owned = without(schema, merged.clone(), &unowned);
-
-    let mut gone = everything;
-    gone.subtract(&extent(&with_owned));
-    without(schema, merged, &gone.intersection(&last))
+    let mut gone = extent(schema, &merged);
+    gone.subtract(&extent(schema, &pruned_in.convert(&pruned, applied_in)));
+    applied_in.convert(&without(schema, merged, &gone.intersection(&last)), own)
 }
 
-/// An object without the paths of a set and all below them. Structs and maps that lose all they had go too.
+/// An object without the paths of a set and all below them. A container that loses all it had becomes null: it is still there,
+/// so that those around it stay.
 fn without(schema: Schema<'_>, mut object: Value, set: &FieldSet<'_>) -> Value {
     if let Value::Object(map) = &mut object {
         structure(schema.definitions(), schema.root, map, set);
@@ -51,7 +70,7 @@ fn stays(definitions: &Definitions, granularity: &Granularity, value: &mut Value
     if set.member {
         return false;
     }
-    match (granularity, value) {
+    let has_parts = match (granularity, &mut *value) {
         (Granularity::Struct(index), Value::Object(map)) => {
             structure(definitions, definitions.at(*index), map, set);
             !map.is_empty()
@@ -69,7 +88,11 @@ fn stays(definitions: &Definitions, granularity: &Granularity, value: &mut Value
             !items.is_empty()
         }
         _ => true,
+    };
+    if !has_parts {
+        *value = Value::Null;
     }
+    true
 }
 
 fn retain_items(
@@ -96,13 +119,15 @@ fn retain_items(
 mod tests {
     use api_json::json;
 
+    use super::super::versions::Builtin;
     use super::*;
 
     #[track_caller]
     fn check(merged: Value, last: Value, owned: Value, expected: Value) {
         let schema = Schema::named("io.k8s.api.core.v1.Pod").unwrap();
         let (last, owned) = (FieldSet::from_value(&last).unwrap(), FieldSet::from_value(&owned).unwrap());
-        assert_eq!(prune(schema, merged, &last, &owned), expected);
+        let own = Version { name: "v1", schema, converter: &Builtin(schema) };
+        assert_eq!(prune(own, &merged, (own, &last), vec![(own, owned)]), expected);
     }
 
     #[test]
@@ -147,5 +172,15 @@ mod tests {
         check(pod(), last(), tty, json!({"spec": {"containers": [{"name": "b"}]}}));
         let a = json!({"f:spec": {"f:containers": {"k:{\"name\":\"a\"}": {".": {}, "f:name": {}, "f:tty": {}}}}});
         check(pod(), last(), a, json!({"spec": {"containers": [{"name": "a", "tty": true}]}}));
+    }
+
+    #[test]
+    fn an_owned_struct_that_loses_its_fields_keeps_its_parents() {
+        check(
+            json!({"spec": {"securityContext": {"seLinuxOptions": {"user": "u"}}}}),
+            json!({"f:spec": {"f:securityContext": {"f:seLinuxOptions": {"f:user": {}}}}}),
+            json!({"f:spec": {"f:securityContext": {"f:seLinuxOptions": {}}}}),
+            json!({"spec": {"securityContext": {"seLinuxOptions": null}}}),
+        );
     }
 }

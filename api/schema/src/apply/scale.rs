@@ -14,19 +14,8 @@ const SCALE_VERSION: &str = "autoscaling/v1";
 /// Where the replicas of a Scale are, and those of every built-in workload.
 pub const REPLICAS_PATH: &str = ".spec.replicas";
 
-/// Names of a path that count: no object that can be read is deeper.
-const DEPTH_MAX: usize = 100;
-
-fn field_at(path: &str) -> FieldSet<'static> {
-    path.rsplit('.').filter(|name| !name.is_empty()).take(DEPTH_MAX).fold(FieldSet::leaf(), |below, name| {
-        let mut set = FieldSet::default();
-        set.push(Cow::Owned(format!("f:{name}")), below);
-        set
-    })
-}
-
 fn owns(entry: &Entry<'_>, path: &str) -> bool {
-    !entry.fields.intersection(&field_at(path)).is_empty()
+    !entry.fields.intersection(&FieldSet::at(path)).is_empty()
 }
 
 /// Gives a Scale the managers of its workload's replicas, which are at `path`.
@@ -35,7 +24,8 @@ pub fn show_managers(workload: &Value, path: &str, scale: &mut Value) {
     let mut entries = managers::read(stored).unwrap_or_default();
     entries.retain(|entry| owns(entry, path));
     for entry in &mut entries {
-        (entry.fields, entry.api_version, entry.stored) = (field_at(REPLICAS_PATH), Cow::Borrowed(SCALE_VERSION), None);
+        (entry.fields, entry.api_version, entry.stored) =
+            (FieldSet::at(REPLICAS_PATH), Cow::Borrowed(SCALE_VERSION), None);
     }
     let written = managers::write(&entries);
     managers::put(scale, managers::assemble(written, Vec::new()));
@@ -55,11 +45,11 @@ pub fn take_managers(workload: &mut Value, path: &str, scale: &Value, api_versio
         };
         match owners.iter().position(same) {
             Some(place) => drop(owners.remove(place)),
-            None => entry.lose(&field_at(path)),
+            None => entry.lose(&FieldSet::at(path)),
         }
     }
     for mut owner in owners {
-        (owner.fields, owner.api_version, owner.stored) = (field_at(path), Cow::Borrowed(api_version), None);
+        (owner.fields, owner.api_version, owner.stored) = (FieldSet::at(path), Cow::Borrowed(api_version), None);
         owner.time = Cow::Borrowed("");
         entries.push(owner);
     }

@@ -7,12 +7,12 @@ use api_json::Value;
 use super::diff::{Diff, diff};
 use super::last_applied;
 use super::managers::{self, Entry, Operation};
-use super::merge::merge;
+use super::merge::{fill_nulls, merge};
 use super::prune::prune;
 use super::to_field_set::{named_in, owned};
 use super::track::attribute;
 use super::typing;
-use super::versions::{Counterpart, Versions};
+use super::versions::{Builtin, Converter, Version, Versions};
 use super::{ApplyError, Conflict, FieldSet, Writer};
 use crate::Schema;
 use crate::check::{EmptyValues, shape};
@@ -21,8 +21,8 @@ use crate::check::{EmptyValues, shape};
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
 /// Applies a configuration, [`typed`] before, to the live object (or to none). The result is what to default, validate and store; its
-/// `managedFields` are written already, so do not track it as an update. When nothing changes the live object comes back as
-/// it is, times included.
+/// `managedFields` are written already, so do not track it as an update. An apply that changes no value leaves the manager's
+/// time as it is.
 ///
 /// With `force`, fields of others are taken over instead of refused.
 ///
@@ -35,33 +35,39 @@ pub fn apply(
     writer: &Writer<'_>,
     force: bool,
 ) -> Result<Value, ApplyError> {
+    apply_across(&Builtin(schema), schema, live, config, writer, force)
+}
+
+/// As [`apply`], for a kind whose versions a converter knows.
+///
+/// # Errors
+/// With every conflict.
+pub fn apply_across(
+    converter: &dyn Converter,
+    schema: Schema<'_>,
+    live: Option<&Value>,
+    config: &Value,
+    writer: &Writer<'_>,
+    force: bool,
+) -> Result<Value, ApplyError> {
+    let own = Version { name: writer.api_version, schema, converter };
     let time = api_kinds::time::rfc3339(writer.now_us);
     let stored = live.map(managers::of).unwrap_or_default();
     let mut entries = managers::read(stored).unwrap_or_default();
+    own.reconcile(&mut entries);
     if let Some(live) = live.filter(|_| entries.is_empty()) {
         adopt(schema, &mut entries, live, writer, &time);
     }
 
-    let wanted = owned(schema, config, writer.reset);
     let place = entries.iter().position(|entry| entry.is_applier(writer.manager, writer.subresource));
     let previous = place.map(|place| entries.remove(place));
     let mut merged = merged(schema, live, config);
     if let Some(previous) = &previous {
-        merged = match Counterpart::find(schema, writer.api_version, &previous.api_version) {
-            Some(before) => {
-                let named = named_in(before.schema, &before.there(config), writer.reset);
-                let merged = before.there(&merged);
-                before.back(dropped(before.schema, merged, &previous.fields, named, &entries))
-            }
-            None => {
-                let named = named_in(schema, config, writer.reset);
-                dropped(schema, merged, &previous.fields, named, &entries)
-            }
-        };
+        drop_given_up(own, &mut merged, config, previous, &entries, writer);
     }
 
     let changes = diff(schema, live, &merged, writer.reset);
-    let versions = Versions::of(schema, &entries, live, &merged, writer);
+    let versions = Versions::of(own, &entries, live, &merged, writer);
     let inherited = live.and_then(|live| last_applied::inherited(schema, live, writer)).unwrap_or_default();
     let conflicts = if force { Vec::new() } else { conflicts(&entries, &versions, &changes, &inherited) };
     if !conflicts.is_empty() {
@@ -72,17 +78,16 @@ pub fn apply(
         entry.lose(&changes.written);
         entry.lose(&changes.removed);
     }
-    let same_claim = previous.is_some_and(|p| p.fields == wanted && p.api_version == writer.api_version);
-    if let Some(live) = live.filter(|_| same_claim && changes.is_empty()) {
-        return Ok(live.clone());
-    }
+    // The difference of fields does not see another order of items.
+    let is_unchanged = changes.is_empty() && live == Some(&merged);
+    let previous_time = previous.map(|previous| previous.time).unwrap_or_default();
     entries.push(Entry {
         manager: Cow::Borrowed(writer.manager),
         operation: Operation::Apply,
         api_version: Cow::Borrowed(writer.api_version),
-        time: Cow::Borrowed(&time),
+        time: if is_unchanged { previous_time } else { Cow::Borrowed(&time) },
         subresource: Cow::Borrowed(writer.subresource),
-        fields: wanted,
+        fields: owned(schema, config, writer.reset),
         stored: None,
     });
     managers::normalize(&mut entries);
@@ -135,22 +140,29 @@ fn merged(schema: Schema<'_>, live: Option<&Value>, config: &Value) -> Value {
     }
 }
 
-/// Without the fields that the manager does not name again. What it names without owning it, as the object's name, counts as well: it holds
-/// the structs around it.
-fn dropped<'a>(
-    schema: Schema<'_>,
-    merged: Value,
-    last: &FieldSet<'a>,
-    named: FieldSet<'a>,
-    others: &[Entry<'a>],
-) -> Value {
-    let mut given_up = last.clone();
+/// Removes the fields that the manager does not name again. What it names without owning it, as the object's name, counts as
+/// well: it holds the structs around it.
+fn drop_given_up(
+    own: Version<'_>,
+    merged: &mut Value,
+    config: &Value,
+    previous: &Entry<'_>,
+    others: &[Entry<'_>],
+    writer: &Writer<'_>,
+) {
+    let (applied_in, named) = (own.other(&previous.api_version), named_in(own.schema, config, writer.reset));
+    let mut given_up = previous.fields.clone();
     given_up.subtract(&named);
-    if given_up.is_empty() {
-        return merged;
+    if given_up.is_empty() && applied_in.name == own.name {
+        return;
     }
-    let owned = others.iter().fold(named, |all, entry| all.union(entry.fields.clone()));
-    prune(schema, merged, last, &owned)
+    let of_others = others.iter().map(|entry| (own.other(&entry.api_version), entry.fields.clone()));
+    *merged = prune(own, merged, (applied_in, &previous.fields), of_others.chain([(own, named)]).collect());
+    // An object that is applied as `{}` and has lost its last field is null. A built-in kind reads that as not set, as in
+    // Kubernetes. A custom object, which Kubernetes refuses for that null, gets what was asked for.
+    if !own.schema.is_builtin() {
+        fill_nulls(own.schema, merged, config);
+    }
 }
 
 fn conflicts(
@@ -319,5 +331,19 @@ mod tests {
             json!({"spec": {"template": {"spec": {"containers": [{"name": "a"}, {"name": "a"}]}}}}),
             ".spec.template.spec.containers: duplicate entries for key [name=\"a\"]",
         );
+    }
+
+    #[test]
+    fn a_new_order_of_items_is_a_change() {
+        let ordered = |names: [&str; 2]| {
+            let mut config = config(1, "i");
+            config["spec"]["template"]["spec"]["initContainers"] =
+                names.map(|name| json!({"name": name})).into_iter().collect();
+            config
+        };
+        let first = applied(None, &ordered(["b", "a"]), "one", 1).unwrap();
+        let second = applied(Some(&first), &ordered(["a", "b"]), "one", 2).unwrap();
+        assert_eq!(second["spec"], ordered(["a", "b"])["spec"]);
+        assert_eq!(managers::of(&second)[0]["time"], "1970-01-01T00:00:02Z");
     }
 }

@@ -137,6 +137,26 @@ fn named<'s>(definitions: &Definitions, granularity: &Granularity, set: &FieldSe
     FieldSet { member: set.member, children: children.collect() }
 }
 
+/// Fits a set to a schema that has changed since it was written: who owned a part of what is now owned whole owns the whole.
+/// Returns whether the set changed.
+pub(super) fn reconcile(schema: Schema<'_>, set: &mut FieldSet<'_>) -> bool {
+    collapse(schema.definitions(), &Granularity::Struct(schema.index()), set)
+}
+
+fn collapse(definitions: &Definitions, granularity: &Granularity, set: &mut FieldSet<'_>) -> bool {
+    if *granularity == Granularity::Leaf {
+        *set = FieldSet::leaf();
+        return true;
+    }
+    let mut is_changed = false;
+    for (element, child) in set.children.iter_mut().filter(|(_, child)| !child.children.is_empty()) {
+        if let (Some(below), _) = step(definitions, granularity, element) {
+            is_changed |= collapse(definitions, below, child);
+        }
+    }
+    is_changed
+}
+
 /// The granularity below a step, and whether the step is a field of a struct.
 fn step<'d>(
     definitions: &'d Definitions,

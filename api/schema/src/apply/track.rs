@@ -6,7 +6,7 @@ use api_json::Value;
 
 use super::diff::{Diff, diff};
 use super::managers::{self, Entry, Operation};
-use super::versions::Versions;
+use super::versions::{Builtin, Converter, Version, Versions};
 use super::writer::Writer;
 use crate::Schema;
 use crate::zero_values::zero;
@@ -20,6 +20,17 @@ use crate::zero_values::zero;
 /// old one (main resource only), anything else counts as not sent. An object whose managers were forgotten is not tracked
 /// again until it is applied.
 pub fn track_update(schema: Schema<'_>, old: Option<&Value>, new: &mut Value, writer: &Writer<'_>) {
+    track_update_across(&Builtin(schema), schema, old, new, writer);
+}
+
+/// As [`track_update`], for a kind whose versions a converter knows.
+pub fn track_update_across(
+    converter: &dyn Converter,
+    schema: Schema<'_>,
+    old: Option<&Value>,
+    new: &mut Value,
+    writer: &Writer<'_>,
+) {
     let Some(stored) = starting_point(old, new, writer) else { return };
     let diff = match old {
         Some(old) => diff(schema, Some(old), new, writer.reset),
@@ -31,7 +42,9 @@ pub fn track_update(schema: Schema<'_>, old: Option<&Value>, new: &mut Value, wr
     }
     let time = api_kinds::time::rfc3339(writer.now_us);
     let mut entries = managers::read(&stored).unwrap_or_default();
-    let versions = Versions::of(schema, &entries, old, new, writer);
+    let own = Version { name: writer.api_version, schema, converter };
+    own.reconcile(&mut entries);
+    let versions = Versions::of(own, &entries, old, new, writer);
     attribute(&mut entries, diff, &versions, writer, &time);
     managers::normalize(&mut entries);
     let written = managers::write(&entries);

@@ -8,39 +8,100 @@ use api_kinds::{Kind, registry};
 
 use super::diff::{Diff, diff};
 use super::managers::Entry;
+use super::to_field_set::reconcile;
 use super::writer::Writer;
 use crate::Schema;
+
+/// The versions of a kind, by `apiVersion`.
+pub trait Converter {
+    /// The schema of a version; `None` when the kind does not have it.
+    fn schema(&self, api_version: &str) -> Option<Schema<'_>>;
+
+    /// An object in another version. Both have a schema.
+    fn convert(&self, object: &Value, from: &str, to: &str) -> Value;
+}
+
+/// The versions of the built-in kind that has this schema.
+#[derive(Clone, Copy, Debug)]
+pub struct Builtin<'a>(pub Schema<'a>);
+
+impl Builtin<'_> {
+    fn kind(self, api_version: &str) -> Option<&'static Kind> {
+        let (group, version, name) = self.0.root.kinds.first()?;
+        let own = if group.is_empty() { version.to_string() } else { format!("{group}/{version}") };
+        let own = registry::by_kind(&own, name)?;
+        registry::by_kind(api_version, name).filter(|other| ptr::eq(own.stored(), other.stored()))
+    }
+}
+
+impl Converter for Builtin<'_> {
+    fn schema(&self, api_version: &str) -> Option<Schema<'_>> {
+        Schema::of(self.kind(api_version)?)
+    }
+
+    fn convert(&self, object: &Value, from: &str, to: &str) -> Value {
+        let conversion = |api_version| self.kind(api_version).and_then(|kind| kind.stored_as.as_ref());
+        let mut object = object.clone();
+        conversion(from).into_iter().for_each(|conversion| (conversion.to_storage)(&mut object));
+        conversion(to).into_iter().for_each(|conversion| (conversion.from_storage)(&mut object));
+        object
+    }
+}
+
+/// One version of a kind, and the way to the others.
+#[derive(Clone, Copy)]
+pub(super) struct Version<'a> {
+    pub(super) name: &'a str,
+    pub(super) schema: Schema<'a>,
+    pub(super) converter: &'a dyn Converter,
+}
+
+impl<'a> Version<'a> {
+    /// Another version. One that the kind has lost is taken to name its fields as this one does.
+    pub(super) fn other<'b>(self, name: &'b str) -> Version<'b>
+    where
+        'a: 'b,
+    {
+        let schema = if name == self.name { None } else { self.converter.schema(name) };
+        schema.map_or(self, |schema| Version { name, schema, converter: self.converter })
+    }
+
+    /// An object of this version in another one.
+    pub(super) fn convert(self, object: &Value, to: Version<'_>) -> Value {
+        if self.name == to.name { object.clone() } else { self.converter.convert(object, self.name, to.name) }
+    }
+
+    /// Fits entries to the schemas of their versions. Those of built-in kinds do not change.
+    pub(super) fn reconcile(self, entries: &mut [Entry<'_>]) {
+        for entry in entries.iter_mut().filter(|_| !self.schema.is_builtin()) {
+            if reconcile(self.other(&entry.api_version).schema, &mut entry.fields) {
+                entry.stored = None;
+            }
+        }
+    }
+}
 
 /// What one write does, in each version that managers have named.
 #[derive(Debug, Default)]
 pub(super) struct Versions<'a>(Vec<(String, Diff<'a>)>);
 
-/// The way from the version of a write to another one.
-#[derive(Clone, Copy)]
-pub(super) struct Counterpart {
-    own: &'static Kind,
-    other: &'static Kind,
-    pub(super) schema: Schema<'static>,
-}
-
 impl<'a> Versions<'a> {
     /// Costs nothing where all managers wrote in the version of this write.
     pub(super) fn of(
-        schema: Schema<'_>,
+        own: Version<'a>,
         entries: &[Entry<'_>],
         old: Option<&Value>,
         new: &Value,
         writer: &Writer<'_>,
     ) -> Self {
         let mut found: Vec<(String, Diff<'a>)> = Vec::new();
-        for version in entries.iter().map(|entry| &*entry.api_version).filter(|v| *v != writer.api_version) {
-            if found.iter().any(|(known, _)| known == version) {
+        for name in entries.iter().map(|entry| &*entry.api_version).filter(|name| *name != own.name) {
+            if found.iter().any(|(known, _)| known == name) {
                 continue;
             }
-            let Some(counterpart) = Counterpart::find(schema, writer.api_version, version) else { continue };
-            let old = old.map(|old| counterpart.there(old));
-            let changes = diff(counterpart.schema, old.as_ref(), &counterpart.there(new), writer.reset);
-            found.push((version.to_owned(), changes));
+            let Some(schema) = own.converter.schema(name) else { continue };
+            let there = |object: &Value| own.converter.convert(object, own.name, name);
+            found.push((name.to_owned(), diff(schema, old.map(there).as_ref(), &there(new), writer.reset)));
         }
         Self(found)
     }
@@ -49,37 +110,6 @@ impl<'a> Versions<'a> {
     pub(super) fn for_entry<'d>(&'d self, entry: &Entry<'_>, own: &'d Diff<'a>) -> &'d Diff<'a> {
         self.0.iter().find(|(version, _)| *version == entry.api_version).map_or(own, |(_, changes)| changes)
     }
-}
-
-impl Counterpart {
-    /// `None` where the kind is not served in that version.
-    pub(super) fn find(schema: Schema<'_>, own: &str, other: &str) -> Option<Self> {
-        let (_, _, name) = schema.root.kinds.first()?;
-        let own = registry::by_kind(own, name)?;
-        let other = registry::by_kind(other, name)?;
-        let related = !ptr::eq(own, other) && ptr::eq(own.stored(), other.stored());
-        related.then_some(Self { own, other, schema: Schema::of(other)? })
-    }
-
-    /// An object in the other version.
-    pub(super) fn there(self, object: &Value) -> Value {
-        converted(self.own, self.other, object.clone())
-    }
-
-    /// An object of the other version in that of the write.
-    pub(super) fn back(self, object: Value) -> Value {
-        converted(self.other, self.own, object)
-    }
-}
-
-fn converted(from: &Kind, to: &Kind, mut object: Value) -> Value {
-    if let Some(conversion) = &from.stored_as {
-        (conversion.to_storage)(&mut object);
-    }
-    if let Some(conversion) = &to.stored_as {
-        (conversion.from_storage)(&mut object);
-    }
-    object
 }
 
 #[cfg(test)]
@@ -98,7 +128,7 @@ mod tests {
     }
 
     fn in_v1(object: &Value) -> Value {
-        Counterpart::find(schema("v2"), "autoscaling/v2", "autoscaling/v1").unwrap().there(object)
+        Builtin(schema("v2")).convert(object, "autoscaling/v2", "autoscaling/v1")
     }
 
     fn fields<'v>(object: &'v Value, manager: &str) -> &'v Value {
@@ -147,7 +177,7 @@ mod tests {
         let older =
             config("autoscaling/v1", json!({"maxReplicas": 3, "minReplicas": 2, "targetCPUUtilizationPercentage": 50}));
         let first = apply(schema("v1"), None, &older, &writer("me", "autoscaling/v1"), false).unwrap();
-        let live = Counterpart::find(schema("v1"), "autoscaling/v1", "autoscaling/v2").unwrap().there(&first);
+        let live = Builtin(schema("v1")).convert(&first, "autoscaling/v1", "autoscaling/v2");
         let newer = config("autoscaling/v2", json!({"maxReplicas": 3}));
         let second = apply(schema("v2"), Some(&live), &newer, &writer("me", "autoscaling/v2"), false).unwrap();
         assert_eq!(second["spec"], json!({"maxReplicas": 3}));

@@ -1,6 +1,7 @@
 //! Patches: JSON patch, JSON merge patch, strategic merge patch. The result may hold unknown fields and nulls:
 //! [`crate::check`] it.
 
+mod draft;
 pub mod json;
 pub mod merge;
 mod order;
@@ -27,4 +28,7 @@ pub enum PatchError {
     /// `the server rejected our request due to an error in our request`; this is the reason.
     #[error("{0}")]
     DoesNotApply(String),
+    /// A `test` of a JSON patch found another value at this path: 422, and for a policy no error at all.
+    #[error("testing value {0} failed: test failed")]
+    TestFailed(String),
 }

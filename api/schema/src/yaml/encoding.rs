@@ -5,7 +5,10 @@ use std::borrow::Cow;
 const UTF8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 
 /// The characters of a body, without the mark of its encoding.
-pub(super) fn decode(body: &[u8]) -> Result<Cow<'_, str>, &'static str> {
+///
+/// # Errors
+/// When the body is no text.
+pub fn decode(body: &[u8]) -> Result<Cow<'_, str>, &'static str> {
     let text = match body {
         [0xff, 0xfe, rest @ ..] => Cow::Owned(utf16(rest, u16::from_le_bytes)?),
         [0xfe, 0xff, rest @ ..] => Cow::Owned(utf16(rest, u16::from_be_bytes)?),

@@ -5,6 +5,7 @@
 
 mod document;
 mod encoding;
+mod lines;
 mod scalar;
 
 use std::borrow::Cow;
@@ -12,6 +13,8 @@ use std::borrow::Cow;
 use api_json::{Map, Value};
 
 use self::document::{Content, Document, Scalar};
+pub use self::encoding::decode;
+pub use self::lines::{line_of, with_line};
 use self::scalar::Resolved;
 pub(crate) use self::scalar::whole;
 use crate::parsed::{DEPTH_MAX, Duplicate, Parsed, STRAYS_MAX, clipped};
@@ -30,7 +33,7 @@ pub enum PlainScalars {
 /// # Errors
 /// With what is wrong, and in which line.
 pub fn read(body: &[u8], plain_scalars: PlainScalars) -> Result<Parsed, String> {
-    let text = encoding::decode(body).map_err(|why| format!("yaml: {why}"))?;
+    let text = decode(body).map_err(|why| format!("yaml: {why}"))?;
     let document = Document::read(&text).map_err(|why| format!("yaml: {why}"))?;
     let mut decoder = Decoder { document: &document, plain_scalars, duplicates: Vec::new(), budget: Budget::default() };
     let value = match document.root {

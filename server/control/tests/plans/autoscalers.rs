@@ -101,6 +101,16 @@ fn each_type_of_metric_is_read_from_its_api() {
 }
 
 #[test]
+fn custom_metrics_are_read_in_the_version_that_is_registered() {
+    let pods = json!({"type": "Pods", "pods": {"metric": {"name": "rps"}, "target": {"averageValue": "10"}}});
+    let (autoscaler, name) = (Autoscaler::new(&[pods], Value::Null), "v1beta2.custom.metrics.k8s.io");
+    let mut objects = autoscaler.objects();
+    objects.push((format!("apiregistration.k8s.io/apiservices/{name}"), json!({"metadata": {"name": name}})));
+    let reads = plan("horizontal-pod-autoscaler", &view(&objects), &Key::new("n", "web"), &autoscaler.now).intents;
+    assert!(matches!(&reads[..], [Intent::Get { path }] if path.contains("/v1beta2/")), "{reads:?}");
+}
+
+#[test]
 fn doubt_argues_against_a_change() {
     for (why, metrics, usage, expected) in [
         ("no doubt", &[cpu()][..], &["10m"; 4][..], 1),

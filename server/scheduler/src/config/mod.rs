@@ -100,9 +100,9 @@ fn unique<'a>(field: &str, mut names: impl Iterator<Item = &'a String>) -> Resul
     names.find(|name| !seen.insert(*name)).map_or(Ok(()), |name| Err(format!("{field}: Duplicate value: {name:?}")))
 }
 
-/// An object without some fields, and without those that are null.
+/// An object without some fields.
 fn without(object: &Value, fields: &[&str]) -> Value {
     let mut kept = object.as_object().cloned().unwrap_or_default();
-    kept.retain(|field, value| !value.is_null() && !fields.contains(&field.as_str()));
+    kept.retain(|field, _| !fields.contains(&field.as_str()));
     kept.into()
 }

@@ -163,7 +163,7 @@ pub enum ClusterEvent<'a> {
 
 /// Decodes a part of the configuration.
 pub fn arguments<T: DeserializeOwned>(args: &Value) -> Result<T, String> {
-    T::deserialize(args).map_err(|error| error.to_string())
+    api_json::from_settings(args)
 }
 
 /// Checks a number of the configuration.

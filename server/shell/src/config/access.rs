@@ -161,7 +161,8 @@ fn ttl(text: &str) -> Result<Duration, String> {
 }
 
 fn parsed<T: FromStr<Err = String>>(path: &Path) -> Result<T> {
-    std::fs::read_to_string(path)?.parse().map_err(anyhow::Error::msg)
+    let file = std::fs::read(path)?;
+    api_schema::yaml::decode(&file).map_err(anyhow::Error::msg)?.parse().map_err(anyhow::Error::msg)
 }
 
 fn certificates(path: &Path) -> Result<String> {

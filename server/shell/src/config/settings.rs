@@ -9,7 +9,7 @@ use std::error::Error as _;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use api_json::Value;
 use api_schema::yaml::{self, PlainScalars};
 use clap::error::ContextKind;
@@ -63,9 +63,11 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
         None => BTreeMap::new(),
     };
     let mut errors = Vec::new();
+    let place = |key: &str| path_of(&line).map_or_else(String::new, |path| place_in(&path, key));
     for key in file.keys() {
         if !settings(root, command).any(|arg| arg.get_long() == Some(key)) {
-            errors.push(format!("{key}: there is no such setting{}", suggestion(key, settings(root, command))));
+            let suggestion = suggestion(key, settings(root, command));
+            errors.push(format!("{}{key}: there is no such setting{suggestion}", place(key)));
         }
     }
     let mut merged = line[..=at].to_vec();
@@ -74,7 +76,8 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
         let long = arg.get_long().unwrap_or_default();
         for value in split(arg, &values) {
             if let Err(why) = try_value(arg, &value) {
-                errors.push(format!("{long}: {why} ({source})"));
+                let place = if source == "file" { place(long) } else { String::new() };
+                errors.push(format!("{place}{long}: {why} ({source})"));
             }
         }
         if source == "file" {
@@ -114,6 +117,12 @@ fn path_of(line: &[OsString]) -> Option<PathBuf> {
     std::env::var_os(VARIABLE).map(PathBuf::from)
 }
 
+/// The file and the line of a key, as the beginning of a message.
+fn place_in(path: &Path, key: &str) -> String {
+    let line = std::fs::read(path).ok().and_then(|text| yaml::line_of(&text, key));
+    format!("{}: {}", path.display(), line.map_or_else(String::new, |line| format!("line {line}: ")))
+}
+
 /// A file's settings, each as a list of words.
 fn read(path: &Path) -> Result<BTreeMap<String, Vec<String>>> {
     let text = std::fs::read(path).with_context(|| format!("reading the configuration {}", path.display()))?;
@@ -130,12 +139,15 @@ fn parse(text: impl AsRef<[u8]>) -> Result<BTreeMap<String, Vec<String>>> {
         Value::Null => return Ok(BTreeMap::new()),
         _ => bail!("it is no mapping of settings to values"),
     };
+    // A key without a value, such as a list whose items are commented out, is not set.
     keys.into_iter()
+        .filter(|(_, value)| !value.is_null())
         .map(|(key, value)| {
             let values = match value {
-                Value::Array(items) => items.iter().map(|item| word(&key, item)).collect::<Result<_>>()?,
-                one => vec![word(&key, &one)?],
+                Value::Array(items) => items.iter().map(|item| word(&key, item)).collect(),
+                one => word(&key, &one).map(|word| vec![word]),
             };
+            let values = values.map_err(|fault| anyhow!(yaml::with_line(text.as_ref(), &fault.to_string())))?;
             Ok((key.to_string(), values))
         })
         .collect()
@@ -383,12 +395,21 @@ mod tests {
     }
 
     #[test]
+    fn a_key_without_a_value_is_not_set() {
+        assert_eq!(parse("\u{feff}member:\n#  - a\nname: m1\n").unwrap().keys().collect::<Vec<_>>(), ["name"]);
+    }
+
+    #[test]
     fn all_errors_are_told_at_once() {
         let file = written("nme: m1\nlisten: nowhere\nloud: perhaps\napi_listen: x\n");
         let error = merge(&root(), line(file.path(), &[])).unwrap_err().to_string();
-        for expected in
-            ["nme: there is no such setting", "listen: ", "nowhere", "loud: \"perhaps\" is neither", "(file)"]
-        {
+        for expected in [
+            "line 1: nme: there is no such setting",
+            "line 2: listen: ",
+            "nowhere",
+            "loud: \"perhaps\" is neither",
+            "(file)",
+        ] {
             assert!(error.contains(expected), "{expected:?} is not in\n{error}");
         }
         let error = merge(&root(), line(file.path(), &["--every=6", "--format=xml"])).unwrap_err().to_string();

@@ -4,12 +4,15 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use api_json::Value;
-use api_kinds::path::{items, text};
+use api_kinds::path::{has, is_true, items, text};
 use api_rest::access::Webhook;
-use api_rest::outbound::{ClientCertificate, Endpoint};
+use api_rest::outbound::{ClientCertificate, Endpoint, Trust};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+
+/// Settings of a cluster or a user that a master does not follow.
+const UNSUPPORTED: [&str; 4] = ["proxy-url", "exec", "auth-provider", "as"];
 
 /// Reads the current context. Files that it names lie relative to it.
 pub(super) fn read(path: &Path) -> Result<Webhook> {
@@ -20,16 +23,30 @@ pub(super) fn read(path: &Path) -> Result<Webhook> {
     };
     let context = named("context", text(&config, "current-context"));
     let [cluster, user] = ["cluster", "user"].map(|field| named(field, text(&context, field)));
-    let url = cluster["server"].as_str().context("its current context has no server")?.to_owned();
-    Endpoint::from_url(&url)?;
+    let url = cluster["server"].as_str().context("its current context has no server")?;
+    for field in UNSUPPORTED.into_iter().filter(|field| has(&cluster, field) || has(&user, field)) {
+        tracing::warn!(file = %path.display(), field, "this setting of a kubeconfig is not supported, and is ignored");
+    }
+    let trust = match content(path, &cluster, "certificate-authority")? {
+        Some(pem) => Trust::Bundle(pem),
+        None if is_true(&cluster, "insecure-skip-tls-verify") => Trust::Unverified,
+        None => Trust::System,
+    };
     let certificate = match (content(path, &user, "client-certificate")?, content(path, &user, "client-key")?) {
         (Some(chain), Some(key)) => ClientCertificate::Pem { chain, key },
         (None, None) => ClientCertificate::None,
         _ => bail!("client-certificate and client-key go together"),
     };
     let in_file = content(path, &user, "tokenFile")?.map(|token| String::from_utf8_lossy(&token).trim().to_owned());
-    let token = in_file.or_else(|| user["token"].as_str().map(str::to_owned));
-    Ok(Webhook { url, ca: content(path, &cluster, "certificate-authority")?, certificate, token })
+    let token = in_file.unwrap_or_else(|| text(&user, "token").to_owned());
+    let authorization = match (text(&user, "username"), text(&user, "password")) {
+        _ if !token.is_empty() => Some(format!("Bearer {token}")),
+        ("", "") => None,
+        (name, password) => Some(format!("Basic {}", STANDARD.encode(format!("{name}:{password}")))),
+    };
+    let server_name = cluster["tls-server-name"].as_str().filter(|name| !name.is_empty()).map(str::to_owned);
+    Endpoint::from_url(url)?;
+    Ok(Webhook { url: url.to_owned(), trust, server_name, certificate, authorization })
 }
 
 /// What `<field>-data` holds, or the file that `<field>` names.

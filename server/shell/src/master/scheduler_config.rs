@@ -10,8 +10,9 @@ use server_manager::SchedulerOptions;
 pub(super) fn read(path: Option<&Path>) -> Result<SchedulerOptions> {
     let Some(path) = path else { return Ok(SchedulerOptions::default()) };
     let parse = || {
-        let document = yaml::read(&std::fs::read(path)?, PlainScalars::Typed).map_err(Error::msg)?;
-        SchedulerOptions::new(&document.value).map_err(Error::msg)
+        let file = std::fs::read(path)?;
+        let document = yaml::read(&file, PlainScalars::Typed).map_err(Error::msg)?;
+        SchedulerOptions::new(&document.value).map_err(|fault| Error::msg(yaml::with_line(&file, &fault)))
     };
     parse().with_context(|| format!("--scheduler-config {}", path.display()))
 }

@@ -18,6 +18,7 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::abrupt_close;
 use super::front_proxy::FrontProxy;
 use super::pool::{Connection, Pool};
 use super::tls::Credentials;
@@ -83,7 +84,7 @@ impl NetworkDialer {
         if let Some(tls) = &peer.tls {
             let connector = TlsConnector::from(Arc::new(self.credentials.client_config(tls)?));
             let name = ServerName::try_from(tls.server_name.clone())?;
-            stream = Box::new(connector.connect(name, stream).await.context("tls")?);
+            stream = abrupt_close::tolerate(connector.connect(name, stream).await.context("tls")?);
         }
         let (connection, driver) =
             http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;

@@ -1,9 +1,12 @@
 //! The API's dialer over real sockets: HTTP/1.1 with kept connections, TLS, upgrades, and tunnels through agents.
 
+mod abrupt_close;
 mod agent_tunnels;
+mod authorities;
 mod dialer;
 mod front_proxy;
 mod pool;
+mod signatures;
 #[cfg(test)]
 mod tests;
 mod tls;

@@ -7,15 +7,17 @@ use api_rest::outbound::{ClientCertificate, Tls, Trust};
 use parking_lot::Mutex;
 use raft_node::PEER_NAME;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::verify_server_name;
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
+use super::authorities::Authorities;
 use super::front_proxy::FrontProxy;
+use super::signatures::ALGORITHMS;
 use crate::pki::credentials::MasterIdentity;
 
 /// Names that only the certificates of masters have.
@@ -38,19 +40,16 @@ impl Credentials {
         let master = self.master.lock().clone();
         let authorities = match &tls.trust {
             Trust::System => Some(
-                self.system.get_or_init(|| Authorities::new(rustls_native_certs::load_native_certs().certs)).clone(),
+                self.system
+                    .get_or_init(|| Authorities::new(rustls_native_certs::load_native_certs().certs).into())
+                    .clone(),
             ),
-            Trust::Bundle(pem) => Some(Authorities::from_pem(pem)?),
-            Trust::Cluster => Some(Authorities::from_pem(master.ca_pem.as_bytes())?),
+            Trust::Bundle(pem) => Some(authorities_in(pem)?),
+            Trust::Cluster => Some(authorities_in(master.ca_pem.as_bytes())?),
             Trust::Unverified => None,
         };
-        let builder = ClientConfig::builder();
-        let verifier = Verifier {
-            authorities,
-            refuses_masters: tls.certificate == ClientCertificate::KubeletClient,
-            algorithms: builder.crypto_provider().signature_verification_algorithms,
-        };
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let verifier = Verifier { authorities, refuses_masters: tls.certificate == ClientCertificate::KubeletClient };
+        let builder = ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let front_proxy = &self.front_proxy.client;
         let (chain, key) = match &tls.certificate {
             ClientCertificate::None => return Ok(builder.with_no_client_auth()),
@@ -66,34 +65,18 @@ impl Credentials {
     }
 }
 
-#[derive(Debug)]
-struct Authorities {
-    roots: RootCertStore,
-    certificates: Vec<CertificateDer<'static>>,
+fn authorities_in(pem: &[u8]) -> Result<Arc<Authorities>> {
+    let authorities = Authorities::new(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
+    ensure!(!authorities.is_empty(), "unable to load root certificates: unable to parse bytes as PEM block");
+    Ok(Arc::new(authorities))
 }
 
-impl Authorities {
-    fn new(certificates: Vec<CertificateDer<'static>>) -> Arc<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates.iter().cloned());
-        Arc::new(Self { roots, certificates })
-    }
-
-    fn from_pem(pem: &[u8]) -> Result<Arc<Self>> {
-        let authorities = Self::new(CertificateDer::pem_slice_iter(pem).map_while(Result::ok).collect());
-        ensure!(!authorities.roots.is_empty(), "unable to load root certificates: unable to parse bytes as PEM block");
-        Ok(authorities)
-    }
-}
-
-/// Verifies as Go does: a certificate that is itself in the bundle needs no issuer. Many webhooks serve a self-signed authority.
 #[derive(Debug)]
 struct Verifier {
     /// `None` accepts any certificate.
     authorities: Option<Arc<Authorities>>,
     /// A Node may claim a master's address. Requests through `nodes/proxy` must not arrive there with a master's certificate.
     refuses_masters: bool,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -105,25 +88,15 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(leaf)?;
-        let has_name =
-            |name: &str| ServerName::try_from(name).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok());
+        let has_name = |name: &str| {
+            let (Ok(leaf), Ok(name)) = (ParsedCertificate::try_from(leaf), name.try_into()) else { return false };
+            verify_server_name(&leaf, &name).is_ok()
+        };
         if self.refuses_masters && MASTER_NAMES.into_iter().any(has_name) {
             return Err(Error::General("the server is a master, not a kubelet".to_owned()));
         }
         if let Some(authorities) = &self.authorities {
-            if !authorities.certificates.iter().any(|trusted| trusted == leaf) {
-                verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    &authorities.roots,
-                    intermediates,
-                    now,
-                    self.algorithms.all,
-                )?;
-            } else if !X509Certificate::from_der(leaf).is_ok_and(|(_, leaf)| leaf.validity().is_valid()) {
-                return Err(CertificateError::Expired.into());
-            }
-            verify_server_name(&parsed, name)?;
+            authorities.verify(leaf, intermediates, name, now)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -134,7 +107,13 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        let Some(old) = of_version_1(certificate) else {
+            return verify_tls12_signature(message, certificate, signature, &ALGORITHMS);
+        };
+        let (key, schemes) = (&old.public_key().subject_public_key.data, ALGORITHMS.mapping.iter());
+        let mut algorithms = schemes.filter(|(scheme, _)| *scheme == signature.scheme).flat_map(|(_, all)| *all);
+        let is_signed = algorithms.any(|one| one.verify_signature(key, message, signature.signature()).is_ok());
+        is_signed.then(HandshakeSignatureValid::assertion).ok_or_else(|| CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -143,10 +122,19 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        let Some(old) = of_version_1(certificate) else {
+            return verify_tls13_signature(message, certificate, signature, &ALGORITHMS);
+        };
+        verify_tls13_signature_with_raw_key(message, &old.public_key().raw.into(), signature, &ALGORITHMS)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        ALGORITHMS.supported_schemes()
     }
+}
+
+/// webpki reads no certificate of version 1. It has no names, so only a server that is not verified gets this far with one.
+fn of_version_1<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    (parsed.version() == X509Version::V1).then_some(parsed)
 }

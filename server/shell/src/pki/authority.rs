@@ -152,7 +152,7 @@ impl CertificateAuthority {
         if key.exists() {
             let cert_pem = fs::read_to_string(cert).with_context(|| format!("reading {}", cert.display()))?;
             let key_pem = fs::read_to_string(key).with_context(|| format!("reading {}", key.display()))?;
-            let issuer = Issuer::from_ca_cert_pem(&cert_pem, KeyPair::from_pem(&key_pem)?)
+            let issuer = Issuer::from_ca_cert_pem(&cert_pem, super::key_formats::key_pair(&key_pem)?)
                 .with_context(|| format!("{} is no certificate authority", cert.display()))?;
             return Ok(Self { issuer, cert_pem, key_pem });
         }

@@ -6,6 +6,7 @@ mod certified_key;
 pub mod client_authentication;
 pub mod connection_identity;
 pub mod credentials;
+mod key_formats;
 pub mod keyring;
 pub mod reload;
 pub mod request_signer;

@@ -28,7 +28,7 @@ impl RequestSigner {
     /// The signer with an authority's key.
     pub fn of(authority: &CertificateAuthority) -> Result<Self> {
         Ok(Self {
-            issuer: Issuer::from_ca_cert_pem(&authority.cert_pem, KeyPair::from_pem(authority.key_pem())?)?,
+            issuer: Issuer::from_ca_cert_pem(&authority.cert_pem, super::key_formats::key_pair(authority.key_pem())?)?,
             not_after_s: CertificateInfo::read("", &authority.cert_pem)?.not_after,
         })
     }

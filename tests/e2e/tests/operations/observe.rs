@@ -21,6 +21,10 @@ async fn text(client: &Client, path: &str) -> String {
 
 /// Names of the metrics in a `/metrics` page, histograms with their suffixes.
 fn metric_names(text: &str) -> BTreeSet<String> {
+    let mut families = BTreeSet::new();
+    for family in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
+        assert!(families.insert(family), "Prometheus' parser refuses a page that has {family} twice");
+    }
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split(['{', ' ']).next()).map(str::to_owned).collect()
 }

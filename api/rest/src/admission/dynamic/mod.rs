@@ -28,15 +28,21 @@ use self::attempt::{Attempt, EXEMPT_GROUP, Phase};
 use super::request::Request;
 use crate::{Api, Status};
 
+/// Whether the rules of a mutating policy or webhook match a request.
+pub(crate) fn may_mutate(api: &Api, request: &Request<'_>) -> bool {
+    Attempt::begin(api, request, Phase::Mutating).is_some_and(|attempt| !mutating::matching(&attempt).is_empty())
+}
+
 /// Runs mutating policies and webhooks.
 pub(super) async fn mutate(
     api: &Api,
     request: &Request<'_>,
     object: &mut Value,
+    managers: &mut Option<Vec<u8>>,
     warnings: &mut Vec<String>,
 ) -> Result<(), Status> {
     let Some(attempt) = Attempt::begin(api, request, Phase::Mutating) else { return Ok(()) };
-    let verdict = Box::pin(mutating::run(&attempt, object)).await;
+    let verdict = Box::pin(mutating::run(&attempt, object, managers)).await;
     attempt.end(verdict, warnings)
 }
 

@@ -4,6 +4,8 @@
 //! policy and webhook with `reinvocationPolicy: IfNeeded` that has not seen the latest object.
 
 use api_json::Value;
+use api_kinds::path::remove;
+use api_schema::apply::has_valid_managers;
 
 use super::attempt::Attempt;
 use super::binding::{self, BoundPolicy};
@@ -13,7 +15,7 @@ use crate::Status;
 use crate::admission::chain;
 
 #[derive(Clone, Copy)]
-enum Mutator<'a> {
+pub(super) enum Mutator<'a> {
     Policy(BoundPolicy<'a>),
     /// With its position among the webhooks.
     Webhook((usize, &'a Webhook)),
@@ -38,9 +40,39 @@ impl Mutator<'_> {
     }
 }
 
-pub(super) async fn run(attempt: &Attempt<'_>, object: &mut Value) -> Result<(), Status> {
+/// The policies and webhooks whose rules match, in their order.
+pub(super) fn matching<'a>(attempt: &'a Attempt<'_>) -> Vec<Mutator<'a>> {
     let mut mutators: Vec<_> = binding::matching(attempt).into_iter().map(Mutator::Policy).collect();
     mutators.extend(webhook::matching(attempt).into_iter().enumerate().map(Mutator::Webhook));
+    mutators
+}
+
+/// Mutators see the object's managedFields, and may change or remove them. A list that they break is put back.
+pub(super) async fn run(
+    attempt: &Attempt<'_>,
+    object: &mut Value,
+    managers: &mut Option<Vec<u8>>,
+) -> Result<(), Status> {
+    let mutators = matching(attempt);
+    if mutators.is_empty() {
+        return Ok(());
+    }
+    if let Some(json) = managers.take() {
+        object["metadata"]["managedFields"] = api_json::from_slice(&json).map_err(Status::internal)?;
+    }
+    let before = object["metadata"]["managedFields"].clone();
+    run_rounds(attempt, mutators, object).await?;
+    if object["metadata"]["managedFields"] != before && !has_valid_managers(object) {
+        match before {
+            Value::Null => drop(remove(&mut object["metadata"], "managedFields")),
+            list => object["metadata"]["managedFields"] = list,
+        }
+        attempt.warn(".metadata.managedFields was in an invalid state after admission, and is restored".to_owned());
+    }
+    Ok(())
+}
+
+async fn run_rounds(attempt: &Attempt<'_>, mutators: Vec<Mutator<'_>>, object: &mut Value) -> Result<(), Status> {
     let (mut is_changed, mut again) = (false, Vec::new());
     for mutator in mutators {
         let Some(changes) = mutator.invoke(attempt, object, 0).await? else { continue };

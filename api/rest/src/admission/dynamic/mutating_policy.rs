@@ -1,6 +1,7 @@
 //! MutatingAdmissionPolicy: expressions yield apply configurations or JSON patches.
 
 use api_json::Value;
+use api_schema::patch::{PatchError, json};
 
 use super::binding::BoundPolicy;
 use super::evaluation::Variables;
@@ -48,14 +49,9 @@ fn mutated(policy: &Policy, mutation: &Mutation, review: &Review<'_>, params: &V
 
 /// A `test` that fails is no error: it leaves the object as it was.
 fn patched(object: &Value, patch: &Value) -> Result<Value, String> {
-    let apply = |patch: &Value| {
-        let mut patched = object.clone();
-        api_schema::patch::json::apply(&mut patched, patch).map(|()| patched)
-    };
-    apply(patch).or_else(|error| {
-        let operations = patch.as_array().map_or(&[][..], Vec::as_slice);
-        let failing =
-            Vec::from_iter(0..operations.len()).partition_point(|last| apply(&operations[..=*last].into()).is_ok());
-        if patch[failing]["op"] == "test" { Ok(object.clone()) } else { Err(format!("JSON Patch: {error}")) }
-    })
+    let mut patched = object.clone();
+    match json::apply(&mut patched, patch) {
+        Ok(()) | Err(PatchError::TestFailed(_)) => Ok(patched),
+        Err(error) => Err(format!("JSON Patch: {error}")),
+    }
 }

@@ -5,10 +5,10 @@ use api_crd::CustomVersion;
 use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::core::namespace::NAMESPACE;
-use api_kinds::path::{remove, set};
+use api_kinds::path::{remove, set, text};
 use api_schema::{FieldValidation, Schema, fill_zero_values};
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, Phase};
 use crate::admission::request::Request;
 use crate::request::ObjectType;
 use crate::{Status, custom};
@@ -41,6 +41,9 @@ impl<'a> Review<'a> {
             attributes: attributes(request, version),
         };
         review.object = review.present(object.clone()).await?;
+        for field in hidden_fields(attempt, object) {
+            remove(&mut review.object["metadata"], field);
+        }
         review.old = review.present(request.old.cloned().unwrap_or_default()).await?;
         Ok(review)
     }
@@ -136,8 +139,25 @@ impl<'a> Review<'a> {
         if subresource == "scale" {
             return context.object_type().set_scale(object, &self.object).map_err(Status::internal);
         }
-        object.clone_from(&self.object);
+        let before = std::mem::replace(object, self.object.clone());
+        for field in hidden_fields(self.attempt, &before) {
+            if text(&object["metadata"], field).is_empty() {
+                object["metadata"][*field] = before["metadata"][*field].clone();
+            }
+        }
         self.convert(object, self.version, context.kind, context.custom()).await
+    }
+}
+
+/// What a new object does not have yet when kube-apiserver shows it to mutators. Webhooks tell a creation by it.
+fn hidden_fields(attempt: &Attempt<'_>, object: &Value) -> &'static [&'static str] {
+    let request = attempt.request;
+    if attempt.phase != Phase::Mutating || request.operation != Operation::Create || !request.subresource.is_empty() {
+        &[]
+    } else if request.is_name_generated && object["metadata"]["name"] == request.name {
+        &["uid", "creationTimestamp", "name"]
+    } else {
+        &["uid", "creationTimestamp"]
     }
 }
 
@@ -158,7 +178,8 @@ fn object_kind(resource: &Kind, subresource: &str) -> [&'static str; 3] {
 }
 
 fn attributes(request: &Request<'_>, version: &Kind) -> Value {
-    let Request { context, subresource, name, .. } = *request;
+    let Request { context, subresource, .. } = *request;
+    let name = if request.is_name_generated { "" } else { request.name };
     let kind = |of| ["group", "version", "kind"].into_iter().zip(object_kind(of, subresource)).collect::<Value>();
     let resource = |of: &Kind| json!({"group": of.group, "version": of.version, "resource": of.plural});
     let mut attributes = json!({

@@ -166,7 +166,7 @@ fn decode_patch(response: &Value) -> Result<Value, String> {
         .ok()
         .and_then(|json| api_json::from_slice::<Value>(&json).ok());
     patch
-        .filter(|patch| patch.is_array() || patch.is_null())
+        .filter(|patch| api_schema::patch::json::operations(patch).is_ok())
         .ok_or_else(|| "received undecodable patch in webhook response".to_owned())
 }
 

@@ -13,8 +13,8 @@ use crate::outbound::Endpoint;
 use crate::token::jwt::Unverified;
 use crate::{Api, Identity};
 
-/// For each of an issuer's two documents: both end before the next fetch may begin.
-const FETCH_LIMIT: Duration = Duration::from_secs(4);
+/// For each of an issuer's two documents, as in Kubernetes.
+const FETCH_LIMIT: Duration = Duration::from_secs(30);
 /// How far the issuer's clock may be ahead, as in Kubernetes.
 const LEEWAY_S: f64 = 60.0;
 
@@ -39,10 +39,12 @@ fn identity(provider: &Provider, claims: &Value, now_s: f64) -> Result<Identity,
     if !found.iter().any(|audience| wanted.contains(audience)) {
         return Err(format!("expected audience in {wanted:?} got {found:?}"));
     }
-    if claims["exp"].as_f64().is_none_or(|at_s| at_s < now_s) {
+    // Some issuers write numbers as text.
+    let seconds = |claim: &str| claims[claim].as_f64().or_else(|| claims[claim].as_str()?.parse().ok());
+    if seconds("exp").filter(|at_s| at_s.is_finite()).is_none_or(|at_s| at_s < now_s) {
         return Err("token is expired".to_owned());
     }
-    if claims["nbf"].as_f64().is_some_and(|at_s| at_s > now_s + LEEWAY_S) {
+    if seconds("nbf").is_some_and(|at_s| at_s > now_s + LEEWAY_S) {
         return Err("token is not valid yet".to_owned());
     }
     provider.claim_validation_rules.iter().try_for_each(|rule| rule.check(claims))?;

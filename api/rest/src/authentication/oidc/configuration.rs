@@ -16,11 +16,10 @@ pub struct AuthenticationConfiguration {
     anonymous: Option<Anonymous>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 struct Anonymous {
     enabled: bool,
-    #[serde(default)]
     conditions: Vec<Condition>,
 }
 
@@ -57,11 +56,15 @@ impl FromStr for AuthenticationConfiguration {
     type Err = String;
 
     fn from_str(file: &str) -> Result<Self, String> {
-        let read: Self = config_file::parse(file.as_bytes(), "apiserver.config.k8s.io", "AuthenticationConfiguration")?;
-        for (index, provider) in read.jwt.iter().enumerate() {
-            provider.validate(&read.jwt[..index]).map_err(|fault| format!("jwt[{index}].{fault}"))?;
-        }
-        Ok(read)
+        config_file::parse(
+            file.as_bytes(),
+            ("apiserver.config.k8s.io", "AuthenticationConfiguration"),
+            |read: &Self| {
+                read.jwt.iter().enumerate().try_for_each(|(index, provider)| {
+                    provider.validate(&read.jwt[..index]).map_err(|fault| format!("jwt[{index}].{fault}"))
+                })
+            },
+        )
     }
 }
 

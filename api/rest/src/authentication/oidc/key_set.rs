@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::Value;
-use api_kinds::path::{has, text};
+use api_kinds::path::text;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
@@ -20,7 +20,7 @@ const AGE_MAX: Duration = Duration::from_secs(600);
 #[derive(Default)]
 pub(super) struct KeySet {
     keys: parking_lot::Mutex<Arc<[Value]>>,
-    /// When the last fetch began; locked while one runs.
+    /// When the last fetch began or ended; locked while one runs.
     fetched_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
@@ -42,6 +42,8 @@ impl KeySet {
             if let Some(keys) = fetch.await {
                 *self.keys.lock() = keys;
             }
+            // Those who waited for a slow fetch must not each begin another.
+            *fetched_at = Some(Instant::now());
         }
         drop(fetched_at);
         self.has_signed(token)
@@ -51,9 +53,9 @@ impl KeySet {
         let (keys, header) = (self.keys.lock().clone(), &token.header);
         let fits = |key: &&Value| {
             key["use"] != "enc"
-                && ["kid", "alg"]
-                    .into_iter()
-                    .all(|field| !has(key, field) || !has(header, field) || key[field] == header[field])
+                && ["kid", "alg"].into_iter().all(|field| {
+                    text(key, field).is_empty() || text(header, field).is_empty() || key[field] == header[field]
+                })
         };
         keys.iter().filter(fits).any(|key| verify(key, token).is_some())
     }

@@ -62,7 +62,7 @@ impl ClaimMappings {
         } else if [username, groups, uid].iter().any(|mapping| mapping.claim.is_some() && mapping.expression.is_some())
         {
             Err("claimMappings: claim and expression can't both be set")
-        } else if [username, groups].iter().any(|mapping| mapping.claim.is_some() != mapping.prefix.is_some()) {
+        } else if [username, groups].iter().any(|mapping| mapping.has_wrong_prefix()) {
             Err("claimMappings: prefix is required with claim, and only with it; it may be empty")
         } else if extra.iter().any(|extra| extra.key.split_once('/').is_none_or(|(domain, _)| is_reserved(domain))) {
             Err("claimMappings.extra: a key is a domain-prefixed path, outside k8s.io and kubernetes.io")
@@ -97,6 +97,10 @@ impl ClaimMappings {
 }
 
 impl Mapping {
+    fn has_wrong_prefix(&self) -> bool {
+        if self.prefix.is_some() { self.expression.is_some() } else { self.claim.is_some() }
+    }
+
     fn values(&self, claims: &Value) -> Result<Vec<String>, String> {
         match (&self.claim, &self.expression) {
             (Some(claim), _) => strings(&claims[claim], self.prefix.as_deref().unwrap_or_default()),

@@ -62,3 +62,9 @@ impl Server {
         self.post(&bindings(), &binding("granted", "granted")).await.ok();
     }
 }
+
+fn webhook() -> api_rest::access::Webhook {
+    use api_rest::outbound::{ClientCertificate, Trust};
+    let (url, certificate) = ("https://webhook.test".to_owned(), ClientCertificate::None);
+    api_rest::access::Webhook { url, trust: Trust::System, server_name: None, certificate, authorization: None }
+}

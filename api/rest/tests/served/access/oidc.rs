@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
-use api_rest::access::AuthenticationConfiguration;
+use api_rest::access::{AuthenticationConfiguration, ReviewWebhook};
 use api_rest::outbound::InProcess;
+use axum::response::Redirect;
+use axum::routing::get;
 use axum::{Json, Router};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
@@ -35,12 +38,12 @@ fn key() -> EcdsaKeyPair {
 /// The discovery document and the key set in one.
 fn documents(key: &EcdsaKeyPair) -> Value {
     let (x, y) = key.public_key().as_ref()[1..].split_at(32);
-    let key = json!({"kty": "EC", "x": BASE64.encode(x), "y": BASE64.encode(y)});
+    let key = json!({"kty": "EC", "kid": "a", "x": BASE64.encode(x), "y": BASE64.encode(y)});
     json!({"issuer": "https://idp.test", "jwks_uri": "https://idp.test/keys", "keys": [key]})
 }
 
 fn token(key: &EcdsaKeyPair, algorithm: &str, claims: &Value) -> String {
-    let message = [&json!({"alg": algorithm}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
+    let message = [&json!({"alg": algorithm, "kid": ""}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
     format!("{message}.{}", BASE64.encode(key.sign(&SystemRandom::new(), message.as_bytes()).unwrap()))
 }
 
@@ -64,6 +67,7 @@ async fn an_id_token_is_checked_and_mapped_to_a_user() {
         ("aud", json!(["other"])),
         ("exp", json!(1)),
         ("exp", Value::Null),
+        ("exp", json!("NaN")),
         ("nbf", json!(1e11)),
         ("hd", json!("b")),
         ("banned", json!(true)),
@@ -81,6 +85,40 @@ async fn an_id_token_is_checked_and_mapped_to_a_user() {
     assert_eq!(user(&new, "ES256", &claims).await, Value::Null, "keys are not fetched for every unknown signature");
     tokio::time::advance(Duration::from_secs(10)).await;
     assert_eq!([user(&new, "ES256", &claims).await, user(&old, "ES256", &claims).await], [expected, Value::Null]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_may_be_slow_and_behind_redirects() {
+    let key = key();
+    let published = documents(&key);
+    let issuer = Router::new()
+        .route("/keys", get(async || Redirect::permanent("https://cdn.test/old/keys")))
+        .route("/old/keys", get(async || Redirect::temporary("new")))
+        .fallback(move || tokio::time::sleep(Duration::from_secs(6)).map(|()| Json(published)));
+    let first = server(|access| access.authentication = Arc::new(CONFIGURATION.parse().unwrap())).await;
+    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
+    let claims = json!({
+        "iss": "https://idp.test", "aud": "cluster", "exp": "100000000000", "hd": "a", "email": "e", "roles": "x",
+    });
+    assert_eq!(server.whoami(&token(&key, "ES256", &claims)).await["username"], "idp:e");
+}
+
+#[tokio::test]
+async fn the_webhook_is_asked_about_a_token_that_the_issuers_rules_refuse() {
+    let key = key();
+    let mut answer = documents(&key);
+    answer["status"] = json!({"authenticated": true, "user": {"username": "by-webhook"}});
+    let peers = Router::new().fallback(async move || Json(answer));
+    let first = server(|access| {
+        access.authentication = Arc::new(CONFIGURATION.parse().unwrap());
+        let webhook = super::webhook();
+        access.token_webhook =
+            Some(ReviewWebhook { webhook, granted_ttl: Duration::ZERO, refused_ttl: Duration::ZERO });
+    });
+    let first = first.await;
+    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(peers))).await;
+    let claims = json!({"iss": "https://idp.test", "aud": "other", "exp": 1e11});
+    assert_eq!(server.whoami(&token(&key, "ES256", &claims)).await["username"], "by-webhook");
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
-use api_rest::access::{AccessOptions, Audit, ReviewWebhook, Webhook};
-use api_rest::outbound::{ClientCertificate, InProcess};
+use api_rest::access::{AccessOptions, Audit, ReviewWebhook};
+use api_rest::outbound::InProcess;
 use axum::{Json, Router};
 use parking_lot::Mutex;
 
@@ -23,8 +23,7 @@ async fn with_webhook(
         recorded.lock().push(body.clone());
         std::future::ready(Json(answer(&body["spec"])))
     });
-    let webhook =
-        Webhook { url: "https://webhook.test".to_owned(), ca: None, certificate: ClientCertificate::None, token: None };
+    let webhook = super::webhook();
     let webhook = ReviewWebhook { webhook, granted_ttl: Duration::from_secs(600), refused_ttl: Duration::ZERO };
     let first = server(|access| place(access, webhook)).await;
     (first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(routes))).await, posted)

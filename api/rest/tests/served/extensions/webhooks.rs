@@ -1,5 +1,7 @@
 //! Admission webhooks.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use api_json::{Value, json};
 use axum::extract::Path;
 use axum::response::Redirect;
@@ -7,6 +9,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use http::StatusCode;
 
 use super::{CONFIG_MAPS, MERGE, REGISTRATION, assert_answer, create_config_map, dialling, merged, rules};
 use crate::server::{Answer, Server};
@@ -26,6 +29,10 @@ async fn webhook(Path(behaviour): Path<String>, Json(mut review): Json<Value>) -
         "break" => add("/metadata", json!(5)),
         "move" => add("/metadata/namespace", json!("kube-system")),
         "rename" => add("/metadata/name", json!("renamed")),
+        "prefix" => add("/metadata/generateName", json!("other-")),
+        "forget" => add("/metadata/managedFields", Value::Null),
+        "spoil" => add("/metadata/managedFields", json!([{"operation": "Take"}])),
+        "warn" => json!({"warnings": ["careful"]}),
         "scale" => add("/spec/replicas", json!(7)),
         "note" => add("/note", json!("mutated")),
         word => add("/data/log", format!("{}{word}", request["object"]["data"]["log"].as_str().unwrap()).into()),
@@ -132,4 +139,88 @@ async fn mutations_of_scales_and_other_versions_reach_the_object() {
     register(&server, "mutating", "note", json!({"rules": [rule]})).await.ok();
     let event = json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}, "message": "sent"});
     assert_eq!(server.post("/api/v1/namespaces/default/events", &event).await.ok()["message"], "mutated");
+}
+
+#[tokio::test]
+async fn a_mutating_webhook_sees_a_new_object_before_it_has_an_identity() {
+    for (phase, has_identity) in [("mutating", false), ("validating", true)] {
+        let server = server().await;
+        register(&server, phase, "show", json!({})).await.ok();
+        let object = json!({"metadata": {"generateName": "c-"}, "data": {"a": "b"}});
+        let message = server.post(CONFIG_MAPS, &object).await.refusal().2;
+        let request: Value = api_json::from_str(message.split_once("request: ").unwrap().1).unwrap();
+        let metadata = &request["object"]["metadata"];
+        for seen in [&metadata["uid"], &metadata["creationTimestamp"], &metadata["name"], &request["name"]] {
+            assert_eq!(seen.is_string(), has_identity, "{request}");
+        }
+        assert!(has_identity || metadata["managedFields"][0]["fieldsV1"]["f:data"].is_object(), "{request}");
+    }
+}
+
+#[tokio::test]
+async fn a_mutating_webhook_may_change_the_prefix_and_the_managers() {
+    for (behaviour, prefix, has_managers) in
+        [("prefix", "other-", true), ("forget", "c-", false), ("spoil", "c-", true)]
+    {
+        let server = server().await;
+        register(&server, "mutating", behaviour, json!({})).await.ok();
+        let created = server.post(CONFIG_MAPS, &json!({"metadata": {"generateName": "c-"}, "data": {"a": "b"}})).await;
+        let metadata = &created.ok()["metadata"];
+        assert_eq!(metadata["name"].as_str().unwrap().strip_prefix(prefix).map(str::len), Some(5), "{metadata}");
+        assert!(metadata["uid"].is_string() && metadata["creationTimestamp"].is_string(), "{metadata}");
+        assert_eq!(metadata["managedFields"][0]["operation"] == "Update", has_managers, "{metadata}");
+    }
+}
+
+#[tokio::test]
+async fn no_manager_owns_what_a_webhook_adds_to_an_update() {
+    let server = server().await;
+    create_config_map(&server).await.ok();
+    register(&server, "mutating", "a", json!({})).await.ok();
+    let path = format!("{CONFIG_MAPS}/c?fieldManager=patcher");
+    let patched = server.patch(&path, MERGE, &json!({"data": {"b": "c"}})).await.ok();
+    assert_eq!(patched["data"]["log"], "a");
+    let mut managers = patched["metadata"]["managedFields"].as_array().unwrap().iter();
+    assert_eq!(
+        managers.find(|entry| entry["manager"] == "patcher").unwrap()["fieldsV1"],
+        json!({"f:data": {"f:b": {}}})
+    );
+}
+
+#[tokio::test]
+async fn warnings_reach_a_client_whose_object_is_invalid() {
+    let server = server().await;
+    create_config_map(&server).await.ok();
+    register(&server, "mutating", "warn", json!({})).await.ok();
+    let (object, path) =
+        (json!({"metadata": {"name": "c"}, "data": {"a b": ""}, "Data": {}}), format!("{CONFIG_MAPS}/c"));
+    for answer in [
+        server.post(CONFIG_MAPS, &object).await,
+        server.put(&path, &object).await,
+        server.patch(&path, MERGE, &object).await,
+    ] {
+        assert_eq!(answer.code, 422);
+        let warnings: Vec<_> = answer.headers.get_all("warning").iter().collect();
+        assert_eq!(warnings, [r#"299 - "unknown field \"Data\"""#, r#"299 - "careful""#]);
+    }
+}
+
+#[tokio::test]
+async fn the_path_of_a_webhook_is_cleaned() {
+    let server = server().await;
+    let config = json!({"clientConfig": {"url": "https://hook.invalid//x/.././deny/"}});
+    register(&server, "validating", "deny", config).await.ok();
+    assert_answer(&create_config_map(&server).await, 403, "denied the request: no");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_webhook_is_asked_again_when_it_says() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let busy = async |behaviour, review| match CALLS.fetch_add(1, Ordering::Relaxed) {
+        0 | 1 => Err((StatusCode::TOO_MANY_REQUESTS, [("retry-after", "1")])),
+        _ => Ok(webhook(behaviour, review).await),
+    };
+    let server = dialling(Router::new().route("/{behaviour}", post(busy))).await;
+    register(&server, "mutating", "a", json!({"timeoutSeconds": 5})).await.ok();
+    assert_eq!(create_config_map(&server).await.ok()["data"]["log"], "a");
 }

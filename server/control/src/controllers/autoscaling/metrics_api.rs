@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api_json::Value;
 use api_kinds::Kind;
+use api_kinds::api_registration::API_SERVICE;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::path::{items, text};
 use api_kinds::quantity::Quantity;
@@ -11,9 +12,9 @@ use api_kinds::selector::Selector;
 use api_kinds::time;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::View;
 use crate::controllers::scale::{Scale, resource_name};
 use crate::objects::Meta;
+use crate::{Key, View};
 
 /// A type of metric.
 pub(super) struct Source {
@@ -63,8 +64,7 @@ pub(super) fn path(view: &View, autoscaler: &Meta, scale: &Scale, metric: &Value
     let (namespace, name, pods) =
         (&autoscaler.namespace, escape(text(&spec["metric"], "name")), escape(&scale.selector));
     let series = escape(&spec["metric"].get("selector").map(Selector::from_object).unwrap_or_default().to_string());
-    // v1beta1 is the version that every adapter registers.
-    let custom = format!("/apis/custom.metrics.k8s.io/v1beta1/namespaces/{namespace}");
+    let custom = format!("/apis/custom.metrics.k8s.io/{}/namespaces/{namespace}", custom_version(view));
     Ok(match text(metric, "type") {
         "Pods" => format!("{custom}/pods/*/{name}?labelSelector={pods}&metricLabelSelector={series}"),
         "Object" => match kind_of(view, &spec["describedObject"])? {
@@ -80,6 +80,13 @@ pub(super) fn path(view: &View, autoscaler: &Meta, scale: &Scale, metric: &Value
         }
         _ => format!("/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods?labelSelector={pods}"),
     })
+}
+
+/// The version of the custom metrics API that an adapter has registered. Both have the same paths, and the fields that are read.
+fn custom_version(view: &View) -> &'static str {
+    let is_registered =
+        |version| view.read_object(&API_SERVICE, &Key::new("", format!("{version}.custom.metrics.k8s.io"))).is_some();
+    if is_registered("v1beta2") && !is_registered("v1beta1") { "v1beta2" } else { "v1beta1" }
 }
 
 /// A quantity in thousandths.

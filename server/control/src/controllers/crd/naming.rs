@@ -58,7 +58,9 @@ fn status<'a>(crd: &'a Crd, holders: &mut Holders<'a>, now: &Now) -> StatusPatch
         None => patch.set_condition("NamesAccepted", true, "NoConflicts", "no conflicts found"),
         Some((reason, message)) => patch.set_condition("NamesAccepted", false, reason, message),
     }
-    if conflict.is_none() || crd.is_established() {
+    if conflict.is_none() && !crd.is_established() && crd.has_invalid_ca_bundle() {
+        patch.set_condition("Established", false, "InvalidCABundle", "The conversion webhook CABundle is invalid");
+    } else if conflict.is_none() || crd.is_established() {
         patch.set_condition("Established", true, "InitialNamesAccepted", "the initial names have been accepted");
     } else {
         patch.set_condition("Established", false, "NotAccepted", "not all names are accepted");

@@ -53,8 +53,7 @@ impl Collector for StoreMetrics {
         let completed = self.node.metrics().scrub_completed_s.load(Ordering::Relaxed);
         let help = "When the last pass of the scrub went through, in seconds since 1970";
         gauge(&mut encoder, "trireme_scrub_completed_timestamp_seconds", help, completed)?;
-        self.disk(&mut encoder)?;
-        objects(&mut encoder, &snapshot)
+        self.disk(&mut encoder)
     }
 }
 
@@ -161,16 +160,6 @@ impl StoreMetrics {
 
 fn gauge(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> Written {
     ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
-}
-
-/// The number of objects by resource: O(1) each.
-fn objects(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> Written {
-    let help = "Objects that are stored";
-    let mut family = encoder.encode_descriptor("apiserver_storage_objects", help, None, MetricType::Gauge)?;
-    for (resource, count) in counts(snapshot) {
-        ConstGauge::new(count as u64).encode(family.encode_family(&[("resource", resource)])?)?;
-    }
-    Ok(())
 }
 
 /// Objects of each stored kind, by `<resource>.<group>`.

@@ -1,0 +1,26 @@
+//! Typed structs from the configuration files that people write.
+
+use serde::de::DeserializeOwned;
+
+use crate::value::Value;
+
+/// Reads a typed struct as Go does: a field that is null, such as a list whose items are commented out, is not set.
+///
+/// # Errors
+/// What is wrong, behind the path of its field: `rules[1].level: …`.
+pub fn from_settings<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
+    let mut value = value.clone();
+    drop_nulls(&mut value);
+    serde_path_to_error::deserialize(&value).map_err(|error| error.to_string())
+}
+
+fn drop_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.retain(|_, value| {
+            drop_nulls(value);
+            !value.is_null()
+        }),
+        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
+        _ => {}
+    }
+}

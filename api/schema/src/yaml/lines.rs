@@ -1,0 +1,46 @@
+//! The line of a field, for messages about files that people write.
+
+use super::document::{Content, Document};
+use super::encoding;
+
+/// A message that begins with the path of a field (`rules[1].level: …`), behind the line of that field. For a field that the file
+/// lacks it is the line of the nearest one around it; without any, the message stays as it is.
+pub fn with_line(file: &[u8], message: &str) -> String {
+    line_of(file, message).map_or_else(|| message.to_owned(), |line| format!("line {line}: {message}"))
+}
+
+/// The line of the longest path that a text begins with.
+pub fn line_of(file: &[u8], path: &str) -> Option<usize> {
+    let text = encoding::decode(file).ok()?;
+    let document = Document::read(&text).ok()?;
+    let (mut at, mut line) = (document.root?, None);
+    for step in path.split(['.', '[', ']', ':', ' ']).filter(|step| !step.is_empty()) {
+        let Some((named, value)) = child(&document, at, step) else { break };
+        (at, line) = (document.anchored(value), Some(document.nodes[named].line));
+    }
+    line
+}
+
+/// The node that names a field or begins an item, and its value.
+fn child(document: &Document<'_>, parent: usize, step: &str) -> Option<(usize, usize)> {
+    let is_step = |key: usize| matches!(&document.nodes[key].content, Content::Scalar(name) if name.text == step);
+    match &document.nodes[parent].content {
+        Content::Mapping(pairs) => pairs.iter().rfind(|(key, _)| is_step(*key)).copied(),
+        Content::Sequence(items) => items.get(step.parse::<usize>().ok()?).map(|item| (*item, *item)),
+        Content::Scalar(_) | Content::Alias(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_leads_to_its_line_or_to_the_nearest() {
+        let file = b"kind: Policy\nrules:\n- level: None\n\n- users: []\n  level: x\n";
+        assert_eq!(with_line(file, "rules[1].level: unknown"), "line 6: rules[1].level: unknown");
+        assert_eq!(line_of(file, "rules[1]: level: unknown"), Some(6));
+        assert_eq!(line_of(file, "rules[0].verbs: Required value"), Some(3));
+        assert_eq!(with_line(file, "expected a kind"), "expected a kind");
+    }
+}

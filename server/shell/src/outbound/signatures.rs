@@ -1,0 +1,66 @@
+//! The signatures that servers may use: ring's, and those that Go verifies beside them (P-521, and ECDSA with SHA-512).
+
+use std::sync::LazyLock;
+
+use p256::ecdsa::signature::hazmat::PrehashVerifier;
+use ring::digest::{self, SHA256, SHA384, SHA512};
+use rustls::SignatureScheme;
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::alg_id::{ECDSA_P256, ECDSA_P384, ECDSA_P521, ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512};
+use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm};
+
+type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+
+/// For certificates, and by scheme for handshakes.
+pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
+    let of_ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    // TLS 1.3 takes the first algorithm of a scheme alone.
+    let with_sha512 = (SignatureScheme::ECDSA_NISTP521_SHA512, &FURTHER[..3]);
+    WebPkiSupportedAlgorithms {
+        all: [of_ring.all, &FURTHER].concat().leak(),
+        mapping: [of_ring.mapping, &[with_sha512]].concat().leak(),
+    }
+});
+
+static FURTHER: [Algorithm; 5] = [
+    &Ecdsa { curve: ECDSA_P521, id: ECDSA_SHA512, hash: &SHA512 },
+    &Ecdsa { curve: ECDSA_P384, id: ECDSA_SHA512, hash: &SHA512 },
+    &Ecdsa { curve: ECDSA_P256, id: ECDSA_SHA512, hash: &SHA512 },
+    &Ecdsa { curve: ECDSA_P521, id: ECDSA_SHA384, hash: &SHA384 },
+    &Ecdsa { curve: ECDSA_P521, id: ECDSA_SHA256, hash: &SHA256 },
+];
+
+#[derive(Debug)]
+struct Ecdsa {
+    curve: AlgorithmIdentifier,
+    id: AlgorithmIdentifier,
+    hash: &'static digest::Algorithm,
+}
+
+impl SignatureVerificationAlgorithm for Ecdsa {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let hash = digest::digest(self.hash, message);
+        // The library refuses a hash of less than half the size of the curve. Zeros in front leave its value as it is.
+        let hash = [&vec![0; SHA512.output_len() - hash.as_ref().len()], hash.as_ref()].concat();
+        macro_rules! verify_on {
+            ($curve:ident) => {
+                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key)
+                    .and_then(|key| key.verify_prehash(&hash, &$curve::ecdsa::Signature::from_der(signature)?))
+            };
+        }
+        let verified = match self.curve {
+            curve if curve == ECDSA_P256 => verify_on!(p256),
+            curve if curve == ECDSA_P384 => verify_on!(p384),
+            _ => verify_on!(p521),
+        };
+        verified.map_err(|_| InvalidSignature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.curve
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.id
+    }
+}
