@@ -1,7 +1,14 @@
-"""A CSI node plugin for tests: its one volume is the folder /run/csi. It prints the calls that change something."""
+"""A CSI node plugin for tests: `csi_driver.py NODE_ID [CAPABILITY...]`.
 
+Its volumes are the folders in /run/csi. It prints each call about a volume as a line of JSON, with the request's fields by number.
+A call waits while a file named after the volume and `.slow` exists.
+"""
+
+import json
 import os
 import subprocess
+import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
@@ -9,49 +16,63 @@ import grpc
 SOCKET = "/var/lib/kubelet/plugins_registry/test.sock"
 
 
-def encode(*texts):
-    """A message whose fields 1, 2 … are short texts."""
-    return b"".join(bytes([number << 3 | 2, len(text)]) + text.encode() for number, text in enumerate(texts, 1))
+def encode(*values: int | str | bytes) -> bytes:
+    """A message whose fields 1, 2 … are numbers below 128, or short texts and messages."""
+    def field(number: int, value: int | str | bytes) -> bytes:
+        if isinstance(value, int):
+            return bytes([number << 3, value])
+        return bytes([number << 3 | 2, len(value)]) + (value.encode() if isinstance(value, str) else value)
+    return b"".join(field(number, value) for number, value in enumerate(values, 1))
 
 
-def decode(message):
-    """The fields of a message that has only texts and messages, each below 16 KiB."""
-    fields = {}
+def decode(message: bytes) -> dict[int, list[bytes]]:
+    """The fields of a message that has only texts and messages below 16 KiB, and truth values."""
+    fields: dict[int, list[bytes]] = {}
     while message:
         start, length = (2, message[1]) if message[1] < 128 else (3, message[1] - 128 + (message[2] << 7))
-        fields[message[0] >> 3], message = message[start:start + length], message[start + length:]
+        start, length = (start, length) if message[0] & 7 else (1, 1)
+        fields.setdefault(message[0] >> 3, []).append(message[start:start + length])
+        message = message[start + length:]
     return fields
 
 
-ANSWERS = {
-    "GetInfo": encode("CSIPlugin", "csi.test"),
-    "NotifyRegistrationStatus": b"",
-    "NodeGetInfo": encode("node"),
-    "NodeGetCapabilities": bytes.fromhex("0a040a020801"),  # STAGE_UNSTAGE_VOLUME
-}
-COMMANDS = {
-    "NodeStageVolume": lambda fields: ["mount", "--bind", "/run/csi", fields[3]],
-    "NodePublishVolume": lambda fields: ["mount", "--bind", "--mkdir", fields[3], fields[4]],
-    "NodeUnpublishVolume": lambda fields: ["umount", fields[2]],
-    "NodeUnstageVolume": lambda fields: ["umount", fields[2]],
-}
+def mount(source: str | bytes, target: bytes) -> None:
+    if target not in open("/proc/self/mounts", "rb").read():
+        subprocess.run(["mount", "--bind", "--mkdir", source, target], check=True)
 
 
-def answer(method, request):
-    if method in COMMANDS:
-        subprocess.run(COMMANDS[method](decode(request)), check=True)
-        print(method, flush=True)
-    return ANSWERS.get(method, b"")
+def answer(method: str, request: bytes, context: grpc.ServicerContext) -> bytes:
+    if "Volume" not in method:
+        capabilities = b"".join(encode(encode(encode(int(number)))) for number in sys.argv[2:])
+        return {"GetInfo": encode("CSIPlugin", "csi.test"), "NodeGetInfo": encode(sys.argv[1]),
+                "NodeGetCapabilities": capabilities}.get(method, b"")
+    fields = decode(request)
+    shown = {number: b"".join(values).decode("latin-1") for number, values in fields.items()}
+    os.write(1, json.dumps({"method": method, **shown}).encode() + b"\n")
+    folder = f"/run/csi/{shown[1]}"
+    while os.path.exists(f"{folder}.slow"):
+        time.sleep(0.1)
+    if not os.path.isdir(folder):
+        context.abort(grpc.StatusCode.NOT_FOUND, "no such volume")
+    match method:
+        case "NodeStageVolume":
+            mount(folder, fields[3][0])
+        case "NodePublishVolume":
+            mount(fields[3][0], fields[4][0])
+        case "NodeUnpublishVolume" | "NodeUnstageVolume":
+            subprocess.run(["umount", "--quiet", fields[2][0]])
+        case "NodeGetVolumeStats":
+            return encode(encode(70, 100, 30, 1))
+    return b""
 
 
 class Driver(grpc.GenericRpcHandler):
-    def service(self, call):
-        return grpc.unary_unary_rpc_method_handler(lambda request, _: answer(call.method.split("/")[-1], request))
+    def service(self, call: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler:
+        return grpc.unary_unary_rpc_method_handler(lambda *arguments: answer(call.method.split("/")[-1], *arguments))
 
 
 if __name__ == "__main__":
-    os.mkdir("/run/csi")
-    server = grpc.server(ThreadPoolExecutor(1), [Driver()])
+    server = grpc.server(ThreadPoolExecutor(8), [Driver()])
     server.add_insecure_port(f"unix:{SOCKET}")
     server.start()
     server.wait_for_termination()

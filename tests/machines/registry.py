@@ -1,5 +1,9 @@
-"""A registry to pull from: `registry.py ADDRESS PORT`. It has each image that was built under every host, path and tag."""
+"""A registry to pull from: `registry.py ADDRESS PORT`. It has each image that was built under every host, path and tag.
 
+Paths below `private/` need the login LOGIN.
+"""
+
+import base64
 import json
 import platform
 import sys
@@ -11,6 +15,7 @@ from packages import CACHE
 
 MEDIA = "application/vnd.oci.image."
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
+LOGIN = "alice:pw:1"
 documents = {}
 
 
@@ -35,6 +40,10 @@ def manifest(name, tag):
 
 class Registry(BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.path.startswith("/v2/private/") and self.headers["Authorization"] != f"Basic {base64.b64encode(LOGIN.encode()).decode()}":
+            self.send_response(401)
+            self.send_header("WWW-Authenticate", 'Basic realm="private"')
+            return self.end_headers()
         try:
             name, kind, reference = self.path.split("?")[0].split("/")[-3:]
             found = reference if reference.startswith("sha256:") else manifest(name, reference)

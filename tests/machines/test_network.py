@@ -1,6 +1,7 @@
 """Traffic between real pods, nodes and a machine beside them."""
 
 import json
+import struct
 import subprocess
 import time
 from socket import SOCK_DGRAM
@@ -9,8 +10,8 @@ import images
 from case import PORT, Case
 from client import Client
 from cluster import LAN, NODES, wait_for
-from packages import cached, run
-from traffic import dns_answer, greet
+from packages import cached, library_path, run, unpack
+from traffic import dns_answer, forever, greet
 
 DNS = "10.96.0.10"
 
@@ -135,6 +136,7 @@ class DualStackOverVxlan(Case):
         self.lan.serve_udp(54, lambda question, _: dns_answer(question, "192.0.2.2"))
         stubs = json.dumps({"corp.example": [f"{LAN}:54"]})
         Client(self.cluster, "kube-system").create("configmaps/kube-dns", data={"stubDomains": stubs})
+        self.addCleanup(Client(self.cluster, "kube-system").delete, "configmaps/kube-dns")
         answers = {
             f"WEB.{domain}": addresses[:1], f"+tcp web.{domain} AAAA": addresses[1:], f"db.{domain}": [pod.ip],
             f"_tcp._tcp.web.{domain} SRV": [f"0 100 80 web.{domain}"], f"-x {addresses[1]}": [f"web.{domain}"],
@@ -159,9 +161,83 @@ class DualStackOverVxlan(Case):
         self.assertEqual(a.call(address, 80), ("web", a.ip))
         self.cluster.start("n1")
         self.assertEqual(self.pod("b", "n1").call(a.ip, PORT)[0], "a")
-        for damage in ("nft flush ruleset", "ip link delete trireme0"):
-            self.cluster.shell("n1", damage)
-            self.reaches(a, address, 80, "web")
+        for damage in (
+            "nft flush ruleset", "nft flush table ip trireme", "nft flush map ip trireme cluster-ips", "ip link delete trireme0",
+            "ip address flush dev trireme0", "ip neighbour flush dev trireme0 nud all", f"ip route delete {a.ip}",
+            "bridge fdb show dev trireme0 | while read mac _; do bridge fdb delete $mac dev trireme0; done",
+            "echo 0 >/proc/sys/net/ipv4/ip_forward",
+        ):
+            with self.subTest(damage):
+                self.cluster.shell("n1", damage)
+                self.reaches(a, address, 80, "web")
+
+    def test_health_tells_of_changed_rules_and_leftovers_go(self):
+        self.cluster.shell("n1", """ip address add 192.0.2.1/32 dev trireme0; ip route add 192.0.2.0/24 dev trireme0 proto 87
+            ip neighbour add 192.0.2.2 lladdr 02:00:00:00:00:02 dev trireme0; nft flush chain ip trireme services""")
+        is_healthy = self.lan.get(self.n1.ip, 10256)[9:12] == "200"
+        self.assertTrue(not is_healthy or "cluster-ips" in self.cluster.shell("n1", "nft list chain ip trireme services"))
+        self.eventually(lambda: self.lan.get(self.n1.ip, 10256)[9:12], "200")
+        self.eventually(lambda: "192.0.2." in self.cluster.shell("n1", "ip address; ip route; ip neighbour"), False)
+
+    def test_udp_flows_from_before_reach_a_host_port(self):
+        gateway = self.api.get("nodes/n1", "spec.podCIDR").replace("0/24", "1")
+        flows = [self.n1.connect(address, 83, SOCK_DGRAM, 0.5) for address in (self.n1.ip, gateway, "127.0.0.1")]
+        self.assertEqual({greet(flow)[0] for flow in flows}, {"refused"})
+        self.pod("a", "n1", ports=[{"containerPort": PORT, "hostPort": 83, "protocol": "UDP"}])
+        self.eventually(lambda: [greet(flow)[0] for flow in flows], ["a"] * 3)
+
+    def test_pods_pass_dockers_firewall(self):
+        a, web = self.pod("a", "n1"), self.pod("web", "n2")
+        tools = cached("iptables", lambda root: unpack("iptables libip4tc2 libip6tc2 libxtables12 libnftnl11 libmnl0 libnetfilter-conntrack3 libnfnetlink0", root))
+        # Where the agent finds an iptables it uses that, and else nft.
+        program = self.cluster.folder / "n1/run/bin/iptables"
+        program.parent.mkdir()
+        program.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH={library_path(tools)} XTABLES_LIBDIR={next(tools.glob("usr/lib/*/xtables"))} exec {tools}/usr/sbin/xtables-nft-multi iptables "$@"')
+        program.chmod(0o755)
+        agent = json.loads(self.cluster.file("n1", "json").read_text())[1:]
+        self.addCleanup(self.cluster.shell, "n1", "nft delete table ip filter")
+        for prefix, count in [(["env", f"PATH=/run/bin:{self.cluster.variables['PATH']}"], 5), ([], 4)]:
+            self.cluster.kill("n1")
+            self.cluster.define("n1", "n1", *prefix, *agent)
+            self.pod(f"after-{count}", "n1")
+            self.cluster.shell("n1", "PATH=/run/bin:$PATH; iptables -F; iptables -X; iptables -N DOCKER-USER; iptables -A FORWARD -j DOCKER-USER; iptables -P FORWARD DROP")
+            self.reaches(a, web.ip, PORT, "web")
+            self.reaches(web, a.ip, PORT, "a")
+            self.eventually(lambda: self.cluster.shell("n1", "/run/bin/iptables -S FORWARD").count("-j ACCEPT") >= count, True)
+
+    def test_faulty_name_servers_still_answer(self):
+        pod, seen = self.pod("a", "n1"), set()
+
+        def answer(question, _=None):
+            kind, whole, has_edns = question[13:13 + question[12]].decode(), dns_answer(question, "192.0.2.1"), question[11]
+            long = whole[:6] + struct.pack("!H", 100) + whole[8:] + whole[-16:] * 99
+            is_first = kind not in seen
+            seen.add(kind)
+            if kind == "dead" or (kind == "lost" and is_first) or (kind == "silent" and has_edns):
+                return b""
+            return {"long": long, "cut": long[:512], "marked": long[:2] + b"\x83" + long[3:512],
+                    "old": question[:2] + struct.pack("!5H", 0x8181, 0, 0, 0, 0) if has_edns else whole}.get(kind, whole)
+
+        def over_tcp():
+            with listener.accept()[0] as connection, connection.makefile("rb") as stream:
+                whole = dns_answer(stream.read(int.from_bytes(stream.read(2))), "192.0.2.1")
+                connection.sendall(len(whole).to_bytes(2) + whole)
+
+        self.lan.serve_udp(55, answer)
+        listener = self.lan.socket(LAN)
+        listener.bind((LAN, 55))
+        listener.listen()
+        forever(over_tcp)
+        system = Client(self.cluster, "kube-system")
+        system.create("configmaps/kube-dns", data={"upstreamNameservers": json.dumps([f"{LAN}:55"])})
+        self.addCleanup(system.delete, "configmaps/kube-dns")
+        self.eventually(lambda: dig(pod, "plain.example"), {"192.0.2.1"})
+        with pod.connect(DNS, 53, SOCK_DGRAM) as flood:
+            for n in range(1100):
+                flood.send(struct.pack("!6H", n, 0x100, 1, 0, 0, 0) + b"\4dead\4%04d\4gone\4test\0\0\1\0\1" % n)
+                time.sleep(0.001)
+        for kind in ("other", "lost", "long", "cut", "marked", "old", "silent"):
+            self.assertEqual(dig(pod, f"+tries=1 +timeout=9 {kind}.example"), {"192.0.2.1"}, kind)
 
 
 class HostGateway(Case):
@@ -180,6 +256,12 @@ class HostGateway(Case):
             self.reaches(self.lan, address, 80, "web")
         self.api.delete("services/web")
         self.reaches(self.lan, self.n2.ip, 80, "a")
+
+        self.pod("ingress", "n2", ports=[{"containerPort": PORT, "hostPort": 81}])
+        self.service("web", 81, type="LoadBalancer")
+        self.assertEqual(self.balancer_ips("web"), [self.n1.ip])
+        self.reaches(self.lan, self.n1.ip, 81, "web")
+        self.reaches(self.lan, self.n2.ip, 81, "ingress")
 
         self.cluster.shell("n1", "nft add table ip other")
         self.cluster.kill("n1")

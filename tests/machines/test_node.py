@@ -1,5 +1,6 @@
 """Pods on a real containerd, as their users see them."""
 
+import base64
 import json
 import os
 import pty
@@ -7,12 +8,15 @@ import re
 import subprocess
 import termios
 import unittest
+from pathlib import Path
 
 from cluster import BINARY, LAN, NODES, wait_for
 from node_api import CTR, IDLE, Nodes, container, holds, pod
+from registry import LOGIN
 
 SPDY = {"KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false", "KUBECTL_PORT_FORWARD_WEBSOCKETS": "false"}
 SYSTEM_PYTHON = "/usr/bin/python3"
+STORAGE = "/apis/storage.k8s.io/v1"
 PROTOCOLS = {"WebSocket": {}, "SPDY": SPDY}
 
 
@@ -58,6 +62,40 @@ class Case(unittest.TestCase):
         wait_for("its files to go", lambda: not (var / "lib/kubelet/pods" / uid).exists())
         self.assertNotIn(uid, nodes.pods_with_processes())
         self.assertEqual(list(var.glob(f"log/pods/*{uid}")), [])
+        self.assertEqual([link for link in var.glob("log/containers/*") if uid in os.readlink(link)], [])
+
+    def wait_for_event(self, name, pattern):
+        """Waits for an event of a pod that matches, as `FIELD_PATH REASON: MESSAGE`."""
+        def shown(event):
+            return f"{event['involvedObject'].get('fieldPath', '')} {event['reason']}: {event['message']}"
+
+        nodes.until(f"events?fieldSelector=involvedObject.name={name}", lambda found: any(re.search(pattern, shown(it)) for it in found["items"]))
+
+    def csi_driver(self, node_id, *capabilities):
+        """Starts the driver `csi.test` on n1, and waits until it is registered."""
+        if subprocess.run([SYSTEM_PYTHON, "-c", "import grpc"], capture_output=True).returncode:
+            self.skipTest("SKIPPED: python3-grpcio is not installed")
+        nodes.kill("csi")
+        nodes.define("csi", "n1", SYSTEM_PYTHON, Path(__file__).with_name("csi_driver.py"), node_id, *capabilities)
+        nodes.until(f"{STORAGE}/csinodes/n1", lambda found: [it["nodeID"] for it in found["spec"]["drivers"] or []] == [node_id])
+
+    def csi_settings(self, **spec):
+        nodes.call("POST", f"{STORAGE}/csidrivers", {"metadata": {"name": "csi.test"}, "spec": {"attachRequired": False, **spec}})
+        self.addCleanup(nodes.call, "DELETE", f"{STORAGE}/csidrivers/csi.test")
+
+    def csi_volume(self, name, exists=True):
+        """Creates a volume and its claim. Returns the fields of a container and of a pod that mount it at /v."""
+        size, common = {"storage": "1Mi"}, {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+        nodes.shell("n1", f"mkdir -p /run/csi/{name if exists else ''}")
+        source = {"capacity": size, "csi": {"driver": "csi.test", "volumeHandle": name}}
+        nodes.call("POST", "/api/v1/persistentvolumes", {"metadata": {"name": f"pv-{name}"}, "spec": {**common, **source}})
+        wanted = {"resources": {"requests": size}, "volumeName": f"pv-{name}"}
+        nodes.call("POST", "persistentvolumeclaims", {"metadata": {"name": name}, "spec": {**common, **wanted}})
+        return {"volumeMounts": [mount("v")]}, {"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": name}}]}
+
+    def csi_calls(self, volume, method=""):
+        lines = [json.loads(line) for line in nodes.file("csi", "log").read_text().splitlines() if line.startswith("{")]
+        return [call for call in lines if call["1"] == volume and call["method"].startswith(f"Node{method}")]
 
 
 class Kubectl(Case):
@@ -104,9 +142,18 @@ class Kubectl(Case):
             nodes.kubectl("exec", "logs", "--", "touch", "/go")
             self.assertEqual([int(line) for line in log.read().split()], [*range(1, 5001), 1])
 
+    def test_a_collector_finds_a_log_by_its_link(self):
+        found = self.start("linked", container(f"echo hello; {IDLE}"))
+        link = f"/var/log/containers/linked_default_c-{first(found)['containerID'].split('//')[1]}.log"
+        wait_for("its line", lambda: nodes.shell("n1", f"cat {link}").endswith("stdout F hello\n"))
+        nodes.call("DELETE", "pods/linked")
+        self.wait_until_gone(found)
+
     def test_top_works_and_statistics_need_a_permission(self):
         self.start("top", container(f"x=$(seq 500000); {IDLE}"))
         wait_for("its megabytes", lambda: re.search(r"top +\d+m +[1-9]\d*Mi", self.kubectl("top", "pods")))
+        window = nodes.get("/apis/metrics.k8s.io/v1beta1/namespaces/default/pods/top")["window"]
+        self.assertTrue(1 <= float(window.removesuffix("s")) < 30, window)
         self.assertRegex(self.kubectl("top", "node", "n2"), r"n2 +[1-9]\d*m")
         curl = f"curl -sk https://{NODES['n1']}:10250/metrics/resource"
         self.assertEqual(nodes.shell("lan", curl), "Unauthorized")
@@ -131,6 +178,51 @@ class Lifecycle(Case):
         self.wait_until_gone(found)
         self.assertEqual(nodes.shell("n1", "cat /run/notes/order").split(), "sidecar init postStart preStop stop last".split())
 
+    def test_a_sidecar_is_told_to_drain_while_the_application_ends(self):
+        shared = {"volumeMounts": [mount("v")]}
+        sidecar = container(name="proxy", restartPolicy="Always", lifecycle={"preStop": run("echo once >>/v/draining")}, **shared)
+        app = container("trap 'until [ -e /v/draining ]; do sleep 0.1; done; exit' TERM; touch /v/up; sleep 9999 & wait", **shared)
+        found = self.start("drain", app, initContainers=[sidecar], terminationGracePeriodSeconds=900,
+                           volumes=[{"name": "v", "hostPath": {"path": "/run/drain", "type": "DirectoryOrCreate"}}])
+        wait_for("its trap", (nodes.folder / "n1/run/drain/up").exists)
+        nodes.call("DELETE", "pods/drain")
+        self.wait_until_gone(found)
+        self.assertEqual(nodes.shell("n1", "cat /run/drain/draining"), "once\n")
+
+    def test_https_probes_take_the_servers_that_go_takes(self):
+        folder = nodes.folder / "n1/run/tls"
+        folder.mkdir()
+        for name, key in {"rsa": "rsa:2048", "short": "rsa:1024", "p256": "ec -pkeyopt ec_paramgen_curve:P-256", "p521": "ec -pkeyopt ec_paramgen_curve:P-521"}.items():
+            # Without extensions, OpenSSL before 3.2 writes a certificate of version 1.
+            nodes.shell("n1", f"cd /run/tls; openssl req -new -nodes -subj /CN=x -newkey {key} -keyout {name}.key -out request; openssl x509 -req -in request -signkey {name}.key -out {name}.crt")
+        old = "ssl_protocols TLSv1.2; ssl_ciphers"
+        servers = [("rsa", ""), ("short", ""), ("p521", ""), ("rsa", f"{old} ECDHE-RSA-AES128-SHA;"), ("p256", f"{old} ECDHE-ECDSA-AES256-SHA;")]
+        blocks = "".join(f"server {{ listen {port} ssl; ssl_certificate /v/{key}.crt; ssl_certificate_key /v/{key}.key; {more} return 200; }}"
+                         for port, (key, more) in enumerate(servers, 8441))
+        (folder / "nginx.conf").write_text(f"pid /run/pid; events {{}} http {{ access_log off; ssl_protocols TLSv1.2 TLSv1.3; ssl_ciphers DEFAULT:@SECLEVEL=1; {blocks} }}")
+        probed = [container(name=f"p{port}", readinessProbe={"httpGet": {"scheme": "HTTPS", "port": port}, "periodSeconds": 1, "timeoutSeconds": 9})
+                  for port, _ in enumerate(servers, 8441)]
+        server = container(image="nginx:1", command=["nginx", "-e", "stderr", "-c", "/v/nginx.conf", "-g", "daemon off;"], volumeMounts=[mount("v")])
+        self.start("https", server, *probed, volumes=[{"name": "v", "hostPath": {"path": "/run/tls"}}])
+
+    def test_a_probe_that_cannot_run_has_an_event_and_restarts_nothing(self):
+        self.start("unknown", container(livenessProbe={"exec": {"command": ["missing"]}, "periodSeconds": 1, "timeoutSeconds": 30, "failureThreshold": 1}))
+        self.wait_for_event("unknown", r"spec.containers\{c\} Unhealthy: Liveness probe errored and resulted in unknown state: .*not found")
+        self.assertEqual(first(nodes.get("pods/unknown"))["restartCount"], 0)
+
+    def test_a_sandbox_with_a_torn_network_result_is_replaced(self):
+        uid = self.start("torn")["metadata"]["uid"]
+        sandbox = nodes.shell("n1", f"""{CTR} containers list -q 'labels."io.kubernetes.pod.uid"=={uid},labels."io.cri-containerd.kind"==sandbox'""").strip()
+        nodes.shell("n1", f"ls /var/lib/cni/results/*{sandbox}* | xargs truncate -s0; {CTR} tasks kill -s KILL {sandbox}")
+        nodes.until("pods/torn", lambda found: holds(found) and first(found)["restartCount"] == 1)
+
+    def test_a_pod_gets_the_servers_behind_the_machines_stub(self):
+        nodes.shell("n1", """mkdir -p /run/systemd/resolve; cd /run/systemd/resolve; cat /etc/resolv.conf >resolv.conf
+            echo nameserver 127.0.0.53 >stub; mount --bind stub /etc/resolv.conf""")
+        self.addCleanup(nodes.shell, "n1", "umount /etc/resolv.conf; rm -r /run/systemd/resolve")
+        self.start("stub", dnsPolicy="Default")
+        self.assertEqual(self.exec("stub", "cat /etc/resolv.conf"), f"nameserver {LAN}")
+
     def test_probes_decide_on_readiness_and_restarts(self):
         def probe(path):
             return {"httpGet": {"port": 80, "path": path}, "periodSeconds": 1, "timeoutSeconds": 9}
@@ -146,6 +238,7 @@ class Lifecycle(Case):
         small = [{"name": "v", "emptyDir": {"sizeLimit": "1Ki"}}]
         rows = {
             "ImagePullBackOff": (container(image="missing:1"), {}),
+            "InvalidImageName": (container(image="Team/App:1"), {}),
             "CrashLoopBackOff": (container("exit 1"), {}),
             "CreateContainerConfigError": (container(envFrom=[{"secretRef": {"name": "missing"}}]), {}),
             "OutOfcpu": (container(resources={"requests": {"cpu": "9999"}}), {}),
@@ -175,6 +268,46 @@ class Volumes(Case):
         nodes.call("PATCH", "secrets/s", {"stringData": {"k": "new"}})
         self.assertEqual(self.exec("update", "until grep -q new /v/k; do sleep 0.1; done; cat /v/k /k"), "newold")
 
+    def test_mounts_nest_in_volumes_from_the_api(self):
+        nodes.call("POST", "configmaps", {"metadata": {"name": "outer"}, "data": {"a": "1", "tls": "hidden"}})
+        nodes.call("POST", "secrets", {"metadata": {"name": "inner"}, "stringData": {"b": "2"}})
+        token = "/var/run/secrets/kubernetes.io/serviceaccount"
+        mounts = [mount("outer"), mount("inner", mountPath="/outer/tls"), mount("inner", mountPath="/outer/file", subPath="b"),
+                  mount("scratch", mountPath="/outer/tls/x/y"), mount("inner", mountPath=f"{token}/more")]
+        self.start("nested", container(volumeMounts=mounts), volumes=[
+            {"name": "outer", "configMap": {"name": "outer"}}, {"name": "inner", "secret": {"secretName": "inner"}}, {"name": "scratch", "emptyDir": {}}])
+        nodes.call("PATCH", "configmaps/outer", {"data": {"a": "3"}})
+        script = f"cd /outer; until grep -q 3 a; do sleep 0.1; done; echo 4 >tls/x/y/f; cat a tls/b file {token}/more/b tls/x/y/f"
+        self.assertEqual(self.exec("nested", script), "32224")
+
+    def test_a_volume_is_set_up_when_a_container_mounts_it(self):
+        found = self.start("unused", volumes=[{"name": "missing", "secret": {"secretName": "missing"}}, {"name": "late", "emptyDir": {}}])
+        nodes.call("PATCH", "pods/unused/ephemeralcontainers", {"spec": {"ephemeralContainers": [container("echo it >/late/f", "e", volumeMounts=[mount("late")])]}})
+        wait_for("its file", (nodes.folder / f"n1/var/lib/kubelet/pods/{found['metadata']['uid']}/volumes/kubernetes.io~empty-dir/late/f").exists)
+
+    def test_a_token_belongs_to_the_pods_user_and_group(self):
+        script = "cd /var/run/secrets/kubernetes.io/serviceaccount; stat -Lc '%a %u %g' token ca.crt ..data ."
+        for name, security, expected in [
+            ("user", {"runAsUser": 7}, ["600 7 0", "644 0 0", "755 0 0", "1777 0 0"]),
+            ("group", {"runAsUser": 7, "fsGroup": 8}, ["640 7 8", "644 0 8", "2755 0 8", "3777 0 8"]),
+        ]:
+            self.start(name, securityContext=security)
+            self.assertEqual(self.exec(name, script).splitlines(), expected)
+
+    def test_a_local_volume_is_in_the_pods_folder_and_outlives_it(self):
+        size, common = {"storage": "1Mi"}, {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+        here = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}]}}
+        nodes.shell("n1", "mkdir -p /var/lib/disk/real; ln -s /var/lib/disk/real /var/lib/disk/link; ln -s real /var/lib/disk/near")
+        nodes.call("POST", "/api/v1/persistentvolumes", {"metadata": {"name": "disk"}, "spec": {**common, "capacity": size, "local": {"path": "/var/lib/disk"}, "nodeAffinity": here}})
+        nodes.call("POST", "persistentvolumeclaims", {"metadata": {"name": "disk"}, "spec": {**common, "resources": {"requests": size}, "volumeName": "disk"}})
+        found = self.start("local", container(volumeMounts=[mount("v", subPath="near"), mount("host", subPath="link")]), volumes=[
+            {"name": "v", "persistentVolumeClaim": {"claimName": "disk"}}, {"name": "host", "hostPath": {"path": "/var/lib/disk"}}])
+        self.assertEqual(self.exec("local", "echo kept >/v/f; cat /host/f"), "kept")
+        nodes.shell("n1", f"cat /var/lib/kubelet/pods/{found['metadata']['uid']}/volumes/kubernetes.io~local-volume/disk/real/f")
+        nodes.call("DELETE", "pods/local")
+        self.wait_until_gone(found)
+        self.assertEqual(nodes.shell("n1", "cat /var/lib/disk/real/f"), "kept\n")
+
     def test_an_image_is_a_read_only_volume(self):
         found = self.start("image", container(volumeMounts=[mount("v")]), volumes=[{"name": "v", "image": {"reference": "pause:1"}}])
         self.assertEqual(self.exec("image", "touch /v/new; ls /v"), "pause")
@@ -194,22 +327,114 @@ class Volumes(Case):
         self.kubectl("delete", "pod/writer", "pod/reader", "pvc/data")
         wait_for("the folder to go", lambda: not folder.exists())
 
-    def test_a_csi_volume_is_staged_published_and_given_back(self):
-        if subprocess.run([SYSTEM_PYTHON, "-c", "import grpc"], capture_output=True).returncode:
-            self.skipTest("SKIPPED: python3-grpcio is not installed")
-        nodes.define("csi", "n1", SYSTEM_PYTHON, os.path.join(os.path.dirname(__file__), "csi_driver.py"))
-        storage, size, common = "/apis/storage.k8s.io/v1", {"storage": "1Mi"}, {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
-        for path, spec in [
-            (f"{storage}/csidrivers", {"attachRequired": False}),
-            ("/api/v1/persistentvolumes", {**common, "capacity": size, "csi": {"driver": "csi.test", "volumeHandle": "v"}}),
-            ("persistentvolumeclaims", {**common, "resources": {"requests": size}}),
-        ]:
-            nodes.call("POST", path, {"metadata": {"name": "csi.test"}, "spec": spec})
-        nodes.until(f"{storage}/csinodes/n1", lambda found: found["spec"]["drivers"])
-        self.start("csi", container("echo kept >/v/f", volumeMounts=[mount("v")]), until=in_phase("Succeeded"), restartPolicy="Never",
-                   volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "csi.test"}}])
-        calls = [f"Node{verb}Volume" for verb in ("Stage", "Publish", "Unpublish", "Unstage")]
-        self.assertEqual((nodes.file("csi", "log").read_text().split(), nodes.shell("n1", "cat /run/csi/f")), (calls, "kept\n"))
+
+class Csi(Case):
+    # Capabilities, by their numbers.
+    STAGE, STATISTICS, EXPAND, MULTI_WRITER, MOUNT_GROUP = 1, 2, 3, 5, 6
+
+    def test_a_volume_is_staged_published_and_given_back(self):
+        self.csi_driver("plain", self.STAGE)
+        self.csi_settings()
+        mounts, volumes = self.csi_volume("plain")
+        found = self.start("csi", container("echo kept >/v/f", **mounts), until=in_phase("Succeeded"), restartPolicy="Never", **volumes)
+        calls = self.csi_calls("plain")
+        self.assertEqual([call["method"] for call in calls], [f"Node{verb}Volume" for verb in ("Stage", "Publish", "Unpublish", "Unstage")])
+        self.assertEqual(calls[1]["4"], f"/var/lib/kubelet/pods/{found['metadata']['uid']}/volumes/kubernetes.io~csi/pv-plain/mount")
+        self.assertEqual(nodes.shell("n1", "cat /run/csi/plain/f"), "kept\n")
+
+    def test_a_pod_whose_volume_never_mounted_is_deleted(self):
+        self.csi_driver("lost", self.STAGE)
+        self.csi_settings()
+        mounts, volumes = self.csi_volume("lost", exists=False)
+        found = self.start("lost", container(**mounts), until=lambda found: "no such volume" in str(found["status"]), **volumes)
+        nodes.call("DELETE", "pods/lost")
+        self.wait_until_gone(found)
+        self.assertEqual(self.csi_calls("lost", "Unpublish"), [])
+
+    def test_a_slow_volume_holds_up_no_other(self):
+        self.csi_driver("slow", self.STAGE)
+        self.csi_settings()
+        slow, quick = self.csi_volume("slow"), self.csi_volume("quick")
+        nodes.shell("n1", "touch /run/csi/slow.slow")
+        self.start("slow", container(**slow[0]), until=lambda _: self.csi_calls("slow"), **slow[1])
+        self.start("quick", container(**quick[0]), **quick[1])
+        self.assertEqual(len(self.csi_calls("slow")), 1)
+        nodes.shell("n1", "rm /run/csi/slow.slow")
+        nodes.until("pods/slow", holds)
+
+    def test_a_driver_gets_what_it_asks_for(self):
+        self.csi_driver("rich", self.STAGE, self.STATISTICS, self.EXPAND, self.MULTI_WRITER, self.MOUNT_GROUP)
+        self.csi_settings(requiresRepublish=True, tokenRequests=[{"audience": "vault"}], fsGroupPolicy="File")
+        mounts, volumes = self.csi_volume("rich")
+        self.start("rich", container(**mounts), securityContext={"fsGroup": 2000}, **volumes)
+        publish = self.csi_calls("rich", "Publish")[0]
+        self.assertEqual(publish["5"], "\x12\x06\x1a\x042000\x1a\x02\x08\x07", "the group, and SINGLE_NODE_MULTI_WRITER")
+        self.assertRegex(publish["8"], r'(?s)serviceAccount.tokens.*\{"vault":\{.*"token":"ey')
+        self.assertEqual(self.exec("rich", "stat -c %g /v"), "0", "the group is the driver's business")
+
+        # What a resizer does once the controller has grown the volume.
+        nodes.call("PATCH", "/api/v1/persistentvolumes/pv-rich", {"spec": {"capacity": {"storage": "2Mi"}}})
+        pending = {"allocatedResourceStatuses": {"storage": "NodeResizePending"}, "conditions": [{"type": "FileSystemResizePending", "status": "True"}]}
+        nodes.call("PATCH", "persistentvolumeclaims/rich/status", {"status": pending})
+        self.kubectl("annotate", "pod", "rich", "look=now")
+        status = nodes.until("persistentvolumeclaims/rich", lambda found: found["status"]["capacity"]["storage"] == "2Mi")["status"]
+        self.assertNotIn("Resize", json.dumps(status))
+        self.assertEqual([call["3"] for call in self.csi_calls("rich", "Expand")], ["\x08\x80\x80\x80\x01"])
+        self.assertGreater(len(self.csi_calls("rich", "Publish")), 1)
+        [[usage]] = [it["volume"] for it in nodes.get("/api/v1/nodes/n1/proxy/stats/summary")["pods"] if it["podRef"]["name"] == "rich"]
+        self.assertEqual((usage["pvcRef"]["name"], usage["usedBytes"], usage["capacityBytes"]), ("rich", 30, 100))
+
+    def test_a_driver_that_changed_while_the_agent_was_down_registers(self):
+        self.csi_driver("before")
+        nodes.kill("n1")
+        nodes.restart("csi", lambda command: [*command[:-1], "after"])
+        nodes.start("n1")
+        nodes.until(f"{STORAGE}/csinodes/n1", lambda found: [it["nodeID"] for it in found["spec"]["drivers"] or []] == ["after"])
+
+
+class Images(Case):
+    AUTHS = {"*.example.test": {"auth": base64.b64encode(LOGIN.encode()).decode()}}
+
+    def outcome(self, name, tag, policy="IfNotPresent", **spec):
+        """How a pod fares with a private image."""
+        def state(found):
+            return re.search(r'"reason": "(Completed|ErrImage\w+|ImagePullBackOff)"', json.dumps(first(found)["state"]))
+
+        private = container("true", image=f"a.example.test/private/busybox:{tag}", imagePullPolicy=policy)
+        return state(self.start(name, private, until=state, restartPolicy="Never", **spec))[1].replace("ImagePullBackOff", "ErrImagePull")
+
+    def test_a_private_image_runs_only_for_pods_with_its_login(self):
+        for name in ("login", "copy"):
+            config = {".dockerconfigjson": json.dumps({"auths": self.AUTHS})}
+            nodes.call("POST", "secrets", {"metadata": {"name": name}, "type": "kubernetes.io/dockerconfigjson", "stringData": config})
+        self.assertEqual(self.outcome("owner", "secret", imagePullSecrets=[{"name": "login"}]), "Completed")
+        nodes.restart("n1", list)
+        self.assertEqual(self.outcome("stranger", "secret", imagePullSecrets=[{"name": "none"}]), "ErrImagePull")
+        self.assertEqual(self.outcome("never", "secret", "Never"), "ErrImageNeverPull")
+        self.assertEqual(self.outcome("friend", "secret", "Never", imagePullSecrets=[{"name": "copy"}]), "Completed")
+        for event in (r"^ FailedToRetrieveImagePullSecret: .*\(none\)", r"\{c\} Failed: Failed to pull image", r"\{c\} BackOff: Back-off pulling"):
+            self.wait_for_event("stranger", event)
+
+    def test_the_node_has_logins_of_its_own(self):
+        config = nodes.folder / "n1/var/lib/kubelet/config.json"
+        config.write_text(json.dumps({"auths": self.AUTHS}))
+        self.addCleanup(config.unlink)
+        self.assertEqual(self.outcome("of-node", "node"), "Completed")
+
+    def test_a_credential_provider_is_asked_once(self):
+        folder, version = nodes.folder / "n1/run/providers", "credentialprovider.kubelet.k8s.io/v1"
+        folder.mkdir()
+        login = dict(zip(["username", "password"], LOGIN.split(":", 1)))
+        answer = {"apiVersion": version, "kind": "CredentialProviderResponse", "cacheKeyType": "Registry", "auth": {"*.example.test": login}}
+        (folder / "provider").write_text('#!/bin/sh\ncat >>"$1"; echo "$ANSWER"')
+        (folder / "provider").chmod(0o755)
+        provider = {"name": "provider", "apiVersion": version, "matchImages": ["*.example.test"], "defaultCacheDuration": "1h0m0s",
+                    "args": ["/run/providers/asked"], "env": [{"name": "ANSWER", "value": json.dumps(answer)}]}
+        (folder / "config.yaml").write_text(json.dumps({"kind": "CredentialProviderConfig", "providers": [provider]}))
+        nodes.restart("n1", lambda command: [*command, *(f"--image-credential-provider-{flag}=/run/providers" for flag in ("config", "bin-dir"))])
+        self.addCleanup(nodes.restart, "n1", lambda command: command[:-2])
+        self.assertEqual([self.outcome(f"provided-{n}", f"provided-{n}") for n in (1, 2)], ["Completed"] * 2)
+        self.assertEqual(json.loads((folder / "asked").read_text())["image"], "a.example.test/private/busybox")
 
 
 class Node(Case):
@@ -224,6 +449,50 @@ class Node(Case):
         self.start("later")
         self.assertEqual(self.exec("kept", "hostname"), "kept")
         self.assertEqual(nodes.get("pods/kept")["status"], kept["status"])
+
+    def test_the_pods_of_an_earlier_release_are_adopted(self):
+        if not (previous := os.environ.get("TRIREME_PREVIOUS")):
+            self.skipTest("SKIPPED: TRIREME_PREVIOUS names no earlier binary")
+        self.csi_driver("adopted", Csi.STAGE, Csi.MULTI_WRITER)
+        self.csi_settings()
+        nodes.restart("n1", lambda command: [previous, *command[1:]])
+        nodes.call("POST", "secrets", {"metadata": {"name": "adopted"}, "stringData": {"k": "old"}})
+        mounts, spec = self.csi_volume("adopted")
+        mounts["volumeMounts"] += [mount("scratch"), mount("memory"), mount("secret"), mount("secret", mountPath="/k", subPath="k")]
+        spec["volumes"] += [{"name": "scratch", "emptyDir": {}}, {"name": "memory", "emptyDir": {"medium": "Memory"}},
+                            {"name": "secret", "secret": {"secretName": "adopted"}}]
+        before = self.start("adopted", container(**mounts), **spec)
+        self.exec("adopted", "echo 1 | tee /v/f /scratch/f /memory/f")
+        nodes.restart("n1", lambda command: [BINARY, *command[1:]])
+        nodes.call("PATCH", "secrets/adopted", {"stringData": {"k": "new"}})
+        wait_for("the update", lambda: nodes.kubectl("exec", "adopted", "--", "cat", "/secret/k", "/k").stdout == b"newold", pause=1)
+        self.assertEqual(first(nodes.get("pods/adopted")), first(before))
+        nodes.shell("n1", "cat /var/log/containers/adopted_default_c-*.log")
+        nodes.kubectl("exec", "adopted", "--", "kill", "1")
+        nodes.until("pods/adopted", lambda found: holds(found) and first(found)["restartCount"] == 1)
+        self.assertEqual(self.exec("adopted", "cat /v/f /scratch/f /memory/f /k").split(), ["1", "1", "1", "new"])
+        self.assertEqual(len({json.dumps(call, sort_keys=True) for call in self.csi_calls("adopted", "Publish")}), 1)
+        nodes.call("DELETE", "pods/adopted")
+        self.wait_until_gone(before)
+        self.assertEqual(nodes.shell("n1", "cat /run/csi/adopted/f; grep -c /adopted /proc/self/mountinfo || true"), "1\n0\n")
+
+    def test_a_full_disk_takes_finished_containers_before_running_pods(self):
+        def renew(script):
+            nodes.kill("n2")
+            nodes.shell("n2", f"{' '.join(json.loads(nodes.file('n2', 'json').read_text())[1:])} --cleanup; {script}")
+            nodes.restart("n2", list)
+
+        nodes.restart("n2", lambda command: [*command, "--eviction-pressure-transition-seconds=0"])
+        renew("cd /var/lib; cp -a kubelet /run/kubelet; rm -rf /run/kubelet/containerd; mount -t tmpfs -o size=200m disk kubelet; mv /run/kubelet/* kubelet")
+        self.addCleanup(renew, "umount -l /var/lib/kubelet")
+        self.start("serving", nodeName="n2", terminationGracePeriodSeconds=0)
+        free = lambda: int(nodes.shell("n2", "df -m --output=avail /var/lib/kubelet").split()[1])
+        self.start("finished", container(f"dd if=/dev/zero of=/result bs=1M count={free() - 30}"),
+                   until=in_phase("Succeeded"), nodeName="n2", restartPolicy="Never")
+        nodes.shell("n2", "head -c 25M /dev/zero >/var/lib/kubelet/other")
+        wait_for("room", lambda: free() > 100, pause=1)
+        self.assertEqual([nodes.get(f"pods/{name}")["status"]["phase"] for name in ("serving", "finished")], ["Running", "Succeeded"])
+        nodes.until("/api/v1/nodes/n2", lambda found: not holds(found, "DiskPressure") and not found["spec"].get("taints"))
 
     def test_a_static_pod_outlives_its_mirror(self):
         nodes.shell("n1", "mkdir /run/manifests; cat >/run/manifests/static.json", input=json.dumps(pod("static")))

@@ -100,10 +100,11 @@ impl Dataplane {
     /// The script for `nft -f` that replaces the tables, whatever they hold.
     pub fn reload(&mut self) -> String {
         self.update_rules();
+        self.rules.touch_udp();
         self.rules.ruleset.reload()
     }
 
-    /// The UDP frontends whose endpoints have changed since the last call.
+    /// The UDP frontends whose endpoints have changed since the last call; after a reload, all.
     pub fn take_changed_udp(&mut self) -> Vec<UdpFrontend> {
         self.rules.take_changed_udp()
     }

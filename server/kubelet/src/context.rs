@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Weak;
 
+use anyhow::Result;
 use api_json::{Value, json};
 use api_kube::Client;
 use parking_lot::Mutex;
 use server_agent::policy::admission::Allocations;
 use server_agent::spec::dns::ClusterDns;
+use server_agent::sync::Instance;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -18,8 +21,11 @@ use crate::cri::Runtime;
 use crate::flags::Flags;
 use crate::grpc::Connection;
 use crate::host::cgroups::Cgroups;
+use crate::host::files;
 use crate::host::pod_dirs::PodDirs;
+use crate::logs;
 use crate::pod_table::PodTable;
+use crate::registry::{Providers, PullRecords};
 
 /// What a node is started with.
 pub struct Options {
@@ -66,16 +72,18 @@ pub struct Context {
     pub node_state: watch::Sender<NodeState>,
     /// The registered CSI drivers, by name.
     pub csi_drivers: Mutex<BTreeMap<String, Connection>>,
-    /// Held while CSI volumes are staged or unstaged, which pods share.
-    pub csi_staging: tokio::sync::Mutex<()>,
+    /// By driver and volume: a driver gets one call at a time for each of its volumes.
+    pub csi_locks: Mutex<BTreeMap<(String, String), Weak<tokio::sync::Mutex<()>>>>,
+    pub credential_providers: Providers,
+    pub pull_records: PullRecords,
     /// Notified when a container has started: many end at once, so the runtime is asked more often for a while.
     pub container_started: Notify,
 }
 
 impl Context {
-    pub fn new(options: Options, runtime: Runtime, tasks: &mut JoinSet<()>) -> Self {
+    pub fn new(options: Options, runtime: Runtime, tasks: &mut JoinSet<()>) -> Result<Self> {
         let Options { name, address, version, flags, client, cluster_dns } = options;
-        Self {
+        Ok(Self {
             address: address.to_string(),
             cgroups: Cgroups::new(&flags.cgroup_root),
             events: Recorder::new(client.clone(), name.clone(), tasks),
@@ -86,7 +94,9 @@ impl Context {
             node: watch::Sender::default(),
             node_state: watch::Sender::default(),
             csi_drivers: Mutex::default(),
-            csi_staging: tokio::sync::Mutex::default(),
+            csi_locks: Mutex::default(),
+            credential_providers: Providers::load(&flags)?,
+            pull_records: PullRecords::new(&flags.root_dir),
             container_started: Notify::new(),
             name,
             version,
@@ -94,7 +104,7 @@ impl Context {
             client,
             cluster_dns,
             runtime,
-        }
+        })
     }
 
     pub fn dns(&self) -> ClusterDns {
@@ -106,6 +116,14 @@ impl Context {
 
     pub fn dirs(&self, pod: &Value) -> PodDirs {
         PodDirs::new(&self.flags, pod)
+    }
+
+    /// Removes an instance that has ended, with its log and its files.
+    pub async fn remove_instance(&self, pod: &Value, instance: &Instance) -> Result<()> {
+        let (Instance { id, name, attempt, .. }, dirs) = (instance, self.dirs(pod));
+        self.runtime.remove_container(id).await?;
+        logs::remove(&self.flags, &dirs.log(name, *attempt))?;
+        Ok(files::removed(std::fs::remove_dir_all(dirs.instance(name, *attempt)))?)
     }
 
     pub fn node(&self) -> Value {

@@ -1,6 +1,7 @@
 //! The client of the container runtime (CRI v1).
 
 use std::collections::HashMap;
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use prost::Message;
 
 use crate::grpc::{self, CALL_LIMIT, Connection};
+use crate::host::files;
 
 include!(concat!(env!("OUT_DIR"), "/cri.rs"));
 
@@ -15,6 +17,8 @@ include!(concat!(env!("OUT_DIR"), "/cri.rs"));
 pub const POD_UID_LABEL: &str = "io.kubernetes.pod.uid";
 /// An image of many gigabytes over a slow link is pulled within this.
 const PULL_LIMIT: Duration = Duration::from_secs(3600);
+/// Where runtimes keep what the network plugins have answered, in files that are named after the sandbox.
+const CNI_RESULTS: &str = "/var/lib/cni/results";
 
 impl From<&str> for Id {
     fn from(id: &str) -> Self {
@@ -35,6 +39,34 @@ impl ContainerStats {
     pub fn layer_bytes(&self) -> i64 {
         number(self.writable_layer.as_ref().and_then(|layer| layer.used_bytes))
     }
+}
+
+/// What only some versions of containerd do.
+#[derive(Clone, Copy)]
+pub enum Feature {
+    RecursiveReadOnly,
+    StrictGroups,
+    ImageVolumes,
+    ImageSubPaths,
+    StopSignals,
+}
+
+impl Feature {
+    /// The first release of containerd that has it.
+    fn since(self) -> (u32, u32) {
+        match self {
+            Self::RecursiveReadOnly | Self::StrictGroups => (2, 0),
+            Self::ImageVolumes => (2, 1),
+            Self::ImageSubPaths => (2, 2),
+            Self::StopSignals => (2, 3),
+        }
+    }
+}
+
+/// The first two numbers of a version such as `v2.1.4` or `1.6.20~ds1`.
+fn release(version: &str) -> (u32, u32) {
+    let mut numbers = version.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
 /// A container runtime.
@@ -64,18 +96,15 @@ impl Runtime {
         Ok(runtime)
     }
 
-    pub fn is_containerd_1(&self) -> bool {
-        self.version.runtime_name == "containerd"
-            && self.version.runtime_version.trim_start_matches('v').starts_with("1.")
+    /// Whether the runtime has a feature. containerd ignores what it lacks without an error, so its version decides.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.version.runtime_name != "containerd" || release(&self.version.runtime_version) >= feature.since()
     }
 
-    /// Refuses a feature that containerd 1 would ignore without an error.
-    pub fn require_recent(&self, feature: &str) -> Result<()> {
-        ensure!(
-            !self.is_containerd_1(),
-            "{feature} needs containerd 2; this node has {}",
-            self.version.runtime_version
-        );
+    /// Refuses a field of a pod that needs a feature which the runtime lacks.
+    pub fn require(&self, feature: Feature, field: &str) -> Result<()> {
+        let ((major, minor), present) = (feature.since(), &self.version.runtime_version);
+        ensure!(self.has(feature), "{field} needs containerd {major}.{minor}; this node has {present}");
         Ok(())
     }
 
@@ -120,7 +149,12 @@ impl Runtime {
     }
 
     pub async fn stop_sandbox(&self, id: &str) -> Result<()> {
-        self.call("StopPodSandbox", Id::from(id)).await
+        match self.call("StopPodSandbox", Id::from(id)).await {
+            Err(_) if remove_torn_results(Path::new(CNI_RESULTS), id) => {
+                self.call("StopPodSandbox", Id::from(id)).await
+            }
+            outcome => outcome,
+        }
     }
 
     /// Stops and removes a sandbox with its containers.
@@ -216,4 +250,41 @@ impl Runtime {
 
 fn selector(pod_uid: Option<&str>) -> HashMap<String, String> {
     pod_uid.map(|uid| (POD_UID_LABEL.to_owned(), uid.to_owned())).into_iter().collect()
+}
+
+/// Removes a sandbox's results that are not whole, and tells whether it had any. The runtime does not sync these files, so a
+/// power cut leaves empty ones, and with one it can never take the sandbox's network down.
+fn remove_torn_results(folder: &Path, sandbox_id: &str) -> bool {
+    let is_torn =
+        |file: &Path| fs::read(file).is_ok_and(|bytes| api_json::from_slice::<api_json::Value>(&bytes).is_err());
+    let torn = files::list(folder).into_iter().filter(|file| files::name(file).contains(sandbox_id) && is_torn(file));
+    torn.filter(|file| fs::remove_file(file).is_ok()).count() > 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_feature_has_its_release_of_containerd() {
+        let features = [Feature::StrictGroups, Feature::ImageVolumes, Feature::ImageSubPaths, Feature::StopSignals];
+        for (version, expected) in [("1.6.20~ds1", 0), ("v2.0.7", 1), ("2.1.9", 2), ("v2.2.0-k3s1", 3), ("v2.10.0", 4)]
+        {
+            assert_eq!(
+                features.iter().filter(|feature| release(version) >= feature.since()).count(),
+                expected,
+                "{version}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_the_torn_results_of_the_sandbox_are_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, content) in [("net-a1-eth0", ""), ("net-a1-lo", "{}"), ("net-b2-eth0", "\0\0")] {
+            fs::write(folder.path().join(name), content).unwrap();
+        }
+        assert_eq!([(); 2].map(|()| remove_torn_results(folder.path(), "a1")), [true, false]);
+        assert_eq!(files::list(folder.path()).len(), 2);
+    }
 }

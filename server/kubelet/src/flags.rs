@@ -19,12 +19,18 @@ pub struct Flags {
     /// Folder of volumes, images and plugins' sockets. CSI drivers expect the default.
     #[arg(long, default_value = "/var/lib/kubelet", value_parser = absolute)]
     pub root_dir: PathBuf,
-    /// Folder of containers' logs.
+    /// Folder of containers' logs. The folder `containers` beside it has a link to each, for log collectors.
     #[arg(long, default_value = "/var/log/pods", value_parser = absolute)]
     pub pod_logs_dir: PathBuf,
     /// Socket of a CRI runtime to use. [default: the agent runs a containerd of its own]
     #[arg(long, value_name = "SOCKET")]
     pub container_runtime_endpoint: Option<String>,
+    /// A CredentialProviderConfig, or a folder of them: programs that give logins for registries.
+    #[arg(long, value_name = "PATH", requires = "image_credential_provider_bin_dir")]
+    pub image_credential_provider_config: Option<PathBuf>,
+    /// Folder of the programs of credential providers.
+    #[arg(long, value_name = "FOLDER")]
+    pub image_credential_provider_bin_dir: Option<PathBuf>,
     /// Port of the node's HTTPS API: logs, exec, statistics.
     #[arg(long, default_value_t = 10250)]
     pub kubelet_port: u16,
@@ -97,6 +103,10 @@ impl Flags {
 
     pub(crate) fn pods_dir(&self) -> PathBuf {
         self.root_dir.join("pods")
+    }
+
+    pub(crate) fn log_links_dir(&self) -> PathBuf {
+        self.pod_logs_dir.with_file_name("containers")
     }
 
     pub(crate) fn local_volumes_dir(&self) -> PathBuf {

@@ -35,6 +35,12 @@ pub fn code(error: &anyhow::Error) -> Option<tonic::Code> {
     error.downcast_ref::<CallError>().map(|error| error.0.code())
 }
 
+/// The code of a call that the server itself has refused. A broken connection gets a code too, but has a cause.
+pub fn refusal(error: &anyhow::Error) -> Option<tonic::Code> {
+    let status = &error.downcast_ref::<CallError>()?.0;
+    std::error::Error::source(status).is_none().then(|| status.code())
+}
+
 /// A connection that is made with the first call, and again after it broke.
 #[derive(Clone)]
 pub struct Connection(Channel);

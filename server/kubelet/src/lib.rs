@@ -15,6 +15,7 @@ mod logs;
 mod node;
 mod pod_table;
 mod pods;
+mod registry;
 mod server;
 mod stats;
 mod volumes;
@@ -61,7 +62,7 @@ impl Kubelet {
                 tasks.spawn(containerd.supervise());
             }
             let runtime = Runtime::connect(&flags.runtime_socket()).await?;
-            let context = Arc::new(Context::new(options, runtime, &mut tasks));
+            let context = Arc::new(Context::new(options, runtime, &mut tasks)?);
             node::start(&context, &mut tasks)?;
             tasks.spawn(pods::run(context.clone()));
             tasks.spawn(server::serve(context.clone(), listener, tls));

@@ -1,17 +1,22 @@
-//! Containers' log files: reading and rotation. A record is a line `TIME stdout|stderr F|P TEXT`; `P` marks a part of a line.
+//! Containers' log files: reading, rotation, and the links that collectors follow. A record is a line `TIME stdout|stderr F|P TEXT`; `P` marks a part of a line.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
-use crate::host::clock::now_us;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use crate::flags::Flags;
 use crate::host::files;
 
 /// Bytes of a file that one call reads.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Rotated files kept beside the present one, as by the kubelet.
-pub const ROTATED_KEPT: usize = 4;
+const ROTATED_KEPT: usize = 4;
+/// The longest file name, without `.log`.
+const LINK_STEM_MAX: usize = 251;
 
 /// The part of a log that a reader wants.
 #[derive(Clone, Debug, Default)]
@@ -73,12 +78,20 @@ impl Reader {
             return None;
         }
         if *timestamps && !self.mid_line {
-            text.extend(time.bytes().chain(*b" "));
+            text.extend(with_nanoseconds(time).bytes().chain(*b" "));
         }
         self.mid_line = tag.starts_with(b"P");
         text.extend_from_slice(if self.mid_line { line.strip_suffix(b"\n")? } else { line });
         Some(())
     }
+}
+
+/// A time with nine decimals, so that lines are aligned and sort by it. The runtime leaves out zeros at the end.
+fn with_nanoseconds(time: &str) -> String {
+    let Some((seconds, rest)) = time.split_at_checked("2006-01-02T15:04:05".len()) else { return time.to_owned() };
+    let rest = rest.trim_start_matches('.');
+    let (decimals, zone) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
+    format!("{seconds}.{decimals:0<9}{zone}")
 }
 
 /// Where the last `lines` records begin.
@@ -99,20 +112,63 @@ fn tail_offset(file: &File, mut lines: u64) -> io::Result<u64> {
     Ok(0)
 }
 
-/// Moves a log aside. The runtime writes to the moved file until it is told to reopen.
-pub fn rotate(log: &Path) -> io::Result<()> {
-    fs::rename(log, log.with_extension(format!("log.{}", now_us())))?;
-    prune(log, ROTATED_KEPT)
+/// Moves a log aside, and compresses the earlier files. The runtime writes to the moved file until it is told to reopen. Blocks.
+pub fn rotate(log: &Path, now_us: i64) -> io::Result<()> {
+    let earlier = rotated(log);
+    let (old, kept) = earlier.split_at(earlier.len().saturating_sub(ROTATED_KEPT - 1));
+    old.iter().try_for_each(fs::remove_file)?;
+    for file in kept.iter().filter(|file| !files::name(file).ends_with(".gz")) {
+        // On a full disk the file stays as it is, and the rotation goes on.
+        let compressed = file.with_added_extension("gz");
+        files::removed(fs::remove_file(if compress(file, &compressed).is_ok() { file } else { &compressed }))?;
+    }
+    let time = api_kinds::time::rfc3339(now_us).replace(['-', ':', 'Z'], "").replace('T', "-");
+    fs::rename(log, log.with_added_extension(time))
 }
 
-/// Removes all but the newest `keep` files of a log.
-pub fn prune(log: &Path, keep: usize) -> io::Result<()> {
-    let all = files::list(log.parent().unwrap_or(log));
-    all.iter()
-        .rev()
-        .filter(|file| files::name(file).starts_with(files::name(log)))
-        .skip(keep)
-        .try_for_each(fs::remove_file)
+fn compress(from: &Path, to: &Path) -> io::Result<()> {
+    let mut encoder = GzEncoder::new(File::create(to)?, Compression::fast());
+    encoder.get_ref().set_permissions(from.metadata()?.permissions())?;
+    io::copy(&mut File::open(from)?, &mut encoder)?;
+    encoder.try_finish()
+}
+
+/// The earlier files of a log, the oldest first.
+fn rotated(log: &Path) -> Vec<PathBuf> {
+    let (mut all, prefix) = (files::list(log.parent().unwrap_or(log)), format!("{}.", files::name(log)));
+    all.retain(|file| files::name(file).starts_with(&prefix));
+    all
+}
+
+/// Gives a log its link, from whose name collectors learn the pod and the container.
+pub fn link(flags: &Flags, log: &Path, [pod, namespace, container, id]: [&str; 4]) -> io::Result<()> {
+    let link =
+        flags.log_links_dir().join(format!("{:.LINK_STEM_MAX$}.log", format!("{pod}_{namespace}_{container}-{id}")));
+    if fs::read_link(&link).is_ok_and(|target| target == log) {
+        return Ok(());
+    }
+    fs::create_dir_all(flags.log_links_dir())?;
+    // The instances of a container with a very long name share one.
+    files::removed(fs::remove_file(&link))?;
+    symlink(log, link)
+}
+
+/// Removes a log with its earlier files and its link.
+pub fn remove(flags: &Flags, log: &Path) -> io::Result<()> {
+    unlink(flags, log)?;
+    rotated(log).iter().map(PathBuf::as_path).chain([log]).try_for_each(|file| files::removed(fs::remove_file(file)))
+}
+
+/// Removes the folder of a pod's logs, and the links into it.
+pub fn remove_folder(flags: &Flags, folder: &Path) -> io::Result<()> {
+    unlink(flags, folder)?;
+    fs::remove_dir_all(folder)
+}
+
+fn unlink(flags: &Flags, path: &Path) -> io::Result<()> {
+    let mut links = files::list(&flags.log_links_dir());
+    links.retain(|link| fs::read_link(link).is_ok_and(|target| target.starts_with(path)));
+    links.iter().try_for_each(|link| files::removed(fs::remove_file(link)))
 }
 
 #[cfg(test)]
@@ -135,7 +191,11 @@ mod tests {
             (Selection { tail_lines: Some(0), ..all() }, ""),
             (Selection { tail_lines: Some(1), ..all() }, "d\n"),
             (Selection { since_us: Some(3_000_000), tail_lines: Some(9), ..all() }, "d\n"),
-            (Selection { timestamps: true, stream: Some("stdout".into()), ..all() }, "1970-01-01T00:00:01Z ab c\n"),
+            (
+                Selection { timestamps: true, stream: Some("stdout".into()), ..all() },
+                "1970-01-01T00:00:01.000000000Z ab c\n",
+            ),
+            (Selection { timestamps: true, tail_lines: Some(1), ..all() }, "1970-01-01T00:00:03.500000000Z d\n"),
         ] {
             assert_eq!(rest(&mut Reader::open(file.path().into(), selection).unwrap()), expected);
         }
@@ -147,11 +207,14 @@ mod tests {
         let log = folder.path().join("0.log");
         fs::write(&log, "").unwrap();
         let mut reader = Reader::open(log.clone(), Selection::default()).unwrap();
-        for _ in 0..7 {
-            rotate(&log).unwrap();
+        for second in 0..7 {
+            rotate(&log, second * 1_000_000).unwrap();
             fs::write(&log, LOG).unwrap();
             assert_eq!(rest(&mut reader), "ab c\nd\n");
         }
-        assert_eq!(files::list(folder.path()).len(), ROTATED_KEPT + 1);
+        let kept = files::list(folder.path());
+        let names: Vec<_> = kept.iter().map(|file| files::name(file).replace(".19700101-00000", " ")).collect();
+        assert_eq!(names, ["0.log", "0.log 3.gz", "0.log 4.gz", "0.log 5.gz", "0.log 6"]);
+        assert_eq!(io::read_to_string(flate2::read::GzDecoder::new(File::open(&kept[1]).unwrap())).unwrap(), LOG);
     }
 }

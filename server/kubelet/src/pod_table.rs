@@ -33,6 +33,8 @@ pub struct PodHandle {
     pub removed: OnceLock<()>,
     /// Set when the node ends it.
     pub kill: OnceLock<Kill>,
+    /// What CSI drivers last said of its volumes' usage, by volume, as entries of the Summary.
+    pub volume_stats: Mutex<BTreeMap<String, Value>>,
     /// Has the worker look again.
     pub wake: Notify,
 }

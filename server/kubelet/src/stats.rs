@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt::Write;
+use std::time::Duration;
 
 use anyhow::Result;
 use api_json::{Value, json};
@@ -18,6 +19,8 @@ use crate::pod_table::PodHandle;
 
 /// A rate is taken over this time at least, however often clients ask: shorter spans are mostly noise.
 const RATE_SPAN_MIN_US: i64 = 1_000_000;
+/// And over this time at most: a little more than the period of autoscalers, whose requests then need no sample of their own.
+const RATE_SPAN_MAX_US: i64 = 20_000_000;
 /// The key of the node's own sample.
 const NODE: &str = "";
 
@@ -32,9 +35,21 @@ struct Sample {
     at_us: i64,
     used_ns: i64,
     nano_cores: i64,
+    /// The time that the rate is the mean of.
+    span_us: i64,
 }
 
 impl Sampler {
+    /// The Summary, with the rates of the last seconds. Nothing is sampled while nobody asks, so a request after a pause
+    /// takes two samples.
+    pub async fn recent_summary(&mut self, context: &Context) -> Result<Value> {
+        if !self.0.get(NODE).is_some_and(|last| (0..=RATE_SPAN_MAX_US).contains(&(now_us() - last.at_us))) {
+            self.summary(context, &context.runtime.stats().await?);
+            tokio::time::sleep(Duration::from_micros(RATE_SPAN_MIN_US.unsigned_abs())).await;
+        }
+        Ok(self.summary(context, &context.runtime.stats().await?))
+    }
+
     /// The kubelet's Summary.
     pub fn summary(&mut self, context: &Context, containers: &Containers) -> Value {
         self.0.retain(|id, _| id == NODE || containers.contains_key(id));
@@ -74,16 +89,20 @@ impl Sampler {
             "cpu": {"time": time, "usageNanoCores": sum("cpu", "usageNanoCores"), "usageCoreNanoSeconds": sum("cpu", "usageCoreNanoSeconds")},
             "memory": {"time": time, "usageBytes": sum("memory", "usageBytes"), "workingSetBytes": sum("memory", "workingSetBytes")},
             "containers": containers,
+            "volume": handle.volume_stats.lock().values().cloned().collect::<Value>(),
         })
     }
 
     fn cpu(&mut self, id: &str, started_us: i64, at_us: i64, used_ns: i64) -> Value {
-        let last = self.0.entry(id.to_owned()).or_insert(Sample { at_us: started_us, used_ns: 0, nano_cores: 0 });
-        if (at_us - last.at_us).abs() >= RATE_SPAN_MIN_US {
-            let nano_cores = (used_ns - last.used_ns) as f64 * 1e6 / (at_us - last.at_us) as f64;
-            *last = Sample { at_us, used_ns, nano_cores: nano_cores.max(0.0) as i64 };
+        let last =
+            self.0.entry(id.to_owned()).or_insert(Sample { at_us: started_us, used_ns: 0, nano_cores: 0, span_us: 0 });
+        let span_us = at_us - last.at_us;
+        if span_us.abs() >= RATE_SPAN_MIN_US {
+            let nano_cores = (used_ns - last.used_ns) as f64 * 1e6 / span_us as f64;
+            *last = Sample { at_us, used_ns, nano_cores: nano_cores.max(0.0) as i64, span_us: span_us.abs() };
         }
-        json!({"time": rfc3339_micro(at_us), "usageNanoCores": last.nano_cores, "usageCoreNanoSeconds": used_ns})
+        json!({"time": rfc3339_micro(at_us), "usageNanoCores": last.nano_cores, "usageCoreNanoSeconds": used_ns,
+            "windowMilliseconds": last.span_us / 1000})
     }
 }
 
@@ -138,7 +157,7 @@ pub async fn storage(context: &Context, handle: &PodHandle, stats: &Containers) 
             .filter(|v| has(v, "emptyDir") && text(&v["emptyDir"], "medium").is_empty());
         usage.volumes = on_disk
             .map(|v| text(v, "name"))
-            .map(|name| (name.to_owned(), files::disk_usage(&dirs.volumes().join(name))))
+            .map(|name| (name.to_owned(), files::disk_usage(&dirs.own_volume("empty-dir", name))))
             .collect();
         usage
     };

@@ -2,7 +2,7 @@
 //!
 //! Nothing is learned or flooded: the MAC address of a tunnel's end follows from its node's address, so the Node objects say all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use api_kinds::networking::cidr::{Family, IpNet, overlap};
 use rtnetlink::LinkVxlan;
 use server_dataplane::{Node, VXLAN_PORT, gateway};
 
-use crate::kernel::netlink::{Netlink, Route, Uplink, mac_of};
+use crate::kernel::docker;
+use crate::kernel::netlink::{Neighbour, Netlink, Route, Uplink, mac_of};
 use crate::options::{Flags, PodNetwork};
 use crate::state::State;
 
@@ -39,28 +40,69 @@ pub struct Routes {
     uplink: Uplink,
     mode: PodNetwork,
     tunnel: u32,
+    tunnel_mtu: u32,
     installed: BTreeMap<IpNet, Hop>,
 }
 
 impl Routes {
     pub async fn new(state: Arc<State>, netlink: Netlink, uplink: Uplink, flags: &Flags) -> Result<Self> {
         let tunnel = ensure_tunnel(&netlink, state.node.address).await?;
-        netlink.set_up(tunnel, Some(tunnel_mtu(&uplink).min(pod_mtu(flags, &uplink)))).await?;
-        for subnet in &state.node.subnets {
-            netlink.add_address(tunnel, gateway(*subnet)).await?;
-        }
-        Ok(Self { state, netlink, uplink, mode: flags.pod_network, tunnel, installed: BTreeMap::new() })
+        let (tunnel_mtu, mode) = (tunnel_mtu(&uplink).min(pod_mtu(flags, &uplink)), flags.pod_network);
+        let routes = Self { state, netlink, uplink, mode, tunnel, tunnel_mtu, installed: BTreeMap::new() };
+        routes.set_up_tunnel().await?;
+        Ok(routes)
     }
 
-    /// Compares with the kernel: removes routes that an earlier agent has left, and forgets those that are gone.
+    async fn set_up_tunnel(&self) -> Result<()> {
+        let addresses: Vec<_> = self.state.node.subnets.iter().copied().map(gateway).collect();
+        self.netlink.set_up(self.tunnel, Some(self.tunnel_mtu)).await.context(TUNNEL)?;
+        self.netlink.set_addresses(self.tunnel, &addresses).await.context(TUNNEL)
+    }
+
+    /// Compares with the kernel: removes what an earlier agent has left, and forgets the routes of which a part is gone or
+    /// changed, for `update` to add them again.
     pub async fn check(&mut self) -> Result<()> {
-        self.netlink.set_up(self.tunnel, None).await.context(TUNNEL)?;
-        let (present, wanted) = (self.netlink.cluster_routes().await?, self.wanted());
-        self.installed.retain(|range, _| present.contains(range));
-        for range in present.into_iter().filter(|range| !wanted.contains_key(range)) {
-            self.netlink.delete_cluster_route(range).await?;
+        self.set_up_tunnel().await?;
+        let (netlink, tunnel, wanted) = (self.netlink.clone(), self.tunnel, self.wanted());
+        let routes = netlink.cluster_routes().await?;
+        let (neighbours, ends) = (netlink.neighbours().await?, netlink.tunnel_ends().await?);
+        let mut installed = std::mem::take(&mut self.installed);
+        installed.retain(|range, hop| {
+            routes.contains(&self.route(*range, *hop))
+                && self
+                    .entries(*range, *hop)
+                    .is_none_or(|(router, end)| neighbours.contains(&router) && ends.contains(&end))
+        });
+        self.installed = installed;
+        for route in routes {
+            if !wanted.contains_key(&route.to) {
+                netlink.delete_cluster_route(route.to).await?;
+            }
         }
+        let (routers, peers): (BTreeSet<_>, BTreeSet<_>) =
+            wanted.iter().filter_map(|(range, hop)| self.entries(*range, *hop)).unzip();
+        for Neighbour { link, address, mac } in &neighbours - &routers {
+            if link == tunnel {
+                netlink.delete_neighbour(netlink.neighbour(link, address, mac)).await?;
+            }
+        }
+        for Neighbour { link, address, .. } in &ends - &peers {
+            if link == tunnel {
+                netlink.delete_neighbour(netlink.tunnel_end(link, address)).await?;
+            }
+        }
+        self.pass_docker().await;
         Ok(())
+    }
+
+    async fn pass_docker(&self) {
+        if self.state.take_foreign_changes() || docker::has_legacy_tables() {
+            for family in self.state.node.families() {
+                if let Err(error) = docker::set_rules(family, TUNNEL, true).await {
+                    tracing::warn!("Docker's firewall may drop the packets of pods: {error:#}");
+                }
+            }
+        }
     }
 
     /// A route that the kernel refuses keeps no other one out, and is tried again the next time.
@@ -106,17 +148,27 @@ impl Routes {
         }
     }
 
-    async fn add(&self, to: IpNet, hop: Hop) -> Result<()> {
-        let route = match hop {
+    fn route(&self, to: IpNet, hop: Hop) -> Route {
+        match hop {
             Hop::Direct(node) => Route { to, link: self.uplink.index, via: Some(node) },
             Hop::Translated => Route { to, link: self.tunnel, via: None },
-            Hop::Tunnel(node) => {
-                self.netlink.neighbour(self.tunnel, gateway(to), mac_of(node)).execute().await?;
-                self.netlink.tunnel_end(self.tunnel, node).execute().await?;
-                Route { to, link: self.tunnel, via: Some(gateway(to)) }
-            }
-        };
-        self.netlink.add_cluster_route(route).await
+            Hop::Tunnel(_) => Route { to, link: self.tunnel, via: Some(gateway(to)) },
+        }
+    }
+
+    /// The neighbour and the forwarding entry that a route through the tunnel needs.
+    fn entries(&self, to: IpNet, hop: Hop) -> Option<(Neighbour, Neighbour)> {
+        let Hop::Tunnel(node) = hop else { return None };
+        let end = Neighbour { link: self.tunnel, address: node, mac: mac_of(node) };
+        Some((Neighbour { address: gateway(to), ..end }, end))
+    }
+
+    async fn add(&self, to: IpNet, hop: Hop) -> Result<()> {
+        if let Some((router, end)) = self.entries(to, hop) {
+            self.netlink.neighbour(self.tunnel, router.address, router.mac).execute().await?;
+            self.netlink.tunnel_end(self.tunnel, end.address).execute().await?;
+        }
+        self.netlink.add_cluster_route(self.route(to, hop)).await
     }
 
     async fn remove(&self, range: IpNet, hop: Hop) -> Result<()> {
@@ -160,8 +212,11 @@ pub fn pod_mtu(flags: &Flags, uplink: &Uplink) -> u32 {
 }
 
 pub async fn remove_all(netlink: &Netlink) -> Result<()> {
-    for range in netlink.cluster_routes().await? {
-        netlink.delete_cluster_route(range).await?;
+    for route in netlink.cluster_routes().await? {
+        netlink.delete_cluster_route(route.to).await?;
+    }
+    for family in [Family::V4, Family::V6] {
+        docker::set_rules(family, TUNNEL, false).await?;
     }
     netlink.delete_link(TUNNEL).await
 }

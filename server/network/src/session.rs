@@ -25,7 +25,7 @@ use crate::{dns, run_dir, servers};
 
 /// After an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// Tables and routes that another program has removed are back within this.
+/// Rules, routes and addresses that another program has changed are back within this.
 const REPAIR_PERIOD: Duration = Duration::from_secs(10);
 
 /// Runs one session after the other.
@@ -125,11 +125,13 @@ impl<'a> Session<'a> {
     }
 
     async fn repair(&mut self) -> Result<()> {
+        sysctl::enable_forwarding(&self.state.node.families(), &self.uplink.name)?;
+        self.state.check_tables().await;
         if let Some((routes, sandboxes)) = &mut self.pod_network {
             routes.check().await?;
             sandboxes.forget_vanished().await?;
+            sandboxes.repair().await?;
         }
-        self.state.check_tables().await;
         Ok(())
     }
 

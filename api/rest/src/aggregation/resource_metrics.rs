@@ -122,9 +122,10 @@ fn metrics(kind: &Kind, metadata: &Value, summary: &Value) -> Option<Value> {
             (integer(&stats["cpu"], "usageNanoCores"), integer(&stats["memory"], "workingSetBytes"));
         json!({"cpu": format!("{nano_cores}n"), "memory": format!("{}Ki", bytes / 1024)})
     };
-    // A summary does not say over which time its rates were taken. This is the period of autoscalers.
+    // A kubelet does not say over which time its rates were taken: about the period of autoscalers.
+    let window_ms = summary.get("node")?["cpu"]["windowMilliseconds"].as_u64().unwrap_or(15_000);
     let mut metrics = json!({"apiVersion": VERSION, "kind": format!("{}Metrics", kind.kind), "metadata": metadata,
-        "timestamp": summary.get("node")?["memory"]["time"], "window": "15s"});
+        "timestamp": summary["node"]["memory"]["time"], "window": format!("{}s", window_ms as f64 / 1e3)});
     if kind.namespaced() {
         let is_it = |pod: &&Value| ["namespace", "name"].iter().all(|field| pod["podRef"][*field] == metadata[*field]);
         let containers =

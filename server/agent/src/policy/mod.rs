@@ -2,3 +2,4 @@
 
 pub mod admission;
 pub mod eviction;
+pub mod image_access;

@@ -65,6 +65,16 @@ impl<'a> Container<'a> {
         items(status, self.role.status_list()).iter().find(|entry| text(entry, "name") == self.name)
     }
 
+    /// The `fieldPath` by which an event names it.
+    pub fn field_path(&self) -> String {
+        let list = match self.role {
+            Role::Init | Role::Sidecar => "initContainers",
+            Role::App => "containers",
+            Role::Ephemeral => "ephemeralContainers",
+        };
+        format!("spec.{list}{{{}}}", self.name)
+    }
+
     /// The action of the first of its `restartPolicyRules` that matches an exit code.
     pub fn rule_for(&self, exit_code: i32) -> Option<&'a str> {
         let matches = |rule: &&Value| {

@@ -1,5 +1,7 @@
 //! Name resolution in a pod: its host name, `/etc/hosts` and `resolv.conf`.
 
+use std::net::IpAddr;
+
 use api_json::Value;
 use api_kinds::path::{is_true, items, text};
 
@@ -48,6 +50,20 @@ impl Resolver {
             }
         }
         resolver
+    }
+
+    /// The machine's resolver as a pod with a network of its own can use it: the pod's loopback has no server. When the
+    /// machine names no other, `behind_stub` counts, which is what its local server asks.
+    #[must_use]
+    pub fn without_loopback(self, behind_stub: impl FnOnce() -> Self) -> Self {
+        let reachable = |mut resolver: Self| {
+            resolver.servers.retain(|server| !server.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()));
+            Some(resolver).filter(|resolver| !resolver.servers.is_empty())
+        };
+        if self.servers.is_empty() {
+            return self;
+        }
+        reachable(self.clone()).or_else(|| reachable(behind_stub())).unwrap_or(self)
     }
 }
 
@@ -154,6 +170,20 @@ mod tests {
         ] {
             let pod = json!({"metadata": {"namespace": "n"}, "spec": spec});
             assert_eq!(dns().resolver(&pod, Resolver::parse(node)), Resolver::parse(expected), "{pod}");
+        }
+    }
+
+    #[test]
+    fn a_pod_gets_no_server_on_the_loopback() {
+        let real = "nameserver 192.0.2.1\nsearch lan";
+        for (machine, behind_stub, expected) in [
+            ("nameserver 127.0.0.53\noptions edns0", real, real),
+            ("nameserver ::1\nnameserver 192.0.2.2", real, "nameserver 192.0.2.2"),
+            ("nameserver 127.0.0.1", "", "nameserver 127.0.0.1"),
+            ("", real, ""),
+        ] {
+            let usable = Resolver::parse(machine).without_loopback(|| Resolver::parse(behind_stub));
+            assert_eq!(usable, Resolver::parse(expected), "{machine}");
         }
     }
 

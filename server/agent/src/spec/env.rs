@@ -85,7 +85,7 @@ pub fn build(
     let mut budget = Budget::new();
     // Each object is decoded once, however many variables read it.
     let decoded: BTreeMap<_, _> =
-        sources.iter().map(|(reference, object)| (reference, reference.kind.data(object))).collect();
+        sources.iter().map(|(reference, object)| (reference, reference.kind.variables(object))).collect();
     let data = |reference: &Reference, selector: &Value| match decoded.get(reference) {
         None if !is_true(selector, "optional") => Err(reference.not_found()),
         found => Ok(found),

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::downward::Downward;
+use super::volumes::common_user;
 
 /// The most bytes of one volume. Each of its items can copy the same large value; no object has more than a sixty-fourth of this.
 const VOLUME_BYTES_MAX: usize = 64 << 20;
@@ -40,6 +41,8 @@ pub struct File {
     pub content: Vec<u8>,
     /// Its permission bits.
     pub mode: u32,
+    /// Its owner, unless that is root.
+    pub user: Option<u32>,
 }
 
 /// Files by their path in the volume.
@@ -52,6 +55,13 @@ impl SourceKind {
             Self::ConfigMap => "configmap",
             Self::Secret => "secret",
         }
+    }
+
+    /// The data that variables can come from: a ConfigMap's `binaryData` is for volumes only.
+    pub(super) fn variables(self, object: &Value) -> BTreeMap<String, Vec<u8>> {
+        let mut data = self.data(object);
+        data.retain(|key, _| has(&object["data"], key));
+        data
     }
 
     /// The decoded data of an object of this kind.
@@ -123,7 +133,7 @@ impl Projection {
             if bytes > VOLUME_BYTES_MAX {
                 return Err(format!("the files of the volume exceed {} MiB", VOLUME_BYTES_MAX >> 20));
             }
-            files.insert(path.to_owned(), File { content, mode: mode.unwrap_or(self.default_mode) });
+            files.insert(path.to_owned(), File { content, mode: mode.unwrap_or(self.default_mode), user: None });
             Ok(())
         };
         for source in &self.sources {
@@ -150,9 +160,13 @@ impl Projection {
                 data.into_iter().try_for_each(|(key, content)| add(&key, content, None))?;
             }
         }
-        // With an fsGroup the group reads the credentials, so others need not.
-        let private = has(&downward.pod["spec"]["securityContext"], "fsGroup").then_some(0o600);
+        // When the pod's user or group reads the credentials, others need not.
+        let user = common_user(downward.pod);
+        let private = (user.is_some() || has(&downward.pod["spec"]["securityContext"], "fsGroup")).then_some(0o600);
         credentials.iter().try_for_each(|(path, content)| add(path, content.clone().into_bytes(), private))?;
+        for (path, _) in credentials {
+            files.entry(path.clone()).and_modify(|file| file.user = user);
+        }
         Ok(files)
     }
 }
@@ -168,4 +182,34 @@ fn reference(source: &Value) -> Option<(Reference, &Value)> {
     };
     let name = selector["secretName"].as_str().unwrap_or_else(|| text(selector, "name"));
     Some((Reference { kind, name: name.to_owned() }, selector))
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_token_is_private_when_the_pod_has_a_user_or_a_group() {
+        let projection = Projection::of(&json!({"projected": {"defaultMode": 0o444}})).unwrap();
+        for (security, expected) in [
+            (json!({}), (0o444, None)),
+            (json!({"runAsUser": 7}), (0o600, Some(7))),
+            (json!({"fsGroup": 8}), (0o600, None)),
+        ] {
+            let pod = json!({"spec": {"securityContext": security, "containers": [{}]}});
+            let downward = Downward { pod: &pod, pod_ips: &[], host_ip: "", allocatable: &Value::Null };
+            let files = projection.files(&downward, &Sources::new(), &[("token".into(), "t".into())]).unwrap();
+            assert_eq!((files["token"].mode, files["token"].user), expected, "{security}");
+        }
+    }
+
+    #[test]
+    fn binary_data_is_for_volumes_only() {
+        let reference = Reference { kind: SourceKind::ConfigMap, name: "c".to_owned() };
+        let sources = Sources::from([(reference.clone(), json!({"data": {"a": ""}, "binaryData": {"b": "AA=="}}))]);
+        assert_eq!(reference.kind.variables(&sources[&reference]).into_keys().collect::<Vec<_>>(), ["a"]);
+        assert_eq!(reference.data(&sources, false).unwrap()["b"], [0]);
+    }
 }

@@ -35,6 +35,8 @@ pub struct Observed {
     pub busy: BTreeSet<Target>,
     /// The container that is being started, until its post-start hook has ended.
     pub starting: Option<String>,
+    /// The ids of the instances whose pre-stop hook has run ahead of their stop.
+    pub pre_stopped: BTreeSet<String>,
     /// The last action of each target, where it failed.
     pub failures: BTreeMap<Target, Failure>,
     /// Why the node ends it, if it does.

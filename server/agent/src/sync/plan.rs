@@ -1,7 +1,7 @@
 //! The next actions for a pod.
 
 use api_json::Value;
-use api_kinds::path::{items, text};
+use api_kinds::path::{has, items, text};
 use planted_bugs::planted_panic;
 
 use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
@@ -33,7 +33,9 @@ pub enum Action {
         /// The back-off after this instance, to be kept with it.
         backoff_us: i64,
     },
-    /// Run an instance's pre-stop hook, signal it, and kill it after the grace period.
+    /// Run the pre-stop hook of the sidecar of this id, which is stopped later.
+    PreStop(String),
+    /// Run an instance's pre-stop hook unless that has run, signal it, and kill it after the grace period.
     Stop {
         /// Id of the instance.
         id: String,
@@ -58,9 +60,11 @@ impl Action {
         match self {
             Self::Mount | Self::RunSandbox { .. } | Self::Release => Target::Pod,
             Self::Start { name, .. } => Target::Container(name.clone()),
-            Self::Stop { id, .. } | Self::Resize(id) | Self::Remove(id) | Self::RemoveSandbox(id) => {
-                Target::Id(id.clone())
-            }
+            Self::PreStop(id)
+            | Self::Stop { id, .. }
+            | Self::Resize(id)
+            | Self::Remove(id)
+            | Self::RemoveSandbox(id) => Target::Id(id.clone()),
         }
     }
 }
@@ -144,7 +148,8 @@ impl Planner<'_> {
         });
     }
 
-    /// Stops all containers: the sidecars last, in the reverse order of their start.
+    /// Stops all containers: the sidecars last, in the reverse order of their start. All pre-stop hooks run at
+    /// once, since the other containers may wait for what a sidecar's hook does.
     fn end(&mut self) {
         let Progress { pod, observed, .. } = self.progress;
         let (since_us, grace_s) = (observed.ending_since_us.unwrap_or(self.now_us), grace_s(pod, observed));
@@ -155,6 +160,10 @@ impl Planner<'_> {
         for instance in alive() {
             if Some(rank(instance)) == first || self.is_due(since_us + grace_s * 1_000_000) {
                 self.stop(instance, (grace_s - (self.now_us - since_us) / 1_000_000).min(grace_s).max(0));
+            } else if !observed.pre_stopped.contains(&instance.id)
+                && containers::named(pod, &instance.name).is_some_and(|c| has(&c.spec["lifecycle"], "preStop"))
+            {
+                self.propose(Action::PreStop(instance.id.clone()));
             }
         }
         if first.is_none() && observed.busy.is_empty() && !observed.released {

@@ -53,15 +53,12 @@ pub fn merge(stored: &Value, ours: &Value) -> Value {
     merged
 }
 
-/// The names of the containers that have entered `CrashLoopBackOff` between two statuses.
-pub fn newly_backing_off<'a>(pod: &'a Value, before: &Value, after: &Value) -> Vec<&'a str> {
-    let backs_off = |container: &Container<'_>, status| {
-        container.status(status).is_some_and(|entry| entry["state"]["waiting"]["reason"] == "CrashLoopBackOff")
+/// The containers that have begun to wait for a reason, such as `CrashLoopBackOff`, between two statuses.
+pub fn newly_waiting<'a>(pod: &'a Value, reason: &str, before: &Value, after: &Value) -> Vec<Container<'a>> {
+    let waits = |container: &Container<'_>, status| {
+        container.status(status).is_some_and(|entry| text(&entry["state"]["waiting"], "reason") == reason)
     };
-    containers::all(pod)
-        .filter(|c| backs_off(c, after) && !backs_off(c, before))
-        .map(|container| container.name)
-        .collect()
+    containers::all(pod).filter(|c| waits(c, after) && !waits(c, before)).collect()
 }
 
 /// The condition of a type in a status.

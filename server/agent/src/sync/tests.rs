@@ -60,6 +60,10 @@ impl World {
                 self.observed.instances.insert(0, instance);
                 format!("+{}", self.observed.instances[0].id)
             }
+            Action::PreStop(id) => {
+                self.observed.pre_stopped.insert(id.clone());
+                format!("hook:{id}")
+            }
             Action::Stop { id, .. } => {
                 self.exit(&id, 0);
                 format!("-{id}")
@@ -115,6 +119,20 @@ fn sidecars_start_in_order_and_stop_last_in_reverse() {
     assert_eq!(world.exit("a0", 0).status()["phase"], "Running");
     assert_eq!(world.settle(), "-t0 -s1 release");
     assert_eq!(world.status()["phase"], "Succeeded");
+}
+
+#[test]
+fn a_sidecars_pre_stop_hook_runs_while_the_others_end() {
+    let sidecar = json!({"name": "s", "restartPolicy": "Always", "lifecycle": {"preStop": {}}});
+    let mut world = World::new(
+        json!({"terminationGracePeriodSeconds": 30, "initContainers": [sidecar], "containers": [{"name": "a"}]}),
+    );
+    world.settle();
+    world.pod["metadata"]["deletionTimestamp"] = "now".into();
+    world.observed.busy.insert(Target::Id("a0".to_owned()));
+    assert_eq!(world.settle(), "hook:s0");
+    world.observed.busy.clear();
+    assert_eq!(world.exit("a0", 0).settle(), "-s0 release");
 }
 
 #[test]

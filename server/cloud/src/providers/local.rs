@@ -9,16 +9,19 @@ use std::str::FromStr;
 
 use api_json::Value;
 use api_kinds::networking::cidr::{Family, IpNet};
-use api_kinds::path::{items, text};
+use api_kinds::path::{entries, items, text};
+use api_kinds::pod::POD;
 use tonic::{Result, Status, async_trait};
 
-use crate::cluster::{BALANCED_SERVICES, Cluster};
+use crate::cluster::{BALANCED_SERVICES, Cluster, Selection};
 use crate::provider::load_balancer_status::Delivery;
 use crate::provider::{LoadBalancer, LoadBalancerStatus, Port, Provider};
 
 /// The ports that no Service may take from the machines: ssh, masters', the tunnel, agents', and node ports.
 const RESERVED_PORTS: [RangeInclusive<u32>; 6] =
     [22..=22, 2379..=2380, 6440..=6449, 8472..=8472, 10250..=10256, 30000..=32767];
+
+static HOST_PORT_PODS: Selection = Selection(&POD, &["hostPort"]);
 
 /// A part of the pool: an IPv4 address, `FIRST-LAST`, or the hosts of a CIDR.
 #[derive(Clone, Debug)]
@@ -56,7 +59,9 @@ impl Provider for Local {
         let services = self.cluster.list(BALANCED_SERVICES, "").into_iter();
         let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service["metadata"]["uid"] == *balancer.uid);
         let (ips, delivery) = match self.pool.is_empty() {
-            true => (node_addresses(&balancer, &others)?, Delivery::Routed),
+            true => {
+                (node_addresses(&balancer, &own, &others, &self.cluster.list(HOST_PORT_PODS, ""))?, Delivery::Routed)
+            }
             false => (vec![self.pool_address(&balancer, &own, &others)?.to_string()], Delivery::Announced),
         };
         Ok(LoadBalancerStatus { ips, hostnames: Vec::new(), delivery: delivery.into() })
@@ -83,7 +88,8 @@ impl Local {
     }
 }
 
-fn node_addresses(balancer: &LoadBalancer, others: &[Value]) -> Result<Vec<String>> {
+/// The addresses of the nodes on which no other Service, and no pod but the Service's own, has one of its ports.
+fn node_addresses(balancer: &LoadBalancer, own: &[Value], others: &[Value], pods: &[Value]) -> Result<Vec<String>> {
     for port in &balancer.ports {
         if let Some(holder) = holder(port, others) {
             let Port { port, protocol, .. } = port;
@@ -91,9 +97,32 @@ fn node_addresses(balancer: &LoadBalancer, others: &[Value]) -> Result<Vec<Strin
             return Err(Status::failed_precondition(message));
         }
     }
-    let internal = balancer.nodes.iter().flat_map(|node| &node.addresses).filter(|it| it.r#type == "InternalIP");
+    let rivals = pods.iter().filter(|pod| has_host_port(pod, balancer) && !own.iter().any(|it| selects(it, pod)));
+    let taken: BTreeSet<_> = rivals.map(|pod| text(&pod["spec"], "nodeName")).collect();
+    let free: Vec<_> = balancer.nodes.iter().filter(|node| !taken.contains(&*node.name)).collect();
+    if free.is_empty() {
+        return Err(Status::failed_precondition(
+            "on each node a pod has a port of it as a hostPort: see --load-balancer-pool",
+        ));
+    }
+    let internal = free.iter().flat_map(|node| &node.addresses).filter(|it| it.r#type == "InternalIP");
     let fitting = internal.filter(|it| it.address.parse().is_ok_and(|ip| has_family(balancer, Family::of(ip))));
     Ok(fitting.map(|it| it.address.clone()).collect())
+}
+
+fn has_host_port(pod: &Value, balancer: &LoadBalancer) -> bool {
+    let containers = ["initContainers", "containers"].into_iter().flat_map(|list| items(&pod["spec"], list));
+    let is_balanced =
+        |own: &Value| balancer.ports.iter().any(|it| own["hostPort"] == it.port && own["protocol"] == *it.protocol);
+    !matches!(text(&pod["status"], "phase"), "Succeeded" | "Failed")
+        && containers.flat_map(|container| items(container, "ports")).any(is_balanced)
+}
+
+fn selects(service: &Value, pod: &Value) -> bool {
+    let mut selector = entries(&service["spec"], "selector").peekable();
+    service["metadata"]["namespace"] == pod["metadata"]["namespace"]
+        && selector.peek().is_some()
+        && selector.all(|(key, value)| pod["metadata"]["labels"][key] == *value)
 }
 
 fn holder(port: &Port, services: &[Value]) -> Option<String> {

@@ -92,6 +92,10 @@ impl Balancer {
         }
     }
 
+    pub fn touch_udp(&mut self) {
+        self.changed_udp.extend(self.by_owner.values().flat_map(|programmed| programmed.udp.iter().cloned()));
+    }
+
     fn add_group(&mut self, owner: &str, group: &Group, old: &Programmed, entries: &mut Entries) -> (u32, Vec<u32>) {
         let Group { family, protocol, port, .. } = *group;
         let mark = self.allocate_mark(group, &format!("{owner} {family:?} {protocol} {port}"));

@@ -13,7 +13,7 @@ pub use balancer::UdpFrontend;
 pub(crate) use inputs::Inputs;
 use panic_boundary::{Part, contain};
 use ruleset::{Entries, Ruleset};
-pub use table::{deletion_script, probe_script};
+pub use table::{CLUSTER_SCOPE, deletion_script, is_translated, probe_script};
 
 use crate::Resource;
 use crate::cluster::Outdated;
@@ -61,6 +61,11 @@ impl Rules {
         if outdated.policies {
             self.ruleset.replace("/policies", policies::entries(inputs, &mut self.problems));
         }
+    }
+
+    /// Counts all UDP frontends as changed: packets may have passed while the kernel had other rules.
+    pub fn touch_udp(&mut self) {
+        self.balancer.touch_udp();
     }
 
     pub fn take_changed_udp(&mut self) -> Vec<UdpFrontend> {

@@ -5,7 +5,7 @@ use api_kinds::networking::cidr::Family;
 use crate::local_node::{POD_LINK_PREFIX, VXLAN_PORT};
 
 /// The first byte in the mark of a connection whose endpoint may be on any node. It is arbitrary, and tells our marks from others'.
-pub(super) const CLUSTER_SCOPE: u32 = 0x5400_0000;
+pub const CLUSTER_SCOPE: u32 = 0x5400_0000;
 /// The same for an endpoint that is on this node, and sees the client's address.
 pub(super) const LOCAL_SCOPE: u32 = 0x5500_0000;
 
@@ -44,4 +44,9 @@ pub fn deletion_script(family: Family) -> String {
 /// A script that changes nothing, and fails when the table of a family is missing. To list tables, nft reads all their elements.
 pub fn probe_script(family: Family) -> String {
     format!("add chain {} trireme refuse\n", keyword(family))
+}
+
+/// Whether the mark of a connection says that these rules have translated it.
+pub fn is_translated(mark: u32) -> bool {
+    matches!(mark & 0xff00_0000, CLUSTER_SCOPE | LOCAL_SCOPE)
 }

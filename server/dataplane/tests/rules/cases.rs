@@ -2,7 +2,7 @@
 
 use api_json::{Value, json};
 use server_dataplane::dns::{self, Record};
-use server_dataplane::{Attachment, Dataplane, Name, Resource, next_address};
+use server_dataplane::{Attachment, Dataplane, HostPort, Name, Protocol, Resource, next_address};
 
 use crate::fates;
 use crate::kernel::{Fate, Kernel, Packet};
@@ -92,6 +92,19 @@ fn a_pod_is_isolated_until_its_labels_are_known() {
         kernel.run(&dataplane.increment());
         assert_eq!(destinations(fates(&mut kernel, packet)), [expected]);
         dataplane.apply(Resource::Pods, &json!({"metadata": metadata}));
+    }
+}
+
+#[test]
+fn a_host_port_goes_before_a_service_on_the_nodes_address() {
+    let (mut dataplane, mut kernel) = programmed();
+    serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"], "externalIPs": ["10.0.3.1"]}), &["10.0.2.9"]);
+    let port = HostPort { address: None, protocol: Protocol::Tcp, port: 80, container_port: 81 };
+    for (host_ports, expected) in [(vec![port], "10.0.1.7:81"), (vec![], "10.0.2.9:8080")] {
+        let addresses = vec![[10, 0, 1, 7].into()];
+        dataplane.set_attachments(vec![Attachment { pod: Name::new("a", "p"), addresses, host_ports }]);
+        kernel.run(&dataplane.increment());
+        assert_eq!(destinations(fates(&mut kernel, from_pod("10.0.3.1:80"))), [expected]);
     }
 }
 

@@ -6,6 +6,7 @@ use api_json::{Value, json};
 use api_kinds::path::text;
 use api_kinds::time::rfc3339;
 use api_kube::Client;
+use server_agent::spec::containers::Container;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -21,6 +22,15 @@ const MESSAGE_MAX: usize = 1024;
 
 pub struct Recorder(mpsc::Sender<Value>);
 
+/// The recorder of one container's events.
+#[derive(Clone, Copy)]
+pub struct ContainerEvents<'a> {
+    recorder: &'a Recorder,
+    pod: &'a Value,
+    /// Without one, the events are the pod's.
+    container: Option<Container<'a>>,
+}
+
 struct Series {
     first_us: i64,
     written_us: i64,
@@ -34,21 +44,38 @@ impl Recorder {
         Self(sender)
     }
 
+    pub fn of<'a>(&'a self, pod: &'a Value, container: impl Into<Option<Container<'a>>>) -> ContainerEvents<'a> {
+        ContainerEvents { recorder: self, pod, container: container.into() }
+    }
+
     pub fn normal(&self, pod: &Value, reason: &str, message: &str) {
-        self.record(pod, "Normal", reason, message);
+        self.of(pod, None).normal(reason, message);
     }
 
     pub fn warning(&self, pod: &Value, reason: &str, message: &str) {
-        self.record(pod, "Warning", reason, message);
+        self.of(pod, None).warning(reason, message);
+    }
+}
+
+impl ContainerEvents<'_> {
+    pub fn normal(self, reason: &str, message: &str) {
+        self.record("Normal", reason, message);
     }
 
-    fn record(&self, pod: &Value, kind: &str, reason: &str, message: &str) {
-        let [namespace, name, uid] = ["namespace", "name", "uid"].map(|field| text(&pod["metadata"], field));
+    pub fn warning(self, reason: &str, message: &str) {
+        self.record("Warning", reason, message);
+    }
+
+    fn record(self, kind: &str, reason: &str, message: &str) {
+        let [namespace, name, uid] = ["namespace", "name", "uid"].map(|field| text(&self.pod["metadata"], field));
         let message: String = message.chars().take(MESSAGE_MAX).collect();
         tracing::debug!(namespace, name, reason, "{message}");
-        let _ = self.0.try_send(json!({
-            "apiVersion": "v1", "kind": "Event", "type": kind, "reason": reason, "message": message,
-            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": name, "uid": uid},
+        let mut object = json!({"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": name, "uid": uid});
+        if let Some(container) = self.container {
+            object["fieldPath"] = container.field_path().into();
+        }
+        let _ = self.recorder.0.try_send(json!({
+            "apiVersion": "v1", "kind": "Event", "type": kind, "reason": reason, "message": message, "involvedObject": object,
         }));
     }
 }

@@ -35,3 +35,26 @@ pub fn single(change: api_kube::Change) -> Value {
         api_kube::Change::Deleted(_) => Value::Null,
     }
 }
+
+/// The path of a pod's ServiceAccount.
+pub fn account_path(pod: &Value) -> String {
+    path_beside(pod, &format!("serviceaccounts/{}", text(&pod["spec"], "serviceAccountName")))
+}
+
+pub fn pod_reference(pod: &Value) -> Value {
+    json!({"apiVersion": "v1", "kind": "Pod", "name": pod["metadata"]["name"], "uid": uid(pod)})
+}
+
+/// The answered TokenRequest for a token that is bound to a pod. The empty audience is the API's.
+pub async fn request_token(
+    client: &api_kube::Client,
+    pod: &Value,
+    audience: &str,
+    expiration_seconds: &Value,
+) -> Result<Value, api_kube::Error> {
+    let audiences: Vec<_> = [audience].into_iter().filter(|name| !name.is_empty()).collect();
+    let spec =
+        json!({"audiences": audiences, "expirationSeconds": expiration_seconds, "boundObjectRef": pod_reference(pod)});
+    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
+    client.create(&format!("{}/token", account_path(pod)), &request).await
+}

@@ -32,6 +32,10 @@ impl Cgroups {
         Self { mount, version, root: root.trim_start_matches('/').to_owned() }
     }
 
+    pub fn is_v2(&self) -> bool {
+        self.version == CgroupVersion::V2
+    }
+
     /// The group of a pod.
     pub fn of_pod(pod: &Value) -> String {
         let class = match qos_class(&pod["spec"]) {

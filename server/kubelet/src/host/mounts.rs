@@ -29,6 +29,15 @@ pub fn is_mounted(path: &Path) -> Result<bool> {
     Ok(!below(path)?.is_empty())
 }
 
+/// Whether the file system that is mounted at a path keeps SELinux labels for its files.
+pub fn has_labels(path: &Path) -> bool {
+    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    String::from_utf8_lossy(&table).lines().any(|line| {
+        line.split([' ', ',']).any(|option| option == "seclabel")
+            && line.split(' ').nth(4).is_some_and(|at| unescape(at) == path)
+    })
+}
+
 /// Mounts a file system, unless one is mounted there.
 pub async fn mount(kind: &str, source: impl AsRef<OsStr>, target: &Path, options: &str) -> Result<()> {
     if is_mounted(target)? {

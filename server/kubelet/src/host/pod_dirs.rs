@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use api_json::Value;
 use api_kinds::path::text;
 
+use super::files;
 use crate::flags::Flags;
 
 /// The folders of one pod.
@@ -26,6 +27,28 @@ impl PodDirs {
 
     pub fn volumes(&self) -> PathBuf {
         self.root.join("volumes")
+    }
+
+    /// The folder of a volume as the kubelet names it, which drivers and backup tools rely on. `name` is that of the
+    /// PersistentVolume where there is one.
+    pub fn volume(&self, plugin: &str, name: &str) -> PathBuf {
+        self.volumes().join(format!("kubernetes.io~{plugin}")).join(name)
+    }
+
+    /// The folder of a volume that an earlier release has set up. It stays there for as long as its pod: containers have it mounted.
+    pub fn adopted_volume(&self, name: &str) -> Option<PathBuf> {
+        // By its entry in the folder: the volume may be a mount whose server is gone.
+        files::list(&self.volumes()).into_iter().find(|path| files::name(path) == name)
+    }
+
+    /// The folder of a volume that belongs to the pod alone.
+    pub fn own_volume(&self, plugin: &str, name: &str) -> PathBuf {
+        self.adopted_volume(name).unwrap_or_else(|| self.volume(plugin, name))
+    }
+
+    /// Holds links to the pod's block devices.
+    pub fn devices(&self) -> PathBuf {
+        self.root.join("volumeDevices")
     }
 
     pub fn image_volumes(&self) -> PathBuf {

@@ -20,6 +20,8 @@ use crate::stats;
 const PERIOD: Duration = Duration::from_secs(5);
 /// The next pod is chosen when the last has given back what it had, or after this.
 const RELEASE_LIMIT: Duration = Duration::from_secs(30);
+/// Between two looks at the disk while the runtime deletes the layers of removed containers, which it does in the background.
+const RECLAIM_POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(context: Arc<Context>) {
     let mut last_crossed = BTreeMap::new();
@@ -56,14 +58,39 @@ fn crossed(context: &Context) -> Vec<Signal> {
     crossed.map(|threshold| threshold.signal).collect()
 }
 
-async fn relieve(context: &Context, signal: Signal) -> Result<()> {
-    if matches!(signal, Signal::Disk | Signal::Inodes) {
-        for image in housekeeping::unused_images(context).await? {
-            // On a disk that is quite full this can fail, and a pod must go all the more.
-            if context.runtime.remove_image(&image).await.is_ok() && !crossed(context).contains(&signal) {
-                return Ok(());
-            }
+/// Frees the disk of what no running pod needs: the containers of finished pods, then images. Tells whether that was enough.
+/// On a disk that is quite full a removal can fail, and a pod must go all the more.
+async fn reclaim_disk(context: &Context, signal: Signal) -> Result<bool> {
+    let mut removed = false;
+    for handle in context.pods.all().iter().filter(|handle| handle.is_released() && !handle.is_removed()) {
+        // A status that the API does not have yet would be lost with an agent that restarts.
+        if matches!(handle.stored.borrow()["status"]["phase"].as_str(), Some("Pending" | "Running")) {
+            continue;
         }
+        for instance in handle.report().observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {
+            removed |= context.remove_instance(&handle.pod(), instance).await.is_ok();
+            handle.wake.notify_one();
+        }
+    }
+    let ended = async {
+        while crossed(context).contains(&signal) {
+            sleep(RECLAIM_POLL).await;
+        }
+    };
+    if removed && timeout(PERIOD, ended).await.is_ok() {
+        return Ok(true);
+    }
+    for image in housekeeping::unused_images(context).await? {
+        if context.runtime.remove_image(&image).await.is_ok() && !crossed(context).contains(&signal) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn relieve(context: &Context, signal: Signal) -> Result<()> {
+    if matches!(signal, Signal::Disk | Signal::Inodes) && Box::pin(reclaim_disk(context, signal)).await? {
+        return Ok(());
     }
     let (stats, mut usages) = (context.runtime.stats().await?, Vec::new());
     for handle in context.pods.active().iter().filter(|handle| handle.kill.get().is_none()) {

@@ -11,6 +11,7 @@ use api_json::json;
 use api_kinds::path::{entries, items};
 
 use crate::context::Context;
+use crate::host::clock::now_us;
 use crate::host::{files, machine, mounts};
 use crate::logs;
 
@@ -41,7 +42,7 @@ async fn rotate_logs(context: &Context) -> Result<()> {
             let log = context.dirs(&handle.pod()).log(&instance.name, instance.attempt);
             match log.metadata() {
                 Ok(file) if file.len() < context.flags.container_log_max_size.value().unsigned_abs() => continue,
-                Ok(_) => logs::rotate(&log)?,
+                Ok(_) => tokio::task::spawn_blocking(move || logs::rotate(&log, now_us())).await??,
                 // An earlier rotation was interrupted.
                 Err(_) => {}
             }
@@ -81,7 +82,7 @@ async fn collect_images(context: &Context, unused: &mut Vec<String>) -> Result<(
             context.runtime.remove_image(id).await?;
         }
     }
-    Ok(())
+    context.pull_records.forget_removed(&context.runtime).await
 }
 
 async fn remove_released_volumes(context: &Context) -> Result<()> {

@@ -8,7 +8,7 @@ use api_json::Value;
 use api_kinds::path::{is_true, text};
 use server_agent::spec::containers::{self, Container};
 use server_agent::spec::redaction;
-use server_agent::sync::{self, Action, Instance, Observed};
+use server_agent::sync::{self, Action, Instance, Observed, Target, report};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::handlers::Subject;
@@ -17,7 +17,6 @@ use crate::cluster::uid;
 use crate::context::Context;
 use crate::host::clock::seconds;
 use crate::host::files;
-use crate::logs;
 use crate::pod_table::PodHandle;
 use crate::volumes::{self, Volumes};
 
@@ -33,6 +32,8 @@ pub enum Done {
     Mounted(Volumes),
     /// The id of an instance, and its new resources.
     Resized(String, Value),
+    /// The id of an instance whose pre-stop hook has run.
+    PreStopped(String),
     Released,
 }
 
@@ -40,6 +41,38 @@ pub enum Done {
 pub struct Failed {
     pub reason: &'static str,
     pub message: String,
+}
+
+impl Failed {
+    /// Records the event of a failed action.
+    pub fn record(&self, context: &Context, pod: &Value, target: &Target) {
+        let Self { reason, message } = self;
+        let Target::Container(name) = target else { return context.events.warning(pod, reason, message) };
+        let events = context.events.of(pod, containers::named(pod, name));
+        match *reason {
+            // An event of its own has told why.
+            "ErrImagePull" | "ErrImageNeverPull" | "InvalidImageName" => {
+                events.warning("Failed", &format!("Error: {reason}"))
+            }
+            _ if reason.starts_with("Failed") => events.warning(reason, message),
+            _ => events.warning("Failed", &format!("Error: {message}")),
+        }
+    }
+}
+
+/// Records the events of the containers that have begun to back off between two statuses.
+pub fn record_backoffs(context: &Context, pod: &Value, before: &Value, after: &Value) {
+    for container in report::newly_waiting(pod, "CrashLoopBackOff", before, after) {
+        let [name, namespace, uid] = ["name", "namespace", "uid"].map(|field| text(&pod["metadata"], field));
+        let message =
+            format!("Back-off restarting failed container {} in pod {name}_{namespace}({uid})", container.name);
+        context.events.of(pod, container).warning("BackOff", &message);
+    }
+    for container in report::newly_waiting(pod, "ImagePullBackOff", before, after) {
+        let events = context.events.of(pod, container);
+        events.normal("BackOff", &format!("Back-off pulling image {}", container.spec["image"]));
+        events.warning("Failed", "Error: ImagePullBackOff");
+    }
 }
 
 /// Gives an error the reason that Kubernetes shows for it.
@@ -67,8 +100,15 @@ impl Executor {
                 self.run_sandbox(attempt).await.map_err(failed("FailedCreatePodSandBox"))?
             }
             Action::Start { name, attempt, backoff_us } => Box::pin(self.start(&name, attempt, backoff_us)).await?,
+            Action::PreStop(id) => {
+                tokio::select! {
+                    () = self.pre_stop(&id) => {}
+                    () = self.handle.grace_ended() => {}
+                }
+                return Ok(Done::PreStopped(id));
+            }
             Action::Stop { id, grace_s, why } => {
-                self.context.events.normal(&self.pod, "Killing", &why);
+                self.context.events.of(&self.pod, self.container(&id)).normal("Killing", &why);
                 self.stop(&id, grace_s).await.map_err(failed("FailedKillPod"))?;
             }
             Action::Resize(id) => return self.resize(id).await.map_err(failed("FailedResize")),
@@ -130,9 +170,9 @@ impl Executor {
             }
         };
         let id = context.runtime.create_container(request).await.map_err(refused("CreateContainerError"))?;
-        context.events.normal(pod, "Created", &format!("Created container: {name}"));
+        context.events.of(pod, container).normal("Created", "Container created");
         context.runtime.start_container(&id).await.map_err(refused("RunContainerError"))?;
-        context.events.normal(pod, "Started", &format!("Started container {name}"));
+        context.events.of(pod, container).normal("Started", "Container started");
         context.container_started.notify_one();
         if is_true(container.spec, "stdinOnce") {
             sleep(seconds(ATTACH_DELAY_S)).await;
@@ -164,12 +204,18 @@ impl Executor {
         }
     }
 
+    async fn pre_stop(&self, id: &str) {
+        if let Some(container) = self.container(id)
+            && let Err(error) = self.hook(container, id, "preStop").await
+        {
+            self.context.events.of(&self.pod, container).warning("FailedPreStopHook", &format!("{error:#}"));
+        }
+    }
+
     async fn stop_gracefully(&self, id: &str, grace_s: i64) -> Result<()> {
         let begun = Instant::now();
-        if let Some(container) = containers::named(&self.pod, &self.instance(id)?.name).filter(|_| grace_s > 0)
-            && let Ok(Err(error)) = timeout(seconds(grace_s), self.hook(container, id, "preStop")).await
-        {
-            self.context.events.warning(&self.pod, "FailedPreStopHook", &format!("{error:#}"));
+        if grace_s > 0 && !self.observed.pre_stopped.contains(id) {
+            let _ = timeout(seconds(grace_s), self.pre_stop(id)).await;
         }
         self.context.runtime.stop_container(id, (grace_s - begun.elapsed().as_secs() as i64).max(GRACE_MIN_S)).await
     }
@@ -177,7 +223,7 @@ impl Executor {
     async fn resize(&self, id: String) -> Result<Done> {
         let Instance { name, attempt, .. } = self.instance(&id)?;
         let spec = containers::named(&self.pod, name).context("the container is not in the spec")?.spec;
-        let resources = config::container_resources(&self.pod, spec);
+        let resources = config::container_resources(&self.context, &self.pod, spec);
         // With cgroup v2 the kernel would kill the container.
         let used = self.context.runtime.stats().await?.get(&id).map_or(0, |stats| stats.working_set_bytes());
         let limit = resources.memory_limit_in_bytes;
@@ -191,10 +237,7 @@ impl Executor {
     }
 
     async fn remove(&self, id: &str) -> Result<()> {
-        let (Instance { name, attempt, .. }, dirs) = (self.instance(id)?, self.context.dirs(&self.pod));
-        self.context.runtime.remove_container(id).await?;
-        logs::prune(&dirs.log(name, *attempt), 0)?;
-        Ok(files::removed(fs::remove_dir_all(dirs.instance(name, *attempt)))?)
+        self.context.remove_instance(&self.pod, self.instance(id)?).await
     }
 
     async fn release(&self) -> Result<Done> {
@@ -219,6 +262,10 @@ impl Executor {
             self.context.runtime.stop_sandbox(&sandbox.id).await?;
         }
         Ok(())
+    }
+
+    fn container(&self, id: &str) -> Option<Container<'_>> {
+        containers::named(&self.pod, &self.instance(id).ok()?.name)
     }
 
     fn instance(&self, id: &str) -> Result<&Instance> {

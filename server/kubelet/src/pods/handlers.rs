@@ -1,7 +1,5 @@
 //! The handlers of probes and lifecycle hooks: exec, HTTP, TCP, gRPC and sleep.
 
-use std::sync::Arc;
-
 use anyhow::{Context, Result, ensure};
 use api_json::Value;
 use api_kinds::path::{integer, items, text};
@@ -16,7 +14,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use url::{Position, Url};
 
-use crate::cri::Runtime;
+use super::probe_tls;
+use crate::cri::{ExecSyncResponse, Runtime};
 use crate::grpc::{self, CALL_LIMIT, Connection};
 use crate::host::clock::seconds;
 
@@ -24,6 +23,16 @@ use crate::host::clock::seconds;
 const REDIRECTS_MAX: usize = 10;
 /// A hook has no time limit of its own.
 const HOOK_LIMIT_S: i64 = 86_400;
+
+/// The result of a probe.
+pub enum Outcome {
+    Success,
+    /// A success, with something to tell the user.
+    Warning(String),
+    Failure(String),
+    /// The probe could not be made, which says nothing about the container.
+    Unknown(String),
+}
 
 /// The running container that a handler is for.
 pub struct Subject<'a> {
@@ -36,7 +45,9 @@ pub struct Subject<'a> {
 impl Subject<'_> {
     pub async fn run_hook(&self, hook: &Value) -> Result<()> {
         if let Some(exec) = hook.get("exec") {
-            self.exec(texts(exec, "command"), HOOK_LIMIT_S).await
+            let ended = self.runtime.exec_sync(self.id, texts(exec, "command"), HOOK_LIMIT_S).await?;
+            ensure!(ended.exit_code == 0, "exit code {}: {}", ended.exit_code, output(&ended));
+            Ok(())
         } else if let Some(action) = hook.get("httpGet") {
             self.get(action, "kube-lifecycle/1.37").await.map(drop)
         } else {
@@ -45,33 +56,35 @@ impl Subject<'_> {
         }
     }
 
-    /// Runs a probe. `None` when the runtime failed, which says nothing about the container.
-    pub async fn probe(&self, probe: &Value) -> Option<Result<()>> {
+    pub async fn probe(&self, probe: &Value) -> Outcome {
         let limit_s = integer(probe, "timeoutSeconds").max(1);
-        let Some(exec) = probe.get("exec") else {
-            return Some(timeout(seconds(limit_s), self.dial(probe)).await.context("no answer").flatten());
-        };
-        let outcome = match env::expand(exec, "command", &env::literals(self.container.spec)) {
-            Ok(command) => self.exec(command, limit_s).await,
-            Err(why) => Err(anyhow::Error::msg(why)),
-        };
-        let of_runtime =
-            outcome.as_ref().err().and_then(grpc::code).is_some_and(|code| code != tonic::Code::DeadlineExceeded);
-        (!of_runtime).then_some(outcome)
+        if let Some(exec) = probe.get("exec") {
+            return self.exec(exec, limit_s).await;
+        }
+        if let Some(Err(error)) = probe.get("httpGet").or(probe.get("tcpSocket")).map(|action| self.address(action)) {
+            return Outcome::Unknown(error.to_string());
+        }
+        let outcome = timeout(seconds(limit_s), self.dial(probe)).await.context("no answer").flatten();
+        outcome.unwrap_or_else(|error| Outcome::Failure(format!("{error:#}")))
     }
 
-    async fn exec(&self, command: Vec<String>, limit_s: i64) -> Result<()> {
-        let ended = self.runtime.exec_sync(self.id, command, limit_s).await?;
-        ensure!(
-            ended.exit_code == 0,
-            "exit code {}: {}",
-            ended.exit_code,
-            String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat())
-        );
-        Ok(())
+    async fn exec(&self, exec: &Value, limit_s: i64) -> Outcome {
+        let command = match env::expand(exec, "command", &env::literals(self.container.spec)) {
+            Ok(command) => command,
+            Err(why) => return Outcome::Failure(why),
+        };
+        match self.runtime.exec_sync(self.id, command, limit_s).await {
+            Ok(ended) if ended.exit_code == 0 => Outcome::Success,
+            Ok(ended) => Outcome::Failure(output(&ended)),
+            Err(error) if grpc::code(&error) == Some(tonic::Code::DeadlineExceeded) => Outcome::Failure(format!(
+                "command timed out: {:?} timed out after {limit_s}s",
+                texts(exec, "command").join(" ")
+            )),
+            Err(error) => Outcome::Unknown(format!("{error:#}")),
+        }
     }
 
-    async fn dial(&self, probe: &Value) -> Result<()> {
+    async fn dial(&self, probe: &Value) -> Result<Outcome> {
         if let Some(action) = probe.get("httpGet") {
             let status = self.get(action, "kube-probe/1.37").await?;
             ensure!(
@@ -79,6 +92,12 @@ impl Subject<'_> {
                 "HTTP probe failed with statuscode: {}",
                 status.as_u16()
             );
+            if status.is_redirection() {
+                return Ok(Outcome::Warning(format!(
+                    "Probe terminated redirects with statuscode: {}",
+                    status.as_u16()
+                )));
+            }
         } else if let Some(action) = probe.get("grpc") {
             let request = HealthCheckRequest { service: text(action, "service").to_owned() };
             let answer: HealthCheckResponse = Connection::tcp(&self.address(action)?)?
@@ -92,7 +111,7 @@ impl Subject<'_> {
         } else {
             connect(&self.address(&probe["tcpSocket"])?).await?;
         }
-        Ok(())
+        Ok(Outcome::Success)
     }
 
     fn address(&self, action: &Value) -> Result<String> {
@@ -114,6 +133,12 @@ impl Subject<'_> {
         {
             headers.entry(name).or_insert(value.parse()?);
         }
+        // An empty value is the way to leave one of these out.
+        for name in [header::USER_AGENT, header::ACCEPT, header::HOST] {
+            if headers.get(&name).is_some_and(|value| value.is_empty()) {
+                headers.remove(name);
+            }
+        }
         for _ in 0..REDIRECTS_MAX {
             let answer = Box::pin(get(&url, headers.clone())).await.with_context(|| format!("Get \"{url}\""))?;
             match answer.headers.get(header::LOCATION).and_then(|location| url.join(location.to_str().ok()?).ok()) {
@@ -123,6 +148,10 @@ impl Subject<'_> {
         }
         anyhow::bail!("stopped after {REDIRECTS_MAX} redirects")
     }
+}
+
+fn output(ended: &ExecSyncResponse) -> String {
+    String::from_utf8_lossy(&[&ended.stdout[..], &ended.stderr].concat()).into_owned()
 }
 
 async fn connect(address: &str) -> Result<TcpStream> {
@@ -136,12 +165,8 @@ async fn get(url: &Url, mut headers: HeaderMap) -> Result<http::response::Parts>
     headers.entry(header::HOST).or_insert(url.authority().parse()?);
     *request.headers_mut() = headers;
     let answer = if url.scheme() == "https" {
-        // Probes verify no certificate: a pod's address is in none.
-        let mut config = api_client::unverified_tls(Arc::new(rustls::crypto::ring::default_provider()))?;
-        config.alpn_protocols.clear();
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
-        api_kube::http1::send(tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await?, request)
-            .await?
+        api_kube::http1::send(probe_tls::connector()?.connect(name, socket).await?, request).await?
     } else {
         api_kube::http1::send(socket, request).await?
     };

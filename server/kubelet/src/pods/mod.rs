@@ -5,6 +5,7 @@ mod config;
 mod handlers;
 mod images;
 mod observe;
+mod probe_tls;
 mod prober;
 mod relist;
 mod static_pods;

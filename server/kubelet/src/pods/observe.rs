@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use anyhow::Result;
 use api_json::Value;
-use api_kinds::path::is_true;
+use api_kinds::path::{is_true, text};
 use server_agent::spec::{containers, redaction};
 use server_agent::sync::{Health, Instance, Observed, Sandbox, State};
 
@@ -15,7 +15,7 @@ use crate::cluster::uid;
 use crate::context::Context;
 use crate::cri::{self, ContainerState, SandboxState};
 use crate::host::pod_dirs::PodDirs;
-use crate::logs::{Reader, Selection};
+use crate::logs::{self, Reader, Selection};
 
 /// Kubernetes' limits of a termination message: from its file, and from the log.
 const MESSAGE_MAX_BYTES: u64 = 4096;
@@ -84,6 +84,14 @@ async fn inspect(context: &Context, pod: &Value, listed: cri::Container, health:
         attempt,
         health,
     };
+    let (log, metadata) = (dirs.log(&instance.name, attempt), &pod["metadata"]);
+    let names = [text(metadata, "name"), text(metadata, "namespace"), &instance.name, &instance.id];
+    // Here, so that the containers of an earlier agent get their links too.
+    if instance.started_us > 0
+        && let Err(error) = logs::link(&context.flags, &log, names)
+    {
+        tracing::warn!(%error, "cannot link {}", log.display());
+    }
     if instance.state == State::Exited {
         instance.message += &String::from_utf8_lossy(&termination_message(&dirs, pod, &instance).unwrap_or_default());
     }

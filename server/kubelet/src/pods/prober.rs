@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::handlers::Subject;
+use super::handlers::{Outcome, Subject};
 use crate::context::Context;
 use crate::host::clock::{now_us, seconds};
 use crate::pod_table::PodHandle;
@@ -86,14 +86,22 @@ impl Prober {
         sleep(delay.unwrap_or(period).saturating_sub(seconds((now_us() - self.instance.started_us) / 1_000_000))).await;
         while self.health.subscribe().wait_for(|health| health.needs(kind)).await.is_ok() {
             let begun = Instant::now();
-            if let Some(outcome) = Box::pin(subject.probe(probe)).await {
-                match &outcome {
-                    Ok(()) => pause = period,
-                    Err(error) => {
-                        self.context.events.warning(&pod, "Unhealthy", &format!("{kind:?} probe failed: {error:#}"))
-                    }
+            let (success, event) = match Box::pin(subject.probe(probe)).await {
+                Outcome::Success => (Some(true), None),
+                Outcome::Warning(text) => (Some(true), Some(("ProbeWarning", format!("warning: {text}")))),
+                Outcome::Failure(why) => (Some(false), Some(("Unhealthy", format!("failed: {why}")))),
+                Outcome::Unknown(why) => {
+                    (None, Some(("Unhealthy", format!("errored and resulted in unknown state: {why}"))))
                 }
-                let verdict = streak.record(probe, outcome.is_ok());
+            };
+            if let Some((reason, text)) = event {
+                self.context.events.of(&pod, container).warning(reason, &format!("{kind:?} probe {text}"));
+            }
+            if let Some(success) = success {
+                if success {
+                    pause = period;
+                }
+                let verdict = streak.record(probe, success);
                 if verdict.is_some_and(|success| self.health.send_if_modified(|health| health.record(kind, success))) {
                     self.handle.wake.notify_one();
                 }

@@ -14,7 +14,7 @@ use server_agent::sync::{self, Action, Failure, Kill, Observed, Target, report, 
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::actions::{Done, Executor, Failed};
+use super::actions::{Done, Executor, Failed, record_backoffs};
 use super::prober::Probers;
 use super::{observe, status_writer};
 use crate::cluster::{pod_path, uid};
@@ -22,6 +22,7 @@ use crate::context::Context;
 use crate::host::cgroups::{BURSTABLE, Cgroups};
 use crate::host::clock::{now_us, sleep_until};
 use crate::host::{files, mounts};
+use crate::logs;
 use crate::pod_table::{PodHandle, Report};
 use crate::volumes::Volumes;
 
@@ -179,6 +180,8 @@ impl Worker {
         if pod["spec"] != self.pod["spec"] {
             self.observed.failures.clear();
         }
+        // An ephemeral container may mount a volume that no other does.
+        self.observed.mounted &= self.volumes.suffice(&pod);
         self.pod = pod;
     }
 
@@ -249,13 +252,10 @@ impl Worker {
                 self.observed.instances.iter_mut().filter(|i| i.id == id).for_each(|i| i.resources = resources.clone());
             }
             Ok(Done::Released) => self.observed.released = true,
-            Err(Failed { reason, message }) => {
-                self.context.events.warning(
-                    &self.pod,
-                    if reason.starts_with("Failed") { reason } else { "Failed" },
-                    &message,
-                );
-                return self.observed.fail(target, reason, message, now_us());
+            Ok(Done::PreStopped(id)) => drop(self.observed.pre_stopped.insert(id)),
+            Err(failed) => {
+                failed.record(&self.context, &self.pod, &target);
+                return self.observed.fail(target, failed.reason, failed.message, now_us());
             }
         }
         self.observed.failures.remove(&target);
@@ -270,9 +270,7 @@ impl Worker {
             now_us,
         };
         let status = report::status(&self.pod, &self.observed, context);
-        for name in report::newly_backing_off(&self.pod, &self.status, &status) {
-            self.context.events.warning(&self.pod, "BackOff", &format!("Back-off restarting failed container {name}"));
-        }
+        record_backoffs(&self.context, &self.pod, &self.status, &status);
         self.status = status.clone();
         let grace_ends_us = self
             .observed
@@ -291,7 +289,7 @@ impl Worker {
         for folder in
             files::list(&self.context.flags.pod_logs_dir).iter().filter(|folder| files::name(folder).ends_with(&suffix))
         {
-            std::fs::remove_dir_all(folder)?;
+            logs::remove_folder(&self.context.flags, folder)?;
         }
         mounts::remove_tree(self.context.dirs(&self.pod).root).await
     }

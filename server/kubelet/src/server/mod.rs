@@ -18,11 +18,10 @@ use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use panic_boundary::{Part, contain_future};
-use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -118,11 +117,19 @@ impl Server {
         Ok(match path {
             ["healthz"] => "ok".into_response(),
             ["pods" | "runningpods"] => axum::Json(self.pods()).into_response(),
-            ["stats", "summary"] => axum::Json(self.summary().await?).into_response(),
-            ["metrics"] => (stats::resource_metrics(&self.summary().await?) + &panic_metrics()).into_response(),
-            ["metrics", "resource"] => stats::resource_metrics(&self.summary().await?).into_response(),
+            ["stats", "summary"] => {
+                axum::Json(self.sampler.lock().await.recent_summary(&self.context).await?).into_response()
+            }
+            ["metrics"] => (self.resource_metrics().await? + &panic_metrics()).into_response(),
+            ["metrics", "resource"] => self.resource_metrics().await?.into_response(),
             _ => return Err(Refusal(StatusCode::NOT_FOUND, "404 page not found".to_owned())),
         })
+    }
+
+    /// Counters alone, which need no earlier sample.
+    async fn resource_metrics(&self) -> anyhow::Result<String> {
+        let containers = self.context.runtime.stats().await?;
+        Ok(stats::resource_metrics(&Sampler::default().summary(&self.context, &containers)))
     }
 
     fn pods(&self) -> Value {
@@ -133,11 +140,6 @@ impl Server {
             pods.push(pod);
         }
         json!({"apiVersion": "v1", "kind": "PodList", "metadata": {}, "items": pods})
-    }
-
-    async fn summary(&self) -> anyhow::Result<Value> {
-        let containers = self.context.runtime.stats().await?;
-        Ok(self.sampler.lock().summary(&self.context, &containers))
     }
 }
 

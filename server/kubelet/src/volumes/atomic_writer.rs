@@ -2,8 +2,8 @@
 //! `..data` a link to the present version.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::os::unix::fs::{chown, symlink};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Component, Path};
 
 use anyhow::{Result, ensure};
@@ -16,10 +16,12 @@ const DATA: &str = "..data";
 
 /// Makes `content` the files of a volume. Versions are named by their content, so writing the same again changes nothing.
 pub fn write(volume: &Path, content: &Files, group: Option<u32>) -> Result<()> {
+    share(volume, group)?;
     let mut hash = Sha256::new();
     for (path, file) in content {
         hash.update(format!("{path}\0{}\0{}\0", file.mode, file.content.len()));
         hash.update(&file.content);
+        hash.update(file.user.map(|user| user.to_string()).unwrap_or_default());
     }
     let version = format!("..{:.16x}", hash.finalize());
     if !fs::read_link(volume.join(DATA)).is_ok_and(|present| present == Path::new(&version)) {
@@ -44,15 +46,26 @@ pub fn write(volume: &Path, content: &Files, group: Option<u32>) -> Result<()> {
 
 fn write_version(folder: &Path, content: &Files, group: Option<u32>) -> Result<()> {
     files::make_folder(folder, 0o755)?;
+    share(folder, group)?;
     for (name, file) in content {
         let mut path = folder.to_owned();
         for part in Path::new(name).components() {
             ensure!(matches!(part, Component::Normal(_) | Component::CurDir), "invalid path {name:?}");
             files::make_folder(&path, 0o755)?;
+            share(&path, group)?;
             path.push(part);
         }
         files::write(&path, &file.content, file.mode | group.map_or(0, |_| 0o440))?;
-        chown(&path, None, group)?;
+        chown(&path, file.user, group)?;
+    }
+    Ok(())
+}
+
+/// Gives a folder to the pod's `fsGroup`, and with it what is made in it.
+fn share(folder: &Path, group: Option<u32>) -> Result<()> {
+    if group.is_some() {
+        chown(folder, None, group)?;
+        fs::set_permissions(folder, Permissions::from_mode(folder.metadata()?.mode() | 0o2550))?;
     }
     Ok(())
 }
@@ -67,7 +80,7 @@ mod tests {
     fn an_update_replaces_all_files_and_leaves_no_old_ones() {
         let volume = tempfile::tempdir().unwrap();
         for (names, text) in [(["a", "b/c"], "1"), (["b/c", "d"], "2"), (["b/c", "d"], "2")] {
-            let content = names.map(|name| (name.to_owned(), File { content: text.into(), mode: 0o644 }));
+            let content = names.map(|name| (name.to_owned(), File { content: text.into(), mode: 0o644, user: None }));
             write(volume.path(), &content.into(), None).unwrap();
             assert_eq!(names.map(|name| fs::read_to_string(volume.path().join(name)).unwrap()), [text; 2]);
             assert_eq!(files::list(volume.path()).len(), 4, "two names, ..data and one version");

@@ -11,7 +11,7 @@ use api_kube::Reflector;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::cluster::{path_beside, single, uid};
+use crate::cluster::{account_path, pod_reference, request_token, single, uid};
 use crate::context::Context;
 use crate::host::clock::now_us;
 
@@ -42,19 +42,8 @@ pub async fn fetch(context: &Context, pod: &Value, source: &Value) -> Result<Cre
     }
 }
 
-fn account_path(pod: &Value) -> String {
-    path_beside(pod, &format!("serviceaccounts/{}", text(&pod["spec"], "serviceAccountName")))
-}
-
-fn reference(pod: &Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "name": pod["metadata"]["name"], "uid": uid(pod)})
-}
-
 async fn token(context: &Context, pod: &Value, source: &Value) -> Result<Credential> {
-    let audiences: Vec<_> = source["audience"].as_str().filter(|name| !name.is_empty()).into_iter().collect();
-    let spec = json!({"audiences": audiences, "expirationSeconds": source["expirationSeconds"], "boundObjectRef": reference(pod)});
-    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
-    let answer = context.client.create(&format!("{}/token", account_path(pod)), &request).await?;
+    let answer = request_token(&context.client, pod, text(source, "audience"), &source["expirationSeconds"]).await?;
     let renew_in_s = RENEW_MAX_S.min(integer(&answer["spec"], "expirationSeconds") * RENEW_AT_PERCENT / 100);
     let files = vec![(text(source, "path").to_owned(), text(&answer["status"], "token").to_owned())];
     Ok(Credential { files, renew_at_us: now_us() + renew_in_s * 1_000_000 })
@@ -106,7 +95,7 @@ async fn certificate(context: &Context, pod: &Value, source: &Value) -> Result<C
 /// Creates a PodCertificateRequest, and returns its status once it is issued.
 async fn signed(context: &Context, pod: &Value, spec: Value) -> Result<Value> {
     let path = format!("{CERTIFICATES}/namespaces/{}/podcertificaterequests", text(&pod["metadata"], "namespace"));
-    let metadata = json!({"generateName": "req-", "ownerReferences": [reference(pod)]});
+    let metadata = json!({"generateName": "req-", "ownerReferences": [pod_reference(pod)]});
     let request = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest", "metadata": metadata, "spec": spec});
     let created = context.client.create(&path, &request).await?;
     let selector = format!("spec.nodeName%3D{},metadata.name%3D{}", context.name, text(&created["metadata"], "name"));

@@ -1,4 +1,4 @@
-//! Image volumes with containerd 1, whose CRI lacks them: `ctr` mounts a read-only view of the image.
+//! Image volumes with a containerd whose CRI lacks them, or their sub-paths: `ctr` mounts a read-only view of the image.
 
 use std::fs;
 
@@ -18,7 +18,7 @@ pub async fn mount(flags: &Flags, image_id: &str, dirs: &PodDirs, name: &str) ->
         program::run(program::ctr(flags).args(["snapshots", "label"]).arg(&path).arg("containerd.io/gc.root=pod"))
             .await?;
     }
-    Ok(Volume { path, read_only: true })
+    Ok(Volume { path, read_only: true, relabel: false })
 }
 
 pub async fn unmount_all(flags: &Flags, dirs: &PodDirs) -> Result<()> {

@@ -20,6 +20,7 @@ use server_agent::policy::eviction::size_limit;
 use server_agent::spec::containers::texts;
 use server_agent::spec::limits::{Limits, pod_amounts};
 use server_agent::spec::projection::Projection;
+use server_agent::spec::volumes::needed;
 use tokio::task::JoinSet;
 
 use crate::cluster::{path_beside, uid};
@@ -32,29 +33,96 @@ use crate::pod_table::PodHandle;
 pub struct Volume {
     pub path: PathBuf,
     pub read_only: bool,
+    /// Whether the runtime gives its files the container's SELinux label, where SELinux is on.
+    pub relabel: bool,
 }
 
 /// The volumes of a pod that are set up. Image volumes are not among them: the runtime mounts those.
 #[derive(Default)]
 pub struct Volumes {
     pub by_name: BTreeMap<String, Volume>,
-    /// Keep projected volumes up to date, until this is dropped.
+    /// Keep projected and CSI volumes up to date, until this is dropped.
     refreshers: JoinSet<()>,
 }
 
-pub async fn set_up(context: &Arc<Context>, handle: &PodHandle) -> Result<Volumes> {
+impl Volumes {
+    /// Whether these are all that a pod needs.
+    pub fn suffice(&self, pod: &Value) -> bool {
+        needed(pod).all(|volume| self.by_name.contains_key(text(volume, "name")))
+    }
+
+    async fn project(
+        &mut self,
+        context: &Arc<Context>,
+        handle: &PodHandle,
+        source: &Value,
+        projection: Projection,
+    ) -> Result<Volume> {
+        let plugins = [("configMap", "configmap"), ("secret", "secret"), ("downwardAPI", "downward-api")];
+        let plugin =
+            plugins.into_iter().find(|(field, _)| has(source, field)).map_or("projected", |(_, plugin)| plugin);
+        let path = context.dirs(&handle.pod()).own_volume(plugin, text(source, "name"));
+        self.refreshers.spawn(projected::Writer::set_up(context, handle, projection, &path).await?.keep_fresh());
+        Ok(Volume { path, read_only: true, relabel: true })
+    }
+
+    /// Sets up a volume that holds data.
+    async fn store(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, volume: &Value) -> Result<Volume> {
+        let pod = &handle.pod();
+        let (persistent, dirs, name) =
+            (bound_volume(context, pod, volume).await?, context.dirs(pod), text(volume, "name"));
+        // A PersistentVolume's spec names its source by the same fields as a pod's volume.
+        let source = persistent.as_ref().map_or(volume, |persistent| &persistent["spec"]);
+        let folder_name = persistent.as_ref().map_or(name, |persistent| text(&persistent["metadata"], "name"));
+        let place = |plugin| dirs.adopted_volume(name).unwrap_or_else(|| dirs.volume(plugin, folder_name));
+        let read_only = [&volume["persistentVolumeClaim"], &source["nfs"], &source["csi"]]
+            .into_iter()
+            .any(|part| is_true(part, "readOnly"));
+        let options = |first: &str| [vec![first.to_owned()], texts(source, "mountOptions")].concat().join(",");
+        let (path, takes_fs_group, relabel) = if has(source, "emptyDir") {
+            empty_dir(pod, source, &place("empty-dir")).await?;
+            (place("empty-dir"), true, true)
+        } else if let Some(host_path) = source.get("hostPath") {
+            (host_path::prepare(host_path, &context.flags.local_volumes_dir())?, false, false)
+        } else if let Some(local) = source.get("local") {
+            let (origin, mut path) = (Path::new(text(local, "path")), place("local-volume"));
+            ensure!(origin.exists(), "path {origin:?} does not exist");
+            if text(source, "volumeMode") == "Block" {
+                path = origin.to_owned();
+            } else if origin.is_dir() {
+                mounts::mount("none", origin, &path, &options("bind")).await?;
+            } else {
+                mounts::mount(local["fsType"].as_str().unwrap_or("auto"), origin, &path, &options("defaults")).await?;
+            }
+            (path, true, true)
+        } else if let Some(nfs) = source.get("nfs") {
+            let export = format!("{}:{}", text(nfs, "server"), text(nfs, "path"));
+            mounts::mount("nfs", export, &place("nfs"), &options("defaults")).await?;
+            (place("nfs"), false, false)
+        } else if has(source, "csi") {
+            let published = Box::pin(csi::Published::set_up(context, handle, volume, persistent.as_ref())).await?;
+            let (path, takes_fs_group) = (published.path().to_owned(), published.takes_fs_group());
+            self.refreshers.spawn(published.keep_fresh());
+            let relabel = mounts::has_labels(&path);
+            (path, takes_fs_group, relabel)
+        } else {
+            bail!("this node does not have the volume's type: use a CSI driver");
+        };
+        if takes_fs_group && !read_only && path.is_dir() {
+            ownership::apply_fs_group(pod, &path).await?;
+        }
+        Ok(Volume { path, read_only, relabel: relabel && !read_only })
+    }
+}
+
+pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>) -> Result<Volumes> {
     let (pod, mut volumes) = (handle.pod(), Volumes::default());
-    let folder = context.dirs(&pod).volumes();
-    files::make_folder(&folder, 0o750)?;
-    for source in items(&pod["spec"], "volumes").iter().filter(|source| !has(source, "image")) {
+    files::make_folder(&context.dirs(&pod).volumes(), 0o750)?;
+    for source in needed(&pod).collect::<Vec<_>>() {
         let name = text(source, "name");
-        let path = folder.join(name);
         let volume = match Projection::of(source) {
-            Some(projection) => projected::Writer::set_up(context, handle, projection, &path).await.map(|writer| {
-                volumes.refreshers.spawn(writer.keep_fresh());
-                Volume { path, read_only: true }
-            }),
-            None => Box::pin(set_up_storage(context, &pod, source, path)).await,
+            Some(projection) => volumes.project(context, handle, source, projection).await,
+            None => Box::pin(volumes.store(context, handle, source)).await,
         };
         volumes
             .by_name
@@ -68,46 +136,8 @@ pub async fn tear_down(context: &Context, pod: &Value) -> Result<()> {
     mounts::remove_tree(dirs.subpaths()).await?;
     image::unmount_all(&context.flags, &dirs).await?;
     csi::unpublish_all(context, &dirs).await?;
+    files::removed(std::fs::remove_dir_all(dirs.devices()))?;
     mounts::remove_tree(dirs.volumes()).await
-}
-
-/// Sets up a volume that holds data. `path` is the place for it, unless it has one of its own.
-async fn set_up_storage(context: &Context, pod: &Value, volume: &Value, mut path: PathBuf) -> Result<Volume> {
-    let persistent = bound_volume(context, pod, volume).await?;
-    // A PersistentVolume's spec names its source by the same fields as a pod's volume.
-    let source = persistent.as_ref().map_or(volume, |persistent| &persistent["spec"]);
-    let read_only = [&volume["persistentVolumeClaim"], &source["nfs"], &source["csi"]]
-        .into_iter()
-        .any(|part| is_true(part, "readOnly"));
-    let options =
-        ["defaults".to_owned()].into_iter().chain(texts(source, "mountOptions")).collect::<Vec<_>>().join(",");
-    let takes_fs_group = if has(source, "emptyDir") {
-        empty_dir(pod, source, &path).await?;
-        true
-    } else if let Some(host_path) = source.get("hostPath") {
-        path = host_path::prepare(host_path, &context.flags.local_volumes_dir())?;
-        false
-    } else if let Some(local) = source.get("local") {
-        let place = Path::new(text(local, "path"));
-        ensure!(place.exists(), "path {place:?} does not exist");
-        if place.is_dir() || text(source, "volumeMode") == "Block" {
-            path = place.to_owned();
-        } else {
-            mounts::mount(local["fsType"].as_str().unwrap_or("auto"), place, &path, &options).await?;
-        }
-        true
-    } else if let Some(nfs) = source.get("nfs") {
-        mounts::mount("nfs", format!("{}:{}", text(nfs, "server"), text(nfs, "path")), &path, &options).await?;
-        false
-    } else if has(source, "csi") {
-        csi::publish(context, pod, source, &path, read_only).await?
-    } else {
-        bail!("this node does not have the volume's type: use a CSI driver");
-    };
-    if takes_fs_group && !read_only && path.is_dir() {
-        ownership::apply_fs_group(pod, &path).await?;
-    }
-    Ok(Volume { path, read_only })
 }
 
 /// The PersistentVolume behind a volume that is a claim.

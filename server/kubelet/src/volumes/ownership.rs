@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use api_json::Value;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{AtFlags, Gid, Mode, OFlags, chownat};
 
 use crate::host::files;
 
@@ -38,7 +38,10 @@ pub async fn apply_fs_group(pod: &Value, path: &Path) -> Result<()> {
 fn change(path: &Path, group: u32, depth: usize) -> io::Result<()> {
     let file = File::from(rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?);
     let (found, pinned) = (file.metadata()?, PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())));
-    if found.is_symlink() || depth > DEPTH_MAX {
+    if found.is_symlink() {
+        return Ok(chownat(&file, "", None, Some(Gid::from_raw(group)), AtFlags::EMPTY_PATH)?);
+    }
+    if depth > DEPTH_MAX {
         return Ok(());
     }
     if found.is_dir() {

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::os::fd::AsRawFd;
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat2};
 
 use crate::host::mounts;
@@ -13,9 +13,14 @@ use crate::host::mounts;
 /// The most that is read of a file of variables.
 const READ_MAX_BYTES: u64 = 1 << 20;
 
-fn open(volume: &File, path: &Path) -> rustix::io::Result<File> {
-    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    openat2(volume, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve).map(File::from)
+/// Opens a path whose links, absolute ones too, end inside the volume. What they led to is opened without following any, so a
+/// link that changes meanwhile leads nowhere.
+fn open(volume: &Path, path: &Path) -> Result<File> {
+    let volume = volume.canonicalize()?;
+    let resolved = volume.join(path).canonicalize()?;
+    let within = Path::new(".").join(resolved.strip_prefix(&volume).ok().context("it leads outside of the volume")?);
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+    Ok(openat2(File::open(&volume)?, within, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)?.into())
 }
 
 /// A path that leads to an open file, whatever becomes of its name.
@@ -26,13 +31,12 @@ fn pinned(file: &File) -> String {
 /// Opens a path in a volume. What is missing of it is made as folders, with the volume's mode.
 fn open_or_create(volume: &Path, path: &str) -> Result<File> {
     ensure!(volume.is_dir(), "the volume is not a folder");
-    let volume = File::open(volume)?;
-    let (mut reached, mut walked) = (volume.try_clone()?, PathBuf::new());
+    let (mut reached, mut walked) = (File::open(volume)?, PathBuf::new());
     for part in Path::new(path).components() {
         ensure!(matches!(part, Component::Normal(_) | Component::CurDir), "it must be relative, and without '..'");
         walked.push(part);
         let made = mkdirat(&reached, part.as_os_str(), Mode::RWXU).is_ok();
-        reached = open(&volume, &walked)?;
+        reached = open(volume, &walked)?;
         if made {
             fs::set_permissions(pinned(&reached), volume.metadata()?.permissions())?;
         }
@@ -56,7 +60,7 @@ pub async fn bind(volume: &Path, path: &str, folder: PathBuf) -> Result<PathBuf>
 
 /// The text of a regular file in a volume.
 pub fn read(volume: &Path, path: &str) -> Option<String> {
-    let file = open(&File::open(volume).ok()?, Path::new(path)).ok()?;
+    let file = open(volume, Path::new(path)).ok()?;
     file.metadata().ok().filter(fs::Metadata::is_file)?;
     std::io::read_to_string(File::open(pinned(&file)).ok()?.take(READ_MAX_BYTES)).ok()
 }
@@ -74,9 +78,20 @@ mod tests {
         fs::create_dir(&volume).unwrap();
         symlink("a", volume.join("inside")).unwrap();
         symlink(folder.path(), volume.join("outside")).unwrap();
-        for (path, allowed) in [("a/b", true), ("inside/c", true), ("outside/d", false), ("../d", false)] {
+        symlink(volume.join("a"), volume.join("absolute")).unwrap();
+        symlink("../volume/a", volume.join("around")).unwrap();
+        for (path, allowed) in [
+            ("a/b", true),
+            ("absolute/e", true),
+            ("around/f", true),
+            ("inside/c", true),
+            ("outside/d", false),
+            ("../d", false),
+        ] {
             assert_eq!(open_or_create(&volume, path).is_ok(), allowed, "{path}");
         }
-        assert!(volume.join("a/c").is_dir() && !folder.path().join("d").exists());
+        assert!(
+            ["a/c", "a/e", "a/f"].iter().all(|path| volume.join(path).is_dir()) && !folder.path().join("d").exists()
+        );
     }
 }

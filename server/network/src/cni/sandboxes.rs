@@ -9,13 +9,13 @@ use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
 use serde::{Deserialize, Serialize};
-use server_dataplane::{Attachment, POD_LINK_PREFIX, next_address};
+use server_dataplane::{Attachment, POD_LINK_PREFIX, gateway, next_address};
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::call::Call;
-use super::veth::Veth;
-use crate::kernel::netlink::Netlink;
+use super::veth::{self, Veth};
+use crate::kernel::netlink::{Neighbour, Netlink, Route, mac_of};
 use crate::run_dir;
 use crate::state::State;
 
@@ -72,6 +72,37 @@ impl Sandboxes {
 
     pub(super) fn check(&self, container_id: &str) -> Result<()> {
         ensure!(exists(&link_name(container_id)), "the sandbox {container_id} is not attached");
+        Ok(())
+    }
+
+    /// Connects the pods again whose route or neighbour another program has removed, or whose link it has set down.
+    pub async fn repair(&self) -> Result<()> {
+        let records = self.records.lock().await;
+        let (routes, neighbours) = (self.netlink.static_routes().await?, self.netlink.neighbours().await?);
+        for (name, Attachment { addresses, .. }) in &records.by_link {
+            let (Ok(link), Some(mac)) = (if_nametoindex(name.as_str()), addresses.first().copied().map(mac_of)) else {
+                continue;
+            };
+            for address in addresses.iter().copied() {
+                // An address of an earlier subnet may be another node's by now.
+                let Some(subnet) = self.state.node.subnets.iter().find(|subnet| subnet.contains(&address)) else {
+                    continue;
+                };
+                if routes.contains(&Route { to: address.into(), link, via: None })
+                    && neighbours.contains(&Neighbour { link, address, mac })
+                {
+                    continue;
+                }
+                let connected = async {
+                    self.netlink.set_up(link, None).await?;
+                    veth::connect(&self.netlink, link, gateway(*subnet), address, mac).await
+                };
+                // The sandbox may be ending.
+                if let Err(error) = connected.await {
+                    tracing::debug!(%address, "a pod cannot be connected again: {error:#}");
+                }
+            }
+        }
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 //! address, so the first packet waits for nothing.
 
 use std::fs::File;
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 
 use anyhow::{Context, Result};
@@ -42,9 +43,7 @@ impl Veth<'_> {
             pod.add_address(inner, address).await?;
             pod.neighbour(inner, router, NODE_MAC).execute().await?;
             pod.add_route(Route { to: everywhere, link: inner, via: Some(router) }).await?;
-            node.add_address(outer, router).await?;
-            node.neighbour(outer, address, pod_mac).execute().await?;
-            node.add_route(Route { to: address.into(), link: outer, via: None }).await?;
+            connect(node, outer, router, address, pod_mac).await?;
         }
         if !attachment.host_ports.is_empty() {
             sysctl::set(&format!("ipv4/conf/{}/route_localnet", self.outer), "1")?;
@@ -61,4 +60,11 @@ impl Veth<'_> {
         let _ = sysctl::set(&format!("ipv6/conf/{}/accept_ra", self.outer), "0");
         Ok(())
     }
+}
+
+/// The node's side of one of a pod's addresses.
+pub async fn connect(node: &Netlink, link: u32, router: IpAddr, pod: IpAddr, pod_mac: Mac) -> Result<()> {
+    node.add_address(link, router).await?;
+    node.neighbour(link, pod, pod_mac).execute().await?;
+    node.add_route(Route { to: pod.into(), link, via: None }).await
 }

@@ -1,5 +1,7 @@
 //! Asks other servers. Each question has a new port and a random id, against forged responses (RFC 5452).
 
+use std::collections::HashMap;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -7,9 +9,12 @@ use anyhow::Result;
 use api_kinds::networking::cidr::Family;
 use futures::future::select_ok;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_proto::rr::Name;
 use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit};
+use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::cache::Cache;
@@ -22,33 +27,75 @@ pub const DATAGRAM_BYTES: u16 = 1232;
 const HEAD_START: Duration = Duration::from_millis(300);
 /// Less than the five seconds that resolvers wait.
 const ANSWER_LIMIT: Duration = Duration::from_secs(4);
-/// Further questions fail at once. That also ends a loop of servers that forward to each other.
-const IN_FLIGHT_MAX: usize = 256;
+/// A question is sent again after this without an answer.
+const RESEND_PERIOD: Duration = Duration::from_millis(700);
+/// A server that has left so many questions with EDNS unanswered may be behind something that drops them.
+const SENT_WITH_EDNS: usize = 3;
+/// Further questions fail at once, as with the Corefile that kubeadm writes. That also ends a loop of servers that forward to
+/// each other.
+const IN_FLIGHT_MAX: u64 = 1000;
+/// Of the process's limit of open files, a question counts for so many: a socket for each of three servers, and one for the rest
+/// of the agent.
+const FILES_PER_QUESTION: u64 = 4;
+/// The bit in a message's third byte that says that it is cut (RFC 1035, 4.1.1).
+const TRUNCATED: u8 = 0x02;
 
 pub struct Forwarder {
     upstreams: watch::Receiver<Upstreams>,
     cache: Mutex<Cache>,
-    in_flight: Semaphore,
+    in_flight: Mutex<InFlight>,
+}
+
+/// The questions that wait for an answer.
+struct InFlight {
+    free: u64,
+    by_domain: HashMap<Name, u64>,
+}
+
+/// The place of one question, until it is dropped.
+struct Place<'a>(&'a Mutex<InFlight>, Name);
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut in_flight = self.0.lock();
+        in_flight.free += 1;
+        if let Some(others) = in_flight.by_domain.remove(&self.1).map(|count| count - 1).filter(|others| *others > 0) {
+            in_flight.by_domain.insert(self.1.clone(), others);
+        }
+    }
 }
 
 impl Forwarder {
     pub fn new(upstreams: watch::Receiver<Upstreams>) -> Self {
-        Self { upstreams, cache: Mutex::default(), in_flight: Semaphore::new(IN_FLIGHT_MAX) }
+        let free = IN_FLIGHT_MAX.min(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / FILES_PER_QUESTION);
+        Self { upstreams, cache: Mutex::default(), in_flight: Mutex::new(InFlight { free, by_domain: HashMap::new() }) }
     }
 
     pub async fn answer(&self, query: &Query) -> Message {
-        let key = (query.clone(), self.upstreams.borrow().of(&query.name));
+        let (domain, servers) = self.upstreams.borrow().of(&query.name);
+        let key = (query.clone(), servers);
         if let Some(cached) = self.cache.lock().get(&key) {
             return cached;
         }
-        let response = self.ask_any(query, &key.1).await.inspect(|response| self.cache.lock().insert(key, response));
+        let response = self.ask_any(query, domain, &key.1).await.inspect(|it| self.cache.lock().insert(key, it));
         response.unwrap_or_else(|| Message::error_msg(0, OpCode::Query, ResponseCode::ServFail))
     }
 
-    async fn ask_any(&self, query: &Query, servers: &[SocketAddr]) -> Option<Message> {
-        let _permit = self.in_flight.try_acquire().ok().filter(|_| !servers.is_empty())?;
+    async fn ask_any(&self, query: &Query, domain: Name, servers: &[SocketAddr]) -> Option<Message> {
+        let _place = self.place(domain).filter(|_| !servers.is_empty())?;
         let attempts: Vec<_> = (0..).zip(servers).map(|(rank, server)| Box::pin(ask(query, *server, rank))).collect();
         Some(timeout(ANSWER_LIMIT, select_ok(attempts)).await.ok()?.ok()?.0)
+    }
+
+    /// A domain gets no more places than stay free, so one whose servers are dead leaves half of them to the others.
+    fn place(&self, domain: Name) -> Option<Place<'_>> {
+        let mut in_flight = self.in_flight.lock();
+        if in_flight.by_domain.get(&domain).copied().unwrap_or(0) >= in_flight.free {
+            return None;
+        }
+        in_flight.free -= 1;
+        *in_flight.by_domain.entry(domain.clone()).or_default() += 1;
+        Some(Place(&self.in_flight, domain))
     }
 }
 
@@ -59,27 +106,61 @@ async fn ask(query: &Query, server: SocketAddr, rank: u32) -> Result<Message> {
     let mut request = Message::new(rand::random(), MessageType::Query, OpCode::Query);
     request.metadata.recursion_desired = true;
     request.add_query(query.clone()).set_edns(Edns::new().set_max_payload(DATAGRAM_BYTES).clone());
-    let mut response = over_udp(&request, server).await?;
-    if response.metadata.truncation {
-        let mut stream = TcpStream::connect(server).await?;
-        tcp::write(&mut stream, &request.to_vec()?).await?;
-        response = Message::from_vec(&tcp::read(&mut stream).await?)?;
+    let mut response = exchange(&mut request, server).await?;
+    if is_not_understood(&response) && request.edns.take().is_some() {
+        // RFC 6891, 6.2.2.
+        response = exchange(&mut request, server).await?;
     }
     anyhow::ensure!(matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain));
     response.metadata.authoritative = false;
     Ok(response)
 }
 
-async fn over_udp(request: &Message, server: SocketAddr) -> Result<Message> {
+fn is_not_understood(response: &Message) -> bool {
+    use ResponseCode::{BADSIG, BADVERS, FormErr, NotImp};
+    // The last two have one number.
+    matches!(response.metadata.response_code, FormErr | NotImp | BADVERS | BADSIG)
+}
+
+/// Asks by UDP, and by TCP when the answer is not whole.
+async fn exchange(request: &mut Message, server: SocketAddr) -> Result<Message> {
     let socket = UdpSocket::bind((Family::of(server.ip()).unspecified(), 0)).await?;
     socket.connect(server).await?;
-    socket.send(&request.to_vec()?).await?;
-    let mut buffer = vec![0; DATAGRAM_BYTES.into()];
+    for sent in 0.. {
+        if sent == SENT_WITH_EDNS {
+            request.edns = None;
+        }
+        socket.send(&request.to_vec()?).await?;
+        match timeout(RESEND_PERIOD, receive(&socket, request)).await.ok().transpose()? {
+            Some(Some(response)) => return Ok(response),
+            Some(None) => break,
+            None => {}
+        }
+    }
+    drop(socket);
+    let mut stream = TcpStream::connect(server).await?;
+    tcp::write(&mut stream, &request.to_vec()?).await?;
+    Ok(Message::from_vec(&tcp::read(&mut stream).await?)?)
+}
+
+/// The answer to a request; `None` when it is cut, whether it says so or not.
+async fn receive(socket: &UdpSocket, request: &Message) -> io::Result<Option<Message>> {
     loop {
-        let length = socket.recv(&mut buffer).await?;
-        let is_ours = |it: &Message| it.metadata.id == request.metadata.id && it.queries == request.queries;
-        if let Some(response) = Message::from_vec(&buffer[..length]).ok().filter(is_ours) {
-            return Ok(response);
+        // Servers send more than they were offered. The buffer exists only while it is read into.
+        let read = || {
+            let mut buffer = Vec::with_capacity(u16::MAX.into());
+            rustix::net::recv(socket, rustix::buffer::spare_capacity(&mut buffer), rustix::net::RecvFlags::empty())?;
+            Ok(buffer)
+        };
+        let datagram = socket.async_io(Interest::READABLE | Interest::ERROR, read).await?;
+        let Some(&[high, low, flags]) = datagram.first_chunk() else { continue };
+        if u16::from_be_bytes([high, low]) != request.metadata.id {
+            continue;
+        }
+        match Message::from_vec(&datagram).ok().filter(|_| flags & TRUNCATED == 0) {
+            // A server that does not understand a question may not repeat it.
+            Some(it) if it.queries != request.queries && !(it.queries.is_empty() && is_not_understood(&it)) => {}
+            response => return Ok(response),
         }
     }
 }

@@ -22,10 +22,14 @@ const REREAD_PERIOD: Duration = Duration::from_secs(10);
 pub struct Upstreams(BTreeMap<Name, Vec<SocketAddr>>);
 
 impl Upstreams {
-    /// The servers of the longest domain that has a name.
-    pub fn of(&self, name: &Name) -> Vec<SocketAddr> {
+    /// The servers of the longest domain that has a name, and the domain whose names fail together with it: that stub domain,
+    /// or else its last two labels.
+    pub fn of(&self, name: &Name) -> (Name, Vec<SocketAddr>) {
         let domains = self.0.iter().filter(|(domain, _)| domain.zone_of(name));
-        domains.max_by_key(|(domain, _)| domain.num_labels()).map(|(_, servers)| servers.clone()).unwrap_or_default()
+        match domains.max_by_key(|(domain, _)| domain.num_labels()) {
+            Some((domain, servers)) if !domain.is_root() => (domain.clone(), servers.clone()),
+            found => (name.trim_to(2), found.map(|(_, servers)| servers.clone()).unwrap_or_default()),
+        }
     }
 
     /// Reads `stubDomains` and `upstreamNameservers`, which hold JSON.

@@ -2,21 +2,23 @@
 //!
 //! The numbers are those of `linux/netfilter/nfnetlink_conntrack.h`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use api_kinds::networking::cidr::Family;
-use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NlasIterator};
+use nix::ifaddrs::getifaddrs;
+use nix::sys::socket::SockaddrStorage;
+use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
-use server_dataplane::UdpFrontend;
+use server_dataplane::{UdpFrontend, is_translated};
+
+use super::netfilter::{NETFILTER_HEADER, NETLINK_HEADER, attribute, messages};
 
 const GET: u16 = 0x101;
 const DELETE: u16 = 0x102;
-/// `nlmsghdr`, and `nfgenmsg` after it.
-const NETLINK_HEADER: usize = 16;
-const NETFILTER_HEADER: usize = 4;
+const MARK: u16 = 8;
 const TUPLE_IP: u16 = 1;
 const TUPLE_PROTO: u16 = 2;
 const PROTO_NUM: u16 = 1;
@@ -34,13 +36,21 @@ const ORIGINAL_DESTINATION: End = End { tuple: 1, v4: 2, v6: 4, port: 3 };
 const REPLY_SOURCE: End = End { tuple: 2, v4: 1, v6: 3, port: 2 };
 
 /// Deletes the flows to these frontends that lead elsewhere than to a serving endpoint. Of equal frontends the last one counts.
-pub fn delete_stale(frontends: &[UdpFrontend], node: IpAddr) -> io::Result<()> {
+/// When they `are_all`, the flows that earlier rules have translated for other frontends go too.
+pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> {
     let serving: HashMap<_, _> = frontends.iter().map(|frontend| (frontend.address, &frontend.serving)).collect();
+    let own = own_addresses()?;
     let is_stale = |flow: &[u8]| {
         let (frontend, endpoint) = (udp_end(flow, &ORIGINAL_DESTINATION)?, udp_end(flow, &REPLY_SOURCE)?);
         let node_port = SocketAddr::new(Family::of(frontend.ip()).unspecified(), frontend.port());
-        let serving = serving.get(&frontend).or(serving.get(&node_port).filter(|_| frontend.ip() == node))?;
-        Some(!serving.contains(&endpoint))
+        let is_local = frontend.ip().is_loopback() || own.contains(&frontend.ip());
+        match serving.get(&frontend).or(serving.get(&node_port).filter(|_| is_local)) {
+            Some(serving) => Some(!serving.contains(&endpoint)),
+            None => {
+                let mark = attribute(flow.get(NETFILTER_HEADER..)?, MARK)?.first_chunk()?;
+                Some(are_all && is_translated(u32::from_be_bytes(*mark)))
+            }
+        }
     };
     let (reader, writer) = (Socket::new(NETLINK_NETFILTER)?, Socket::new(NETLINK_NETFILTER)?);
     reader.send(&request(GET, NLM_F_DUMP, &[0; NETFILTER_HEADER]), 0)?;
@@ -63,20 +73,14 @@ fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
         .concat()
 }
 
-/// The kind and body of each message in a datagram.
-fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    std::iter::from_fn(move || {
-        let length = u32::from_ne_bytes(*rest.first_chunk()?) as usize;
-        let message = (u16::from_ne_bytes(*rest[4..].first_chunk()?), rest.get(NETLINK_HEADER..length)?);
-        rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
-        Some(message)
-    })
-}
-
-fn attribute(all: &[u8], kind: u16) -> Option<&[u8]> {
-    let found = NlasIterator::new(all).map_while(Result::ok).find(|attribute| attribute.kind() == kind)?;
-    let length = usize::from(found.length());
-    found.into_inner().get(4..length)
+fn own_addresses() -> io::Result<HashSet<IpAddr>> {
+    let ip = |address: SockaddrStorage| {
+        address
+            .as_sockaddr_in()
+            .map(|v4| IpAddr::V4(v4.ip()))
+            .or(address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
+    };
+    Ok(getifaddrs()?.filter_map(|link| ip(link.address?)).collect())
 }
 
 fn udp_end(flow: &[u8], end: &End) -> Option<SocketAddr> {

@@ -2,6 +2,9 @@
 
 pub mod arp;
 pub mod conntrack;
+pub mod docker;
+mod netfilter;
 pub mod netlink;
 pub mod nft;
+pub mod nft_monitor;
 pub mod sysctl;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::future::ready;
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, anyhow};
@@ -9,9 +10,12 @@ use api_kinds::networking::cidr::IpNet;
 use futures::TryStreamExt;
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns};
-use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags};
+use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressScope};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
-use rtnetlink::packet_route::neighbour::NeighbourFlags;
+use rtnetlink::packet_route::neighbour::{
+    NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
+};
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope};
 use rtnetlink::{Error, Handle, LinkUnspec, NeighbourAddRequest, RouteMessageBuilder};
 use xxhash_rust::xxh3::xxh3_64;
@@ -59,11 +63,20 @@ pub struct Uplink {
     pub network: IpNet,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Route {
     pub to: IpNet,
     pub link: u32,
     /// A router that is taken to be on the link, whatever its address.
     pub via: Option<IpAddr>,
+}
+
+/// A permanent neighbour, or the forwarding entry of a tunnel's end.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Neighbour {
+    pub link: u32,
+    pub address: IpAddr,
+    pub mac: Mac,
 }
 
 /// A connection, which ends with its last clone.
@@ -130,6 +143,27 @@ impl Netlink {
         request.execute().await.with_context(|| format!("adding the address {address}"))
     }
 
+    /// Gives a link these addresses, and no other that a packet to another machine could get as its source.
+    pub async fn set_addresses(&self, link: u32, wanted: &[IpAddr]) -> Result<()> {
+        let found: Vec<_> = self.0.address().get().set_link_index_filter(link).execute().try_collect().await?;
+        let is = |attributes: &[AddressAttribute], address: &IpAddr| {
+            attributes.contains(&AddressAttribute::Address(*address))
+        };
+        for address in
+            wanted.iter().filter(|address| !found.iter().any(|it| is(&it.attributes, address))).collect::<Vec<_>>()
+        {
+            self.add_address(link, *address).await?;
+        }
+        for other in found {
+            if other.header.scope == AddressScope::Universe
+                && !wanted.iter().any(|address| is(&other.attributes, address))
+            {
+                ignoring(Errno::EADDRNOTAVAIL, self.0.address().del(other).execute().await)?;
+            }
+        }
+        Ok(())
+    }
+
     pub async fn add_route(&self, route: Route) -> Result<()> {
         self.replace_route(route, RouteProtocol::Static).await
     }
@@ -152,9 +186,34 @@ impl Netlink {
         ignoring(Errno::ESRCH, self.0.route().del(route).execute().await)
     }
 
-    pub async fn cluster_routes(&self) -> Result<BTreeSet<IpNet>> {
-        let all: Vec<_> = self.0.route().get(RouteMessage::default()).execute().try_collect().await?;
-        Ok(all.iter().filter(|route| route.header.protocol == CLUSTER_ROUTE).filter_map(destination).collect())
+    pub async fn cluster_routes(&self) -> Result<BTreeSet<Route>> {
+        self.routes(CLUSTER_ROUTE).await
+    }
+
+    /// Those that `add_route` has made are among them.
+    pub async fn static_routes(&self) -> Result<BTreeSet<Route>> {
+        self.routes(RouteProtocol::Static).await
+    }
+
+    async fn routes(&self, protocol: RouteProtocol) -> Result<BTreeSet<Route>> {
+        let all = self.0.route().get(RouteMessage::default()).execute();
+        Ok(all
+            .try_filter_map(|it| ready(Ok(route(&it).filter(|_| it.header.protocol == protocol))))
+            .try_collect()
+            .await?)
+    }
+
+    pub async fn neighbours(&self) -> Result<BTreeSet<Neighbour>> {
+        self.permanent_entries(AddressFamily::Unspec).await
+    }
+
+    pub async fn tunnel_ends(&self) -> Result<BTreeSet<Neighbour>> {
+        self.permanent_entries(AddressFamily::Bridge).await
+    }
+
+    async fn permanent_entries(&self, family: AddressFamily) -> Result<BTreeSet<Neighbour>> {
+        let all = self.0.neighbours().get().set_address_family(family).execute();
+        Ok(all.try_filter_map(|entry| ready(Ok(permanent(entry)))).try_collect().await?)
     }
 
     /// The request for a permanent neighbour.
@@ -176,13 +235,42 @@ fn route_to(range: IpNet) -> Result<RouteMessageBuilder<IpAddr>> {
     Ok(RouteMessageBuilder::<IpAddr>::new().destination_prefix(range.addr(), range.prefix_len())?)
 }
 
-fn destination(route: &RouteMessage) -> Option<IpNet> {
-    let address = route.attributes.iter().find_map(|attribute| match attribute {
-        RouteAttribute::Destination(RouteAddress::Inet(address)) => Some(IpAddr::V4(*address)),
-        RouteAttribute::Destination(RouteAddress::Inet6(address)) => Some(IpAddr::V6(*address)),
+fn route(message: &RouteMessage) -> Option<Route> {
+    let ip = |address: &RouteAddress| match address {
+        RouteAddress::Inet(address) => Some(IpAddr::V4(*address)),
+        RouteAddress::Inet6(address) => Some(IpAddr::V6(*address)),
         _ => None,
-    });
-    IpNet::new(address?, route.header.destination_prefix_length).ok()
+    };
+    let (mut to, mut link, mut via) = (None, 0, None);
+    for attribute in &message.attributes {
+        match attribute {
+            RouteAttribute::Destination(address) => to = ip(address),
+            RouteAttribute::Gateway(address) => via = ip(address),
+            RouteAttribute::Oif(index) => link = *index,
+            _ => {}
+        }
+    }
+    Some(Route { to: IpNet::new(to?, message.header.destination_prefix_length).ok()?, link, via })
+}
+
+fn permanent(message: NeighbourMessage) -> Option<Neighbour> {
+    let (mut address, mut mac) = (None, None);
+    for attribute in message.attributes {
+        match attribute {
+            NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) => address = Some(ip.into()),
+            NeighbourAttribute::Destination(NeighbourAddress::Inet6(ip)) => address = Some(ip.into()),
+            NeighbourAttribute::Destination(NeighbourAddress::Other(ip)) => {
+                address = <[u8; 4]>::try_from(&ip[..])
+                    .map(IpAddr::from)
+                    .or(<[u8; 16]>::try_from(&ip[..]).map(IpAddr::from))
+                    .ok();
+            }
+            NeighbourAttribute::LinkLayerAddress(bytes) => mac = bytes.try_into().ok(),
+            _ => {}
+        }
+    }
+    let is_permanent = u16::from(message.header.state) & u16::from(NeighbourState::Permanent) != 0;
+    is_permanent.then_some(Neighbour { link: message.header.ifindex, address: address?, mac: mac? })
 }
 
 fn ignoring<T: Default>(errno: Errno, result: Result<T, Error>) -> Result<T> {

@@ -12,17 +12,22 @@ pub async fn apply(script: &str) -> Result<()> {
         return Ok(());
     }
     tracing::debug!(script, "nftables transaction");
-    run(&["-f", "-"], script).await
+    run(&["-f", "-"], script).await.map(drop)
 }
 
 /// Fails when a script would, and changes nothing.
 pub async fn check(script: &str) -> Result<()> {
-    run(&["--check", "-f", "-"], script).await
+    run(&["--check", "-f", "-"], script).await.map(drop)
 }
 
-async fn run(arguments: &[&str], input: &str) -> Result<()> {
+/// The rules of a chain, each with its handle at the end.
+pub async fn list_chain(family: &str, table: &str, chain: &str) -> Result<String> {
+    run(&["--handle", "list", "chain", family, table, chain], "").await
+}
+
+async fn run(arguments: &[&str], input: &str) -> Result<String> {
     let mut command = Command::new("nft");
-    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("starting nft")?;
     let mut stdin = child.stdin.take().context("nft has no input")?;
     let (written, output) =
@@ -30,5 +35,6 @@ async fn run(arguments: &[&str], input: &str) -> Result<()> {
     let output = output?;
     // It quotes the line, which may have all elements of a map.
     ensure!(output.status.success(), "nft: {}: {:.500}", output.status, String::from_utf8_lossy(&output.stderr).trim());
-    Ok(written?)
+    written?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -51,7 +51,7 @@ async fn serve(state: Arc<State>, (port, service): (u16, Option<Name>)) {
 }
 
 fn response(state: &State, service: Option<&Name>) -> String {
-    let is_programmed = *state.is_programmed.borrow();
+    let is_programmed = state.is_healthy();
     let Some(service) = service else { return http(is_programmed, "", &json!({"healthy": is_programmed})) };
     let count = local_endpoints(state.dataplane.read().cluster(), service, &state.node.name);
     let body = json!({

@@ -78,6 +78,7 @@ impl PodWorker {
                 }
                 self.observed.instances.insert(0, Instance { id, attempt, backoff_us, ..self.started(name) });
             }
+            Action::PreStop(id) => drop(self.observed.pre_stopped.insert(id)),
             Action::Stop { id, .. } => self.exit(&id, 0),
             Action::Resize(id) => panic!("{id} is resized, which no workload asks for"),
             Action::Remove(id) => self.observed.instances.retain(|instance| instance.id != id),

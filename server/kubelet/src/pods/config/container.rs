@@ -14,7 +14,9 @@ use server_agent::sync::{Observed, Sandbox};
 
 use super::{container_resources, labels, sandbox, security};
 use crate::context::Context;
-use crate::cri::{ContainerConfig, ContainerMetadata, CreateContainerRequest, Image, KeyValue, LinuxContainer, Signal};
+use crate::cri::{
+    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, KeyValue, LinuxContainer, Signal,
+};
 use crate::host::files;
 use crate::host::pod_dirs::PodDirs;
 use crate::volumes::{Volumes, subpath};
@@ -55,7 +57,7 @@ impl NewInstance<'_> {
         let expanded = |field| env::expand(spec, field, &env).map_err(Error::msg);
         let security = security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
         if pod["spec"]["securityContext"]["supplementalGroupsPolicy"] == "Strict" {
-            context.runtime.require_recent("supplementalGroupsPolicy: Strict")?;
+            context.runtime.require(Feature::StrictGroups, "supplementalGroupsPolicy: Strict")?;
         }
         let config = ContainerConfig {
             metadata: Some(ContainerMetadata { name: name.to_owned(), attempt }),
@@ -76,7 +78,10 @@ impl NewInstance<'_> {
             stdin: is_true(spec, "stdin"),
             stdin_once: is_true(spec, "stdinOnce"),
             tty: is_true(spec, "tty"),
-            linux: Some(LinuxContainer { resources: Some(container_resources(pod, spec)), security: Some(security) }),
+            linux: Some(LinuxContainer {
+                resources: Some(container_resources(context, pod, spec)),
+                security: Some(security),
+            }),
             stop_signal: self.stop_signal()?.into(),
         };
         let sandbox_config = Some(sandbox(context, pod, self.sandbox.attempt)?);
@@ -112,7 +117,7 @@ impl NewInstance<'_> {
         let Some(name) = self.container.spec["lifecycle"]["stopSignal"].as_str() else {
             return Ok(Signal::RuntimeDefault);
         };
-        self.context.runtime.require_recent("lifecycle.stopSignal")?;
+        self.context.runtime.require(Feature::StopSignals, "lifecycle.stopSignal")?;
         Signal::from_str_name(name).with_context(|| format!("this node does not stop containers with {name}"))
     }
 }

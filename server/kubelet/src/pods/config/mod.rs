@@ -23,6 +23,9 @@ use crate::cri::{
 use crate::host::cgroups::Cgroups;
 use crate::host::{files, machine};
 
+/// Where systemd-resolved names the servers that its stub at 127.0.0.53 asks.
+const RESOLVED_SERVERS: &str = "/run/systemd/resolve/resolv.conf";
+
 pub fn sandbox(context: &Context, pod: &Value, attempt: u32) -> Result<SandboxConfig> {
     let (spec, dns) = (&pod["spec"], context.dns());
     ensure!(
@@ -30,8 +33,11 @@ pub fn sandbox(context: &Context, pod: &Value, attempt: u32) -> Result<SandboxCo
         "this node does not run pods in user namespaces (hostUsers: false)"
     );
     let [name, uid, namespace] = ["name", "uid", "namespace"].map(|field| text(&pod["metadata"], field).to_owned());
-    let Resolver { servers, searches, options } =
-        dns.resolver(pod, Resolver::parse(&machine::read(&context.flags.resolv_conf)));
+    let mut of_node = Resolver::parse(&machine::read(&context.flags.resolv_conf));
+    if !is_true(spec, "hostNetwork") {
+        of_node = of_node.without_loopback(|| Resolver::parse(&machine::read(RESOLVED_SERVERS)));
+    }
+    let Resolver { servers, searches, options } = dns.resolver(pod, of_node);
     let strings = |field| {
         entries(&pod["metadata"], field).filter_map(|(key, value)| Some((key.to_owned(), value.as_str()?.to_owned())))
     };
@@ -56,8 +62,11 @@ pub fn sandbox(context: &Context, pod: &Value, attempt: u32) -> Result<SandboxCo
     })
 }
 
-pub fn container_resources(pod: &Value, container: &Value) -> Resources {
+pub fn container_resources(context: &Context, pod: &Value, container: &Value) -> Resources {
+    // Out of memory, all of its processes end: a container without one of them would go on broken, and not be restarted.
+    let oom_group = context.cgroups.is_v2().then(|| ("memory.oom.group".to_owned(), "1".to_owned()));
     Resources {
+        unified: oom_group.into_iter().collect(),
         oom_score_adj: oom_score_adj(pod, container, machine::memory().capacity),
         ..resources(Limits::of_container(pod, container))
     }
@@ -70,6 +79,7 @@ fn resources(limits: Limits) -> Resources {
         cpu_shares: limits.cpu_shares,
         memory_limit_in_bytes: limits.memory_bytes.unwrap_or(0),
         oom_score_adj: 0,
+        unified: HashMap::new(),
         hugepage_limits: limits
             .huge_pages
             .into_iter()

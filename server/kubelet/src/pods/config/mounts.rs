@@ -1,14 +1,17 @@
 //! The mounts and devices of a container: its volumes, `/etc/hosts` and the file of its termination message.
 
 use std::path::Path;
+use std::{fs, io};
 
 use anyhow::{Context, Result};
 use api_json::Value;
 use api_kinds::path::{is_true, items, text};
 use server_agent::spec::env::{self, Environment};
+use server_agent::spec::projection::Projection;
+use server_agent::spec::volumes;
 
 use super::NewInstance;
-use crate::cri::{Device, Mount, Propagation};
+use crate::cri::{Device, Feature, Mount, Propagation};
 use crate::host::files::{self, shown};
 use crate::volumes::{Volume, image, subpath};
 
@@ -20,6 +23,7 @@ impl NewInstance<'_> {
         for (index, mount) in items(self.container.spec, "volumeMounts").iter().enumerate() {
             mounts.push(self.volume_mount(index, mount, env).await?);
         }
+        self.make_mount_points(&mounts).context("unable to create nested volume mountpoints")?;
         let file = |from: &Path, to: &str| Mount {
             host_path: shown(from),
             container_path: to.to_owned(),
@@ -30,7 +34,7 @@ impl NewInstance<'_> {
             // Containers of one sandbox share the file, and may have it open.
             let path = dirs.root.join(format!("etc-hosts-{}", self.sandbox.attempt));
             if !path.metadata().is_ok_and(|written| written.len() > 0) {
-                let of_node = std::fs::read_to_string(HOSTS).unwrap_or_default();
+                let of_node = fs::read_to_string(HOSTS).unwrap_or_default();
                 files::write(&path, self.context.dns().hosts(self.pod, &self.sandbox.ips, &of_node), 0o644)?;
             }
             mounts.push(file(&path, HOSTS));
@@ -41,13 +45,41 @@ impl NewInstance<'_> {
         Ok(mounts)
     }
 
+    /// Makes the mount points that lie in volumes of files from the API. These are mounted read-only, so the runtime cannot.
+    fn make_mount_points(&self, mounts: &[Mount]) -> io::Result<()> {
+        let paths: Vec<_> = mounts.iter().map(|mount| Path::new(&mount.container_path)).collect();
+        for (mount, path) in mounts.iter().zip(&paths) {
+            let Some((index, within)) = volumes::enclosing(&paths, path) else { continue };
+            let name = &self.container.spec["volumeMounts"][index]["name"];
+            if !items(&self.pod["spec"], "volumes").iter().any(|it| it["name"] == *name && Projection::of(it).is_some())
+            {
+                continue;
+            }
+            let point = Path::new(&mounts[index].host_path).join(within);
+            if Path::new(&mount.host_path).metadata().is_ok_and(|source| !source.is_dir()) {
+                if !point.exists() {
+                    fs::create_dir_all(point.parent().unwrap_or(&point))?;
+                    fs::write(point, "")?;
+                }
+            } else {
+                // A mount on the link of a key would go with the volume's next version.
+                if point.is_symlink() {
+                    fs::remove_file(&point)?;
+                }
+                fs::create_dir_all(point)?;
+            }
+        }
+        Ok(())
+    }
+
     async fn volume_mount(&self, index: usize, mount: &Value, env: &Environment) -> Result<Mount> {
         let (name, dirs) = (text(mount, "name"), self.context.dirs(self.pod));
         let sub_path = env::sub_path(mount, env).map_err(anyhow::Error::msg)?;
-        let container_path = shown(&Path::new("/").join(text(mount, "mountPath")));
-        let Volume { mut path, read_only } = match self.images.volumes.get(name) {
+        let container_path = shown(&volumes::container_path(text(mount, "mountPath")));
+        let image_feature = if sub_path.is_empty() { Feature::ImageVolumes } else { Feature::ImageSubPaths };
+        let Volume { mut path, read_only, relabel } = match self.images.volumes.get(name) {
             None => self.volume(mount)?.clone(),
-            Some(id) if self.context.runtime.is_containerd_1() => {
+            Some(id) if !self.context.runtime.has(image_feature) => {
                 image::mount(&self.context.flags, id, &dirs, name).await?
             }
             Some(id) => {
@@ -68,7 +100,7 @@ impl NewInstance<'_> {
         }
         let recursive_read_only = mount["recursiveReadOnly"] == "Enabled";
         if recursive_read_only {
-            self.context.runtime.require_recent("recursiveReadOnly")?;
+            self.context.runtime.require(Feature::RecursiveReadOnly, "recursiveReadOnly")?;
         }
         Ok(Mount {
             container_path,
@@ -76,6 +108,7 @@ impl NewInstance<'_> {
             readonly: read_only || is_true(mount, "readOnly"),
             propagation: Propagation::from_str_name(text(mount, "mountPropagation")).unwrap_or_default().into(),
             recursive_read_only,
+            selinux_relabel: relabel,
             ..Mount::default()
         })
     }

@@ -1,6 +1,6 @@
 //! Registration of CSI drivers: a socket in `plugins_registry` announces one, and the node's CSINode lists it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +25,8 @@ type Socket = (PathBuf, i64, i64);
 
 pub async fn run(context: Arc<Context>) {
     let mut registered: BTreeMap<Socket, String> = BTreeMap::new();
+    // The sockets whose failure has been logged.
+    let mut failing: BTreeSet<Socket> = BTreeSet::new();
     loop {
         let present: Vec<_> = files::list(&context.flags.registry_dir()).into_iter().filter_map(socket).collect();
         for (socket, name) in registered.clone() {
@@ -33,11 +35,15 @@ pub async fn run(context: Arc<Context>) {
                 registered.retain(|_, other| *other != name);
             }
         }
+        failing.retain(|socket| present.contains(socket));
         let new: Vec<_> = present.into_iter().filter(|socket| !registered.contains_key(socket)).collect();
         for socket in new {
             match register(&context, &socket.0).await {
                 Ok(name) => drop(registered.insert(socket, name)),
-                Err(error) => tracing::debug!(socket = %socket.0.display(), "cannot register a plugin: {error:#}"),
+                Err(error) if failing.insert(socket.clone()) => {
+                    tracing::warn!(socket = %socket.0.display(), "cannot register a plugin: {error:#}");
+                }
+                Err(_) => {}
             }
         }
         tokio::time::sleep(PERIOD).await;
@@ -72,7 +78,11 @@ async fn add_driver(context: &Context, plugin: &PluginInfo, driver: Connection) 
     if info.max_volumes_per_node > 0 {
         entry["allocatable"] = json!({"count": info.max_volumes_per_node.min(i32::MAX.into())});
     }
-    list_driver(context, &plugin.name, Some(entry)).await?;
+    if list_driver(context, &plugin.name, Some(entry.clone())).await.is_err() {
+        // An entry cannot change, and the driver may have another id or topology than when it last registered.
+        list_driver(context, &plugin.name, None).await?;
+        list_driver(context, &plugin.name, Some(entry)).await?;
+    }
     context.csi_drivers.lock().insert(plugin.name.clone(), driver);
     Ok(())
 }

@@ -1,0 +1,119 @@
+//! What drivers may have done for a pod. A record in the pod's folder is written before each call, so that any later agent
+//! can undo it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+use super::driver;
+use super::messages::ReleaseRequest;
+use crate::context::Context;
+use crate::grpc;
+use crate::host::files::{self, shown};
+use crate::host::mounts;
+use crate::host::pod_dirs::PodDirs;
+
+/// The folder of the records, in a pod's folder. Each is named after the pod's volume.
+const RECORDS: &str = "csi";
+
+/// A volume that may be staged for a pod.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Record {
+    pub driver: String,
+    pub volume_id: String,
+    pub target: PathBuf,
+    pub staging: Option<PathBuf>,
+    pub attached: bool,
+    /// It is certain that the driver has published nothing at `target`.
+    #[serde(default)]
+    pub unpublished: bool,
+}
+
+impl Record {
+    pub fn file(dirs: &PodDirs, volume: &str) -> PathBuf {
+        dirs.root.join(RECORDS).join(volume)
+    }
+
+    pub fn read(file: &Path) -> Option<Self> {
+        api_json::from_slice(&fs::read(file).ok()?).ok()
+    }
+
+    pub fn write(&self, context: &Context, file: &Path) -> Result<()> {
+        fs::create_dir_all(file.parent().unwrap_or(file))?;
+        files::replace(file, api_json::to_vec(self)?)?;
+        report_in_use(context);
+        Ok(())
+    }
+
+    /// Removes a record, and the folders that were made for the driver unless another pod has the volume.
+    pub fn remove(&self, context: &Context, file: &Path) -> Result<()> {
+        fs::remove_file(file)?;
+        if of_volume(context, &self.driver, &self.volume_id).is_empty() {
+            let parent = |path: &Path| path.parent().filter(|_| path.ends_with("globalmount")).map(Path::to_owned);
+            let of_device = self.target.parent().filter(|_| !self.target.starts_with(context.flags.pods_dir()));
+            let folders =
+                [self.staging.clone(), self.staging.as_deref().and_then(parent), of_device.map(Path::to_owned)];
+            // What the driver has left in one of them keeps it, but not the pod.
+            folders.into_iter().flatten().for_each(|folder| drop(fs::remove_dir(folder)));
+        }
+        report_in_use(context);
+        Ok(())
+    }
+
+    /// Undoes a call. A driver that does not know the volume has nothing to undo, unless something is mounted.
+    async fn release(&self, context: &Context, method: &str, path: &Path) -> Result<()> {
+        let request = ReleaseRequest { volume_id: self.volume_id.clone(), path: shown(path) };
+        match driver::call(context, &self.driver, method, request).await {
+            Err(error) if grpc::code(&error) == Some(tonic::Code::NotFound) && !mounts::is_mounted(path)? => Ok(()),
+            outcome => outcome,
+        }
+    }
+}
+
+/// Unpublishes the volumes of a pod, and unstages those that no other pod has.
+pub async fn unpublish_all(context: &Context, dirs: &PodDirs) -> Result<()> {
+    for (file, mut record) in of_pod(&dirs.root) {
+        let _turn = driver::lock(context, &record.driver, &record.volume_id).await;
+        if !record.unpublished {
+            record.release(context, "NodeUnpublishVolume", &record.target).await?;
+            record.unpublished = true;
+            // On a full disk the record stays as it is, and the call may be repeated.
+            let _ = record.write(context, &file);
+        }
+        if let Some(path) = &record.staging
+            && of_volume(context, &record.driver, &record.volume_id).len() == 1
+        {
+            record.release(context, "NodeUnstageVolume", path).await?;
+        }
+        record.remove(context, &file)?;
+    }
+    Ok(())
+}
+
+/// Brings the Node's `volumesInUse` up to date with the records.
+pub fn report_in_use(context: &Context) {
+    // The records are read under the state's lock, so that an older reading cannot replace a newer one.
+    context.node_state.send_if_modified(|state| {
+        let attached = all(context).filter(|record| record.attached);
+        let names =
+            attached.map(|record| format!("kubernetes.io/csi/{}^{}", record.driver, record.volume_id)).collect();
+        std::mem::replace(&mut state.volumes_in_use, names) != state.volumes_in_use
+    });
+}
+
+/// The records of all pods that have a volume.
+pub fn of_volume(context: &Context, driver: &str, volume_id: &str) -> Vec<Record> {
+    all(context).filter(|record| record.driver == driver && record.volume_id == volume_id).collect()
+}
+
+fn of_pod(folder: &Path) -> Vec<(PathBuf, Record)> {
+    // The name of a volume has no dot: such a file is a write that was not finished.
+    let whole = files::list(&folder.join(RECORDS)).into_iter().filter(|file| file.extension().is_none());
+    whole.filter_map(|file| Some((file.clone(), Record::read(&file)?))).collect()
+}
+
+fn all(context: &Context) -> impl Iterator<Item = Record> {
+    files::list(&context.flags.pods_dir()).into_iter().flat_map(|pod| of_pod(&pod)).map(|(_, record)| record)
+}
