@@ -218,6 +218,11 @@ cmd_sim() { ## sim [--shipped] SEED | --seeds N | --seconds S [--from SEED]: wor
   target/release/sim "$@"
 }
 
+cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT]: wrong, extreme and large values in every field, parameter and header
+  compile --release -p trireme -p tests-sweep --bin sweep
+  target/release/sweep "$@"
+}
+
 cmd_fuzz() { ## fuzz backups|bbolt|cel|cron|decoding|dns|grpc|json_path|patches|protobuf|quantities|query|rewrite|schemas|selectors|spdy|tokens [SECONDS]: a parser under libFuzzer, for a minute or so long
   [ "${1:-mod}" != mod ] && [ -f "tests/fuzz/src/targets/$1.rs" ] || die "name a target: ./x help lists them"
   ensure_toolchain

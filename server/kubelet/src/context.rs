@@ -27,6 +27,9 @@ use crate::logs;
 use crate::pod_table::PodTable;
 use crate::registry::{Providers, PullRecords};
 
+/// Held across a call to a CSI driver.
+type VolumeLock = tokio::sync::Mutex<()>;
+
 /// What a node is started with.
 pub struct Options {
     /// The name of its Node.
@@ -73,7 +76,7 @@ pub struct Context {
     /// The registered CSI drivers, by name.
     pub csi_drivers: Mutex<BTreeMap<String, Connection>>,
     /// By driver and volume: a driver gets one call at a time for each of its volumes.
-    pub csi_locks: Mutex<BTreeMap<(String, String), Weak<tokio::sync::Mutex<()>>>>,
+    pub csi_locks: Mutex<BTreeMap<(String, String), Weak<VolumeLock>>>,
     pub credential_providers: Providers,
     pub pull_records: PullRecords,
     /// Notified when a container has started: many end at once, so the runtime is asked more often for a while.

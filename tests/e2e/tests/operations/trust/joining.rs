@@ -36,8 +36,10 @@ fn with_headers<T>(message: T, headers: &[(&'static str, String)]) -> Request<T>
     request
 }
 
+type Headers = Vec<(&'static str, String)>;
+
 /// The client certificate and the headers of each way to be jane of a group, other than by the cluster's CA.
-fn ways(group: &str) -> [(Option<String>, Vec<(&'static str, String)>); 4] {
+fn ways(group: &str) -> [(Option<String>, Headers); 4] {
     let named = |user, groups| vec![(user, "jane".to_owned()), (groups, group.to_owned())];
     [
         (None, vec![("authorization", format!("Bearer {group}"))]),
