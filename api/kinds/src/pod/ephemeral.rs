@@ -35,11 +35,20 @@ pub fn prepare(new: &mut Value, old: &Value) {
     bump_generation(new, old);
 }
 
-/// A pod begins without.
+/// Containers of each sort in a pod: a hundred times what pods have. Scheduler, quota and node look each one up in the status.
+const CONTAINERS_MAX: usize = 1000;
+
+/// A pod begins without, and with a bounded number of the others. A stored pod may have more.
 pub(super) fn validate_create(pod: &Value) -> Causes {
     let mut findings = Findings::default();
     if !items(&pod["spec"], FIELD).is_empty() {
         findings.forbidden(Path::root("spec").field(FIELD), "cannot be set on create");
+    }
+    for list in ["initContainers", "containers"] {
+        let count = items(&pod["spec"], list).len();
+        if count > CONTAINERS_MAX {
+            findings.too_many(Path::root("spec").field(list), count, CONTAINERS_MAX);
+        }
     }
     findings.done()
 }
@@ -48,6 +57,10 @@ pub(super) fn validate_create(pod: &Value) -> Causes {
 pub fn validate_update(new: &Value, old: &Value) -> Causes {
     let mut findings = Findings::default();
     let at = Path::root("spec");
+    let count = items(&new["spec"], FIELD).len();
+    if count > CONTAINERS_MAX.max(items(&old["spec"], FIELD).len()) {
+        findings.too_many(at.field(FIELD), count, CONTAINERS_MAX);
+    }
     let now = by_name(&new["spec"], FIELD);
     for before in items(&old["spec"], FIELD) {
         let name = text(before, "name");

@@ -19,6 +19,13 @@ pub fn apply(target: &mut Value, patch: &Value) -> Result<(), PatchError> {
     Ok(())
 }
 
+/// Removes the fields that a patch sets to null, in one pass: the removal of one field moves all that follow it.
+pub(super) fn remove_nulled(fields: &mut Map, changes: &Map) {
+    if changes.iter().any(|(name, change)| change.is_null() && fields.contains_key(name)) {
+        fields.retain(|name, _| !changes.get(name).is_some_and(Value::is_null));
+    }
+}
+
 fn merge(target: &mut Value, patch: &Value) {
     let Value::Object(changes) = patch else {
         *target = patch.clone();
@@ -28,10 +35,9 @@ fn merge(target: &mut Value, patch: &Value) {
         *target = Value::Object(Map::new());
     }
     let Value::Object(fields) = target else { return };
-    for (name, change) in changes {
-        if change.is_null() {
-            fields.remove(name);
-        } else if change.is_object() {
+    remove_nulled(fields, changes);
+    for (name, change) in changes.iter().filter(|(_, change)| !change.is_null()) {
+        if change.is_object() {
             merge(fields.entry(name.clone()).or_insert(Value::Null), change);
         } else {
             fields.insert(name.clone(), change.clone());

@@ -1,6 +1,8 @@
 //! The order of a merged list: items that the patch names are in its order, the others stay where they are among those
 //! that both have.
 
+use std::collections::BTreeMap;
+
 use api_json::Value;
 
 /// Whether two items are the same one: by merge key, or by value without one.
@@ -11,31 +13,41 @@ pub(super) fn same(a: &Value, b: &Value, merge_key: Option<&str>) -> bool {
     }
 }
 
-fn place(items: &[Value], item: &Value, merge_key: Option<&str>) -> Option<usize> {
-    items.iter().position(|other| same(other, item, merge_key))
+/// What tells an item from the others of its list, as text.
+pub(super) fn identity(item: &Value, merge_key: Option<&str>) -> String {
+    merge_key.map_or(item, |key| &item[key]).to_string()
+}
+
+/// The place of each item. Of several that are the same the first counts.
+pub(super) fn places(items: &[Value], merge_key: Option<&str>) -> BTreeMap<String, usize> {
+    items.iter().enumerate().rev().map(|(place, item)| (identity(item, merge_key), place)).collect()
 }
 
 /// Orders `merged` by `wanted` (the order of the client) and `before` (the server's list until now).
 pub(super) fn normalize(merged: Vec<Value>, wanted: &[Value], before: &[Value], merge_key: Option<&str>) -> Vec<Value> {
-    let (mut named, mut own): (Vec<Value>, Vec<Value>) =
-        merged.into_iter().partition(|item| place(wanted, item, merge_key).is_some());
-    let rank = |items: &[Value], item: &Value| place(items, item, merge_key).unwrap_or(usize::MAX);
-    named.sort_by_key(|item| rank(wanted, item));
-    own.sort_by_key(|item| rank(before, item));
+    let (wanted, before) = (places(wanted, merge_key), places(before, merge_key));
+    let (mut named, mut own) = (Vec::new(), Vec::new());
+    for item in merged {
+        let identity = identity(&item, merge_key);
+        let was_at = before.get(&identity).copied();
+        match wanted.get(&identity) {
+            Some(rank) => named.push((*rank, was_at, item)),
+            None => own.push((was_at.unwrap_or(usize::MAX), item)),
+        }
+    }
+    named.sort_by_key(|(rank, ..)| *rank);
+    own.sort_by_key(|(was_at, _)| *was_at);
 
     let mut ordered = Vec::with_capacity(named.len() + own.len());
     let mut own = own.into_iter().peekable();
-    for item in named {
+    for (_, bound, item) in named {
         // The server's own item goes first only when both were there and it stood in front.
-        let bound = place(before, &item, merge_key);
-        while let Some(first) = own.next_if(
-            |first| matches!((place(before, first, merge_key), bound), (Some(first), Some(bound)) if first < bound),
-        ) {
+        while let Some((_, first)) = own.next_if(|(was_at, _)| bound.is_some_and(|bound| *was_at < bound)) {
             ordered.push(first);
         }
         ordered.push(item);
     }
-    ordered.extend(own);
+    ordered.extend(own.map(|(_, item)| item));
     ordered
 }
 

@@ -3,10 +3,14 @@
 //! Directives: `$patch: replace|delete|merge`, `$retainKeys`, `$deleteFromPrimitiveList/<field>`,
 //! `$setElementOrder/<field>` (sig-api-machinery/strategic-merge-patch.md).
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
 use api_json::{Map, Value};
 
 use super::PatchError;
-use super::order::{normalize, same};
+use super::merge::remove_nulled;
+use super::order::{identity, normalize, places, same};
 use crate::Schema;
 use crate::definitions::{Definition, Definitions, Field, Type};
 use crate::go::{kind_of, text_of};
@@ -15,6 +19,10 @@ const DIRECTIVE: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 const ORDER: &str = "$setElementOrder/";
+
+/// Items and fields of the object that a patch may pass over: twice what the largest object has. A patch can name one item
+/// many times, and each time passes over its lists again.
+const VISITS_MAX: usize = 1_000_000;
 
 /// Applies a patch to an object of a type. On an error the target is undefined: patch a copy.
 ///
@@ -28,14 +36,23 @@ pub fn apply(schema: Schema<'_>, target: &mut Value, patch: &Value) -> Result<()
             "json: cannot unmarshal {found} into Go value of type map[string]interface {{}}"
         )));
     };
-    Merge { definitions: schema.definitions() }.map(Some(schema.root), fields, changes.clone())
+    Merge { definitions: schema.definitions(), visits: Cell::new(0) }.map(Some(schema.root), fields, changes.clone())
 }
 
 struct Merge<'a> {
     definitions: &'a Definitions,
+    visits: Cell<usize>,
 }
 
 impl<'a> Merge<'a> {
+    fn visit(&self, count: usize) -> Result<(), PatchError> {
+        self.visits.set(self.visits.get() + count);
+        if self.visits.get() > VISITS_MAX {
+            return Err(PatchError::Malformed("the patch changes the same long lists too many times".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Merges into a struct, or into a map when there is no definition.
     fn map(&self, definition: Option<&'a Definition>, target: &mut Map, mut patch: Map) -> Result<(), PatchError> {
         if let Some(directive) = patch.remove(DIRECTIVE) {
@@ -52,14 +69,15 @@ impl<'a> Merge<'a> {
                 _ => return Err(unknown_directive(directive, patch)),
             }
         }
+        self.visit(target.len())?;
         retain_keys(target, &mut patch)?;
         self.orders(definition, target, &mut patch)?;
+        remove_nulled(target, &patch);
         for (name, change) in patch {
             if let Some(list) = name.strip_prefix(DELETE_FROM) {
+                self.visit(target[list].as_array().map_or(0, Vec::len))?;
                 delete_primitives(target.get_mut(list), &change)?;
-            } else if change.is_null() {
-                target.remove(&name);
-            } else {
+            } else if !change.is_null() {
                 self.member(definition, target, name.into(), change)?;
             }
         }
@@ -95,6 +113,7 @@ impl<'a> Merge<'a> {
                 Some(Value::Array(items)) => items.clone(),
                 _ => Vec::new(),
             };
+            self.visit(before.len())?;
             let merged = match changes {
                 None if before.is_empty() => continue,
                 None => before.clone(),
@@ -149,6 +168,7 @@ impl<'a> Merge<'a> {
 
     /// Merges a list that the schema says to merge.
     fn list(&self, field: &'a Field, before: Vec<Value>, changes: Vec<Value>) -> Result<Vec<Value>, PatchError> {
+        self.visit(before.len())?;
         let Some(key) = field.merge_key.as_deref() else {
             return Ok(merge_primitives(before, changes));
         };
@@ -156,8 +176,7 @@ impl<'a> Merge<'a> {
             Type::List(inner) => self.structure(inner),
             _ => None,
         };
-        let mut items = before.clone();
-        let mut replace = false;
+        let (mut replace, mut gone) = (false, BTreeSet::new());
         let mut named = Vec::with_capacity(changes.len());
         for change in changes {
             let Value::Object(mut fields) = change else { return Err(not_a_map(&change)) };
@@ -165,10 +184,7 @@ impl<'a> Merge<'a> {
                 None => named.push(fields),
                 Some(directive) => match directive.as_str() {
                     Some("replace") => replace = true,
-                    Some("delete") => {
-                        let gone = keyed(Value::Object(fields), key)?;
-                        items.retain(|item| !same(item, &gone, Some(key)));
-                    }
+                    Some("delete") => _ = gone.insert(identity(&keyed(Value::Object(fields), key)?, Some(key))),
                     Some("merge") => named.push(fields),
                     _ => return Err(unknown_directive(directive, fields)),
                 },
@@ -177,11 +193,14 @@ impl<'a> Merge<'a> {
         if replace {
             return Ok(named.into_iter().map(|fields| Value::Object(plain_map(fields))).collect());
         }
-        let mut order = Vec::with_capacity(named.len());
+        let mut items = before.clone();
+        items.retain(|item| gone.is_empty() || !gone.contains(&identity(item, Some(key))));
+        let (mut places, mut order) = (places(&items, Some(key)), Vec::with_capacity(named.len()));
         for fields in named {
             let change = keyed(Value::Object(fields), key)?;
             order.push(Value::Object([(key.to_owned(), change[key].clone())].into_iter().collect()));
-            match (items.iter_mut().find(|item| same(item, &change, Some(key))), change) {
+            let place = *places.entry(identity(&change, Some(key))).or_insert(items.len());
+            match (items.get_mut(place), change) {
                 (Some(Value::Object(existing)), Value::Object(fields)) => self.map(inner, existing, fields)?,
                 (_, change) => items.push(plain(change)),
             }
@@ -195,7 +214,8 @@ fn retain_keys(target: &mut Map, patch: &mut Map) -> Result<(), PatchError> {
     let Some(keys) = patch.remove(RETAIN_KEYS) else { return Ok(()) };
     let malformed = || PatchError::Malformed("invalid patch format of retainKeys".to_owned());
     let keys = keys.as_array().ok_or_else(malformed)?;
-    let retained = |name: &str| keys.iter().any(|key| key == name);
+    let keys: BTreeSet<&str> = keys.iter().filter_map(Value::as_str).collect();
+    let retained = |name: &str| keys.contains(name);
     let stray = patch.iter().any(|(name, change)| {
         !change.is_null() && !name.starts_with(DELETE_FROM) && !name.starts_with(ORDER) && !retained(name)
     });
@@ -211,18 +231,15 @@ fn delete_primitives(list: Option<&mut Value>, gone: &Value) -> Result<(), Patch
         return Err(PatchError::Malformed("invalid patch format of primitive list".to_owned()));
     };
     if let Some(Value::Array(items)) = list {
-        items.retain(|item| !gone.contains(item));
+        let gone = places(gone, None);
+        items.retain(|item| !gone.contains_key(&identity(item, None)));
     }
     Ok(())
 }
 
 fn merge_primitives(before: Vec<Value>, changes: Vec<Value>) -> Vec<Value> {
-    let mut merged: Vec<Value> = Vec::with_capacity(before.len() + changes.len());
-    for item in before.iter().chain(&changes) {
-        if !merged.contains(item) {
-            merged.push(item.clone());
-        }
-    }
+    let mut seen = BTreeSet::new();
+    let merged = before.iter().chain(&changes).filter(|item| seen.insert(identity(item, None))).cloned().collect();
     normalize(merged, &changes, &before, None)
 }
 
