@@ -131,6 +131,10 @@ impl Seed {
         if verb != Verb::Create {
             cluster.create(&self.collection, &self.object);
         }
+        // Only a pod on a node is deleted with a grace period.
+        if self.call.as_ref().is_some_and(|(method, _)| method == "DELETE") {
+            cluster.pass();
+        }
         cluster
     }
 

@@ -10,15 +10,15 @@ fn check(part: &str, one_in: u64, cases_min: usize) {
 
 #[test]
 fn no_value_of_a_field_panics() {
-    check("fields", 200, 1500);
+    check("fields", 60, 5000);
 }
 
 #[test]
 fn no_parameter_or_header_panics() {
-    check("requests", 100, 1500);
+    check("requests", 30, 20_000);
 }
 
 #[test]
 fn ten_times_the_items_cost_about_ten_times() {
-    check("growth", 60, 20);
+    check("growth", 16, 100);
 }

@@ -21,6 +21,9 @@ use crate::storage::retry::{self, AnswerBasis};
 use crate::storage::write::{WriteError, metadata, propose, put};
 use crate::{Api, Status, custom, service_allocator};
 
+/// The deletion timestamp is at most this far ahead: the 292 years that a duration has in Kubernetes.
+const GRACE_MAX_S: i64 = i64::MAX / 1_000_000_000;
+
 /// `metav1.DeleteOptions`
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DeleteOptions {
@@ -197,7 +200,7 @@ async fn remove_or_mark(
         let already = old["metadata"]["deletionTimestamp"].is_string();
         let shorter = old["metadata"]["deletionGracePeriodSeconds"].as_i64().is_none_or(|current| grace < current);
         if !already || shorter {
-            let end_us = api.now_us() + grace.max(0) * 1_000_000;
+            let end_us = api.now_us() + grace.clamp(0, GRACE_MAX_S) * 1_000_000;
             let metadata = metadata(&mut marked);
             metadata.insert("deletionTimestamp".to_owned(), rfc3339(end_us).into());
             metadata.insert("deletionGracePeriodSeconds".to_owned(), grace.into());

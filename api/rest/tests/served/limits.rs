@@ -59,6 +59,13 @@ async fn the_largest_times_are_refused_or_cut() {
     assert_eq!(server.get("/api?timeout=10000000000000000000s10000000000000000000s").await.code, 400);
     let mut watch = server.watch(&format!("/api/v1/namespaces?watch=1&timeoutSeconds={}", u64::MAX)).await;
     assert_eq!(watch.names(1).await, ["ADDED default"]);
+    let pod =
+        json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}});
+    server.post("/api/v1/namespaces/default/pods", &pod).await.ok();
+    let deleted =
+        server.delete("/api/v1/namespaces/default/pods/p", &json!({"gracePeriodSeconds": i64::MAX})).await.ok();
+    let end = deleted["metadata"]["deletionTimestamp"].as_str().unwrap();
+    assert!(("2300".."2500").contains(&end), "{end}");
 }
 
 #[tokio::test]
