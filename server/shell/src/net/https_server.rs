@@ -82,10 +82,7 @@ async fn connection(
                 request.extensions_mut().insert(api_rest::LongQuery(query));
             }
             api_rest::plain_path(&mut request);
-            match request.version() {
-                http::Version::HTTP_11 => request.map(|body| Body::new(DrainedBody(Body::new(body)))),
-                _ => request.map(Body::new),
-            }
+            request.map(|body| Body::new(DrainedBody(Body::new(body))))
         })
         .map_response(move |mut response| {
             last_answer.mark(&mut response);
