@@ -201,7 +201,8 @@ impl Specification for Register {
 /// The folder with the test data of todc-utils, beside its manifest.
 fn published() -> PathBuf {
     let output = Command::new(env!("CARGO"))
-        .args(["metadata", "--format-version", "1", "--offline"])
+        // A build downloads only what this platform needs.
+        .args(["metadata", "--format-version", "1", "--offline", "--filter-platform", "host-tuple"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo runs");

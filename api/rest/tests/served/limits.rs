@@ -61,6 +61,7 @@ async fn the_largest_times_are_refused_or_cut() {
     assert_eq!(watch.names(1).await, ["ADDED default"]);
     let pod =
         json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}});
+    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
     server.post("/api/v1/namespaces/default/pods", &pod).await.ok();
     let deleted =
         server.delete("/api/v1/namespaces/default/pods/p", &json!({"gracePeriodSeconds": i64::MAX})).await.ok();
