@@ -18,7 +18,7 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
         "bench" | "chaos" if matches!(first, Some("node" | "nodes" | "service")) => None,
         "bench" => Some((beside("tests-bench"), Vec::new())),
         "chaos" => Some((beside("chaos"), Vec::new())),
-        "sim" => Some((beside("sim"), Vec::new())),
+        "sim" | "sweep" => Some((beside(command), Vec::new())),
         "build" | "test" | "verify" | "fix" | "planted" | "fuzz" | "charts" | "image" | "conformance" | "cargo"
         | "help" => None,
         local => Some((binary(), vec!["local".to_owned(), local.to_owned()])),

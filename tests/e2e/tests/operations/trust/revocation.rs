@@ -104,7 +104,10 @@ async fn a_master_with_a_revoked_certificate_is_sent_nothing() -> Result<()> {
     let cluster = Cluster::up(3, 0)?;
     cluster.ctl(&["transfer", "m1"])?;
     trireme(&cluster, &format!("certs revoke m3/tls/peer.crt --server={}", cluster.api(0)))?;
+    // The promise is a second. m3 is refused, and so unready, before the connections that send to it are closed.
+    let in_force = tokio::time::sleep(Duration::from_secs(1));
     eventually("m3 is cut off", async || Ok(code(&cluster, 2, "admin", "/readyz").await? != 200)).await?;
+    in_force.await;
     let late = format!("{CONFIG_MAPS}/late");
     cluster.client(0).await?.post(CONFIG_MAPS, &json!({"metadata": {"name": "late"}})).await?.ok()?;
     let revision = cluster.standing(0).await?["revision"].as_u64();
