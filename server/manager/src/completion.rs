@@ -1,7 +1,7 @@
 //! The messages with which tasks report to the control loop.
 
-use server_control::Key;
-use server_control::runner::PlanResult;
+use server_controllers::Key;
+use server_controllers::runner::PlanResult;
 
 /// A completed task.
 pub(super) enum Completion {

@@ -7,7 +7,7 @@ use api_rest::bootstrap;
 use api_rest::loopback::Caller;
 use panic_boundary::{Part, contain_future};
 use raft_state::Epoch;
-use server_control::Runner;
+use server_controllers::Runner;
 use tokio::sync::mpsc;
 
 use super::bootstrap_controller::BootstrapController;

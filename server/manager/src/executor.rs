@@ -7,8 +7,8 @@ use api_rest::loopback::Caller;
 use api_rest::{Api, Identity, Status, WriteFailure};
 use raft_state::Epoch;
 use raft_state::store::Store;
-use server_control::Moment;
-use server_control::controllers::ALL;
+use server_controllers::Moment;
+use server_controllers::controllers::ALL;
 use tokio::sync::Semaphore;
 
 use super::{Metrics, Options, Runtime};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_state::store::{Cursor, Store};
 use raft_state::{Event, Revision};
-use server_control::View;
+use server_controllers::View;
 use server_scheduler::Scheduler;
 
 use super::Options;

@@ -28,7 +28,7 @@ pub use metrics::{ManagerStatus, Metrics};
 pub use options::Options;
 pub use runtime::Runtime;
 pub use scheduler_options::SchedulerOptions;
-pub use server_control::runner::QueueDepth;
+pub use server_controllers::runner::QueueDepth;
 
 /// How long opening an epoch may take. Then the leadership is checked again: it may have moved.
 const OPEN_EPOCH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -12,7 +12,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use server_control::runner::QueueDepth;
+use server_controllers::runner::QueueDepth;
 use server_scheduler::PodQueueDepths;
 
 fn seconds() -> Histogram {

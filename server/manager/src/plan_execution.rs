@@ -7,9 +7,9 @@ use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
 use futures::stream::{FuturesUnordered, StreamExt};
 use panic_boundary::{Panic, Part, contain_future};
-use server_control::intent::CREATED_NAME;
-use server_control::runner::PlanResult;
-use server_control::{Answers, Intent, PendingPlan, Refusal, Target};
+use server_controllers::intent::CREATED_NAME;
+use server_controllers::runner::PlanResult;
+use server_controllers::{Answers, Intent, PendingPlan, Refusal, Target};
 use tokio::sync::mpsc;
 
 use super::completion::Completion;

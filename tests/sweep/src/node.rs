@@ -2,11 +2,11 @@
 
 use api_json::Value;
 use api_kinds::path::items;
-use server_agent::policy::admission::Allocations;
-use server_agent::spec::limits::{self, Limits};
-use server_agent::spec::{containers, env};
-use server_agent::sync::{self, Action, Instance, Observed, Sandbox, State, report};
-use server_dataplane::{Dataplane, LocalNode, Resource};
+use server_pod_planner::policy::admission::Allocations;
+use server_pod_planner::spec::limits::{self, Limits};
+use server_pod_planner::spec::{containers, env};
+use server_pod_planner::sync::{self, Action, Instance, Observed, Sandbox, State, report};
+use server_rule_planner::{Dataplane, LocalNode, Resource};
 
 /// Rounds of planning for a pod: enough for volumes, the sandbox, some init containers and the rest.
 const ROUNDS: usize = 6;

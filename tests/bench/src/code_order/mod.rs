@@ -17,7 +17,7 @@ use crate::api;
 use crate::programs::{output, tell_callgrind};
 use symbols::Function;
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../server/shell/code_order.ld");
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../server/trireme/code_order.ld");
 const HEAD: &str = "/* Written by `./x bench code-order`: docs/decisions/project/idle-memory-and-binary-size.md */
 SECTIONS { .text : {
 /* Assembly, of which the processor chooses; constructors; slow paths, which are few. */

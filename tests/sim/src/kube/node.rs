@@ -9,7 +9,7 @@ use api_rest::StatusReason;
 use api_rest::loopback::{Address, Verb};
 use bytes::Bytes;
 use raft_state::{Revision, Snapshot};
-use server_agent::node::Machine;
+use server_pod_planner::node::Machine;
 
 use super::objects::PODS;
 use super::pod_worker::PodWorker;

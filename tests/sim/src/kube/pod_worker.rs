@@ -2,8 +2,8 @@
 
 use api_json::Value;
 use api_kinds::path::text;
-use server_agent::spec::containers;
-use server_agent::sync::{Action, Health, Instance, Observed, Sandbox, State, report, step};
+use server_pod_planner::spec::containers;
+use server_pod_planner::sync::{Action, Health, Instance, Observed, Sandbox, State, report, step};
 
 use crate::common::clock::wall_us;
 use crate::common::rng::Rng;

@@ -1,0 +1,51 @@
+//! Tests of the pod garbage collector.
+
+use api_json::{Value, json};
+use server_controllers::{Intent, Key, Now};
+
+use super::{plan, plans, view};
+
+/// A pod of a node that does not exist.
+fn pod(phase: &str, finalizers: &[&str], is_terminating: bool) -> (String, Value) {
+    let mut metadata = json!({
+        "name": "p", "namespace": "n", "uid": "p", "creationTimestamp": "2026-01-01T00:00:00Z", "finalizers": finalizers,
+    });
+    if is_terminating {
+        metadata["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    }
+    let pod = json!({"metadata": metadata, "spec": {"nodeName": "gone"}, "status": {"phase": phase}});
+    ("core/pods/n/p".to_owned(), pod)
+}
+
+#[test]
+fn pods_with_finalizers_fail_before_their_deletion() {
+    let check = |pod: (String, Value), expected: &[&str]| {
+        let shown = |intent: &Intent| match intent {
+            Intent::PatchStatus { patch, .. } => format!("{}", patch["status"]["phase"]),
+            Intent::Delete { .. } => "deleted".to_owned(),
+            other => format!("{other:?}"),
+        };
+        let found: Vec<String> = plans("pod-garbage-collector", &view(&[pod])).iter().map(shown).collect();
+        assert_eq!(found, expected);
+    };
+    check(pod("Running", &[], false), &["deleted"]);
+    check(pod("Running", &["a"], false), &["\"Failed\""]);
+    check(pod("Failed", &["a"], false), &["deleted"]);
+    // Only its finalizers keep it.
+    check(pod("Failed", &["a"], true), &[]);
+    check(pod("Failed", &[], true), &["deleted"]);
+}
+
+#[test]
+fn oldest_finished_pod_goes_beyond_the_threshold() {
+    let finished = |age_s: i64| {
+        let created = api_kinds::time::rfc3339(super::NOW_US - age_s * 1_000_000);
+        let metadata = json!({"name": format!("p{age_s}"), "creationTimestamp": created});
+        (format!("core/pods/n/p{age_s}"), json!({"metadata": metadata, "status": {"phase": "Failed"}}))
+    };
+    let view = view(&(0..=12_500).map(finished).collect::<Vec<_>>());
+    let trim = |now: Now| plan("terminated-pod-garbage-collector", &view, &Key::default(), &now);
+    let last = trim(Now::default()).observation;
+    let intents = trim(Now { steady_us: 20_000_000, last, ..Now::default() }).intents;
+    assert!(matches!(&intents[..], [Intent::Delete { target, .. }] if target.name == "p12500"), "{intents:?}");
+}

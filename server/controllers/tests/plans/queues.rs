@@ -1,0 +1,32 @@
+//! Tests of the work queues.
+
+use api_json::json;
+use server_controllers::runner::PlanResult;
+use server_controllers::{Moment, Runner};
+
+use super::view;
+
+#[test]
+fn controller_whose_requests_hang_holds_up_no_other() {
+    let namespace =
+        |number| (format!("core/namespaces/n{number}"), json!({"metadata": {"name": format!("n{number}")}}));
+    let mut runner = Runner::new(view(&(0..100).map(namespace).collect::<Vec<_>>()));
+    let pending: Vec<_> = std::iter::from_fn(|| runner.next(Moment::default())).collect();
+    let of = |name: &'static str| pending.iter().filter(move |plan| plan.controller.name == name);
+    assert_eq!([of("service-account-controller").count(), of("root-ca-certificate-publisher").count()], [64, 64]);
+    let first = of("service-account-controller").next().unwrap();
+    runner.done(first.row, first.key.clone(), PlanResult { failed: true, ..PlanResult::default() }, 0);
+    assert_eq!(std::iter::from_fn(|| runner.next(Moment::default())).count(), 1);
+}
+
+#[test]
+fn pages_of_any_size_list_each_object_once() {
+    let places = ["batch/jobs/n/a", "core/pods/m/b", "core/pods/m/c", "core/pods/n/a", "core/services/m/d"];
+    let view = view(&places.map(|place| (place.to_owned(), json!({"metadata": {"uid": place}}))));
+    for size in 1..=places.len() {
+        let next = |last: &Vec<(_, _)>| Some(view.page(Some(&last.last()?.0), size));
+        let listed = std::iter::successors(Some(view.page(None, size)), next).flatten();
+        let uids: Vec<_> = listed.map(|(_, change)| change.new.unwrap().uid.clone()).collect();
+        assert_eq!(uids, places, "pages of {size}");
+    }
+}

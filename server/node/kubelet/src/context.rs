@@ -1,0 +1,148 @@
+//! What all tasks of a node share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Weak;
+
+use anyhow::Result;
+use api_json::{Value, json};
+use api_kube::Client;
+use parking_lot::Mutex;
+use server_pod_planner::policy::admission::Allocations;
+use server_pod_planner::spec::dns::ClusterDns;
+use server_pod_planner::sync::Instance;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+use crate::cluster::events::Recorder;
+use crate::cluster::services::Services;
+use crate::cluster::sources::SourceCache;
+use crate::cri::Runtime;
+use crate::flags::Flags;
+use crate::grpc::Connection;
+use crate::host::cgroups::Cgroups;
+use crate::host::files;
+use crate::host::pod_dirs::PodDirs;
+use crate::logs;
+use crate::pod_table::PodTable;
+use crate::registry::{Providers, PullRecords};
+
+/// Held across a call to a CSI driver.
+type VolumeLock = tokio::sync::Mutex<()>;
+
+/// What a node is started with.
+pub struct Options {
+    /// The name of its Node.
+    pub name: String,
+    /// Its address.
+    pub address: IpAddr,
+    /// Its `kubeletVersion`.
+    pub version: String,
+    /// Its settings.
+    pub flags: Flags,
+    /// A client with the node's identity.
+    pub client: Client,
+    /// Gives the present addresses of the cluster's DNS.
+    pub cluster_dns: Box<dyn Fn() -> Vec<IpAddr> + Send + Sync>,
+}
+
+/// What other tasks contribute to the Node's status.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeState {
+    /// The pressure conditions that hold.
+    pub pressure: BTreeSet<&'static str>,
+    pub shutting_down: bool,
+    /// The CSI volumes that must not be detached.
+    pub volumes_in_use: BTreeSet<String>,
+}
+
+pub struct Context {
+    pub name: String,
+    pub address: String,
+    pub version: String,
+    pub flags: Flags,
+    pub client: Client,
+    cluster_dns: Box<dyn Fn() -> Vec<IpAddr> + Send + Sync>,
+    pub runtime: Runtime,
+    pub cgroups: Cgroups,
+    pub events: Recorder,
+    pub sources: SourceCache,
+    pub services: Services,
+    pub pods: PodTable,
+    pub allocations: Mutex<Allocations>,
+    /// The Node as the API has it; before it is registered, as the agent will register it.
+    pub node: watch::Sender<Value>,
+    pub node_state: watch::Sender<NodeState>,
+    /// The registered CSI drivers, by name.
+    pub csi_drivers: Mutex<BTreeMap<String, Connection>>,
+    /// By driver and volume: a driver gets one call at a time for each of its volumes.
+    pub csi_locks: Mutex<BTreeMap<(String, String), Weak<VolumeLock>>>,
+    pub credential_providers: Providers,
+    pub pull_records: PullRecords,
+    /// Notified when a container has started: many end at once, so the runtime is asked more often for a while.
+    pub container_started: Notify,
+}
+
+impl Context {
+    pub fn new(options: Options, runtime: Runtime, tasks: &mut JoinSet<()>) -> Result<Self> {
+        let Options { name, address, version, flags, client, cluster_dns } = options;
+        Ok(Self {
+            address: address.to_string(),
+            cgroups: Cgroups::new(&flags.cgroup_root),
+            events: Recorder::new(client.clone(), name.clone(), tasks),
+            sources: SourceCache::new(client.clone()),
+            services: Services::new(&client, tasks),
+            pods: PodTable::default(),
+            allocations: Mutex::default(),
+            node: watch::Sender::default(),
+            node_state: watch::Sender::default(),
+            csi_drivers: Mutex::default(),
+            csi_locks: Mutex::default(),
+            credential_providers: Providers::load(&flags)?,
+            pull_records: PullRecords::new(&flags.root_dir),
+            container_started: Notify::new(),
+            name,
+            version,
+            flags,
+            client,
+            cluster_dns,
+            runtime,
+        })
+    }
+
+    pub fn dns(&self) -> ClusterDns {
+        ClusterDns {
+            servers: (self.cluster_dns)().iter().map(IpAddr::to_string).collect(),
+            domain: self.flags.cluster_domain.clone(),
+        }
+    }
+
+    pub fn dirs(&self, pod: &Value) -> PodDirs {
+        PodDirs::new(&self.flags, pod)
+    }
+
+    /// Removes an instance that has ended, with its log and its files.
+    pub async fn remove_instance(&self, pod: &Value, instance: &Instance) -> Result<()> {
+        let (Instance { id, name, attempt, .. }, dirs) = (instance, self.dirs(pod));
+        self.runtime.remove_container(id).await?;
+        logs::remove(&self.flags, &dirs.log(name, *attempt))?;
+        Ok(files::removed(std::fs::remove_dir_all(dirs.instance(name, *attempt)))?)
+    }
+
+    pub fn node(&self) -> Value {
+        self.node.borrow().clone()
+    }
+
+    /// An owner reference to the Node.
+    pub fn node_reference(&self) -> Value {
+        json!({"apiVersion": "v1", "kind": "Node", "name": self.name, "uid": self.node()["metadata"]["uid"]})
+    }
+
+    pub fn node_path(&self) -> String {
+        format!("/api/v1/nodes/{}", self.name)
+    }
+
+    pub fn allocatable(&self) -> Value {
+        self.node.borrow()["status"]["allocatable"].clone()
+    }
+}

@@ -1,0 +1,130 @@
+//! The cgroups of the node, its QoS classes and its pods. Those of containers are the runtime's.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use api_json::Value;
+use api_kinds::path::text;
+use api_kinds::pod::qos_class;
+use server_pod_planner::spec::limits::{CgroupVersion, Limits};
+
+use super::files;
+
+/// The cgroups of the QoS classes, below the root. Guaranteed pods are directly in the root.
+pub const BURSTABLE: &str = "/burstable";
+pub const BEST_EFFORT: &str = "/besteffort";
+
+/// The tree of cgroups below `--cgroup-root`. A group is named by its path below that.
+pub struct Cgroups {
+    mount: PathBuf,
+    version: CgroupVersion,
+    root: String,
+}
+
+impl Cgroups {
+    pub fn new(root: &str) -> Self {
+        Self::at("/sys/fs/cgroup".into(), root)
+    }
+
+    fn at(mount: PathBuf, root: &str) -> Self {
+        let version = if mount.join("cgroup.controllers").exists() { CgroupVersion::V2 } else { CgroupVersion::V1 };
+        Self { mount, version, root: root.trim_start_matches('/').to_owned() }
+    }
+
+    pub fn is_v2(&self) -> bool {
+        self.version == CgroupVersion::V2
+    }
+
+    /// The group of a pod.
+    pub fn of_pod(pod: &Value) -> String {
+        let class = match qos_class(&pod["spec"]) {
+            "Guaranteed" => "",
+            "Burstable" => BURSTABLE,
+            _ => BEST_EFFORT,
+        };
+        format!("{class}/pod{}", text(&pod["metadata"], "uid"))
+    }
+
+    /// The mount point of a controller; `None` when the kernel does not offer it.
+    pub fn hierarchy(&self, controller: &str) -> Option<PathBuf> {
+        match self.version {
+            CgroupVersion::V1 => Some(self.mount.join(controller)).filter(|path| path.is_dir()),
+            CgroupVersion::V2 => {
+                let offered = fs::read_to_string(self.mount.join("cgroup.controllers")).ok()?;
+                offered.split_whitespace().any(|name| name == controller).then(|| self.mount.clone())
+            }
+        }
+    }
+
+    /// Makes a group, and writes its limits.
+    pub fn apply(&self, group: &str, limits: &Limits) -> Result<()> {
+        for (file, value) in limits.files(self.version) {
+            let controller = file.split('.').next().unwrap_or_default();
+            let Some(mut folder) = self.hierarchy(controller) else { continue };
+            for part in format!("{}{group}", self.root).split('/') {
+                if self.version == CgroupVersion::V2 {
+                    write(&folder.join("cgroup.subtree_control"), &format!("+{controller}"))?;
+                }
+                folder.push(part);
+                fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+            }
+            write(&folder.join(&file), &value)?;
+        }
+        Ok(())
+    }
+
+    /// The number of processes and threads in a group.
+    pub fn tasks(&self, group: &str) -> Option<i64> {
+        let file = self.hierarchy("pids")?.join(format!("{}{group}/pids.current", self.root));
+        fs::read_to_string(file).ok()?.trim().parse().ok()
+    }
+
+    /// Removes the group of a pod, of whatever class: the spec of an orphan is not known.
+    pub fn remove_pod(&self, uid: &str) -> Result<()> {
+        ["", BURSTABLE, BEST_EFFORT].into_iter().try_for_each(|class| self.remove(&format!("{class}/pod{uid}")))
+    }
+
+    pub fn remove_all(&self) -> Result<()> {
+        self.remove("")
+    }
+
+    fn remove(&self, group: &str) -> Result<()> {
+        let hierarchies =
+            if self.version == CgroupVersion::V1 { files::list(&self.mount) } else { vec![self.mount.clone()] };
+        hierarchies.iter().try_for_each(|hierarchy| remove_group(&hierarchy.join(format!("{}{group}", self.root))))
+    }
+}
+
+fn write(file: &Path, value: &str) -> Result<()> {
+    fs::write(file, value).with_context(|| format!("writing {value} to {}", file.display()))
+}
+
+fn remove_group(folder: &Path) -> Result<()> {
+    if !folder.is_dir() {
+        return Ok(());
+    }
+    files::list(folder).iter().try_for_each(|child| remove_group(child))?;
+    files::removed(fs::remove_dir(folder)).with_context(|| format!("removing {}", folder.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn v2_delegates_controllers_down_to_the_pod() {
+        let mount = tempfile::tempdir().unwrap();
+        fs::write(mount.path().join("cgroup.controllers"), "cpu memory").unwrap();
+        let resources = json!({"requests": {"cpu": "1"}, "limits": {"memory": "1Ki", "hugepages-2Mi": "2Mi"}});
+        let pod = json!({"metadata": {"uid": "U"}, "spec": {"containers": [{"resources": resources}]}});
+        Cgroups::at(mount.path().into(), "/pods").apply(&Cgroups::of_pod(&pod), &Limits::of_pod(&pod)).unwrap();
+        let class = mount.path().join("pods/burstable");
+        let shown = |file: &PathBuf| format!("{}={}", files::name(file), fs::read_to_string(file).unwrap());
+        let written: Vec<_> = files::list(&class.join("podU")).iter().map(shown).collect();
+        assert_eq!(written, ["cpu.max=max 100000", "cpu.weight=39", "memory.max=1024"]);
+        assert_eq!(shown(&class.join("cgroup.subtree_control")), "cgroup.subtree_control=+memory");
+    }
+}

@@ -1,0 +1,107 @@
+//! The kubelet's job: runs the pods of one node through a container runtime (CRI).
+//!
+//! `server-pod-planner` decides; this crate speaks to the runtime, the kernel, the files and the API. Each pod has a worker
+//! (`pods/worker.rs`) that observes, asks for the next step, and carries it out. The runtime and the pods' folders hold all
+//! state, so the agent can be killed at any instant.
+
+mod cluster;
+mod containerd;
+mod context;
+mod cri;
+mod flags;
+mod grpc;
+mod host;
+mod logs;
+mod node;
+mod pod_table;
+mod pods;
+mod registry;
+mod server;
+mod stats;
+mod volumes;
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use futures::future::BoxFuture;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+pub use context::Options;
+pub use flags::Flags;
+pub use host::machine::{default_address, hostname};
+pub use server::{PortClient, PortStream, ServerTls};
+
+use containerd::Containerd;
+use context::Context;
+use cri::Runtime;
+use host::cgroups::Cgroups;
+
+/// A running node. Dropping it leaves the containers running.
+pub struct Kubelet {
+    context: Arc<Context>,
+    _tasks: JoinSet<()>,
+}
+
+impl Kubelet {
+    /// Starts the runtime where it is the agent's own, registers the node and runs its pods.
+    ///
+    /// # Errors
+    /// When the port is taken, or runtime or cgroups cannot be used. That no master answers is no error.
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn start(options: Options, tls: ServerTls) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(async move {
+            let (flags, mut tasks) = (&options.flags, JoinSet::new());
+            let listener = TcpListener::bind((options.address, flags.kubelet_port)).await.with_context(|| {
+                format!("listening on {}:{} (--node-ip, --kubelet-port)", options.address, flags.kubelet_port)
+            })?;
+            flags.make_folders()?;
+            if flags.container_runtime_endpoint.is_none() {
+                let containerd = Containerd::new(flags);
+                containerd.start().await?;
+                tasks.spawn(containerd.supervise());
+            }
+            let runtime = Runtime::connect(&flags.runtime_socket()).await?;
+            let context = Arc::new(Context::new(options, runtime, &mut tasks)?);
+            node::start(&context, &mut tasks)?;
+            tasks.spawn(pods::run(context.clone()));
+            tasks.spawn(server::serve(context.clone(), listener, tls));
+            tasks.spawn(server::tunnel::run(context.clone()));
+            Ok(Self { context, _tasks: tasks })
+        })
+    }
+
+    /// Graceful node shutdown: ends all pods, the critical ones last, and reports that.
+    pub async fn shut_down(&self) {
+        node::shutdown::end_pods(&self.context).await;
+    }
+}
+
+/// Checks that this machine can run containers, and runs no other node.
+///
+/// # Errors
+/// Names all that is missing.
+pub async fn check_machine(flags: &Flags) -> Result<()> {
+    host::preflight::check(flags).await?;
+    if flags.container_runtime_endpoint.is_none() { Containerd::new(flags).check_owner().await } else { Ok(()) }
+}
+
+/// Removes what a stopped agent has left running: containers, mounts, cgroups and its containerd. Images and data stay.
+///
+/// # Errors
+/// When the runtime refuses, or a mount is busy.
+pub async fn clean_up(flags: &Flags) -> Result<()> {
+    let own = flags.container_runtime_endpoint.is_none().then(|| Containerd::new(flags));
+    if let Some(containerd) = &own {
+        containerd.start().await?;
+    }
+    let runtime = Runtime::connect(&flags.runtime_socket()).await?;
+    for sandbox in runtime.sandboxes(None).await? {
+        runtime.remove_sandbox(&sandbox.id).await?;
+    }
+    if let Some(containerd) = own {
+        containerd.stop().await?;
+    }
+    host::mounts::unmount_below(&flags.pods_dir()).await?;
+    Cgroups::new(&flags.cgroup_root).remove_all()
+}

@@ -1,0 +1,39 @@
+//! The node as a whole: its Node and Lease, eviction, housekeeping and shutdown.
+
+mod description;
+mod eviction;
+mod housekeeping;
+mod registration;
+pub mod shutdown;
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use panic_boundary::{Part, restarting};
+use server_pod_planner::spec::limits::{Amounts, Limits, amounts};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::context::Context;
+use crate::host::cgroups::BEST_EFFORT;
+use crate::volumes::csi;
+
+/// Limits all pods together to what is not reserved, and starts the node's tasks.
+pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
+    let node = description::node(context);
+    let shares = Limits::new(&amounts(&node["status"], "allocatable"), &Amounts::new());
+    let memory_bytes =
+        amounts(&node["status"], "capacity").get("memory").map(|all| all - description::reserved(context, "memory"));
+    context.cgroups.apply("", &Limits { memory_bytes, ..shares })?;
+    context.cgroups.apply(BEST_EFFORT, &Limits::new(&Amounts::new(), &Amounts::new()))?;
+    context.node.send_replace(node);
+    csi::report_in_use(context);
+    tasks.spawn(registration::keep_node(context.clone()));
+    tasks.spawn(registration::keep_lease(context.clone()));
+    // These two read every pod.
+    let [measured, swept] = [context.clone(), context.clone()];
+    tasks.spawn(restarting(Part::Pod, sleep, move || eviction::run(measured.clone())));
+    tasks.spawn(restarting(Part::Pod, sleep, move || housekeeping::run(swept.clone())));
+    tasks.spawn(csi::registration::run(context.clone()));
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! The pods of the node: where their workers meet the rest of the agent.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use api_json::Value;
+use api_kinds::path::text;
+use parking_lot::Mutex;
+use server_pod_planner::sync::{Kill, Observed};
+use tokio::sync::{Notify, watch};
+
+use crate::host::clock::sleep_until;
+
+/// What a worker last found.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    pub observed: Observed,
+    /// The node's part of the status; null before the first observation.
+    pub status: Value,
+    /// When its grace period is over, once it has begun to end.
+    pub grace_ends_us: Option<i64>,
+}
+
+/// One pod.
+#[derive(Default)]
+pub struct PodHandle {
+    /// The pod to run.
+    pub desired: watch::Sender<Value>,
+    /// The API's object that gets its status: the pod, or the mirror of a static pod. Null while there is none.
+    pub stored: watch::Sender<Value>,
+    pub report: watch::Sender<Arc<Report>>,
+    /// Set when its source no longer has it: the worker then leaves nothing behind.
+    pub removed: OnceLock<()>,
+    /// Set when the node ends it.
+    pub kill: OnceLock<Kill>,
+    /// What CSI drivers last said of its volumes' usage, by volume, as entries of the Summary.
+    pub volume_stats: Mutex<BTreeMap<String, Value>>,
+    /// Has the worker look again.
+    pub wake: Notify,
+}
+
+impl PodHandle {
+    pub fn pod(&self) -> Value {
+        self.desired.borrow().clone()
+    }
+
+    pub fn report(&self) -> Arc<Report> {
+        self.report.borrow().clone()
+    }
+
+    pub fn is_removed(&self) -> bool {
+        self.removed.get().is_some()
+    }
+
+    pub fn is_released(&self) -> bool {
+        self.report.borrow().observed.released
+    }
+
+    /// Fails the pod. The first reason counts.
+    pub fn end(&self, kill: Kill) {
+        if self.kill.set(kill).is_ok() {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Does work that may take long, and gives it up when the pod begins to end.
+    pub async fn unless_ending<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut reports = self.report.subscribe();
+        tokio::select! {
+            outcome = work => Some(outcome),
+            _ = reports.wait_for(|report| report.grace_ends_us.is_some()) => None,
+        }
+    }
+
+    /// Waits until its grace period is over, however that is shortened meanwhile.
+    pub async fn grace_ended(&self) {
+        let mut reports = self.report.subscribe();
+        loop {
+            tokio::select! {
+                () = sleep_until(self.report().grace_ends_us) => return,
+                _ = reports.changed() => {}
+            }
+        }
+    }
+
+    /// Waits until nothing of it runs, and its resources are free.
+    pub async fn released(&self) {
+        let _ = self.report.subscribe().wait_for(|report| report.observed.released).await;
+    }
+}
+
+/// The pods that have a worker, by UID.
+#[derive(Default)]
+pub struct PodTable(Mutex<BTreeMap<String, Arc<PodHandle>>>);
+
+impl PodTable {
+    pub fn get(&self, uid: &str) -> Option<Arc<PodHandle>> {
+        self.0.lock().get(uid).cloned()
+    }
+
+    pub fn insert(&self, uid: &str, handle: Arc<PodHandle>) {
+        self.0.lock().insert(uid.to_owned(), handle);
+    }
+
+    pub fn remove(&self, uid: &str) {
+        self.0.lock().remove(uid);
+    }
+
+    pub fn all(&self) -> Vec<Arc<PodHandle>> {
+        self.0.lock().values().cloned().collect()
+    }
+
+    /// The pods that hold resources.
+    pub fn active(&self) -> Vec<Arc<PodHandle>> {
+        self.all().into_iter().filter(|handle| !handle.is_released()).collect()
+    }
+
+    /// The pods of a name: the present one, and removed ones that are still ending.
+    pub fn named(&self, namespace: &str, name: &str) -> Vec<Arc<PodHandle>> {
+        let matches =
+            |pod: &Value| ["namespace", "name"].map(|field| text(&pod["metadata"], field)) == [namespace, name];
+        self.all().into_iter().filter(|handle| matches(&handle.desired.borrow())).collect()
+    }
+}

@@ -1,0 +1,274 @@
+//! Carries out the actions of a plan.
+
+use std::fs;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use api_json::Value;
+use api_kinds::path::{is_true, text};
+use server_pod_planner::spec::containers::{self, Container};
+use server_pod_planner::spec::redaction;
+use server_pod_planner::sync::{self, Action, Instance, Observed, Target, report};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::handlers::Subject;
+use super::{config, images};
+use crate::cluster::uid;
+use crate::context::Context;
+use crate::host::clock::seconds;
+use crate::host::files;
+use crate::pod_table::PodHandle;
+use crate::volumes::{self, Volumes};
+
+/// The least time between a container's stop signal and SIGKILL, as with the kubelet.
+const GRACE_MIN_S: i64 = 2;
+/// `kubectl run -i` attaches to a ready container and misses what it has printed, but shows the log of one that has ended.
+/// So such a container is ready only after the time that the kubelet takes to notice it, in which short commands end.
+const ATTACH_DELAY_S: i64 = 1;
+
+/// What an action has changed that the runtime does not show.
+pub enum Done {
+    Plain,
+    Mounted(Volumes),
+    /// The id of an instance, and its new resources.
+    Resized(String, Value),
+    /// The id of an instance whose pre-stop hook has run.
+    PreStopped(String),
+    Released,
+}
+
+/// Why an action failed.
+pub struct Failed {
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl Failed {
+    /// Records the event of a failed action.
+    pub fn record(&self, context: &Context, pod: &Value, target: &Target) {
+        let Self { reason, message } = self;
+        let Target::Container(name) = target else { return context.events.warning(pod, reason, message) };
+        let events = context.events.of(pod, containers::named(pod, name));
+        match *reason {
+            // An event of its own has told why.
+            "ErrImagePull" | "ErrImageNeverPull" | "InvalidImageName" => {
+                events.warning("Failed", &format!("Error: {reason}"))
+            }
+            _ if reason.starts_with("Failed") => events.warning(reason, message),
+            _ => events.warning("Failed", &format!("Error: {message}")),
+        }
+    }
+}
+
+/// Records the events of the containers that have begun to back off between two statuses.
+pub fn record_backoffs(context: &Context, pod: &Value, before: &Value, after: &Value) {
+    for container in report::newly_waiting(pod, "CrashLoopBackOff", before, after) {
+        let [name, namespace, uid] = ["name", "namespace", "uid"].map(|field| text(&pod["metadata"], field));
+        let message =
+            format!("Back-off restarting failed container {} in pod {name}_{namespace}({uid})", container.name);
+        context.events.of(pod, container).warning("BackOff", &message);
+    }
+    for container in report::newly_waiting(pod, "ImagePullBackOff", before, after) {
+        let events = context.events.of(pod, container);
+        events.normal("BackOff", &format!("Back-off pulling image {}", container.spec["image"]));
+        events.warning("Failed", "Error: ImagePullBackOff");
+    }
+}
+
+/// Gives an error the reason that Kubernetes shows for it.
+pub fn failed(reason: &'static str) -> impl Fn(anyhow::Error) -> Failed {
+    move |error| Failed { reason, message: format!("{error:#}") }
+}
+
+/// A pod as it was when an action was planned.
+pub struct Executor {
+    pub context: Arc<Context>,
+    pub handle: Arc<PodHandle>,
+    pub pod: Value,
+    pub observed: Observed,
+    pub volumes: Arc<Volumes>,
+}
+
+impl Executor {
+    pub async fn execute(&self, action: Action) -> Result<Done, Failed> {
+        match action {
+            Action::Mount => {
+                let volumes = self.handle.unless_ending(Box::pin(volumes::set_up(&self.context, &self.handle))).await;
+                return Ok(volumes.transpose().map_err(failed("FailedMount"))?.map_or(Done::Plain, Done::Mounted));
+            }
+            Action::RunSandbox { attempt } => {
+                self.run_sandbox(attempt).await.map_err(failed("FailedCreatePodSandBox"))?
+            }
+            Action::Start { name, attempt, backoff_us } => Box::pin(self.start(&name, attempt, backoff_us)).await?,
+            Action::PreStop(id) => {
+                tokio::select! {
+                    () = self.pre_stop(&id) => {}
+                    () = self.handle.grace_ended() => {}
+                }
+                return Ok(Done::PreStopped(id));
+            }
+            Action::Stop { id, grace_s, why } => {
+                self.context.events.of(&self.pod, self.container(&id)).normal("Killing", &why);
+                self.stop(&id, grace_s).await.map_err(failed("FailedKillPod"))?;
+            }
+            Action::Resize(id) => return self.resize(id).await.map_err(failed("FailedResize")),
+            Action::Remove(id) => self.remove(&id).await.map_err(failed("FailedKillPod"))?,
+            Action::RemoveSandbox(id) => {
+                self.context.runtime.remove_sandbox(&id).await.map_err(failed("FailedKillPod"))?
+            }
+            Action::Release => return self.release().await.map_err(failed("FailedKillPod")),
+        }
+        Ok(Done::Plain)
+    }
+
+    async fn run_sandbox(&self, attempt: u32) -> Result<()> {
+        let (context, spec) = (&self.context, &self.pod["spec"]);
+        self.stop_sandboxes().await?;
+        if !is_true(spec, "hostNetwork")
+            && let Some(problem) = context.runtime.problem().await?
+        {
+            bail!("network is not ready: {problem}");
+        }
+        let class = match text(spec, "runtimeClassName") {
+            "" => Value::Null,
+            name => context.client.get(&format!("/apis/node.k8s.io/v1/runtimeclasses/{name}")).await?,
+        };
+        fs::create_dir_all(context.dirs(&self.pod).logs)?;
+        let config = config::sandbox(context, &self.pod, attempt)?;
+        context
+            .runtime
+            .run_sandbox(config, text(&class, "handler").to_owned())
+            .await
+            .context("Failed to create pod sandbox")
+    }
+
+    async fn start(&self, name: &str, attempt: u32, backoff_us: i64) -> Result<(), Failed> {
+        let Self { context, pod, observed, volumes, handle } = self;
+        let (Some(container), Some(sandbox)) = (containers::named(pod, name), observed.sandbox()) else {
+            return Ok(());
+        };
+        let prepare = Box::pin(async {
+            let images = images::ensure_all(context, pod, container).await?;
+            let instance = config::NewInstance {
+                context,
+                pod,
+                container,
+                observed,
+                sandbox,
+                volumes,
+                images,
+                attempt,
+                backoff_us,
+            };
+            instance.request().await.map_err(failed("CreateContainerConfigError"))
+        });
+        let Some(request) = handle.unless_ending(prepare).await.transpose()? else { return Ok(()) };
+        let refused = |reason| {
+            move |error: anyhow::Error| Failed {
+                reason,
+                message: redaction::runtime_message(container.spec, format!("{error:#}")),
+            }
+        };
+        let id = context.runtime.create_container(request).await.map_err(refused("CreateContainerError"))?;
+        context.events.of(pod, container).normal("Created", "Container created");
+        context.runtime.start_container(&id).await.map_err(refused("RunContainerError"))?;
+        context.events.of(pod, container).normal("Started", "Container started");
+        context.container_started.notify_one();
+        if is_true(container.spec, "stdinOnce") {
+            sleep(seconds(ATTACH_DELAY_S)).await;
+        }
+        if let Some(Err(error)) = handle.unless_ending(self.hook(container, &id, "postStart")).await {
+            context.runtime.stop_container(&id, sync::grace_s(pod, observed)).await.map_err(failed("FailedKillPod"))?;
+            return Err(failed("FailedPostStartHook")(error));
+        }
+        Ok(())
+    }
+
+    async fn hook(&self, container: Container<'_>, id: &str, name: &str) -> Result<()> {
+        let Some(handler) = container.spec["lifecycle"].get(name) else { return Ok(()) };
+        let subject = Subject { runtime: &self.context.runtime, container, id, ip: self.observed.ip() };
+        Box::pin(subject.run_hook(handler))
+            .await
+            .with_context(|| format!("{name} hook of container {} failed", container.name))
+    }
+
+    /// Stops an instance. A later deletion of the pod may cut the grace period short.
+    async fn stop(&self, id: &str, grace_s: i64) -> Result<()> {
+        let overdue = async {
+            self.handle.grace_ended().await;
+            sleep(seconds(GRACE_MIN_S + 1)).await;
+        };
+        tokio::select! {
+            outcome = self.stop_gracefully(id, grace_s) => outcome,
+            () = overdue => self.context.runtime.stop_container(id, 0).await,
+        }
+    }
+
+    async fn pre_stop(&self, id: &str) {
+        if let Some(container) = self.container(id)
+            && let Err(error) = self.hook(container, id, "preStop").await
+        {
+            self.context.events.of(&self.pod, container).warning("FailedPreStopHook", &format!("{error:#}"));
+        }
+    }
+
+    async fn stop_gracefully(&self, id: &str, grace_s: i64) -> Result<()> {
+        let begun = Instant::now();
+        if grace_s > 0 && !self.observed.pre_stopped.contains(id) {
+            let _ = timeout(seconds(grace_s), self.pre_stop(id)).await;
+        }
+        self.context.runtime.stop_container(id, (grace_s - begun.elapsed().as_secs() as i64).max(GRACE_MIN_S)).await
+    }
+
+    async fn resize(&self, id: String) -> Result<Done> {
+        let Instance { name, attempt, .. } = self.instance(&id)?;
+        let spec = containers::named(&self.pod, name).context("the container is not in the spec")?.spec;
+        let resources = config::container_resources(&self.context, &self.pod, spec);
+        // With cgroup v2 the kernel would kill the container.
+        let used = self.context.runtime.stats().await?.get(&id).map_or(0, |stats| stats.working_set_bytes());
+        let limit = resources.memory_limit_in_bytes;
+        ensure!(
+            limit == 0 || used < limit,
+            "attempting to set container {name:?} memory limit ({limit}) below current usage ({used})"
+        );
+        self.context.runtime.resize_container(&id, resources).await?;
+        files::replace(&self.context.dirs(&self.pod).resources(name, *attempt), spec["resources"].to_string())?;
+        Ok(Done::Resized(id, spec["resources"].clone()))
+    }
+
+    async fn remove(&self, id: &str) -> Result<()> {
+        self.context.remove_instance(&self.pod, self.instance(id)?).await
+    }
+
+    async fn release(&self) -> Result<Done> {
+        let (context, uid) = (&self.context, uid(&self.pod));
+        self.stop_sandboxes().await?;
+        volumes::tear_down(context, &self.pod).await?;
+        // Its logs and writable layers may be what has filled the disk.
+        if self.observed.kill.as_ref().is_some_and(|kill| kill.reason == "Evicted") {
+            for instance in self.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {
+                self.remove(&instance.id).await?;
+            }
+        }
+        context.cgroups.remove_pod(uid)?;
+        context.sources.release(uid);
+        context.allocations.lock().remove(uid);
+        Ok(Done::Released)
+    }
+
+    /// Stops those that are not ready too: they may still hold an address.
+    async fn stop_sandboxes(&self) -> Result<()> {
+        for sandbox in &self.observed.sandboxes {
+            self.context.runtime.stop_sandbox(&sandbox.id).await?;
+        }
+        Ok(())
+    }
+
+    fn container(&self, id: &str) -> Option<Container<'_>> {
+        containers::named(&self.pod, &self.instance(id).ok()?.name)
+    }
+
+    fn instance(&self, id: &str) -> Result<&Instance> {
+        self.observed.instances.iter().find(|instance| instance.id == id).context("the container is not known")
+    }
+}

@@ -1,0 +1,123 @@
+//! The configuration of a container's next instance.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use anyhow::{Context as _, Error, Result};
+use api_json::Value;
+use api_kinds::path::{is_true, text};
+use server_pod_planner::spec::containers::Container;
+use server_pod_planner::spec::downward::Downward;
+use server_pod_planner::spec::env::{self, Environment};
+use server_pod_planner::spec::redaction;
+use server_pod_planner::sync::{Observed, Sandbox};
+
+use super::{container_resources, labels, sandbox, security};
+use crate::context::Context;
+use crate::cri::{
+    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, KeyValue, LinuxContainer, Signal,
+};
+use crate::host::files;
+use crate::host::pod_dirs::PodDirs;
+use crate::volumes::{Volumes, subpath};
+
+/// Annotations in which the runtime keeps what the next agent must know of an instance.
+pub const IMAGE_ANNOTATION: &str = "trireme.io/image";
+pub const BACKOFF_ANNOTATION: &str = "trireme.io/backoff-us";
+
+/// The images that a container needs.
+#[derive(Default)]
+pub struct Images {
+    pub root: Image,
+    /// The id of each image volume, by the volume's name.
+    pub volumes: BTreeMap<String, String>,
+}
+
+pub struct NewInstance<'a> {
+    pub context: &'a Context,
+    pub pod: &'a Value,
+    pub container: Container<'a>,
+    pub observed: &'a Observed,
+    pub sandbox: &'a Sandbox,
+    pub volumes: &'a Volumes,
+    pub images: Images,
+    pub attempt: u32,
+    pub backoff_us: i64,
+}
+
+impl NewInstance<'_> {
+    /// Prepares the instance's files, and returns the request that creates it.
+    pub async fn request(&self) -> Result<CreateContainerRequest> {
+        let Self { context, pod, container: Container { name, spec, .. }, attempt, .. } = *self;
+        let (dirs, env) = (context.dirs(pod), self.environment().await?);
+        redaction::check_environment(&env).map_err(Error::msg)?;
+        fs::create_dir_all(dirs.instance(name, attempt))?;
+        files::replace(&dirs.resources(name, attempt), spec["resources"].to_string())?;
+        let mounts = self.mounts(&env).await?;
+        let expanded = |field| env::expand(spec, field, &env).map_err(Error::msg);
+        let security = security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
+        if pod["spec"]["securityContext"]["supplementalGroupsPolicy"] == "Strict" {
+            context.runtime.require(Feature::StrictGroups, "supplementalGroupsPolicy: Strict")?;
+        }
+        let config = ContainerConfig {
+            metadata: Some(ContainerMetadata { name: name.to_owned(), attempt }),
+            image: Some(self.images.root.id.as_str().into()),
+            command: expanded("command")?,
+            args: expanded("args")?,
+            working_dir: text(spec, "workingDir").to_owned(),
+            envs: env.into_iter().map(|(key, value)| KeyValue { key, value }).collect(),
+            mounts,
+            devices: self.devices()?,
+            labels: labels(pod).into_iter().chain([("io.kubernetes.container.name".into(), name.into())]).collect(),
+            annotations: [
+                (IMAGE_ANNOTATION.into(), text(spec, "image").into()),
+                (BACKOFF_ANNOTATION.into(), self.backoff_us.to_string()),
+            ]
+            .into(),
+            log_path: PodDirs::log_name(name, attempt),
+            stdin: is_true(spec, "stdin"),
+            stdin_once: is_true(spec, "stdinOnce"),
+            tty: is_true(spec, "tty"),
+            linux: Some(LinuxContainer {
+                resources: Some(container_resources(context, pod, spec)),
+                security: Some(security),
+            }),
+            stop_signal: self.stop_signal()?.into(),
+        };
+        let sandbox_config = Some(sandbox(context, pod, self.sandbox.attempt)?);
+        Ok(CreateContainerRequest { sandbox_id: self.sandbox.id.clone(), config: Some(config), sandbox_config })
+    }
+
+    async fn environment(&self) -> Result<Environment> {
+        let Self { context, pod, container, .. } = *self;
+        let sources = context.sources.subscribe(pod, env::references(container.spec)).read().await?;
+        let services = context.services.linked_to(pod).await;
+        let downward = Downward {
+            pod,
+            pod_ips: &self.sandbox.ips,
+            host_ip: &context.address,
+            allocatable: &context.allocatable(),
+        };
+        let read_file =
+            |file: &Value| subpath::read(&self.volumes.by_name.get(text(file, "volumeName"))?.path, text(file, "path"));
+        env::build(container.spec, &downward, &sources, &services, read_file).map_err(Error::msg)
+    }
+
+    /// The id of the instance whose processes an ephemeral container sees.
+    fn target(&self) -> Result<Option<&str>> {
+        let Some(name) = self.container.spec["targetContainerName"].as_str().filter(|name| !name.is_empty()) else {
+            return Ok(None);
+        };
+        Ok(Some(
+            &self.observed.history(name).next().with_context(|| format!("unable to find target container {name}"))?.id,
+        ))
+    }
+
+    fn stop_signal(&self) -> Result<Signal> {
+        let Some(name) = self.container.spec["lifecycle"]["stopSignal"].as_str() else {
+            return Ok(Signal::RuntimeDefault);
+        };
+        self.context.runtime.require(Feature::StopSignals, "lifecycle.stopSignal")?;
+        Signal::from_str_name(name).with_context(|| format!("this node does not stop containers with {name}"))
+    }
+}

@@ -1,0 +1,132 @@
+//! The mounts and devices of a container: its volumes, `/etc/hosts` and the file of its termination message.
+
+use std::path::Path;
+use std::{fs, io};
+
+use anyhow::{Context, Result};
+use api_json::Value;
+use api_kinds::path::{is_true, items, text};
+use server_pod_planner::spec::env::{self, Environment};
+use server_pod_planner::spec::projection::Projection;
+use server_pod_planner::spec::volumes;
+
+use super::NewInstance;
+use crate::cri::{Device, Feature, Mount, Propagation};
+use crate::host::files::{self, shown};
+use crate::volumes::{Volume, image, subpath};
+
+const HOSTS: &str = "/etc/hosts";
+
+impl NewInstance<'_> {
+    pub(super) async fn mounts(&self, env: &Environment) -> Result<Vec<Mount>> {
+        let (mut mounts, dirs) = (Vec::new(), self.context.dirs(self.pod));
+        for (index, mount) in items(self.container.spec, "volumeMounts").iter().enumerate() {
+            mounts.push(self.volume_mount(index, mount, env).await?);
+        }
+        self.make_mount_points(&mounts).context("unable to create nested volume mountpoints")?;
+        let file = |from: &Path, to: &str| Mount {
+            host_path: shown(from),
+            container_path: to.to_owned(),
+            selinux_relabel: true,
+            ..Mount::default()
+        };
+        if mounts.iter().all(|mount| mount.container_path != HOSTS) {
+            // Containers of one sandbox share the file, and may have it open.
+            let path = dirs.root.join(format!("etc-hosts-{}", self.sandbox.attempt));
+            if !path.metadata().is_ok_and(|written| written.len() > 0) {
+                let of_node = fs::read_to_string(HOSTS).unwrap_or_default();
+                files::write(&path, self.context.dns().hosts(self.pod, &self.sandbox.ips, &of_node), 0o644)?;
+            }
+            mounts.push(file(&path, HOSTS));
+        }
+        let message = dirs.termination_message(self.container.name, self.attempt);
+        files::write(&message, "", 0o666)?;
+        mounts.extend(self.container.spec["terminationMessagePath"].as_str().map(|path| file(&message, path)));
+        Ok(mounts)
+    }
+
+    /// Makes the mount points that lie in volumes of files from the API. These are mounted read-only, so the runtime cannot.
+    fn make_mount_points(&self, mounts: &[Mount]) -> io::Result<()> {
+        let paths: Vec<_> = mounts.iter().map(|mount| Path::new(&mount.container_path)).collect();
+        for (mount, path) in mounts.iter().zip(&paths) {
+            let Some((index, within)) = volumes::enclosing(&paths, path) else { continue };
+            let name = &self.container.spec["volumeMounts"][index]["name"];
+            if !items(&self.pod["spec"], "volumes").iter().any(|it| it["name"] == *name && Projection::of(it).is_some())
+            {
+                continue;
+            }
+            let point = Path::new(&mounts[index].host_path).join(within);
+            if Path::new(&mount.host_path).metadata().is_ok_and(|source| !source.is_dir()) {
+                if !point.exists() {
+                    fs::create_dir_all(point.parent().unwrap_or(&point))?;
+                    fs::write(point, "")?;
+                }
+            } else {
+                // A mount on the link of a key would go with the volume's next version.
+                if point.is_symlink() {
+                    fs::remove_file(&point)?;
+                }
+                fs::create_dir_all(point)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn volume_mount(&self, index: usize, mount: &Value, env: &Environment) -> Result<Mount> {
+        let (name, dirs) = (text(mount, "name"), self.context.dirs(self.pod));
+        let sub_path = env::sub_path(mount, env).map_err(anyhow::Error::msg)?;
+        let container_path = shown(&volumes::container_path(text(mount, "mountPath")));
+        let image_feature = if sub_path.is_empty() { Feature::ImageVolumes } else { Feature::ImageSubPaths };
+        let Volume { mut path, read_only, relabel } = match self.images.volumes.get(name) {
+            None => self.volume(mount)?.clone(),
+            Some(id) if !self.context.runtime.has(image_feature) => {
+                image::mount(&self.context.flags, id, &dirs, name).await?
+            }
+            Some(id) => {
+                let image = Some(id.as_str().into());
+                return Ok(Mount {
+                    container_path,
+                    readonly: true,
+                    image,
+                    image_sub_path: sub_path,
+                    ..Mount::default()
+                });
+            }
+        };
+        if !sub_path.is_empty() {
+            path = subpath::bind(&path, &sub_path, dirs.subpaths().join(format!("{}/{index}", self.container.name)))
+                .await
+                .with_context(|| format!("failed to prepare subPath for volumeMount {name:?}"))?;
+        }
+        let recursive_read_only = mount["recursiveReadOnly"] == "Enabled";
+        if recursive_read_only {
+            self.context.runtime.require(Feature::RecursiveReadOnly, "recursiveReadOnly")?;
+        }
+        Ok(Mount {
+            container_path,
+            host_path: shown(&path),
+            readonly: read_only || is_true(mount, "readOnly"),
+            propagation: Propagation::from_str_name(text(mount, "mountPropagation")).unwrap_or_default().into(),
+            recursive_read_only,
+            selinux_relabel: relabel,
+            ..Mount::default()
+        })
+    }
+
+    pub(super) fn devices(&self) -> Result<Vec<Device>> {
+        let device = |device: &Value| {
+            let volume = self.volume(device)?;
+            let permissions = if volume.read_only { "r" } else { "mrw" }.to_owned();
+            Ok(Device {
+                container_path: text(device, "devicePath").to_owned(),
+                host_path: shown(&volume.path),
+                permissions,
+            })
+        };
+        items(self.container.spec, "volumeDevices").iter().map(device).collect()
+    }
+
+    fn volume(&self, mount: &Value) -> Result<&Volume> {
+        self.volumes.by_name.get(text(mount, "name")).with_context(|| format!("cannot find volume {}", mount["name"]))
+    }
+}

@@ -1,0 +1,154 @@
+//! Image pulls, by their policy and with the logins of the pod and the node.
+
+use std::fs;
+
+use anyhow::{Context as _, Result};
+use api_json::{Value, json};
+use api_kinds::path::{has, items, text};
+use server_pod_planner::policy::image_access::Proof;
+use server_pod_planner::spec::containers::Container;
+use server_pod_planner::spec::image;
+use server_pod_planner::spec::projection::{Reference, SourceKind};
+use server_pod_planner::spec::registry::{Keyring, Login};
+use tokio::time::Instant;
+
+use super::actions::{Failed, failed};
+use super::config::Images;
+use crate::cluster::events::ContainerEvents;
+use crate::cluster::uid;
+use crate::context::Context;
+use crate::cri::{AuthConfig, Image};
+use crate::host::files;
+use crate::registry;
+
+/// The image of a container, and those of the volumes that it mounts.
+pub async fn ensure_all(context: &Context, pod: &Value, container: Container<'_>) -> Result<Images, Failed> {
+    let puller = Puller { context, pod, events: context.events.of(pod, container) };
+    let root = puller.ensure(text(container.spec, "image"), text(container.spec, "imagePullPolicy")).await?;
+    let mut images = Images { root, ..Images::default() };
+    for volume in items(&pod["spec"], "volumes") {
+        if has(volume, "image")
+            && items(container.spec, "volumeMounts").iter().any(|mount| mount["name"] == volume["name"])
+        {
+            let image =
+                puller.ensure(text(&volume["image"], "reference"), text(&volume["image"], "pullPolicy")).await?;
+            images.volumes.insert(text(volume, "name").to_owned(), image.id);
+        }
+    }
+    Ok(images)
+}
+
+struct Puller<'a> {
+    context: &'a Context,
+    pod: &'a Value,
+    events: ContainerEvents<'a>,
+}
+
+impl Puller<'_> {
+    async fn ensure(&self, name: &str, policy: &str) -> Result<Image, Failed> {
+        let repository = image::repository(name).map_err(|why| {
+            self.refuse(
+                "InspectFailed",
+                "InvalidImageName",
+                format!("Failed to apply default image tag {name:?}: {why}"),
+            )
+        })?;
+        let present = self.context.runtime.image(name).await.map_err(|error| {
+            self.refuse("InspectFailed", "ImageInspectError", format!("Failed to inspect image {name:?}: {error:#}"))
+        })?;
+        if let Some(image) = present.filter(|_| policy != "Always")
+            && Box::pin(self.may_use(name, &repository, &image)).await.map_err(failed("ImageInspectError"))?
+        {
+            let message = format!("Container image {name:?} already present on machine and can be accessed by the pod");
+            self.events.normal("Pulled", &message);
+            return Ok(image);
+        }
+        if policy == "Never" {
+            let message = format!("Container image {name:?} is not present with pull policy of Never");
+            return Err(self.refuse("ErrImageNeverPull", "ErrImageNeverPull", message));
+        }
+        Box::pin(self.pull(name, &repository)).await.map_err(|error| {
+            self.events.warning("Failed", &format!("Failed to pull image {name:?}: {error:#}"));
+            failed("ErrImagePull")(error)
+        })
+    }
+
+    fn refuse(&self, event: &str, reason: &'static str, message: String) -> Failed {
+        self.events.warning(event, &message);
+        Failed { reason, message }
+    }
+
+    /// Whether the pod may use an image on the node without asking its registry.
+    async fn may_use(&self, name: &str, repository: &str, image: &Image) -> Result<bool> {
+        let Some(record) = self.context.pull_records.get(name, &image.id) else { return Ok(true) };
+        if record.admits(repository, &[]) {
+            return Ok(true);
+        }
+        let proofs: Vec<_> = self.logins(repository).await?.iter().filter_map(proof).collect();
+        Ok(record.admits(repository, &proofs))
+    }
+
+    /// Tries each login that applies to the image, or none.
+    async fn pull(&self, name: &str, repository: &str) -> Result<Image> {
+        let (Context { runtime, pull_records, .. }, begun) = (self.context, Instant::now());
+        let mut logins = self.logins(repository).await?.into_iter();
+        self.events.normal("Pulling", &format!("Pulling image {name:?}"));
+        let is_private = logins.as_slice().iter().any(|login| login.owner.is_some());
+        let intent = is_private.then(|| pull_records.announce(name, uid(self.pod))).transpose()?;
+        let (id, login) = loop {
+            let login = logins.next();
+            match runtime.pull_image(name, login.clone().map(auth_config)).await {
+                Ok(id) => break (id, login),
+                Err(_) if logins.len() > 0 => {}
+                Err(error) => {
+                    intent.map_or(Ok(()), |file| files::removed(fs::remove_file(file)))?;
+                    return Err(error);
+                }
+            }
+        };
+        let image = runtime.image(&id).await?.context("the image was removed after its pull")?;
+        pull_records.add(name, &image.id, repository, login.as_ref().and_then(proof))?;
+        let (took, size) = (begun.elapsed(), image.size);
+        self.events
+            .normal("Pulled", &format!("Successfully pulled image {name:?} in {took:.1?}. Image size: {size} bytes."));
+        Ok(image)
+    }
+
+    /// The logins for a repository: the pod's, the node's, and those of credential providers.
+    async fn logins(&self, repository: &str) -> Result<Vec<Login>> {
+        let Self { context, pod, .. } = *self;
+        let names = items(&pod["spec"], "imagePullSecrets").iter().map(|secret| text(secret, "name"));
+        let references: Vec<_> = names
+            .filter(|name| !name.is_empty())
+            .map(|name| Reference { kind: SourceKind::Secret, name: name.to_owned() })
+            .collect();
+        let secrets = context.sources.subscribe(pod, references.clone()).read().await?;
+        let (mut keyring, mut missing) = (Keyring::default(), Vec::new());
+        for reference in references {
+            match secrets.get(&reference) {
+                Some(secret) => keyring.add_secret(secret),
+                None => missing.push(reference.name),
+            }
+        }
+        if !missing.is_empty() {
+            let message = format!(
+                "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
+                missing.join(", ")
+            );
+            context.events.warning(pod, "FailedToRetrieveImagePullSecret", &message);
+        }
+        let provided = context.credential_providers.logins(&context.client, pod, repository).await;
+        Ok([keyring.lookup(repository), registry::node_keyring(&context.flags.root_dir).lookup(repository), provided]
+            .concat())
+    }
+}
+
+fn auth_config(Login { username, password, identity_token, .. }: Login) -> AuthConfig {
+    AuthConfig { username, password, identity_token }
+}
+
+/// `None` for a login that all pods have.
+fn proof(login: &Login) -> Option<Proof> {
+    let digest = files::digest(json!([login.username, login.password, login.identity_token]).to_string());
+    Some(Proof { owner: login.owner.clone()?, digest })
+}

@@ -1,0 +1,161 @@
+//! The pods of the node: the dispatcher gives each a worker, and tells it of changes in the API or in a manifest.
+
+mod actions;
+mod config;
+mod handlers;
+mod images;
+mod observe;
+mod probe_tls;
+mod prober;
+mod relist;
+mod static_pods;
+mod status_writer;
+mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::{Value, json};
+use api_kinds::path::{default, has};
+use api_kinds::time::rfc3339;
+use api_kube::{Change, Reflector};
+use server_pod_planner::spec::limits::is_static;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
+
+use crate::cluster::uid;
+use crate::context::Context;
+use crate::host::clock::now_us;
+use crate::host::files;
+use crate::pod_table::PodHandle;
+use static_pods::{Manifests, Mirrors};
+use worker::Worker;
+
+/// Between two looks for orphans and at the manifests: a person who edits one sees the effect.
+const SWEEP_PERIOD: Duration = Duration::from_secs(2);
+
+struct Dispatcher {
+    context: Arc<Context>,
+    tasks: JoinSet<()>,
+    /// Whether the API has listed the node's pods. Before that, no container is an orphan.
+    listed: bool,
+    /// The pods that the runtime has sandboxes of.
+    in_runtime: watch::Receiver<Vec<Value>>,
+    manifests: Manifests,
+    mirrors: watch::Sender<Mirrors>,
+}
+
+/// Runs the node's pods.
+pub async fn run(context: Arc<Context>) {
+    let mut pods =
+        Reflector::new(&context.client, format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", context.name));
+    let (mut tasks, mirrors, (found, in_runtime)) =
+        (JoinSet::new(), watch::Sender::default(), watch::channel(Vec::new()));
+    tasks.spawn(relist::run(context.clone(), found));
+    tasks.spawn(static_pods::keep_mirrors(context.clone(), mirrors.subscribe()));
+    let mut dispatcher =
+        Dispatcher { context, tasks, listed: false, in_runtime, manifests: Manifests::default(), mirrors };
+    let mut sweeps = tokio::time::interval(SWEEP_PERIOD);
+    sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            change = pods.next() => dispatcher.dispatch(change),
+            _ = sweeps.tick() => dispatcher.sweep(),
+            Some(_) = dispatcher.tasks.join_next() => {}
+        }
+    }
+}
+
+impl Dispatcher {
+    fn dispatch(&mut self, change: Change) {
+        match change {
+            Change::Replaced(all) => {
+                let (mirrors, pods): (Vec<_>, _) = all.into_iter().partition(static_pods::is_mirror);
+                self.mirrors.send_replace(mirrors.into_iter().map(|pod| (uid(&pod).to_owned(), pod)).collect());
+                let workers = self.replace(pods, false);
+                self.listed = true;
+                // A new pod must find the orphan of its name, to wait for it.
+                self.sweep();
+                self.spawn(workers);
+            }
+            Change::Applied(pod) if static_pods::is_mirror(&pod) => {
+                self.mirrors.send_modify(|mirrors| drop(mirrors.insert(uid(&pod).to_owned(), pod)));
+            }
+            Change::Applied(pod) => {
+                let worker = self.apply(pod);
+                self.spawn(worker);
+            }
+            Change::Deleted(pod) => match self.context.pods.get(uid(&pod)) {
+                Some(handle) => self.remove(&handle),
+                None => self.mirrors.send_modify(|mirrors| drop(mirrors.remove(uid(&pod)))),
+            },
+        }
+    }
+
+    /// Takes all pods of one source, and returns workers for the new ones.
+    fn replace(&self, pods: Vec<Value>, from_files: bool) -> Vec<Worker> {
+        let present: BTreeSet<_> = pods.iter().map(uid).collect();
+        for handle in self.context.pods.all() {
+            let pod = handle.pod();
+            if is_static(&pod) == from_files && !present.contains(uid(&pod)) {
+                self.remove(&handle);
+            }
+        }
+        pods.into_iter().filter_map(|pod| self.apply(pod)).collect()
+    }
+
+    /// Takes a version of a pod, and returns a worker if the pod is new.
+    fn apply(&self, pod: Value) -> Option<Worker> {
+        let known = self.context.pods.get(uid(&pod));
+        if known.as_ref().is_some_and(|handle| handle.is_removed() || is_static(&pod)) {
+            return None;
+        }
+        let handle = known.clone().unwrap_or_default();
+        if has(&pod["metadata"], "resourceVersion") {
+            handle.stored.send_replace(pod.clone());
+        }
+        handle.desired.send_replace(pod);
+        known.is_none().then(|| Worker::register(self.context.clone(), handle))
+    }
+
+    /// Ends a pod that its source no longer has. Its replacement may run already, so only a static pod keeps its grace.
+    fn remove(&self, handle: &PodHandle) {
+        if handle.removed.set(()).is_err() {
+            return;
+        }
+        self.context.allocations.lock().remove(uid(&handle.pod()));
+        handle.stored.send_replace(Value::Null);
+        handle.desired.send_modify(|pod| {
+            default(&mut pod["metadata"], "deletionTimestamp", || rfc3339(now_us()).into());
+            if !is_static(pod) {
+                pod["metadata"]["deletionGracePeriodSeconds"] = 0.into();
+            }
+        });
+    }
+
+    /// Reads the manifests, and ends the orphans: pods that were removed while no agent ran.
+    fn sweep(&mut self) {
+        let from_files = self.manifests.read(&self.context);
+        let mut workers = self.replace(from_files, true);
+        if self.listed {
+            let folders = files::list(&self.context.flags.pods_dir());
+            let on_disk = folders.iter().map(|folder| json!({"metadata": {"uid": files::name(folder)}}));
+            let found: BTreeMap<_, _> =
+                on_disk.chain(self.in_runtime.borrow().clone()).map(|pod| (uid(&pod).to_owned(), pod)).collect();
+            for (_, orphan) in found.into_iter().filter(|(uid, _)| self.context.pods.get(uid).is_none()) {
+                let handle = Arc::new(PodHandle { desired: watch::Sender::new(orphan), ..PodHandle::default() });
+                self.remove(&handle);
+                workers.push(Worker::register(self.context.clone(), handle));
+            }
+        }
+        self.spawn(workers);
+    }
+
+    fn spawn(&mut self, workers: impl IntoIterator<Item = Worker>) {
+        for worker in workers {
+            self.tasks.spawn(worker.run());
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Reads a pod's sandboxes and containers from the runtime. Details are asked for only when a state has changed.
+
+use std::cmp::Reverse;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+
+use anyhow::Result;
+use api_json::Value;
+use api_kinds::path::{is_true, text};
+use server_pod_planner::spec::{containers, redaction};
+use server_pod_planner::sync::{Health, Instance, Observed, Sandbox, State};
+
+use super::config::{BACKOFF_ANNOTATION, IMAGE_ANNOTATION};
+use crate::cluster::uid;
+use crate::context::Context;
+use crate::cri::{self, ContainerState, SandboxState};
+use crate::host::pod_dirs::PodDirs;
+use crate::logs::{self, Reader, Selection};
+
+/// Kubernetes' limits of a termination message: from its file, and from the log.
+const MESSAGE_MAX_BYTES: u64 = 4096;
+const LOG_MESSAGE_MAX_BYTES: usize = 2048;
+const LOG_MESSAGE_MAX_LINES: u64 = 80;
+
+/// Replaces the sandboxes and instances of `observed`.
+pub async fn refresh(context: &Context, pod: &Value, observed: &mut Observed) -> Result<()> {
+    let (mut sandboxes, mut instances) = (Vec::new(), Vec::new());
+    for listed in context.runtime.sandboxes(Some(uid(pod))).await? {
+        let ready = listed.state() == SandboxState::Ready;
+        let ips = match observed.sandbox().filter(|known| known.id == listed.id) {
+            Some(known) => known.ips.clone(),
+            None if !ready => Vec::new(),
+            None if is_true(&pod["spec"], "hostNetwork") => vec![context.address.clone()],
+            None => context.runtime.sandbox_ips(&listed.id).await?,
+        };
+        sandboxes.push(Sandbox { id: listed.id, attempt: listed.metadata.unwrap_or_default().attempt, ready, ips });
+    }
+    for listed in context.runtime.containers(Some(uid(pod))).await? {
+        instances.push(match observed.instances.iter().find(|known| known.id == listed.id) {
+            Some(known) if known.state == state(listed.state()) => known.clone(),
+            known => inspect(context, pod, listed, known.map(|known| known.health).unwrap_or_default()).await?,
+        });
+    }
+    // By attempt, not by time: the clock may have jumped.
+    sandboxes.sort_by_key(|sandbox| Reverse(sandbox.attempt));
+    instances.sort_by_key(|instance| Reverse(instance.attempt));
+    (observed.sandboxes, observed.instances) = (sandboxes, instances);
+    Ok(())
+}
+
+fn state(state: ContainerState) -> State {
+    match state {
+        ContainerState::Created => State::Created,
+        ContainerState::Running => State::Running,
+        ContainerState::Exited => State::Exited,
+        ContainerState::Unknown => State::Unknown,
+    }
+}
+
+async fn inspect(context: &Context, pod: &Value, listed: cri::Container, health: Health) -> Result<Instance> {
+    let (mut status, dirs) = (context.runtime.container_status(&listed.id).await?, context.dirs(pod));
+    let cri::ContainerMetadata { name, attempt } = status.metadata.take().unwrap_or_default();
+    // An agent was killed while it started this one, which is no failure of the container. CRI has no code for that.
+    let interrupted = status.started_at == 0 && status.message.contains("context canceled");
+    if let Some(container) = containers::named(pod, &name).filter(|_| status.started_at == 0) {
+        status.message = redaction::runtime_message(container.spec, std::mem::take(&mut status.message));
+    }
+    let mut instance = Instance {
+        id: listed.id,
+        sandbox_id: listed.sandbox_id,
+        state: if interrupted { State::Created } else { state(status.state()) },
+        created_us: status.created_at / 1000,
+        started_us: status.started_at / 1000,
+        finished_us: status.finished_at / 1000,
+        exit_code: status.exit_code,
+        reason: status.reason,
+        message: status.message,
+        image: status.annotations.remove(IMAGE_ANNOTATION).unwrap_or_default(),
+        image_id: status.image_ref,
+        backoff_us: status.annotations.get(BACKOFF_ANNOTATION).and_then(|us| us.parse().ok()).unwrap_or(0),
+        resources: api_json::from_slice(&fs::read(dirs.resources(&name, attempt)).unwrap_or_default())
+            .unwrap_or_default(),
+        name,
+        attempt,
+        health,
+    };
+    let (log, metadata) = (dirs.log(&instance.name, attempt), &pod["metadata"]);
+    let names = [text(metadata, "name"), text(metadata, "namespace"), &instance.name, &instance.id];
+    // Here, so that the containers of an earlier agent get their links too.
+    if instance.started_us > 0
+        && let Err(error) = logs::link(&context.flags, &log, names)
+    {
+        tracing::warn!(%error, "cannot link {}", log.display());
+    }
+    if instance.state == State::Exited {
+        instance.message += &String::from_utf8_lossy(&termination_message(&dirs, pod, &instance).unwrap_or_default());
+    }
+    Ok(instance)
+}
+
+fn termination_message(dirs: &PodDirs, pod: &Value, ended: &Instance) -> io::Result<Vec<u8>> {
+    let (mut file, mut message) = (File::open(dirs.termination_message(&ended.name, ended.attempt))?, Vec::new());
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(MESSAGE_MAX_BYTES)))?;
+    file.take(MESSAGE_MAX_BYTES).read_to_end(&mut message)?;
+    let from_log = containers::named(pod, &ended.name)
+        .is_some_and(|c| c.spec["terminationMessagePolicy"] == "FallbackToLogsOnError");
+    if message.is_empty() && from_log && ended.exit_code != 0 {
+        let selection = Selection { tail_lines: Some(LOG_MESSAGE_MAX_LINES), ..Selection::default() };
+        let mut log = Reader::open(dirs.log(&ended.name, ended.attempt), selection)?;
+        while let Some(text) = log.read()? {
+            message.extend(text);
+        }
+        message.drain(..message.len().saturating_sub(LOG_MESSAGE_MAX_BYTES));
+    }
+    Ok(message)
+}

@@ -1,0 +1,113 @@
+//! Startup, readiness and liveness probes: a task for each probe of each running instance.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::Value;
+use api_kinds::path::{has, integer};
+use panic_boundary::{Part, restarting};
+use server_pod_planner::spec::containers;
+use server_pod_planner::sync::probe::{Kind, Streak};
+use server_pod_planner::sync::{Health, Instance, Observed, State};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::handlers::{Outcome, Subject};
+use crate::context::Context;
+use crate::host::clock::{now_us, seconds};
+use crate::pod_table::PodHandle;
+
+/// Until its first success a readiness probe is repeated after this, doubled each time up to its period: most servers
+/// listen within a second of their start.
+const FIRST_RETRY: Duration = Duration::from_millis(500);
+
+/// The verdicts and tasks of a pod's running instances, by id.
+#[derive(Default)]
+pub struct Probers(BTreeMap<String, (watch::Sender<Health>, JoinSet<()>)>);
+
+impl Probers {
+    /// Starts and ends probes, and copies their verdicts into `observed`.
+    pub fn update(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, observed: &mut Observed, status: &Value) {
+        let (pod, ip, mut known) = (handle.pod(), observed.ip().to_owned(), std::mem::take(&mut self.0));
+        let past_hook = |instance: &&mut Instance| {
+            instance.state == State::Running && observed.starting.as_ref() != Some(&instance.name)
+        };
+        for instance in observed.instances.iter_mut().filter(past_hook) {
+            let Some(container) = containers::named(&pod, &instance.name) else { continue };
+            let (health, tasks) = known.remove(&instance.id).unwrap_or_else(|| {
+                let health = watch::Sender::new(Health::initial(container, &instance.id, status));
+                let prober = |kind| Prober {
+                    context: context.clone(),
+                    handle: handle.clone(),
+                    instance: instance.clone(),
+                    ip: ip.clone(),
+                    health: health.clone(),
+                    kind,
+                };
+                let tasks = Kind::ALL
+                    .into_iter()
+                    .filter(|kind| has(container.spec, kind.field()))
+                    .map(|kind| prober(kind).keep_running())
+                    .collect();
+                (health, tasks)
+            });
+            instance.health = *health.borrow();
+            self.0.insert(instance.id.clone(), (health, tasks));
+        }
+    }
+}
+
+struct Prober {
+    context: Arc<Context>,
+    handle: Arc<PodHandle>,
+    instance: Instance,
+    ip: String,
+    health: watch::Sender<Health>,
+    kind: Kind,
+}
+
+impl Prober {
+    async fn keep_running(self) {
+        restarting(Part::Pod, sleep, || self.run()).await;
+    }
+
+    async fn run(&self) {
+        let (pod, kind) = (self.handle.pod(), self.kind);
+        let Some(container) = containers::named(&pod, &self.instance.name) else { return };
+        let subject = Subject { runtime: &self.context.runtime, container, id: &self.instance.id, ip: &self.ip };
+        let (probe, mut streak) = (&container.spec[kind.field()], Streak::default());
+        let period = seconds(integer(probe, "periodSeconds").max(1));
+        let mut pause = if kind == Kind::Readiness && !self.health.borrow().ready { FIRST_RETRY } else { period };
+        // A probe that can kill gives the container one period at least.
+        let delay = Some(seconds(integer(probe, "initialDelaySeconds")))
+            .filter(|delay| !delay.is_zero() || kind != Kind::Liveness);
+        sleep(delay.unwrap_or(period).saturating_sub(seconds((now_us() - self.instance.started_us) / 1_000_000))).await;
+        while self.health.subscribe().wait_for(|health| health.needs(kind)).await.is_ok() {
+            let begun = Instant::now();
+            let (success, event) = match Box::pin(subject.probe(probe)).await {
+                Outcome::Success => (Some(true), None),
+                Outcome::Warning(text) => (Some(true), Some(("ProbeWarning", format!("warning: {text}")))),
+                Outcome::Failure(why) => (Some(false), Some(("Unhealthy", format!("failed: {why}")))),
+                Outcome::Unknown(why) => {
+                    (None, Some(("Unhealthy", format!("errored and resulted in unknown state: {why}"))))
+                }
+            };
+            if let Some((reason, text)) = event {
+                self.context.events.of(&pod, container).warning(reason, &format!("{kind:?} probe {text}"));
+            }
+            if let Some(success) = success {
+                if success {
+                    pause = period;
+                }
+                let verdict = streak.record(probe, success);
+                if verdict.is_some_and(|success| self.health.send_if_modified(|health| health.record(kind, success))) {
+                    self.handle.wake.notify_one();
+                }
+            }
+            sleep_until(begun + pause).await;
+            pause = (pause * 2).min(period);
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Static pods: manifests in a folder run without any master. A mirror pod shows each in the API.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_json::{Value, json};
+use api_kinds::path::{has, remove};
+use panic_boundary::{Part, contain};
+use server_pod_planner::spec::limits::is_static;
+use server_pod_planner::spec::manifest;
+use tokio::sync::watch;
+
+use crate::cluster::{delete_pod, path_beside, uid};
+use crate::context::Context;
+use crate::host::files;
+
+/// The annotation of a mirror pod: the UID of its static pod.
+const MIRROR: &str = "kubernetes.io/config.mirror";
+/// Between two comparisons of static pods and mirrors, which cost no request while they agree.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The node's mirror pods, by UID.
+pub type Mirrors = BTreeMap<String, Value>;
+
+/// The digest of each manifest, and its last pod that was valid: a mistake in an edit stops nothing.
+#[derive(Default)]
+pub struct Manifests(BTreeMap<PathBuf, (String, Option<Value>)>);
+
+impl Manifests {
+    pub fn read(&mut self, context: &Context) -> Vec<Value> {
+        let paths = context.flags.pod_manifest_path.as_deref().map(files::list).unwrap_or_default();
+        self.0.retain(|path, _| paths.contains(path));
+        for path in paths.iter().filter(|path| path.is_file() && !files::name(path).starts_with('.')) {
+            let Ok(content) = std::fs::read(path) else { continue };
+            let digest = files::digest([context.name.as_bytes(), &content].concat());
+            let (known, pod) = self.0.entry(path.clone()).or_default();
+            if *known != digest {
+                let read = contain(Part::Pod, || manifest::static_pod(&content, &context.name, &digest[..32]));
+                match read.unwrap_or_else(|panic| Err(panic.to_string())) {
+                    Ok(valid) => *pod = Some(valid),
+                    Err(error) => tracing::warn!("{} is ignored: {error}", path.display()),
+                }
+                *known = digest;
+            }
+        }
+        self.0.values().filter_map(|(_, pod)| pod.clone()).collect()
+    }
+}
+
+pub fn is_mirror(pod: &Value) -> bool {
+    has(&pod["metadata"]["annotations"], MIRROR)
+}
+
+/// Keeps one mirror for each static pod, and no other.
+pub async fn keep_mirrors(context: Arc<Context>, mut mirrors: watch::Receiver<Mirrors>) {
+    // The first change is the API's list.
+    let _ = mirrors.changed().await;
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let mut unclaimed = mirrors.borrow().clone();
+        for handle in context.pods.all().iter().filter(|handle| is_static(&handle.pod()) && !handle.is_removed()) {
+            let pod = handle.pod();
+            let shows =
+                |metadata: &Value| metadata["annotations"][MIRROR] == uid(&pod) && !has(metadata, "deletionTimestamp");
+            let mirror = unclaimed.values().find(|mirror| shows(&mirror["metadata"])).cloned().unwrap_or_default();
+            if unclaimed.remove(uid(&mirror)).is_none()
+                && let Err(error) = create_mirror(&context, pod).await
+            {
+                tracing::warn!(%error, "cannot create a mirror pod");
+            }
+            handle.stored.send_replace(mirror);
+        }
+        for mirror in unclaimed.values() {
+            if let Err(error) = delete_pod(&context.client, mirror).await {
+                tracing::warn!(%error, "cannot delete a mirror pod");
+            }
+        }
+    }
+}
+
+async fn create_mirror(context: &Context, mut pod: Value) -> Result<Value, api_kube::Error> {
+    pod["metadata"]["annotations"][MIRROR] = remove(&mut pod["metadata"], "uid").unwrap_or_default();
+    pod["metadata"]["ownerReferences"] = json!([context.node_reference()]);
+    pod["metadata"]["ownerReferences"][0]["controller"] = true.into();
+    context.client.create(&path_beside(&pod, "pods"), &pod).await
+}

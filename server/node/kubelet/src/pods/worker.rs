@@ -1,0 +1,305 @@
+//! The worker of one pod: observes, asks `server-pod-planner` for the next actions, starts them as tasks, and reports.
+//!
+//! A panic fails one round or one action. The pod's containers and probes go on, and the next round observes everything again.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use anyhow::Result;
+use api_json::{Value, json};
+use api_kinds::path::{copy, has, text};
+use panic_boundary::{Backoff, EVENT_REASON, Part, contain, contain_future, restarting};
+use server_pod_planner::spec::limits::{Amounts, Limits};
+use server_pod_planner::sync::{self, Action, Failure, Kill, Observed, Target, report, resize};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::actions::{Done, Executor, Failed, record_backoffs};
+use super::prober::Probers;
+use super::{observe, status_writer};
+use crate::cluster::{pod_path, uid};
+use crate::context::Context;
+use crate::host::cgroups::{BURSTABLE, Cgroups};
+use crate::host::clock::{now_us, sleep_until};
+use crate::host::{files, mounts};
+use crate::logs;
+use crate::pod_table::{PodHandle, Report};
+use crate::volumes::Volumes;
+
+/// Between attempts while the runtime does not answer or a resize waits for room.
+const RETRY_US: i64 = 1_000_000;
+
+pub struct Worker {
+    context: Arc<Context>,
+    handle: Arc<PodHandle>,
+    /// The pod, with the resources that the node has granted.
+    pod: Value,
+    observed: Observed,
+    status: Value,
+    volumes: Arc<Volumes>,
+    probers: Probers,
+    tasks: JoinSet<(Target, Result<Done, Failed>)>,
+    /// What the pod's cgroup was last given.
+    limits: Option<Limits>,
+    resize_pending: Option<(&'static str, String)>,
+}
+
+impl Worker {
+    /// Adds a pod to the node's table. One that an earlier agent admitted gets its resources before any new one.
+    pub fn register(context: Arc<Context>, handle: Arc<PodHandle>) -> Self {
+        let (desired, observed) = (handle.pod(), Observed::default());
+        let status = desired["status"].clone();
+        let granted = contain(Part::Pod, || {
+            let pod = resize::in_force(&desired, &status);
+            if has(&status, "startTime") && !sync::is_ending(&pod, &observed) {
+                context.allocations.lock().insert(&pod);
+            }
+            pod
+        });
+        let pod = granted.unwrap_or(desired);
+        context.pods.insert(uid(&pod), handle.clone());
+        let (volumes, probers, tasks) = Default::default();
+        Self { context, handle, pod, observed, status, volumes, probers, tasks, limits: None, resize_pending: None }
+    }
+
+    /// Runs until the pod is removed and nothing is left of it.
+    pub async fn run(mut self) {
+        let (context, handle) = (self.context.clone(), self.handle.clone());
+        tokio::select! {
+            () = self.reconcile() => context.pods.remove(uid(&self.pod)),
+            never = restarting(Part::Pod, sleep, || status_writer::run(&context.client, &handle)) => match never {},
+        }
+    }
+
+    async fn reconcile(&mut self) {
+        let mut desired = self.handle.desired.subscribe();
+        if let Err(panic) = contain_future(Part::Pod, Box::pin(self.admit())).await {
+            self.handle.end(Kill::new("UnexpectedAdmissionError", format!("Pod was rejected: {panic}")));
+        }
+        let (mut backoff, mut is_stripped) = (Backoff::default(), false);
+        loop {
+            let pod = desired.borrow_and_update().clone();
+            let outcome =
+                match contain_future(Part::Pod, Box::pin(self.round(if is_stripped { stripped(&pod) } else { pod })))
+                    .await
+                {
+                    Ok(Ok(ControlFlow::Break(()))) => return,
+                    Ok(Ok(ControlFlow::Continue(again_at_us))) => Ok(again_at_us),
+                    Ok(Err(error)) => Err(error),
+                    Err(panic) => {
+                        let message = format!("The node has set the pod aside and will retry: {panic}");
+                        self.context.events.warning(&self.handle.pod(), EVENT_REASON, &message);
+                        let is_deleted = |pod: &Value| !is_stripped && has(&pod["metadata"], "deletionTimestamp");
+                        if timeout(backoff.next_pause(), desired.wait_for(is_deleted)).await.is_ok() {
+                            (self.pod, is_stripped) = (stripped(&self.handle.pod()), true);
+                        }
+                        continue;
+                    }
+                };
+            let again_at_us = outcome.unwrap_or_else(|error| {
+                tracing::warn!(pod = pod_path(&self.pod), "{error:#}");
+                Some(now_us() + RETRY_US)
+            });
+            tokio::select! {
+                Some(Ok((target, outcome))) = self.tasks.join_next() => self.finish(target, outcome),
+                _ = desired.changed() => {}
+                () = self.handle.wake.notified() => {}
+                () = sleep_until(again_at_us) => {}
+            }
+        }
+    }
+
+    /// Continues with the time at which the next round is due, until nothing is left of the pod.
+    async fn round(&mut self, pod: Value) -> Result<ControlFlow<(), Option<i64>>> {
+        let again_at_us = Box::pin(self.sync(pod)).await?;
+        if self.observed.released && self.handle.is_removed() {
+            return Box::pin(self.erase()).await.map(ControlFlow::Break);
+        }
+        Ok(ControlFlow::Continue(again_at_us))
+    }
+
+    /// Takes a new pod or rejects it, after earlier pods of the same name have ended.
+    async fn admit(&self) {
+        if has(&self.status, "startTime") || sync::is_ending(&self.pod, &self.observed) {
+            return;
+        }
+        let (context, metadata) = (&self.context, &self.pod["metadata"]);
+        for earlier in context.pods.named(text(metadata, "namespace"), text(metadata, "name")) {
+            if earlier.is_removed() && !self.handle.is_removed() {
+                earlier.released().await;
+            }
+        }
+        if context.node_state.borrow().shutting_down {
+            return self.handle.end(Kill::new("NodeShutdown", "Pod was rejected: the node is shutting down."));
+        }
+        let admit =
+            |node: &Value| context.allocations.lock().admit(&self.pod, node, &context.flags.allowed_unsafe_sysctls);
+        let Err(rejection) = admit(&context.node()) else { return };
+        // The scheduler may have seen a newer Node than the watch has brought.
+        if let Err(rejection) =
+            context.client.get(&context.node_path()).await.map_or(Err(rejection), |node| admit(&node))
+        {
+            self.handle.end(rejection);
+        }
+    }
+
+    /// One round. Returns when the next is due, if nothing happens before.
+    async fn sync(&mut self, pod: Value) -> Result<Option<i64>> {
+        self.accept(pod);
+        observe::refresh(&self.context, &self.pod, &mut self.observed).await?;
+        self.observed.recall(&self.pod, &self.status);
+        let now_us = now_us();
+        let deadline_us = self.notice_end(now_us);
+        self.probers.update(&self.context, &self.handle, &mut self.observed, &self.status);
+        if let Err(error) = self.apply_limits() {
+            self.observed.fail(Target::Pod, "FailedCreatePodContainer", format!("{error:#}"), now_us);
+        }
+        let plan = sync::step(&self.pod, &self.observed, now_us);
+        plan.actions.into_iter().for_each(|action| self.begin(action));
+        self.report(now_us);
+        let shown = |failure: &Failure| failure.at_us + report::PULL_ERROR_SHOWN_US;
+        let times = [plan.again_at_us, deadline_us, self.resize_pending.as_ref().map(|_| now_us + RETRY_US)];
+        Ok(times
+            .into_iter()
+            .flatten()
+            .chain(self.observed.failures.values().map(shown))
+            .filter(|at_us| *at_us > now_us)
+            .min())
+    }
+
+    /// Takes a version of the pod. A resize that the node has no room for is left out.
+    fn accept(&mut self, mut pod: Value) {
+        self.resize_pending = None;
+        if resize::is_requested(&self.pod, &pod)
+            && !sync::is_ending(&pod, &self.observed)
+            && let Err(shortage) = self.context.allocations.lock().allocate(&pod, &self.context.node())
+        {
+            self.resize_pending = Some((if shortage.infeasible { "Infeasible" } else { "Deferred" }, shortage.message));
+            pod = resize::undone(&pod, &self.pod);
+        }
+        if pod["spec"] != self.pod["spec"] {
+            self.observed.failures.clear();
+        }
+        // An ephemeral container may mount a volume that no other does.
+        self.observed.mounted &= self.volumes.suffice(&pod);
+        self.pod = pod;
+    }
+
+    /// Records that the pod begins to end. Returns its `activeDeadlineSeconds` as a time.
+    fn notice_end(&mut self, now_us: i64) -> Option<i64> {
+        let deadline_us = sync::active_deadline_us(&self.pod, &self.status);
+        if deadline_us.is_some_and(|at_us| at_us <= now_us) {
+            self.handle
+                .end(Kill::new("DeadlineExceeded", "Pod was active on the node longer than the specified deadline"));
+        }
+        if let Some(kill) = self.handle.kill.get().filter(|_| !sync::is_ending(&self.pod, &self.observed)) {
+            self.context.events.warning(&self.pod, &kill.reason, &kill.message);
+            self.observed.kill = Some(kill.clone());
+        }
+        if self.observed.ending_since_us.is_none() && sync::is_ending(&self.pod, &self.observed) {
+            self.observed.ending_since_us = Some(now_us);
+            self.observed.failures.clear();
+        }
+        deadline_us
+    }
+
+    /// Writes the pod's cgroup. It grows before its containers do, and shrinks after them.
+    fn apply_limits(&mut self) -> Result<()> {
+        let mut limits = Limits::of_pod(&self.pod);
+        if resize::in_progress(&self.pod, &self.observed).is_some() {
+            limits = limits.widened(&Limits::of_pod(&resize::in_force(&self.pod, &self.status)));
+        }
+        if self.observed.ending_since_us.is_none() && self.limits.as_ref() != Some(&limits) {
+            let burstable = self.context.allocations.lock().burstable();
+            self.context.cgroups.apply(BURSTABLE, &Limits::new(&burstable, &Amounts::new()))?;
+            self.context.cgroups.apply(&Cgroups::of_pod(&self.pod), &limits)?;
+            self.limits = Some(limits);
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, action: Action) {
+        match &action {
+            Action::Start { name, .. } => self.observed.starting = Some(name.clone()),
+            // Ends the updates of volumes that are about to go.
+            Action::Release => self.volumes = Arc::default(),
+            _ => {}
+        }
+        self.observed.busy.insert(action.target());
+        let executor = Executor {
+            context: self.context.clone(),
+            handle: self.handle.clone(),
+            pod: self.pod.clone(),
+            observed: self.observed.clone(),
+            volumes: self.volumes.clone(),
+        };
+        self.tasks.spawn(async move {
+            let (target, outcome) =
+                (action.target(), contain_future(Part::Pod, Box::pin(executor.execute(action))).await);
+            (target, outcome.unwrap_or_else(|panic| Err(Failed { reason: EVENT_REASON, message: panic.to_string() })))
+        });
+    }
+
+    fn finish(&mut self, target: Target, outcome: Result<Done, Failed>) {
+        self.observed.busy.remove(&target);
+        if matches!(target, Target::Container(_)) {
+            self.observed.starting = None;
+        }
+        match outcome {
+            Ok(Done::Plain) => {}
+            Ok(Done::Mounted(volumes)) => (self.volumes, self.observed.mounted) = (Arc::new(volumes), true),
+            Ok(Done::Resized(id, resources)) => {
+                self.observed.instances.iter_mut().filter(|i| i.id == id).for_each(|i| i.resources = resources.clone());
+            }
+            Ok(Done::Released) => self.observed.released = true,
+            Ok(Done::PreStopped(id)) => drop(self.observed.pre_stopped.insert(id)),
+            Err(failed) => {
+                failed.record(&self.context, &self.pod, &target);
+                return self.observed.fail(target, failed.reason, failed.message, now_us());
+            }
+        }
+        self.observed.failures.remove(&target);
+    }
+
+    fn report(&mut self, now_us: i64) {
+        let context = report::Context {
+            previous: &self.status,
+            host_ip: &self.context.address,
+            runtime: &self.context.runtime.version.runtime_name,
+            resize_pending: self.resize_pending.as_ref(),
+            now_us,
+        };
+        let status = report::status(&self.pod, &self.observed, context);
+        record_backoffs(&self.context, &self.pod, &self.status, &status);
+        self.status = status.clone();
+        let grace_ends_us = self
+            .observed
+            .ending_since_us
+            .map(|since_us| since_us + sync::grace_s(&self.pod, &self.observed) * 1_000_000);
+        self.handle.report.send_replace(Arc::new(Report { observed: self.observed.clone(), status, grace_ends_us }));
+    }
+
+    /// Removes containers, logs and, last, the folder by which another agent would find the pod.
+    async fn erase(&self) -> Result<()> {
+        for sandbox in &self.observed.sandboxes {
+            self.context.runtime.remove_sandbox(&sandbox.id).await?;
+        }
+        // Of an orphan only the UID may be known.
+        let suffix = format!("_{}", uid(&self.pod));
+        for folder in
+            files::list(&self.context.flags.pod_logs_dir).iter().filter(|folder| files::name(folder).ends_with(&suffix))
+        {
+            logs::remove_folder(&self.context.flags, folder)?;
+        }
+        mounts::remove_tree(self.context.dirs(&self.pod).root).await
+    }
+}
+
+/// A deleted pod without its spec, as an orphan is known: so a pod that the worker panics on can still be stopped and removed.
+fn stripped(pod: &Value) -> Value {
+    let mut metadata = json!({});
+    for field in ["namespace", "name", "uid", "deletionTimestamp", "deletionGracePeriodSeconds"] {
+        copy(&mut metadata, &pod["metadata"], field);
+    }
+    json!({"metadata": metadata})
+}

@@ -1,0 +1,29 @@
+//! The node's dealings with image registries: its own logins, credential providers, and the record of who has pulled what.
+
+mod providers;
+mod pull_records;
+
+use std::path::{Path, PathBuf};
+
+use api_json::Value;
+use server_pod_planner::spec::registry::Keyring;
+
+pub use providers::Providers;
+pub use pull_records::PullRecords;
+
+/// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`.
+pub fn node_keyring(root_dir: &Path) -> Keyring {
+    let (home, mut keyring) = (PathBuf::from(std::env::var_os("HOME").unwrap_or("/".into())), Keyring::default());
+    let first = |files: [PathBuf; 3]| {
+        files.iter().find_map(|file| {
+            let parsed = api_json::from_slice::<Value>(&std::fs::read(file).ok()?);
+            parsed.inspect_err(|_| tracing::warn!("{} is ignored: it is not JSON", file.display())).ok()
+        })
+    };
+    let places = [root_dir, &home, Path::new("/")];
+    match first([root_dir.into(), home.join(".docker"), "/.docker".into()].map(|folder| folder.join("config.json"))) {
+        Some(config) => keyring.add_config(&config, None),
+        None => keyring.add(&first(places.map(|folder| folder.join(".dockercfg"))).unwrap_or_default(), None),
+    }
+    keyring
+}

@@ -1,0 +1,88 @@
+//! `kubectl logs`: streams the log of a container's last instance, or of the one before.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_kinds::path::{has, text};
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use server_pod_planner::spec::containers;
+use server_pod_planner::sync::Instance;
+
+use super::request::{Query, Refusal};
+use crate::context::Context;
+use crate::host::clock::now_us;
+use crate::logs::{Reader, Selection};
+use crate::pod_table::PodHandle;
+
+/// Between two looks at a followed log that has nothing new: shorter than people notice.
+const POLL: Duration = Duration::from_millis(50);
+
+struct LogStream {
+    reader: Reader,
+    handle: Arc<PodHandle>,
+    /// The id of the instance, if its log is followed.
+    followed: Option<String>,
+    bytes_left: usize,
+}
+
+pub fn serve(context: &Context, handle: Arc<PodHandle>, container: &str, query: &Query) -> Result<Response, Refusal> {
+    let instance = instance(&handle, container, query.flag("previous")).map_err(Refusal::bad_request)?;
+    let ago =
+        query.number::<i64>("sinceSeconds")?.map(|seconds| now_us().saturating_sub(seconds.saturating_mul(1_000_000)));
+    let selection = Selection {
+        tail_lines: query.number("tailLines")?,
+        since_us: query.parsed("sinceTime", api_kinds::time::parse)?.or(ago),
+        timestamps: query.flag("timestamps"),
+        stream: query.all("stream").find(|stream| *stream != "All").map(str::to_lowercase),
+    };
+    let reader =
+        Reader::open(context.dirs(&handle.pod()).log(container, instance.attempt), selection).map_err(|error| {
+            Refusal::bad_request(format!("unable to retrieve container logs for {}: {error}", instance.id))
+        })?;
+    let (followed, bytes_left) =
+        (query.flag("follow").then_some(instance.id), query.number("limitBytes")?.unwrap_or(usize::MAX));
+    let chunks = futures::stream::try_unfold(LogStream { reader, handle, followed, bytes_left }, LogStream::next);
+    Ok(([("content-type", "text/plain")], Body::from_stream(chunks)).into_response())
+}
+
+fn instance(handle: &PodHandle, name: &str, previous: bool) -> Result<Instance, String> {
+    let (pod, report) = (handle.pod(), handle.report());
+    let subject = format!("container {name:?} in pod {}", pod["metadata"]["name"]);
+    let status = containers::named(&pod, name).and_then(|container| container.status(&report.status));
+    let state = &status.ok_or_else(|| format!("{subject} is not available"))?["state"];
+    // While a container waits for its restart, its last instance is the previous one too.
+    match report.observed.history(name).nth(usize::from(previous && !has(state, "waiting"))) {
+        Some(instance) => Ok(instance.clone()),
+        None if previous => Err(format!("previous terminated {subject} not found")),
+        None if has(state, "terminated") => Err(format!("{subject} is terminated")),
+        None => Err(format!("{subject} is waiting to start: {}", text(&state["waiting"], "reason"))),
+    }
+}
+
+impl LogStream {
+    async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
+        while self.bytes_left > 0 {
+            // Asked before reading, so that the last lines of a container that has just ended are not lost.
+            let growing = self
+                .handle
+                .report()
+                .observed
+                .instances
+                .iter()
+                .any(|i| i.alive() && Some(&i.id) == self.followed.as_ref());
+            match self.reader.read()? {
+                Some(text) if text.is_empty() => tokio::task::yield_now().await,
+                Some(mut text) => {
+                    text.truncate(self.bytes_left);
+                    self.bytes_left -= text.len();
+                    return Ok(Some((text, self)));
+                }
+                None if growing => tokio::time::sleep(POLL).await,
+                None => break,
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,89 @@
+//! Atomic updates of a volume's files, in the layout that programs watch for: each name is a link into `..data`, and
+//! `..data` a link to the present version.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::path::{Component, Path};
+
+use anyhow::{Result, ensure};
+use server_pod_planner::spec::projection::Files;
+use sha2::{Digest, Sha256};
+
+use crate::host::files;
+
+const DATA: &str = "..data";
+
+/// Makes `content` the files of a volume. Versions are named by their content, so writing the same again changes nothing.
+pub fn write(volume: &Path, content: &Files, group: Option<u32>) -> Result<()> {
+    share(volume, group)?;
+    let mut hash = Sha256::new();
+    for (path, file) in content {
+        hash.update(format!("{path}\0{}\0{}\0", file.mode, file.content.len()));
+        hash.update(&file.content);
+        hash.update(file.user.map(|user| user.to_string()).unwrap_or_default());
+    }
+    let version = format!("..{:.16x}", hash.finalize());
+    if !fs::read_link(volume.join(DATA)).is_ok_and(|present| present == Path::new(&version)) {
+        write_version(&volume.join(&version), content, group)?;
+        let link = volume.join("..data_tmp");
+        files::removed(fs::remove_file(&link))?;
+        symlink(&version, &link)?;
+        fs::rename(link, volume.join(DATA))?;
+    }
+    let mut missing: BTreeSet<_> =
+        files::list(&volume.join(DATA)).iter().map(|path| files::name(path).to_owned()).collect();
+    for entry in files::list(volume) {
+        let name = files::name(&entry);
+        // Other entries are mount points of nested volumes.
+        let ours = entry.is_symlink() || name.starts_with("..");
+        if !missing.remove(name) && ours && name != DATA && name != version {
+            fs::remove_dir_all(&entry)?;
+        }
+    }
+    Ok(missing.iter().try_for_each(|name| symlink(Path::new(DATA).join(name), volume.join(name)))?)
+}
+
+fn write_version(folder: &Path, content: &Files, group: Option<u32>) -> Result<()> {
+    files::make_folder(folder, 0o755)?;
+    share(folder, group)?;
+    for (name, file) in content {
+        let mut path = folder.to_owned();
+        for part in Path::new(name).components() {
+            ensure!(matches!(part, Component::Normal(_) | Component::CurDir), "invalid path {name:?}");
+            files::make_folder(&path, 0o755)?;
+            share(&path, group)?;
+            path.push(part);
+        }
+        files::write(&path, &file.content, file.mode | group.map_or(0, |_| 0o440))?;
+        chown(&path, file.user, group)?;
+    }
+    Ok(())
+}
+
+/// Gives a folder to the pod's `fsGroup`, and with it what is made in it.
+fn share(folder: &Path, group: Option<u32>) -> Result<()> {
+    if group.is_some() {
+        chown(folder, None, group)?;
+        fs::set_permissions(folder, Permissions::from_mode(folder.metadata()?.mode() | 0o2550))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use server_pod_planner::spec::projection::File;
+
+    use super::*;
+
+    #[test]
+    fn an_update_replaces_all_files_and_leaves_no_old_ones() {
+        let volume = tempfile::tempdir().unwrap();
+        for (names, text) in [(["a", "b/c"], "1"), (["b/c", "d"], "2"), (["b/c", "d"], "2")] {
+            let content = names.map(|name| (name.to_owned(), File { content: text.into(), mode: 0o644, user: None }));
+            write(volume.path(), &content.into(), None).unwrap();
+            assert_eq!(names.map(|name| fs::read_to_string(volume.path().join(name)).unwrap()), [text; 2]);
+            assert_eq!(files::list(volume.path()).len(), 4, "two names, ..data and one version");
+        }
+    }
+}

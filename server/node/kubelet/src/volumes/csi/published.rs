@@ -1,0 +1,360 @@
+//! A volume that is published for a pod: the calls that lead there, and those that follow while the pod runs.
+
+use std::collections::HashMap;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use api_json::{Value, json};
+use api_kinds::path::{entries, has, is_true, items, text};
+use api_kinds::time::rfc3339;
+use server_pod_planner::spec::containers::texts;
+use server_pod_planner::spec::volumes::needed;
+
+use super::messages::*;
+use super::record::{self, Record};
+use super::{driver, expansion};
+use crate::cluster::{request_token, uid};
+use crate::context::Context;
+use crate::host::clock::now_us;
+use crate::host::files::{self, digest, shown};
+use crate::pod_table::PodHandle;
+use crate::volumes::ownership::fs_group;
+
+/// Between two rounds of publishing again, expanding and measuring, unless the pod changes sooner: the kubelet's period.
+const PERIOD: Duration = Duration::from_secs(60);
+/// The prefix of what Kubernetes adds to a volume's attributes.
+const PREFIX: &str = "csi.storage.k8s.io";
+
+pub struct Published {
+    context: Arc<Context>,
+    handle: Arc<PodHandle>,
+    /// Its entry in the pod's spec.
+    volume: Value,
+    /// `None` for an inline volume.
+    persistent: Option<Value>,
+    /// The spec of the CSIDriver; null without one.
+    settings: Value,
+    features: Vec<Feature>,
+    record: Record,
+    /// An earlier release has published it. A driver refuses the same path with other arguments, so they stay as they were.
+    is_adopted: bool,
+}
+
+impl Published {
+    /// Stages and publishes a volume of a pod.
+    pub async fn set_up(
+        context: &Arc<Context>,
+        handle: &Arc<PodHandle>,
+        volume: &Value,
+        persistent: Option<&Value>,
+    ) -> Result<Self> {
+        let (pod, source) = (handle.pod(), persistent.map_or(volume, |persistent| &persistent["spec"]));
+        let (driver, dirs, name) = (text(&source["csi"], "driver"), context.dirs(&pod), text(volume, "name"));
+        let features = driver::features(context, driver).await?;
+        let settings = match context.client.get(&format!("{STORAGE}/csidrivers/{driver}")).await {
+            Err(error) if error.code() == 404 => Value::Null,
+            found => found?["spec"].clone(),
+        };
+        let serves_inline = texts(&settings, "volumeLifecycleModes").iter().any(|mode| mode == "Ephemeral");
+        ensure!(persistent.is_some() || serves_inline, "volume mode \"Ephemeral\" not supported by driver {driver}");
+        let volume_id = match source["csi"]["volumeHandle"].as_str() {
+            Some(handle) => handle.to_owned(),
+            None => format!("csi-{}", digest(format!("{}{name}", uid(&pod)))),
+        };
+        let _turn = driver::lock(context, driver, &volume_id).await;
+        let known = Record::read(&Record::file(&dirs, name));
+        let record = known.clone().unwrap_or_else(|| {
+            let folder_name = persistent.map_or(name, |persistent| text(&persistent["metadata"], "name"));
+            let plugin = context.flags.root_dir.join("plugins/kubernetes.io/csi");
+            let (target, staging) = if is_block(source) {
+                let devices = plugin.join("volumeDevices");
+                (
+                    devices.join(format!("publish/{folder_name}/{}", uid(&pod))),
+                    devices.join("staging").join(folder_name),
+                )
+            } else {
+                let staging = plugin.join(format!("{driver}/{}/globalmount", digest(&volume_id)));
+                (dirs.volume("csi", folder_name).join("mount"), staging)
+            };
+            let shared = record::of_volume(context, driver, &volume_id).into_iter().find_map(|other| other.staging);
+            let stages = persistent.is_some() && features.contains(&Feature::StageUnstageVolume);
+            let attached = persistent.is_some() && settings["attachRequired"].as_bool().unwrap_or(true);
+            let staging = stages.then(|| shared.unwrap_or(staging));
+            Record { driver: driver.to_owned(), volume_id, target, staging, attached, unpublished: true }
+        });
+        let mut published = Self {
+            context: context.clone(),
+            handle: handle.clone(),
+            volume: volume.clone(),
+            persistent: persistent.cloned(),
+            is_adopted: record.target == dirs.volumes().join(name),
+            settings,
+            features,
+            record,
+        };
+        Box::pin(published.stage_and_publish(&pod, known.is_none())).await?;
+        Ok(published)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.record.target
+    }
+
+    /// Whether the node gives its files to the pod's `fsGroup`.
+    pub fn takes_fs_group(&self) -> bool {
+        let (source, is_single_node) = (self.source(), |mode: &String| mode.starts_with("ReadWriteOnce"));
+        match text(&self.settings, "fsGroupPolicy") {
+            _ if self.offers(Feature::VolumeMountGroup) => false,
+            "File" => true,
+            "None" => false,
+            _ => {
+                !text(&source["csi"], "fsType").is_empty()
+                    && (self.persistent.is_none() || texts(source, "accessModes").iter().any(is_single_node))
+            }
+        }
+    }
+
+    /// Publishes the volume again where its driver asks for that, expands it, and measures it.
+    pub async fn keep_fresh(mut self) {
+        let (context, mut versions) = (self.context.clone(), self.handle.desired.subscribe());
+        let mut published_for = self.handle.pod();
+        loop {
+            let pod = versions.borrow_and_update().clone();
+            if let Err(error) = Box::pin(self.expand(&pod)).await {
+                let message = format!("NodeExpandVolume failed for volume {}: {error:#}", self.volume["name"]);
+                context.events.warning(&pod, "VolumeResizeFailed", &message);
+            }
+            if let Err(error) = Box::pin(self.measure()).await {
+                tracing::debug!(volume = self.record.volume_id, "cannot measure a volume: {error:#}");
+            }
+            // Its status changes often, and says nothing to a driver.
+            let is_edited = |pod: &Value| {
+                ["labels", "annotations", "generation"]
+                    .iter()
+                    .any(|it| pod["metadata"][*it] != published_for["metadata"][*it])
+            };
+            let _ = tokio::time::timeout(PERIOD, async { versions.wait_for(is_edited).await.map(drop) }).await;
+            published_for = self.handle.pod();
+            if is_true(&self.settings, "requiresRepublish")
+                && let Err(error) = Box::pin(self.republish(&published_for)).await
+            {
+                let message = format!("MountVolume.SetUp failed for volume {} : {error:#}", self.volume["name"]);
+                context.events.warning(&pod, "FailedMount", &message);
+            }
+        }
+    }
+
+    /// A PersistentVolume's spec, or the inline volume.
+    fn source(&self) -> &Value {
+        self.persistent.as_ref().map_or(&self.volume, |persistent| &persistent["spec"])
+    }
+
+    /// Whether the driver has a feature that changes the arguments of a publication.
+    fn offers(&self, feature: Feature) -> bool {
+        !self.is_adopted && self.features.contains(&feature)
+    }
+
+    /// A call that fails for good has changed nothing, so the record goes back to what it was before that call.
+    async fn stage_and_publish(&mut self, pod: &Value, is_new: bool) -> Result<()> {
+        let context = &self.context.clone();
+        let file = Record::file(&context.dirs(pod), text(&self.volume, "name"));
+        let request = self.publish_request(pod).await?;
+        if let Some(path) = &self.record.staging {
+            let stage = StageRequest {
+                volume_id: request.volume_id.clone(),
+                publish_context: request.publish_context.clone(),
+                staging_target_path: shown(path),
+                volume_capability: request.volume_capability.clone(),
+                secrets: driver::secrets(context, pod, &self.source()["csi"]["nodeStageSecretRef"]).await?,
+                volume_context: strings(&self.source()["csi"], "volumeAttributes"),
+            };
+            self.record.write(context, &file)?;
+            fs::create_dir_all(path)?;
+            let outcome = driver::call::<()>(context, &self.record.driver, "NodeStageVolume", stage).await;
+            if is_new && outcome.as_ref().is_err_and(driver::is_final) {
+                self.record.remove(context, &file)?;
+            }
+            outcome?;
+        }
+        self.prepare_target(pod)?;
+        let was_unpublished = std::mem::replace(&mut self.record.unpublished, false);
+        self.record.write(context, &file)?;
+        let outcome = driver::call::<()>(context, &self.record.driver, "NodePublishVolume", request).await;
+        if was_unpublished && outcome.as_ref().is_err_and(driver::is_final) {
+            self.record.unpublished = true;
+            self.record.write(context, &file)?;
+        }
+        outcome
+    }
+
+    /// Makes the folder of the target, and what the kubelet has there for drivers and backup tools.
+    fn prepare_target(&self, pod: &Value) -> Result<()> {
+        let Some(folder) = self.record.target.parent().filter(|_| !self.is_adopted) else { return Ok(()) };
+        files::make_folder(folder, 0o750)?;
+        if is_block(self.source()) {
+            let links = self.context.dirs(pod).devices().join("kubernetes.io~csi");
+            fs::create_dir_all(&links)?;
+            let link = links.join(files::name(folder));
+            return Ok(if link.is_symlink() { Ok(()) } else { symlink(&self.record.target, link) }?);
+        }
+        let description = json!({
+            "specVolID": files::name(folder), "volumeHandle": self.record.volume_id, "driverName": self.record.driver,
+            "nodeName": self.context.name, "attachmentID": self.attachment_name(),
+            "volumeLifecycleMode": if self.persistent.is_some() { "Persistent" } else { "Ephemeral" },
+        });
+        Ok(files::replace(&folder.join("vol_data.json"), description.to_string())?)
+    }
+
+    async fn republish(&self, pod: &Value) -> Result<()> {
+        let request = self.publish_request(pod).await?;
+        let _turn = driver::lock(&self.context, &self.record.driver, &self.record.volume_id).await;
+        driver::call(&self.context, &self.record.driver, "NodePublishVolume", request).await
+    }
+
+    async fn publish_request(&self, pod: &Value) -> Result<PublishRequest> {
+        let (csi, claim) = (&self.source()["csi"], &self.volume["persistentVolumeClaim"]);
+        // Volumes of a pod with the same claim share one target.
+        let is_written = !self.is_adopted
+            && needed(pod)
+                .map(|volume| &volume["persistentVolumeClaim"])
+                .any(|other| other["claimName"] == claim["claimName"] && !is_true(other, "readOnly"));
+        let mut request = PublishRequest {
+            volume_id: self.record.volume_id.clone(),
+            publish_context: self.attachment().await?,
+            staging_target_path: self.staging_path(),
+            target_path: shown(&self.record.target),
+            volume_capability: Some(self.capability(pod)),
+            readonly: is_true(csi, "readOnly") || (is_true(claim, "readOnly") && !is_written),
+            secrets: driver::secrets(&self.context, pod, &csi["nodePublishSecretRef"]).await?,
+            volume_context: strings(csi, "volumeAttributes"),
+        };
+        if is_true(&self.settings, "podInfoOnMount") {
+            request.volume_context.extend(pod_info(pod, self.persistent.is_none()));
+        }
+        let mut tokens = Value::Null;
+        for asked in items(&self.settings, "tokenRequests") {
+            let audience = text(asked, "audience");
+            let answer = request_token(&self.context.client, pod, audience, &asked["expirationSeconds"]).await;
+            tokens[audience] = answer.context("failed to get service account token attributes")?["status"].clone();
+        }
+        if !tokens.is_null() {
+            let in_secrets = is_true(&self.settings, "serviceAccountTokenInSecrets");
+            let place = if in_secrets { &mut request.secrets } else { &mut request.volume_context };
+            place.insert(format!("{PREFIX}/serviceAccount.tokens"), tokens.to_string());
+        }
+        Ok(request)
+    }
+
+    fn staging_path(&self) -> String {
+        self.record.staging.as_deref().map(shown).unwrap_or_default()
+    }
+
+    fn capability(&self, pod: &Value) -> VolumeCapability {
+        let source = self.source();
+        let mode = match source["accessModes"][0].as_str() {
+            Some("ReadOnlyMany") => Mode::MultiNodeReaderOnly,
+            Some("ReadWriteMany") => Mode::MultiNodeMultiWriter,
+            _ if !self.offers(Feature::CountsWriters) => Mode::SingleNodeWriter,
+            Some("ReadWriteOncePod") => Mode::SingleNodeSingleWriter,
+            _ => Mode::SingleNodeMultiWriter,
+        };
+        let group = fs_group(pod).filter(|_| self.offers(Feature::VolumeMountGroup));
+        let mount = MountVolume {
+            fs_type: text(&source["csi"], "fsType").to_owned(),
+            mount_flags: texts(source, "mountOptions"),
+            volume_mount_group: group.map(|group| group.to_string()).unwrap_or_default(),
+        };
+        VolumeCapability {
+            block: is_block(source).then_some(BlockVolume {}),
+            mount: (!is_block(source)).then_some(mount),
+            access_mode: Some(AccessMode { mode: mode.into() }),
+        }
+    }
+
+    fn attachment_name(&self) -> String {
+        format!("csi-{}", digest(format!("{}{}{}", self.record.volume_id, self.record.driver, self.context.name)))
+    }
+
+    /// What the driver's controller said when it attached the volume.
+    async fn attachment(&self) -> Result<HashMap<String, String>> {
+        if !self.record.attached {
+            return Ok(HashMap::new());
+        }
+        let path = format!("{STORAGE}/volumeattachments/{}", self.attachment_name());
+        let attachment = self.context.client.get(&path).await.context("the volume is not attached")?;
+        ensure!(
+            is_true(&attachment["status"], "attached") && !has(&attachment["metadata"], "deletionTimestamp"),
+            "the volume is not attached"
+        );
+        Ok(strings(&attachment["status"], "attachmentMetadata"))
+    }
+
+    async fn expand(&mut self, pod: &Value) -> Result<()> {
+        let is_read_only = is_true(&self.volume["persistentVolumeClaim"], "readOnly");
+        let request = ExpandRequest {
+            volume_id: self.record.volume_id.clone(),
+            volume_path: shown(&self.record.target),
+            staging_target_path: self.staging_path(),
+            volume_capability: Some(self.capability(pod)),
+            ..ExpandRequest::default()
+        };
+        if let Some(persistent) = &mut self.persistent
+            && self.features.contains(&Feature::ExpandVolume)
+            && !is_read_only
+            && expansion::expand(&self.context, pod, persistent, request).await?
+        {
+            let (name, node) = (&persistent["metadata"]["name"], &self.context.name);
+            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {name} {node}");
+            self.context.events.normal(pod, "FileSystemResizeSuccessful", &message);
+        }
+        Ok(())
+    }
+
+    async fn measure(&self) -> Result<()> {
+        if !self.features.contains(&Feature::GetVolumeStats) {
+            return Ok(());
+        }
+        let (volume_id, volume_path) = (self.record.volume_id.clone(), shown(&self.record.target));
+        let request = StatsRequest { volume_id, volume_path, staging_target_path: self.staging_path() };
+        let stats: Stats = driver::call(&self.context, &self.record.driver, "NodeGetVolumeStats", request).await?;
+        let mut entry = json!({"name": self.volume["name"], "time": rfc3339(now_us())});
+        if let Some(claim) = self.source().get("claimRef") {
+            entry["pvcRef"] = json!({"name": claim["name"], "namespace": claim["namespace"]});
+        }
+        for usage in stats.usage {
+            let names = match usage.unit() {
+                Unit::Bytes => ["capacityBytes", "availableBytes", "usedBytes"],
+                Unit::Inodes => ["inodes", "inodesFree", "inodesUsed"],
+                Unit::NoUnit => continue,
+            };
+            for (name, amount) in names.into_iter().zip([usage.total, usage.available, usage.used]) {
+                entry[name] = amount.max(0).into();
+            }
+        }
+        self.handle.volume_stats.lock().insert(text(&self.volume, "name").to_owned(), entry);
+        Ok(())
+    }
+}
+
+fn is_block(source: &Value) -> bool {
+    text(source, "volumeMode") == "Block"
+}
+
+fn pod_info(pod: &Value, inline: bool) -> [(String, String); 5] {
+    [
+        ("pod.name", text(&pod["metadata"], "name")),
+        ("pod.namespace", text(&pod["metadata"], "namespace")),
+        ("pod.uid", uid(pod)),
+        ("serviceAccount.name", text(&pod["spec"], "serviceAccountName")),
+        ("ephemeral", if inline { "true" } else { "false" }),
+    ]
+    .map(|(key, value)| (format!("{PREFIX}/{key}"), value.to_owned()))
+}
+
+fn strings(object: &Value, field: &str) -> HashMap<String, String> {
+    entries(object, field).filter_map(|(key, value)| Some((key.to_owned(), value.as_str()?.to_owned()))).collect()
+}

@@ -1,0 +1,104 @@
+//! Volumes whose files come from the API. They are written again as soon as a source changes or a token is due.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Error, Result};
+use api_json::Value;
+use panic_boundary::{Part, contain_future};
+use server_pod_planner::spec::downward::Downward;
+use server_pod_planner::spec::projection::{Projection, SourceKind};
+use tokio::sync::watch;
+
+use super::credentials::{self, Credential};
+use super::{atomic_writer, ownership};
+use crate::cluster::sources::Subscription;
+use crate::context::Context;
+use crate::host::clock::{now_us, sleep_until};
+use crate::host::{files, mounts};
+use crate::pod_table::PodHandle;
+
+/// After a failed update, and the least time between renewals. Containers keep the last files meanwhile.
+const RETRY_US: i64 = 10_000_000;
+
+pub struct Writer {
+    context: Arc<Context>,
+    pod: watch::Receiver<Value>,
+    projection: Projection,
+    sources: Subscription,
+    path: PathBuf,
+    /// Each source of credentials, with what it last gave.
+    credentials: Vec<(Value, Credential)>,
+}
+
+impl Writer {
+    /// Writes the volume for the first time. Secrets and tokens stay off the disk.
+    pub async fn set_up(
+        context: &Arc<Context>,
+        handle: &PodHandle,
+        projection: Projection,
+        path: &Path,
+    ) -> Result<Self> {
+        let (pod, references) = (handle.pod(), projection.references());
+        let credentials: Vec<_> =
+            projection.credentials().map(|source| (source.clone(), Credential::default())).collect();
+        files::make_folder(path, 0o777)?;
+        if !credentials.is_empty() || references.iter().any(|reference| reference.kind == SourceKind::Secret) {
+            mounts::mount("tmpfs", "tmpfs", path, "mode=1777").await?;
+        }
+        let mut writer = Self {
+            context: context.clone(),
+            pod: handle.desired.subscribe(),
+            projection,
+            sources: context.sources.subscribe(&pod, references),
+            path: path.to_owned(),
+            credentials,
+        };
+        writer.write().await?;
+        Ok(writer)
+    }
+
+    pub async fn keep_fresh(mut self) {
+        let mut again_at_us = self.renew_at_us();
+        loop {
+            tokio::select! {
+                () = self.sources.changed() => {}
+                Ok(()) = self.pod.changed() => {}
+                () = sleep_until(again_at_us) => {}
+            }
+            let written = contain_future(Part::Pod, Box::pin(self.write())).await;
+            again_at_us = match written.unwrap_or_else(|panic| Err(panic.into())) {
+                Ok(()) => self.renew_at_us(),
+                Err(error) => {
+                    let message = format!("cannot update volume {:?}: {error:#}", files::name(&self.path));
+                    self.context.events.warning(&self.pod.borrow(), "FailedMount", &message);
+                    Some(now_us() + RETRY_US)
+                }
+            };
+        }
+    }
+
+    async fn write(&mut self) -> Result<()> {
+        let pod = self.pod.borrow_and_update().clone();
+        for (source, credential) in
+            self.credentials.iter_mut().filter(|(_, credential)| credential.renew_at_us <= now_us())
+        {
+            *credential = Box::pin(credentials::fetch(&self.context, &pod, source)).await?;
+        }
+        let credentials: Vec<_> =
+            self.credentials.iter().flat_map(|(_, credential)| credential.files.clone()).collect();
+        let sources = self.sources.read().await?;
+        let downward = Downward {
+            pod: &pod,
+            pod_ips: &[],
+            host_ip: &self.context.address,
+            allocatable: &self.context.allocatable(),
+        };
+        let content = self.projection.files(&downward, &sources, &credentials).map_err(Error::msg)?;
+        atomic_writer::write(&self.path, &content, ownership::fs_group(&pod))
+    }
+
+    fn renew_at_us(&self) -> Option<i64> {
+        self.credentials.iter().map(|(_, credential)| credential.renew_at_us.max(now_us() + RETRY_US)).min()
+    }
+}

@@ -1,0 +1,95 @@
+//! Deletes UDP flows from the connection tracker. A client that keeps its port would go on sending to an endpoint that is gone.
+//!
+//! The numbers are those of `linux/netfilter/nfnetlink_conntrack.h`.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use api_kinds::networking::cidr::Family;
+use nix::ifaddrs::getifaddrs;
+use nix::sys::socket::SockaddrStorage;
+use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
+use rtnetlink::sys::Socket;
+use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use server_rule_planner::{UdpFrontend, is_translated};
+
+use super::netfilter::{NETFILTER_HEADER, NETLINK_HEADER, attribute, messages};
+
+const GET: u16 = 0x101;
+const DELETE: u16 = 0x102;
+const MARK: u16 = 8;
+const TUPLE_IP: u16 = 1;
+const TUPLE_PROTO: u16 = 2;
+const PROTO_NUM: u16 = 1;
+const UDP: u8 = 17;
+
+/// The attributes that hold one end of a flow.
+struct End {
+    tuple: u16,
+    v4: u16,
+    v6: u16,
+    port: u16,
+}
+
+const ORIGINAL_DESTINATION: End = End { tuple: 1, v4: 2, v6: 4, port: 3 };
+const REPLY_SOURCE: End = End { tuple: 2, v4: 1, v6: 3, port: 2 };
+
+/// Deletes the flows to these frontends that lead elsewhere than to a serving endpoint. Of equal frontends the last one counts.
+/// When they `are_all`, the flows that earlier rules have translated for other frontends go too.
+pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> {
+    let serving: HashMap<_, _> = frontends.iter().map(|frontend| (frontend.address, &frontend.serving)).collect();
+    let own = own_addresses()?;
+    let is_stale = |flow: &[u8]| {
+        let (frontend, endpoint) = (udp_end(flow, &ORIGINAL_DESTINATION)?, udp_end(flow, &REPLY_SOURCE)?);
+        let node_port = SocketAddr::new(Family::of(frontend.ip()).unspecified(), frontend.port());
+        let is_local = frontend.ip().is_loopback() || own.contains(&frontend.ip());
+        match serving.get(&frontend).or(serving.get(&node_port).filter(|_| is_local)) {
+            Some(serving) => Some(!serving.contains(&endpoint)),
+            None => {
+                let mark = attribute(flow.get(NETFILTER_HEADER..)?, MARK)?.first_chunk()?;
+                Some(are_all && is_translated(u32::from_be_bytes(*mark)))
+            }
+        }
+    };
+    let (reader, writer) = (Socket::new(NETLINK_NETFILTER)?, Socket::new(NETLINK_NETFILTER)?);
+    reader.send(&request(GET, NLM_F_DUMP, &[0; NETFILTER_HEADER]), 0)?;
+    loop {
+        for (kind, body) in messages(&reader.recv_from_full()?.0) {
+            match (kind, body.first_chunk()) {
+                (NLMSG_DONE, _) => return Ok(()),
+                (NLMSG_ERROR, Some(code)) => return Err(io::Error::from_raw_os_error(-i32::from_ne_bytes(*code))),
+                // A flow as it was listed names itself. The only refusal is that it has ended meanwhile.
+                _ if is_stale(body) == Some(true) => drop(writer.send(&request(DELETE, 0, body), 0)?),
+                _ => {}
+            }
+        }
+    }
+}
+
+fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
+    let (length, sequence_and_port) = ((NETLINK_HEADER + body.len()) as u32, [0; 8]);
+    [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &(flags | NLM_F_REQUEST).to_ne_bytes(), &sequence_and_port, body]
+        .concat()
+}
+
+fn own_addresses() -> io::Result<HashSet<IpAddr>> {
+    let ip = |address: SockaddrStorage| {
+        address
+            .as_sockaddr_in()
+            .map(|v4| IpAddr::V4(v4.ip()))
+            .or(address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
+    };
+    Ok(getifaddrs()?.filter_map(|link| ip(link.address?)).collect())
+}
+
+fn udp_end(flow: &[u8], end: &End) -> Option<SocketAddr> {
+    let tuple = attribute(flow.get(NETFILTER_HEADER..)?, end.tuple)?;
+    let (ip, transport) = (attribute(tuple, TUPLE_IP)?, attribute(tuple, TUPLE_PROTO)?);
+    attribute(transport, PROTO_NUM).filter(|protocol| *protocol == [UDP])?;
+    let address = match attribute(ip, end.v4) {
+        Some(v4) => IpAddr::from(*v4.first_chunk::<4>()?),
+        None => IpAddr::from(*attribute(ip, end.v6)?.first_chunk::<16>()?),
+    };
+    Some(SocketAddr::new(address, u16::from_be_bytes(*attribute(transport, end.port)?.first_chunk()?)))
+}

@@ -1,0 +1,80 @@
+//! A node's network: CNI plugin, routes to other nodes, service proxy, NetworkPolicies, DNS, and load balancers' addresses.
+//!
+//! `server-rule-planner` decides; this crate speaks to the API, the kernel and the sockets. Links, routes and rules outlive the agent,
+//! so pods keep their connections while it restarts.
+
+mod cni;
+mod dns;
+mod kernel;
+mod listen;
+mod options;
+mod problems;
+mod routes;
+mod run_dir;
+mod servers;
+mod session;
+mod state;
+mod watches;
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use api_kinds::networking::cidr::Family;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+pub use cni::plugin::run_if_called as run_cni_plugin;
+use kernel::netlink::Netlink;
+use kernel::nft;
+pub use options::{Flags, Options};
+
+/// The running network of a node. Dropping it leaves the kernel as it is.
+pub struct Network {
+    cluster_dns: watch::Receiver<Vec<IpAddr>>,
+    _tasks: JoinSet<()>,
+}
+
+impl Network {
+    /// Checks the machine, and sets the network up as soon as the Node has a subnet.
+    ///
+    /// # Errors
+    /// Without `nft` or the privileges for it, or when the node's address is not this machine's.
+    #[inline(never)] // Boxed, to be compiled in this crate alone.
+    pub fn start(options: Options) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(async move {
+            let hint =
+                "nftables cannot be used: install the package nftables (1.0.6 or newer), and run with CAP_NET_ADMIN";
+            nft::check("add table ip trireme").await.context(hint)?;
+            Netlink::open()?.uplink(options.address).await?;
+            let known: Vec<IpAddr> = run_dir::load(run_dir::CLUSTER_DNS)?;
+            if known.is_empty() {
+                // The first start since the boot: the node is not ready before its network is.
+                cni::install::remove(&options.cni_dirs)?;
+            }
+            let ((sender, cluster_dns), mut tasks) = (watch::channel(known), JoinSet::new());
+            tasks.spawn(session::supervise(options, sender));
+            Ok(Self { cluster_dns, _tasks: tasks })
+        })
+    }
+
+    /// Gives the present addresses of the cluster's DNS.
+    pub fn cluster_dns(&self) -> Box<dyn Fn() -> Vec<IpAddr> + Send + Sync> {
+        let addresses = self.cluster_dns.clone();
+        Box::new(move || addresses.borrow().clone())
+    }
+}
+
+/// Removes the tables, links, routes and files of an agent that has stopped, and nothing else.
+///
+/// # Errors
+/// When the kernel refuses.
+pub async fn clean_up(cni_dirs: &(PathBuf, PathBuf)) -> Result<()> {
+    let netlink = Netlink::open()?;
+    cni::install::remove(cni_dirs)?;
+    cni::remove_links(&netlink).await?;
+    routes::remove_all(&netlink).await?;
+    nft::apply(&[Family::V4, Family::V6].map(server_rule_planner::deletion_script).concat()).await?;
+    run_dir::remove()
+}

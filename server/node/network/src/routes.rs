@@ -1,0 +1,222 @@
+//! Routes to the pods of other nodes, and the VXLAN tunnel.
+//!
+//! Nothing is learned or flooded: the MAC address of a tunnel's end follows from its node's address, so the Node objects say all.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use api_kinds::networking::cidr::{Family, IpNet, overlap};
+use rtnetlink::LinkVxlan;
+use server_rule_planner::{Node, VXLAN_PORT, gateway};
+
+use crate::kernel::docker;
+use crate::kernel::netlink::{Neighbour, Netlink, Route, Uplink, mac_of};
+use crate::options::{Flags, PodNetwork};
+use crate::state::State;
+
+/// The tunnel's link. It also holds the node's address in its pods' subnet.
+const TUNNEL: &str = "trireme0";
+/// Not 1, which flannel uses on the same port.
+const VNI: u32 = 84;
+/// Jumbo frames. A node on the loopback has more than a tunnel can.
+const MTU_MAX: u32 = 9000;
+
+/// The way to a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Hop {
+    /// To a node on the same link.
+    Direct(IpAddr),
+    /// Through the tunnel to a node.
+    Tunnel(IpAddr),
+    /// Cluster IPs. Rules translate them, but the node's programs need some route first.
+    Translated,
+}
+
+pub struct Routes {
+    state: Arc<State>,
+    netlink: Netlink,
+    uplink: Uplink,
+    mode: PodNetwork,
+    tunnel: u32,
+    tunnel_mtu: u32,
+    installed: BTreeMap<IpNet, Hop>,
+}
+
+impl Routes {
+    pub async fn new(state: Arc<State>, netlink: Netlink, uplink: Uplink, flags: &Flags) -> Result<Self> {
+        let tunnel = ensure_tunnel(&netlink, state.node.address).await?;
+        let (tunnel_mtu, mode) = (tunnel_mtu(&uplink).min(pod_mtu(flags, &uplink)), flags.pod_network);
+        let routes = Self { state, netlink, uplink, mode, tunnel, tunnel_mtu, installed: BTreeMap::new() };
+        routes.set_up_tunnel().await?;
+        Ok(routes)
+    }
+
+    async fn set_up_tunnel(&self) -> Result<()> {
+        let addresses: Vec<_> = self.state.node.subnets.iter().copied().map(gateway).collect();
+        self.netlink.set_up(self.tunnel, Some(self.tunnel_mtu)).await.context(TUNNEL)?;
+        self.netlink.set_addresses(self.tunnel, &addresses).await.context(TUNNEL)
+    }
+
+    /// Compares with the kernel: removes what an earlier agent has left, and forgets the routes of which a part is gone or
+    /// changed, for `update` to add them again.
+    pub async fn check(&mut self) -> Result<()> {
+        self.set_up_tunnel().await?;
+        let (netlink, tunnel, wanted) = (self.netlink.clone(), self.tunnel, self.wanted());
+        let routes = netlink.cluster_routes().await?;
+        let (neighbours, ends) = (netlink.neighbours().await?, netlink.tunnel_ends().await?);
+        let mut installed = std::mem::take(&mut self.installed);
+        installed.retain(|range, hop| {
+            routes.contains(&self.route(*range, *hop))
+                && self
+                    .entries(*range, *hop)
+                    .is_none_or(|(router, end)| neighbours.contains(&router) && ends.contains(&end))
+        });
+        self.installed = installed;
+        for route in routes {
+            if !wanted.contains_key(&route.to) {
+                netlink.delete_cluster_route(route.to).await?;
+            }
+        }
+        let (routers, peers): (BTreeSet<_>, BTreeSet<_>) =
+            wanted.iter().filter_map(|(range, hop)| self.entries(*range, *hop)).unzip();
+        for Neighbour { link, address, mac } in &neighbours - &routers {
+            if link == tunnel {
+                netlink.delete_neighbour(netlink.neighbour(link, address, mac)).await?;
+            }
+        }
+        for Neighbour { link, address, .. } in &ends - &peers {
+            if link == tunnel {
+                netlink.delete_neighbour(netlink.tunnel_end(link, address)).await?;
+            }
+        }
+        self.pass_docker().await;
+        Ok(())
+    }
+
+    async fn pass_docker(&self) {
+        if self.state.take_foreign_changes() || docker::has_legacy_tables() {
+            for family in self.state.node.families() {
+                if let Err(error) = docker::set_rules(family, TUNNEL, true).await {
+                    tracing::warn!("Docker's firewall may drop the packets of pods: {error:#}");
+                }
+            }
+        }
+    }
+
+    /// A route that the kernel refuses keeps no other one out, and is tried again the next time.
+    pub async fn update(&mut self) {
+        let wanted = self.wanted();
+        let outdated: Vec<_> = self.installed.extract_if(.., |range, hop| wanted.get(range) != Some(hop)).collect();
+        for (range, hop) in outdated {
+            if let Err(error) = self.remove(range, hop).await {
+                tracing::debug!(%range, "a route cannot be removed: {error:#}");
+            }
+        }
+        for (range, hop) in wanted {
+            if self.installed.insert(range, hop).is_none()
+                && let Err(error) = self.add(range, hop).await
+            {
+                tracing::warn!(%range, ?hop, "a route cannot be added: {error:#}");
+                self.installed.remove(&range);
+            }
+        }
+    }
+
+    fn wanted(&self) -> BTreeMap<IpNet, Hop> {
+        let (own, dataplane) = (&self.state.node, self.state.dataplane.read());
+        let mut wanted: BTreeMap<_, _> = dataplane.cluster().service_ranges().map(|it| (it, Hop::Translated)).collect();
+        for (_, node) in dataplane.cluster().nodes() {
+            wanted.extend(node.subnets.iter().filter_map(|subnet| Some((*subnet, self.hop(node, *subnet)?))));
+        }
+        let families = own.families();
+        // No object may cut the node off from its pods or its link.
+        let is_own = |range| own.subnets.iter().chain([&self.uplink.network]).any(|own| overlap(*own, range));
+        wanted.retain(|range, _| families.contains(&Family::of(range.addr())) && !is_own(*range));
+        wanted
+    }
+
+    fn hop(&self, node: &Node, subnet: IpNet) -> Option<Hop> {
+        let family = Family::of(self.state.node.address);
+        let address = node.address(family)?;
+        let is_neighbour = self.uplink.network.contains(&address) && Family::of(subnet.addr()) == family;
+        match self.mode {
+            PodNetwork::HostGw if is_neighbour => Some(Hop::Direct(address)),
+            PodNetwork::HostGw | PodNetwork::Vxlan => Some(Hop::Tunnel(address)),
+            PodNetwork::Routed | PodNetwork::None => None,
+        }
+    }
+
+    fn route(&self, to: IpNet, hop: Hop) -> Route {
+        match hop {
+            Hop::Direct(node) => Route { to, link: self.uplink.index, via: Some(node) },
+            Hop::Translated => Route { to, link: self.tunnel, via: None },
+            Hop::Tunnel(_) => Route { to, link: self.tunnel, via: Some(gateway(to)) },
+        }
+    }
+
+    /// The neighbour and the forwarding entry that a route through the tunnel needs.
+    fn entries(&self, to: IpNet, hop: Hop) -> Option<(Neighbour, Neighbour)> {
+        let Hop::Tunnel(node) = hop else { return None };
+        let end = Neighbour { link: self.tunnel, address: node, mac: mac_of(node) };
+        Some((Neighbour { address: gateway(to), ..end }, end))
+    }
+
+    async fn add(&self, to: IpNet, hop: Hop) -> Result<()> {
+        if let Some((router, end)) = self.entries(to, hop) {
+            self.netlink.neighbour(self.tunnel, router.address, router.mac).execute().await?;
+            self.netlink.tunnel_end(self.tunnel, end.address).execute().await?;
+        }
+        self.netlink.add_cluster_route(self.route(to, hop)).await
+    }
+
+    async fn remove(&self, range: IpNet, hop: Hop) -> Result<()> {
+        self.netlink.delete_cluster_route(range).await?;
+        let Hop::Tunnel(node) = hop else { return Ok(()) };
+        self.netlink.delete_neighbour(self.netlink.neighbour(self.tunnel, gateway(range), mac_of(node))).await?;
+        if !self.installed.values().any(|other| *other == hop) {
+            self.netlink.delete_neighbour(self.netlink.tunnel_end(self.tunnel, node)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The index of the tunnel's link. It is made when it is missing, or was made for another address.
+async fn ensure_tunnel(netlink: &Netlink, address: IpAddr) -> Result<u32> {
+    if let Some(link) = netlink.link(TUNNEL).await?.filter(|link| link.mac == mac_of(address)) {
+        return Ok(link.index);
+    }
+    netlink.delete_link(TUNNEL).await?;
+    let link = LinkVxlan::new(TUNNEL, VNI).port(VXLAN_PORT).learning(false).address(mac_of(address).to_vec());
+    let link = match address {
+        IpAddr::V4(address) => link.local(address),
+        IpAddr::V6(address) => link.local6(address),
+    };
+    netlink.add_link(link.build()).await.context("making a VXLAN link, which needs the kernel module vxlan")?;
+    netlink.index(TUNNEL).await
+}
+
+fn tunnel_mtu(uplink: &Uplink) -> u32 {
+    // IP, UDP, VXLAN, and the inner Ethernet header.
+    let headers = if uplink.network.addr().is_ipv4() { 50 } else { 70 };
+    uplink.mtu.min(MTU_MAX).saturating_sub(headers)
+}
+
+pub fn pod_mtu(flags: &Flags, uplink: &Uplink) -> u32 {
+    flags.pod_mtu.unwrap_or(if flags.pod_network == PodNetwork::Vxlan {
+        tunnel_mtu(uplink)
+    } else {
+        uplink.mtu.min(MTU_MAX)
+    })
+}
+
+pub async fn remove_all(netlink: &Netlink) -> Result<()> {
+    for route in netlink.cluster_routes().await? {
+        netlink.delete_cluster_route(route.to).await?;
+    }
+    for family in [Family::V4, Family::V6] {
+        docker::set_rules(family, TUNNEL, false).await?;
+    }
+    netlink.delete_link(TUNNEL).await
+}

@@ -1,0 +1,30 @@
+//! The parts of the service proxy that rules cannot do.
+
+mod announcer;
+mod health;
+mod masters;
+mod probe;
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use panic_boundary::{Part, restarting};
+use server_rule_planner::API_RELAY_PORT;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::kernel::netlink::Uplink;
+use crate::listen;
+use crate::state::State;
+
+pub async fn start(state: &Arc<State>, api: &[String], uplink: &Uplink, tasks: &mut JoinSet<()>) -> Result<()> {
+    for address in state.node.server_addresses() {
+        let (listener, api) = (listen::bind((address, API_RELAY_PORT).into()).await?, api.to_vec());
+        tasks.spawn(listen::serve(listener, move |client| masters::relay(client, api.clone())));
+    }
+    let ([watched, checked, announced], link) = ([(); 3].map(|()| state.clone()), uplink.name.clone());
+    tasks.spawn(restarting(Part::Network, sleep, move || masters::watch_reachability(watched.clone())));
+    tasks.spawn(restarting(Part::Network, sleep, move || health::run(checked.clone())));
+    tasks.spawn(restarting(Part::Network, sleep, move || announcer::run(announced.clone(), link.clone())));
+    Ok(())
+}

@@ -1,0 +1,178 @@
+//! A session: the network from when the Node has its subnets, until it gets others or the kernel refuses something.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use api_kinds::networking::cidr::IpNet;
+use api_kube::{Change, Reflector};
+use panic_boundary::{Part, contain_future};
+use server_rule_planner::{LocalNode, Node, Resource};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use crate::cni::{self, Sandboxes};
+use crate::kernel::netlink::{Netlink, Uplink};
+use crate::kernel::sysctl;
+use crate::options::{Options, PodNetwork};
+use crate::problems::Reporter;
+use crate::routes::{Routes, pod_mtu};
+use crate::state::State;
+use crate::watches::Watches;
+use crate::{dns, run_dir, servers};
+
+/// After an error.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Rules, routes and addresses that another program has changed are back within this.
+const REPAIR_PERIOD: Duration = Duration::from_secs(10);
+
+/// Runs one session after the other.
+pub async fn supervise(options: Options, cluster_dns: watch::Sender<Vec<IpAddr>>) {
+    loop {
+        let session = async { Session::open(&options, &cluster_dns).await?.run().await };
+        if let Err(error) =
+            contain_future(Part::Network, Box::pin(session)).await.unwrap_or_else(|panic| Err(panic.into()))
+        {
+            tracing::error!("the node's network starts over: {error:#}");
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+struct Session<'a> {
+    options: &'a Options,
+    cluster_dns: &'a watch::Sender<Vec<IpAddr>>,
+    state: Arc<State>,
+    uplink: Uplink,
+    /// `None` beside another network plugin.
+    pod_network: Option<(Routes, Arc<Sandboxes>)>,
+    is_installed: bool,
+}
+
+impl<'a> Session<'a> {
+    async fn open(options: &'a Options, cluster_dns: &'a watch::Sender<Vec<IpAddr>>) -> Result<Self> {
+        let flags = &options.flags;
+        let state = Arc::new(State::new(LocalNode {
+            name: options.node.as_str().into(),
+            address: options.address,
+            subnets: own_subnets(options).await,
+            connects_pods: flags.pod_network != PodNetwork::None,
+            proxies_services: !flags.no_service_proxy,
+        }));
+        let netlink = Netlink::open()?;
+        let uplink = netlink.uplink(options.address).await?;
+        run_dir::make()?;
+        sysctl::enable_forwarding(&state.node.families(), &uplink.name)?;
+        let mut pod_network = None;
+        if state.node.connects_pods {
+            let sandboxes = Sandboxes::load(state.clone(), netlink.clone(), pod_mtu(flags, &uplink))?;
+            let routes = Routes::new(state.clone(), netlink, uplink.clone(), flags).await?;
+            pod_network = Some((routes, Arc::new(sandboxes)));
+        }
+        Ok(Self { options, cluster_dns, state, uplink, pod_network, is_installed: false })
+    }
+
+    async fn run(mut self) -> Result<()> {
+        let mut watches = Watches::new(&self.options.client, self.state.node.connects_pods);
+        self.wait_until_listed(&mut watches).await;
+        let _servers = self.start_servers().await?;
+        let (mut repairs, mut reporter) = (interval(REPAIR_PERIOD), Reporter::default());
+        repairs.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let needs_routes = tokio::select! {
+                biased;
+                _ = repairs.tick() => self.repair().await.map(|()| true)?,
+                changed = watches.feed(&self.state) => {
+                    changed.contains(&Resource::Nodes) || changed.contains(&Resource::ServiceCidrs)
+                }
+            };
+            let has_waited = self.wait_until_listed(&mut watches).await;
+            let committed = self.state.commit().await;
+            let problems = self.state.dataplane.write().take_problems();
+            problems.into_iter().for_each(|problem| reporter.report(&self.options.client, &self.options.node, problem));
+            if needs_routes || has_waited {
+                self.update_routes().await?;
+            }
+            if let Err(error) = committed.and_then(|()| self.publish()) {
+                // The rules in force stay, and so does the DNS.
+                tracing::error!("the node's network is out of date: {error:#}");
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    /// The kernel keeps its rules meanwhile. Returns whether there was anything to wait for.
+    async fn wait_until_listed(&self, watches: &mut Watches) -> bool {
+        let was_listed = *self.state.is_listed.borrow();
+        while !*self.state.is_listed.borrow() {
+            watches.feed(&self.state).await;
+        }
+        !was_listed
+    }
+
+    async fn start_servers(&self) -> Result<JoinSet<()>> {
+        let mut tasks = JoinSet::new();
+        dns::start(&self.state, self.options, &mut tasks).await?;
+        if self.state.node.proxies_services {
+            servers::start(&self.state, &self.options.api, &self.uplink, &mut tasks).await?;
+        }
+        if let Some((_, sandboxes)) = &self.pod_network {
+            tasks.spawn(cni::server::listen(sandboxes.clone())?);
+        }
+        Ok(tasks)
+    }
+
+    async fn repair(&mut self) -> Result<()> {
+        sysctl::enable_forwarding(&self.state.node.families(), &self.uplink.name)?;
+        self.state.check_tables().await;
+        if let Some((routes, sandboxes)) = &mut self.pod_network {
+            routes.check().await?;
+            sandboxes.forget_vanished().await?;
+            sandboxes.repair().await?;
+        }
+        Ok(())
+    }
+
+    async fn update_routes(&mut self) -> Result<()> {
+        let own = self.state.dataplane.read().cluster().node(&self.options.node).cloned();
+        ensure!(own.is_none_or(|own| own.subnets == self.state.node.subnets), "the Node has other podCIDRs");
+        if let Some((routes, _)) = &mut self.pod_network {
+            routes.update().await;
+        }
+        Ok(())
+    }
+
+    /// Tells the kubelet where the DNS is, and then the runtime that the network is ready.
+    fn publish(&mut self) -> Result<()> {
+        let addresses = self.state.dataplane.read().cluster().dns_addresses();
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        if *self.cluster_dns.borrow() != addresses {
+            run_dir::save(run_dir::CLUSTER_DNS, &addresses)?;
+            self.cluster_dns.send_replace(addresses);
+        }
+        if self.pod_network.is_some() && !std::mem::replace(&mut self.is_installed, true) {
+            cni::install::install(&self.options.cni_dirs)?;
+            tracing::info!(subnets = ?self.state.node.subnets, "the pod network is ready");
+        }
+        Ok(())
+    }
+}
+
+async fn own_subnets(options: &Options) -> Vec<IpNet> {
+    let mut node =
+        Reflector::new(&options.client, format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", options.node));
+    loop {
+        let found = match node.next().await {
+            Change::Replaced(nodes) => nodes.first().and_then(Node::read),
+            Change::Applied(node) => Node::read(&node),
+            Change::Deleted(_) => None,
+        };
+        if let Some(node) = found {
+            return node.subnets;
+        }
+    }
+}
