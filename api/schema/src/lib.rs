@@ -2,7 +2,7 @@
 //! and server-side apply, OpenAPI documents, protobuf.
 //!
 //! Pure: no clocks, no I/O, a defined order everywhere. One engine serves built-in kinds (facts in
-//! `definitions/table.txt`, made by xtask) and whatever else brings a [`Schema`]: a set of [`Definitions`] can be built from
+//! `api/types/tables/definitions.txt`, made by xtask) and whatever else brings a [`Schema`]: a set of [`Definitions`] can be built from
 //! the structural schemas of custom resources as well.
 //!
 //! A write passes through here in this order: [`decode`] (or a [`patch`] and [`check`]) → the kind's defaulting →

@@ -1,4 +1,4 @@
-//! Derives `api/schema/src/definitions/table.txt`: field names and facts of every built-in type, without descriptions.
+//! Derives `api/types/tables/definitions.txt`: field names and facts of every built-in type, without descriptions.
 //!
 //! One line a type (`T name [atomic] [any|quantity|intorstring|time|microtime]`); under it one line for each of its
 //! group-version-kinds (`g group version kind`), one for each union (`u discriminator field=Value…`), one for each field
@@ -31,7 +31,7 @@ pub(crate) fn write(input: &Path) -> Result<()> {
     for name in names {
         definition(&mut table, name, &definitions[name])?;
     }
-    let output = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/schema/src/definitions/table.txt");
+    let output = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/types/tables/definitions.txt");
     fs::write(&output, table).with_context(|| format!("writing {}", output.display()))
 }
 

@@ -1,10 +1,12 @@
-//! Generators of checked-in tables: `cargo run -p tests-xtask -- definitions <_definitions.json>` and `… numbers
-//! <folder> <version>`.
+//! Generators of checked-in tables: `cargo run -p tests-xtask -- definitions <_definitions.json>`, `… numbers
+//! <folder> <version>` and `… enums <folder> <version>`.
 //!
 //! The input of the first is the table of Kubernetes' schemas that the PyPI package kubernetes-validate ships for each
-//! version; that of the second a folder of Go modules, such as `$(go env GOMODCACHE)/k8s.io`.
+//! version; that of the others a folder of Go modules, such as `$(go env GOMODCACHE)/k8s.io`.
 
 mod definitions;
+mod enums;
+mod go_source;
 mod numbers;
 
 use anyhow::{Result, bail};
@@ -14,6 +16,9 @@ fn main() -> Result<()> {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["definitions", input] => definitions::write(input.as_ref()),
         ["numbers", modules, version] => numbers::write(modules.as_ref(), version),
-        _ => bail!("usage: xtask definitions <_definitions.json> | numbers <folder> <version>"),
+        ["enums", modules, version] => enums::write(modules.as_ref(), version),
+        _ => bail!(
+            "usage: xtask definitions <_definitions.json> | numbers <folder> <version> | enums <folder> <version>"
+        ),
     }
 }

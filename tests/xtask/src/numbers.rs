@@ -6,14 +6,16 @@
 //! One line a message (`T name`), under it one line a field: `number name flags…`. Flags: `*` behind a pointer, so that an
 //! empty value differs from none; `!` shown in JSON although it is empty; `items` a list wrapped in a message of its own.
 //! A name `~message` is a field of the wire only: what it holds are fields of the message around it in JSON.
-//! Names are abbreviated as in `definitions/table.txt`.
+//! Names are abbreviated as in `api/types/tables/definitions.txt`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+
+use crate::go_source::{api_packages, tag, type_files};
 
 /// Messages by their full names.
 type Messages = BTreeMap<String, Vec<Field>>;
@@ -30,15 +32,9 @@ struct Field {
 pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     let mut messages = Messages::new();
     let mut wrapped = Vec::new();
-    let api = modules.join(format!("api@{version}"));
-    for group in folders(&api)? {
-        for release in folders(&group)? {
-            let package = format!("a/{}.{}", last(&group), last(&release));
-            read_package(&release, &package, &mut messages, &mut wrapped)?;
-        }
+    for (package, folder) in api_packages(modules, version)? {
+        read_package(&folder, &package, &mut messages, &mut wrapped)?;
     }
-    let machinery = modules.join(format!("apimachinery@{version}/pkg/apis/meta/v1"));
-    read_package(&machinery, "m/apis.meta.v1", &mut messages, &mut wrapped)?;
     for (module, group) in [("apiextensions-apiserver", "apiextensions"), ("kube-aggregator", "apiregistration")] {
         let folder = modules.join(format!("{module}@{version}/pkg/apis/{group}/v1"));
         read_package(&folder, &format!("io.k8s.{module}.pkg.apis.{group}.v1"), &mut messages, &mut wrapped)?;
@@ -69,9 +65,9 @@ pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     fs::write(&output, table).with_context(|| format!("writing {}", output.display()))
 }
 
-/// The messages of the types that `definitions/table.txt` has, and those inlined in them.
+/// The messages of the types that `api/types/tables/definitions.txt` has, and those inlined in them.
 fn wanted(messages: &Messages) -> Result<BTreeSet<String>> {
-    let definitions = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/schema/src/definitions/table.txt");
+    let definitions = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/types/tables/definitions.txt");
     let text = fs::read_to_string(&definitions).with_context(|| format!("reading {}", definitions.display()))?;
     let types = text.lines().filter_map(|line| line.strip_prefix("T ")?.split(' ').next());
     let mut todo: Vec<String> = types.map(str::to_owned).collect();
@@ -84,28 +80,9 @@ fn wanted(messages: &Messages) -> Result<BTreeSet<String>> {
     Ok(wanted)
 }
 
-fn last(path: &Path) -> String {
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-fn folders(under: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(under).with_context(|| format!("reading {}", under.display()))?;
-    let mut found: Vec<PathBuf> = entries.filter_map(|e| Some(e.ok()?.path())).filter(|path| path.is_dir()).collect();
-    found.sort();
-    Ok(found)
-}
-
 /// Reads the structs of a Go package. `wrapped` collects the named list types, which protobuf wraps in messages.
 fn read_package(folder: &Path, package: &str, messages: &mut Messages, wrapped: &mut Vec<String>) -> Result<()> {
-    let entries = fs::read_dir(folder).with_context(|| format!("reading {}", folder.display()))?;
-    let mut files: Vec<PathBuf> = entries.filter_map(|e| Some(e.ok()?.path())).collect();
-    files.retain(|path| {
-        let name = last(path);
-        (name.starts_with("types") || name == "group_version.go") && name.ends_with(".go") && !name.contains("swagger")
-    });
-    files.sort();
-    for file in files {
-        let text = fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
+    for text in type_files(folder)? {
         let mut open: Option<String> = None;
         for line in text.lines() {
             if let Some(rest) = line.strip_prefix("type ") {
@@ -155,10 +132,4 @@ fn field(line: &str, package: &str) -> Result<Option<Field>> {
     };
     let shown_empty = !name.starts_with('~') && !options.split(',').any(|o| o == "omitempty" || o == "omitzero");
     Ok(Some(Field { number, name, go_type, shown_empty }))
-}
-
-/// The value of a struct tag.
-fn tag<'a>(tags: &'a str, name: &str) -> Option<&'a str> {
-    let from = tags.find(&format!("{name}:\""))? + name.len() + 2;
-    tags[from..].split('"').next()
 }

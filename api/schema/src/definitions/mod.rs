@@ -15,7 +15,7 @@ use api_json::Value;
 pub(crate) use zero_fields::ZeroFields;
 
 /// The facts about Kubernetes' own types.
-pub(crate) static TABLE: &str = include_str!("table.txt");
+pub(crate) static TABLE: &str = api_types::DEFINITIONS;
 
 /// A type's shape.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -22,7 +22,7 @@ impl Zone {
     }
 
     /// The local time, from seconds since the Unix epoch.
-    pub(crate) fn at(&self, second: i64) -> Option<Zoned> {
+    pub fn at(&self, second: i64) -> Option<Zoned> {
         Some(Timestamp::from_second(second).ok()?.to_zoned(self.0.clone()))
     }
 }
