@@ -2,6 +2,7 @@
 //! which exist.
 
 mod imports;
+mod string_access;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +10,7 @@ use std::process::Command;
 use serde_json::Value;
 
 pub use imports::ImportGraph;
+pub use string_access::accesses_by_string;
 
 /// The root of the workspace.
 pub fn root() -> PathBuf {
