@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use api_kinds::path::entries;
+use api_kube::{Client, Error};
 use server_pod_planner::node::{LEASE_NAMESPACE, LEASE_RENEW_US, Machine};
 
-use super::addresses::{node_address, pod_address};
-use super::behaviour::Behaviour;
-use super::metrics::AgentMetrics;
-use super::pods;
-use crate::client::{Client, Error};
-use crate::process::clock::now_us;
+use crate::addresses::{node_address, pod_address};
+use crate::behaviour::Behaviour;
+use crate::metrics::AgentMetrics;
+use crate::now_us;
+use crate::pods;
 
 /// Between attempts to register.
 const RETRY: Duration = Duration::from_millis(500);
@@ -25,7 +25,7 @@ const VOLUMES_FOLDER: &str = "/var/lib/trireme/volumes";
 const RELEASED: &str = "released.trireme.io/";
 
 /// Runs a node until the future is dropped.
-pub(super) async fn run(name: String, number: u32, client: Client, behaviour: Behaviour, counts: Arc<AgentMetrics>) {
+pub(crate) async fn run(name: String, number: u32, client: Client, behaviour: Behaviour, counts: Arc<AgentMetrics>) {
     let machine = Machine {
         address: node_address(number).to_string(),
         cpu: behaviour.node_cpu.clone(),

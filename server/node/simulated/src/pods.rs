@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use api_kinds::path::{each_mut, text};
+use api_kube::{Client, Error};
 use panic_boundary::{Backoff, EVENT_REASON, Panic, Part, contain, contain_future};
 use parking_lot::Mutex;
 use server_pod_planner::lifecycle::ContainerState;
@@ -14,11 +15,10 @@ use server_pod_planner::{Action, Observation, Pod, PodRun, status};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use super::addresses::pod_address;
-use super::behaviour::{Behaviour, PodScript};
-use super::manifest::{Manifest, is_missing};
-use crate::client::{Client, Error};
-use crate::process::clock::now_us;
+use crate::addresses::pod_address;
+use crate::behaviour::{Behaviour, PodScript};
+use crate::manifest::{Manifest, is_missing};
+use crate::now_us;
 
 /// Status writes of one node in flight at once.
 const WRITES_MAX: usize = 16;
@@ -40,7 +40,7 @@ struct Node {
 }
 
 /// Lists and watches the node's pods, for ever.
-pub(super) async fn run(machine: &Machine, number: u32, client: &Client, behaviour: &Behaviour) {
+pub(crate) async fn run(machine: &Machine, number: u32, client: &Client, behaviour: &Behaviour) {
     let node = Arc::new(Node {
         machine: machine.clone(),
         number,

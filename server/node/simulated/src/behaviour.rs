@@ -44,17 +44,17 @@ impl Default for Behaviour {
 
 /// The behaviour of one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PodScript {
-    pub(super) start: Duration,
-    pub(super) ready: Duration,
-    pub(super) stop: Duration,
+pub(crate) struct PodScript {
+    pub(crate) start: Duration,
+    pub(crate) ready: Duration,
+    pub(crate) stop: Duration,
     /// Ends with this code, so long after it started. Annotations: run-for-ms, exit-code.
-    pub(super) exit: Option<(Duration, i32)>,
+    pub(crate) exit: Option<(Duration, i32)>,
 }
 
 impl Behaviour {
     /// The script of a pod with these annotations. A number that cannot be read counts as absent.
-    pub(super) fn script(&self, annotations: &BTreeMap<String, String>) -> PodScript {
+    pub(crate) fn script(&self, annotations: &BTreeMap<String, String>) -> PodScript {
         let number = |name: &str| {
             Some(annotations.get(&format!("simulated.trireme.io/{name}"))?.parse::<u64>().ok()?.min(DELAY_MAX_MS))
         };

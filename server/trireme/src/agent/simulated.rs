@@ -1,13 +1,6 @@
-//! Simulated nodes: the agent's decisions, with containers that exist only as timers. Thousands fit in a process.
+//! A process of simulated nodes (`server/node/simulated`).
 //!
 //! Each node uses the API with a certificate of its own, as a kubelet does.
-
-mod addresses;
-mod behaviour;
-mod manifest;
-mod metrics;
-mod node;
-mod pods;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,8 +9,7 @@ use anyhow::Result;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-pub use behaviour::Behaviour;
-pub use metrics::AgentMetrics;
+pub use trireme_simulated_node::{AgentMetrics, Behaviour};
 
 use crate::client::{self, Client};
 use crate::pki::{CertifiedKey, reload};
@@ -64,7 +56,13 @@ pub async fn run(options: Options) -> Result<()> {
         ))?;
         renewals.spawn(renew(client.clone(), options.ca_pem.clone(), identity.stem));
         let number = u32::try_from(index).unwrap_or(u32::MAX);
-        nodes.spawn(node::run(identity.name, number, client, options.behaviour.clone(), options.counts.clone()));
+        nodes.spawn(trireme_simulated_node::run(
+            identity.name,
+            number,
+            client,
+            options.behaviour.clone(),
+            options.counts.clone(),
+        ));
     }
     crate::process::systemd::ready("nodes run");
     let mut shutdown = options.shutdown;

@@ -9,7 +9,7 @@ use prometheus_client::registry::Registry;
 #[derive(Debug, Default)]
 pub struct AgentMetrics {
     /// Nodes that are registered.
-    pub(super) registered: Gauge,
+    pub(crate) registered: Gauge,
     renewals: Family<[(&'static str, &'static str); 1], Counter>,
 }
 
@@ -21,7 +21,7 @@ impl AgentMetrics {
     }
 
     /// Counts a renewal of a lease.
-    pub(super) fn renewed(&self, ok: bool) {
+    pub(crate) fn renewed(&self, ok: bool) {
         self.renewals.get_or_create(&[("result", if ok { "ok" } else { "failed" })]).inc();
     }
 }

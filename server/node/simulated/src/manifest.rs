@@ -10,16 +10,16 @@ const MISSING_TAGS: [&str; 3] = ["404", "nonexistent", "non-existent"];
 
 /// A pod as a simulated node gets it.
 #[derive(Clone)]
-pub(super) struct Manifest {
-    pub(super) pod: Pod,
+pub(crate) struct Manifest {
+    pub(crate) pod: Pod,
     /// `spec.activeDeadlineSeconds`
-    pub(super) deadline_s: Option<i64>,
+    pub(crate) deadline_s: Option<i64>,
     /// The containers whose whole command is `sh -c "exit N"`, each with its N.
-    pub(super) exits: Vec<(String, i32)>,
+    pub(crate) exits: Vec<(String, i32)>,
 }
 
 impl Manifest {
-    pub(super) fn read(object: &Value) -> Result<Self, String> {
+    pub(crate) fn read(object: &Value) -> Result<Self, String> {
         let containers = items(&object["spec"], "containers").iter();
         Ok(Self {
             pod: Pod::deserialize(object).map_err(|error| error.to_string())?,
@@ -36,6 +36,6 @@ fn exit_code(container: &Value) -> Option<i32> {
 }
 
 /// Whether the pull of an image fails.
-pub(super) fn is_missing(image: &str) -> bool {
+pub(crate) fn is_missing(image: &str) -> bool {
     image.rsplit_once(':').is_some_and(|(_, tag)| MISSING_TAGS.contains(&tag))
 }
