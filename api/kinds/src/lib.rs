@@ -15,6 +15,8 @@ pub mod batch;
 pub mod cause;
 pub mod certificates;
 pub mod core;
+#[allow(dead_code)]
+mod defaults;
 pub mod equality;
 pub mod findings;
 pub mod flow_control;
@@ -35,6 +37,7 @@ pub mod scheduling;
 pub mod selector;
 pub mod storage;
 pub mod strategy;
+#[allow(dead_code)]
 mod validation;
 pub mod version;
 pub mod warnings;

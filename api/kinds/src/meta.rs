@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
+use api_types::MapOf;
 
 use crate::findings::Findings;
-use crate::path::{Path, entries, has, integer, is_true, items, text};
+use crate::path::{Path, has, integer, is_true, items, text};
+use crate::validation::Cursor;
 use crate::{Causes, Kind, names};
 
 /// All annotations together, keys and values.
@@ -65,22 +67,31 @@ pub fn validate_update(new: &Value, old: &Value) -> Causes {
 
 /// Findings about the labels in a field of `value`.
 pub fn labels(value: &Value, at: Path<'_>, field: &str, findings: &mut Findings) {
-    for (key, value) in entries(value, field) {
-        findings.names(at.field(field), key, names::qualified_name(key));
-        let value = value.as_str().unwrap_or_default();
-        findings.names(at.field(field), value, names::label_value(value));
-    }
+    validate_labels(Cursor::new(&value[field], at.field(field)), findings);
 }
 
 /// Findings about the annotations in a field of `value`.
 pub fn annotations(value: &Value, at: Path<'_>, field: &str, findings: &mut Findings) {
+    validate_annotations(Cursor::new(&value[field], at.field(field)), findings);
+}
+
+/// Findings about labels, or a selector that is a map of them.
+pub(crate) fn validate_labels(labels: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
+    for (key, value) in labels.iter() {
+        findings.names(labels.at, key, names::qualified_name(key));
+        findings.names(labels.at, value, names::label_value(value));
+    }
+}
+
+/// Findings about annotations.
+pub(crate) fn validate_annotations(annotations: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
     let mut bytes = 0;
-    for (key, value) in entries(value, field) {
-        findings.names(at.field(field), key, names::qualified_name(&key.to_lowercase()));
-        bytes += key.len() + value.as_str().map_or(0, str::len);
+    for (key, value) in annotations.iter() {
+        findings.names(annotations.at, key, names::qualified_name(&key.to_lowercase()));
+        bytes += key.len() + value.len();
     }
     if bytes > ANNOTATIONS_BYTES_MAX {
-        findings.too_long(at.field(field), ANNOTATIONS_BYTES_MAX);
+        findings.too_long(annotations.at, ANNOTATIONS_BYTES_MAX);
     }
 }
 

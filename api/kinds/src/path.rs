@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use api_json::Value;
+use api_types::Field;
 
 /// A place in an object: `spec.containers[0].resources.limits[cpu]`. A chain on the stack, so that naming a place costs
 /// nothing until a finding is made there.
@@ -15,12 +16,16 @@ pub struct Path<'a> {
 
 #[derive(Clone, Copy, Debug)]
 enum Step<'a> {
+    Object,
     Field(&'a str),
     Index(usize),
     Key(&'a str),
 }
 
 impl<'a> Path<'a> {
+    /// The object itself. The paths of its fields do not show it.
+    pub const OBJECT: Self = Self { parent: None, step: Step::Object };
+
     /// A field of the object itself; several at once when written with dots.
     pub const fn root(name: &'a str) -> Self {
         Self { parent: None, step: Step::Field(name) }
@@ -29,6 +34,12 @@ impl<'a> Path<'a> {
     /// A field of what is here.
     pub const fn field<'b>(&'b self, name: &'b str) -> Path<'b> {
         Path { parent: Some(self), step: Step::Field(name) }
+    }
+
+    /// A field of what is here, by its constant.
+    #[inline(always)]
+    pub const fn child<S, T>(&self, name: Field<S, T>) -> Path<'_> {
+        self.field(name.name())
     }
 
     /// An item of the list that is here.
@@ -44,13 +55,13 @@ impl<'a> Path<'a> {
 
 impl fmt::Display for Path<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(parent) = self.parent {
+        let parent = self.parent.filter(|parent| !matches!(parent.step, Step::Object));
+        if let Some(parent) = parent {
             parent.fmt(f)?;
         }
         match self.step {
-            Step::Field(name) if self.parent.is_some() => write!(f, ".{name}"),
-            // The object itself.
-            Step::Field("") => f.write_str("[]"),
+            Step::Field(name) if parent.is_some() => write!(f, ".{name}"),
+            Step::Object | Step::Field("") => f.write_str("[]"),
             Step::Field(name) => f.write_str(name),
             Step::Index(index) => write!(f, "[{index}]"),
             Step::Key(key) => write!(f, "[{}]", shown_key(key)),

@@ -1,9 +1,11 @@
 //! Conditions of a status (`metav1.Condition`).
 
 use api_json::Value;
+use api_types::ListOf;
+use api_types::meta::Condition;
 
-use super::field::Field;
-use crate::findings::{Findings, NEGATIVE};
+use super::Cursor;
+use crate::findings::Findings;
 use crate::names;
 use crate::path::items;
 
@@ -24,19 +26,24 @@ pub(crate) fn holds(object: &Value, kind: &str) -> bool {
 }
 
 /// Findings about a list of conditions.
-pub(crate) fn validate(conditions: Field<'_>, findings: &mut Findings) {
-    conditions.unique_field("type", findings);
-    conditions.items().for_each(|condition| validate_one(condition, findings));
+pub(crate) fn validate<'a>(conditions: impl Into<Cursor<'a, ListOf<Condition>>>, findings: &mut Findings) {
+    let conditions = conditions.into();
+    conditions.unique_field(Condition::TYPE, findings);
+    conditions.items().for_each(|condition| validate_condition(condition, findings));
 }
 
-pub(crate) fn validate_one(condition: Field<'_>, findings: &mut Findings) {
-    condition.get("type").required_name(names::qualified_name, findings);
-    condition.get("status").required_one_of(STATUSES, findings);
-    condition.get("observedGeneration").within(0.., NEGATIVE, findings);
-    condition.get("lastTransitionTime").require("", findings);
-    condition.get("reason").required_name(reason, findings);
-    condition.get("reason").max_bytes(REASON_BYTES_MAX, findings);
-    condition.get("message").max_bytes(MESSAGE_BYTES_MAX, findings);
+pub(crate) fn validate_one(condition: super::Field<'_>, findings: &mut Findings) {
+    validate_condition(condition.into(), findings);
+}
+
+pub(crate) fn validate_condition(condition: Cursor<'_, Condition>, findings: &mut Findings) {
+    condition.field(Condition::TYPE).required_name(names::qualified_name, findings);
+    condition.field(Condition::STATUS).required_one_of(STATUSES, findings);
+    condition.field(Condition::OBSERVED_GENERATION).non_negative(findings);
+    condition.field(Condition::LAST_TRANSITION_TIME).require("", findings);
+    condition.field(Condition::REASON).required_name(reason, findings);
+    condition.field(Condition::REASON).max_bytes(REASON_BYTES_MAX, findings);
+    condition.field(Condition::MESSAGE).max_bytes(MESSAGE_BYTES_MAX, findings);
 }
 
 fn reason(reason: &str) -> Vec<String> {

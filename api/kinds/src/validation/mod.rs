@@ -1,17 +1,27 @@
 //! Building blocks of validation: a value with its path, and the checks that many kinds share.
 
 pub(crate) mod conditions;
+mod cursor;
 mod field;
 
+pub(crate) use cursor::Cursor;
 pub(crate) use field::Field;
 
 use api_json::Value;
+use api_types::admissionregistration::ServiceReference;
 
 use crate::findings::Findings;
 use crate::{Causes, names};
 
 /// Bytes of the name of a CSI or DRA driver.
 const DRIVER_NAME_BYTES_MAX: usize = 63;
+
+/// The findings of a check about an object of the type `T`.
+pub(crate) fn findings_of<T>(object: &Value, check: impl FnOnce(Cursor<'_, T>, &mut Findings)) -> Causes {
+    let mut findings = Findings::default();
+    check(Cursor::root(object), &mut findings);
+    findings.done()
+}
 
 /// The findings of a check about one field of an object.
 pub(crate) fn check(object: &Value, path: &str, check: impl FnOnce(Field<'_>, &mut Findings)) -> Causes {
@@ -31,16 +41,18 @@ pub(crate) fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Causes {
 }
 
 /// The name of a CSI or DRA driver: a short domain, in any case.
-pub(crate) fn driver_name(name: Field<'_>, findings: &mut Findings) {
+pub(crate) fn driver_name<'a>(name: impl Into<Cursor<'a, String>>, findings: &mut Findings) {
+    let name = name.into();
     name.max_bytes(DRIVER_NAME_BYTES_MAX, findings);
     name.required_name(|name| names::dns1123_subdomain(&name.to_lowercase()), findings);
 }
 
-/// The Service behind a webhook or an aggregated API.
-pub(crate) fn service_reference(service: Field<'_>, findings: &mut Findings) {
-    service.get("name").require("", findings);
-    service.get("namespace").require("", findings);
-    let port = service.get("port");
+/// The Service behind a webhook or an aggregated API. The references of other groups have the same fields: cast them.
+pub(crate) fn service_reference<'a>(service: impl Into<Cursor<'a, ServiceReference>>, findings: &mut Findings) {
+    let service = service.into();
+    service.field(ServiceReference::NAME).require("", findings);
+    service.field(ServiceReference::NAMESPACE).require("", findings);
+    let port = service.field(ServiceReference::PORT);
     for message in names::port_number(port.integer()) {
         port.invalid(&format!("port is not valid: {message}"), findings);
     }
