@@ -6,7 +6,7 @@ use api_json::Value;
 use api_kinds::Kind;
 
 use crate::Key;
-use crate::objects::{Meta, Pod};
+use crate::objects::{Meta, Pod, Resource};
 
 /// The change of an object.
 #[derive(Clone, Debug)]
@@ -49,6 +49,26 @@ impl Change {
     /// Whether a cached object appeared, disappeared, or differs in a part.
     pub fn alters<'a, T: PartialEq>(&'a self, part: impl Fn(&'a Value) -> T) -> bool {
         self.objects[0].as_deref().map(&part) != self.objects[1].as_deref().map(&part)
+    }
+
+    /// The object before and after, if it is of the cached kind `K`.
+    pub fn before_and_after<K: Resource>(&self) -> [Option<&K>; 2] {
+        if self.is(K::resource()) {
+            self.objects.each_ref().map(|object| object.as_deref().map(K::of))
+        } else {
+            [None; 2]
+        }
+    }
+
+    /// The object before and after, as far as they exist; nothing for another kind than `K`.
+    pub fn both_of<K: Resource>(&self) -> impl Iterator<Item = &K> {
+        self.before_and_after().into_iter().flatten()
+    }
+
+    /// Whether an object of the cached kind `K` appeared, disappeared, or differs in a part.
+    pub fn differs<'a, K: Resource, T: PartialEq>(&'a self, part: impl Fn(&'a K) -> T) -> bool {
+        let [before, after] = self.before_and_after();
+        before.map(&part) != after.map(&part)
     }
 
     /// The object's key if it is of a kind: what wakes a controller that reads nothing else.

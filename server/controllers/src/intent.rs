@@ -7,9 +7,11 @@ use std::sync::Arc;
 use api_json::{Map, Value, json};
 use api_kinds::Kind;
 use api_kinds::core::event::EVENT;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{Field, View, typed};
 use raft_state::Revision;
 
-use crate::objects::{Meta, Object};
+use crate::objects::{HasStatus, Meta, Object, Resource};
 use crate::{Memory, Now, Observation};
 
 /// A placeholder in the message of an event after an [`Intent::Create`], for the name of the created object.
@@ -280,7 +282,40 @@ pub enum Intent {
     },
 }
 
+/// An object or a patch with one field, which is moved into it.
+pub(crate) fn with_field<K: View, T: View>(field: Field<K, T>, value: T) -> K {
+    let mut object = K::default();
+    *object.entry(field) = value;
+    object
+}
+
 impl Intent {
+    /// Creates an object. The name is empty when the object has a `generateName`.
+    pub fn create<K: Resource>(namespace: &str, name: &str, object: K) -> Self {
+        Self::Create { target: Target::of(K::resource(), namespace, name), object: object.into_json() }
+    }
+
+    /// Replaces an object, if it is still as the view has it.
+    pub fn update<K: Resource>(meta: &Meta, object: K) -> Self {
+        let target = Target::of(K::resource(), &meta.namespace, &meta.name);
+        Self::Update { target, at: meta.revision, object: object.into_json() }
+    }
+
+    /// Merge patch of an object, if it is still as the view has it.
+    pub fn merge<K: Resource>(meta: &Meta, patch: K) -> Self {
+        Self::patch(K::resource(), meta, patch.into_json())
+    }
+
+    /// Merges fields into an object's status, if the object is still as the view has it.
+    pub fn merge_status<K: HasStatus>(meta: &Meta, fields: K::Status) -> Self {
+        Self::patch_status(K::resource(), meta, with_field(K::STATUS_FIELD, fields).into_json())
+    }
+
+    /// Merges fields into the metadata of an object of any kind, if the object is still as the view has it.
+    pub fn merge_metadata(kind: &'static Kind, meta: &Meta, fields: ObjectMeta) -> Self {
+        Self::patch(kind, meta, with_field(PartialObjectMetadata::METADATA, fields).into_json())
+    }
+
     /// Merge patch of an object, if it is still as the view has it.
     pub fn patch(kind: &'static Kind, meta: &Meta, patch: Value) -> Self {
         Self::Patch { target: Target::of(kind, &meta.namespace, &meta.name), at: Some(meta.revision), patch }
@@ -300,13 +335,13 @@ impl Intent {
     /// Adds a finalizer that the object lacks.
     pub fn add_finalizer(kind: &'static Kind, meta: &Meta, name: &str) -> Self {
         let all: Vec<&str> = meta.finalizers.iter().map(String::as_str).chain([name]).collect();
-        Self::patch(kind, meta, json!({"metadata": {"finalizers": all}}))
+        Self::merge_metadata(kind, meta, typed!(ObjectMeta { finalizers: all }))
     }
 
     /// Removes a finalizer.
     pub fn remove_finalizer(kind: &'static Kind, meta: &Meta, name: &str) -> Self {
         let others: Vec<&str> = meta.finalizers.iter().map(String::as_str).filter(|own| *own != name).collect();
-        Self::patch(kind, meta, json!({"metadata": {"finalizers": others}}))
+        Self::merge_metadata(kind, meta, typed!(ObjectMeta { finalizers: others }))
     }
 
     /// An event of the type Normal.
@@ -340,7 +375,23 @@ impl Object<'_> {
     pub fn set_status(self, fields: Value) -> Intent {
         Intent::patch_status(self.kind, self.meta, json!({"status": fields}))
     }
+}
 
+impl<K: Resource> Object<'_, K> {
+    /// Merge patch, if the object is still as the view has it.
+    pub fn patch(self, patch: K) -> Intent {
+        Intent::merge(self.meta, patch)
+    }
+}
+
+impl<K: HasStatus> Object<'_, K> {
+    /// Merges fields into the status, if the object is still as the view has it.
+    pub fn patch_status(self, fields: K::Status) -> Intent {
+        Intent::merge_status::<K>(self.meta, fields)
+    }
+}
+
+impl<K> Object<'_, K> {
     /// An event of the type Normal about it.
     pub fn normal(self, reason: &'static str, message: impl Into<String>) -> Intent {
         Intent::normal(self.kind, self.meta, reason, message)

@@ -8,6 +8,8 @@ use api_kinds::Kind;
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
 use api_kinds::pod::POD;
 use api_kinds::selector::Selector;
+use api_types::meta::{ObjectMeta, OwnerReference};
+use api_types::{View as _, typed};
 
 use crate::objects::{Meta, Pod};
 use crate::{Change, Intent, Key, Now, Plan, Target, View};
@@ -52,22 +54,29 @@ impl<'a> Workload<'a> {
 }
 
 /// The reference to an owner that manages the object in which it stands.
-pub(super) fn managed_by(kind: &Kind, meta: &Meta) -> Value {
-    json!({
-        "apiVersion": kind.api_version(), "kind": kind.kind, "name": meta.name, "uid": meta.uid,
-        "controller": true, "blockOwnerDeletion": true,
+pub(super) fn managed_by(kind: &Kind, meta: &Meta) -> OwnerReference {
+    typed!(OwnerReference {
+        api_version: kind.api_version(),
+        kind: kind.kind,
+        name: meta.name,
+        uid: meta.uid,
+        controller: true,
+        block_owner_deletion: true,
     })
+}
+
+/// The metadata, without a name, of an object that is made from a template for an owner that manages it.
+pub(super) fn metadata_from_template(template: &ObjectMeta, kind: &Kind, owner: &Meta) -> ObjectMeta {
+    let mut metadata = typed!(ObjectMeta { namespace: owner.namespace, owner_references: [managed_by(kind, owner)] });
+    metadata.copy_from(template, ObjectMeta::LABELS);
+    metadata.copy_from(template, ObjectMeta::ANNOTATIONS);
+    metadata.copy_from(template, ObjectMeta::FINALIZERS);
+    metadata
 }
 
 /// An object without a name, made from a template for an owner that manages it.
 pub(super) fn from_template(template: &Value, kind: &Kind, owner: &Meta) -> Value {
-    let mut metadata = json!({"namespace": owner.namespace, "ownerReferences": [managed_by(kind, owner)]});
-    for field in ["labels", "annotations", "finalizers"] {
-        if let Some(value) = template["metadata"].get(field) {
-            metadata[field] = value.clone();
-        }
-    }
-    json!({"metadata": metadata, "spec": template["spec"]})
+    json!({"metadata": metadata_from_template(ObjectMeta::of(&template["metadata"]), kind, owner), "spec": template["spec"]})
 }
 
 /// Reports a refused creation as the event FailedCreate. It goes first in the plan, where it depends on no request.
@@ -151,7 +160,7 @@ fn release(kind: &'static Kind, meta: &Meta, uid: &str) -> Intent {
 }
 
 /// Gives an object these owners, if it is still as it was seen.
-pub(super) fn own(kind: &'static Kind, meta: &Meta, owners: Vec<Value>) -> Intent {
+pub(super) fn own(kind: &'static Kind, meta: &Meta, owners: Vec<OwnerReference>) -> Intent {
     Intent::Patch {
         target: Target::of(kind, &meta.namespace, &meta.name),
         at: Some(meta.revision),

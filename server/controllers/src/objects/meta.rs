@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use api_json::{Value, json};
-use api_kinds::time;
+use api_json::Value;
+use api_types::meta::{OwnerReference, PartialObjectMetadata};
+use api_types::{View, time, typed};
 use raft_state::Revision;
 use serde::Deserialize;
 
@@ -37,14 +38,15 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Its JSON form in `metadata.ownerReferences`.
-    pub fn reference(&self) -> Value {
+    /// Its form in `metadata.ownerReferences`.
+    pub fn reference(&self) -> OwnerReference {
         let mut reference =
-            json!({"apiVersion": self.api_version, "kind": self.kind, "name": self.name, "uid": self.uid});
-        for (field, is_set) in [("controller", self.controller), ("blockOwnerDeletion", self.blocks)] {
-            if is_set {
-                reference[field] = true.into();
-            }
+            typed!(OwnerReference { api_version: self.api_version, kind: self.kind, name: self.name, uid: self.uid });
+        if self.controller {
+            reference.set_controller(true);
+        }
+        if self.blocks {
+            reference.set_block_owner_deletion(true);
         }
         reference
     }
@@ -121,7 +123,10 @@ impl Meta {
 
     /// Reads the metadata of an object.
     pub fn read(object: &Value, revision: Revision) -> Self {
-        Self::of(MetaJson::deserialize(&object["metadata"]).unwrap_or_default(), revision)
+        Self::of(
+            MetaJson::deserialize(PartialObjectMetadata::of(object).metadata().json()).unwrap_or_default(),
+            revision,
+        )
     }
 
     pub(super) fn of(json: MetaJson<'_>, revision: Revision) -> Self {
@@ -164,8 +169,8 @@ impl Meta {
         self.deleting && self.has_finalizer(FOREGROUND)
     }
 
-    /// The JSON form of its owner references, without some.
-    pub fn references_except(&self, is_left_out: impl Fn(&Owner) -> bool) -> Vec<Value> {
+    /// Its owner references, without some.
+    pub fn references_except(&self, is_left_out: impl Fn(&Owner) -> bool) -> Vec<OwnerReference> {
         self.owners.iter().filter(|owner| !is_left_out(owner)).map(Owner::reference).collect()
     }
 

@@ -2,6 +2,8 @@
 
 use api_json::Value;
 use api_kinds::path::items;
+use api_types::core::Node;
+use api_types::{ConditionStatus, View};
 
 /// The label with a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
@@ -21,19 +23,51 @@ pub fn readiness(node: &Value) -> Option<&str> {
     super::conditions::find(node, "Ready")?["status"].as_str()
 }
 
-/// Whether a node has reported that it is not ready, or has fallen silent.
+/// What controllers conclude from a Node.
+pub trait NodeExt {
+    /// The status of the condition Ready; `None` before the node has reported one.
+    fn readiness(&self) -> Option<ConditionStatus>;
+
+    /// Whether it has reported that it is not ready, or has fallen silent.
+    fn is_unready(&self) -> bool {
+        matches!(self.readiness(), Some(ConditionStatus::False | ConditionStatus::Unknown))
+    }
+
+    /// Whether an administrator has declared that it is shut down: nothing has to wait for its kubelet.
+    fn is_out_of_service(&self) -> bool;
+
+    /// The region and zone within which evictions are limited.
+    fn failure_domain(&self) -> String;
+}
+
+impl NodeExt for Node {
+    fn readiness(&self) -> Option<ConditionStatus> {
+        self.status().conditions().status_of("Ready")
+    }
+
+    fn is_out_of_service(&self) -> bool {
+        self.spec().taints().iter().any(|taint| taint.key() == "node.kubernetes.io/out-of-service")
+    }
+
+    fn failure_domain(&self) -> String {
+        let labels = self.metadata().labels();
+        let either = |beta: &str, name: &str| labels.get(beta).unwrap_or_else(|| labels.at(name));
+        let region = either("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region");
+        format!("{region}/{}", either("failure-domain.beta.kubernetes.io/zone", ZONE))
+    }
+}
+
+/// As [`NodeExt::is_unready`].
 pub fn is_unready(node: &Value) -> bool {
-    matches!(readiness(node), Some("False" | "Unknown"))
+    Node::of(node).is_unready()
 }
 
-/// Whether an administrator has declared that the node is shut down: nothing has to wait for its kubelet.
+/// As [`NodeExt::is_out_of_service`].
 pub fn is_out_of_service(node: &Value) -> bool {
-    taints(node).iter().any(|taint| taint["key"] == "node.kubernetes.io/out-of-service")
+    Node::of(node).is_out_of_service()
 }
 
-/// The region and zone within which evictions are limited.
+/// As [`NodeExt::failure_domain`].
 pub fn failure_domain(node: &Value) -> String {
-    let either = |beta: &str, name: &str| label(node, beta).or_else(|| label(node, name)).unwrap_or_default();
-    let region = either("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region");
-    format!("{region}/{}", either("failure-domain.beta.kubernetes.io/zone", ZONE))
+    Node::of(node).failure_domain()
 }

@@ -1,19 +1,52 @@
 //! A cached object together with its kind and metadata.
 
+use std::ops::Deref;
+
 use api_json::Value;
 use api_kinds::Kind;
+use api_types::View;
+use api_types::meta::PartialObjectMetadata;
 
 use super::Meta;
 
-/// An object of a kind that the view caches completely.
-#[derive(Clone, Copy, Debug)]
-pub struct Object<'a> {
+/// An object of a kind that the view caches completely. It dereferences to its typed view `K`.
+#[derive(Debug)]
+pub struct Object<'a, K = PartialObjectMetadata> {
     /// Its kind.
     pub kind: &'static Kind,
     /// Its metadata.
     pub meta: &'a Meta,
-    /// The complete object.
+    /// The complete object. What is read through this field lives as long as the cache, and not only as long as this handle.
+    pub body: &'a K,
+    /// The complete object, untyped.
     pub json: &'a Value,
+}
+
+impl<K> Clone for Object<'_, K> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<K> Copy for Object<'_, K> {}
+
+impl<K> Deref for Object<'_, K> {
+    type Target = K;
+
+    fn deref(&self) -> &K {
+        self.body
+    }
+}
+
+impl<'a, K: View> Object<'a, K> {
+    pub(crate) fn new(kind: &'static Kind, meta: &'a Meta, json: &'a Value) -> Self {
+        Self { kind, meta, body: K::of(json), json }
+    }
+
+    /// The value of an annotation.
+    pub fn annotation(self, name: &str) -> Option<&'a str> {
+        PartialObjectMetadata::of(self.body.json()).metadata().annotations().get(name)
+    }
 }
 
 impl<'a> Object<'a> {
@@ -25,10 +58,5 @@ impl<'a> Object<'a> {
     /// `status`
     pub fn status(self) -> &'a Value {
         &self.json["status"]
-    }
-
-    /// The value of an annotation.
-    pub fn annotation(self, name: &str) -> Option<&'a str> {
-        self.json["metadata"]["annotations"][name].as_str()
     }
 }

@@ -8,6 +8,7 @@ mod groups;
 mod indexes;
 mod interner;
 mod kinds;
+mod lookups;
 mod pods;
 
 pub use indexes::Index;
@@ -344,7 +345,7 @@ impl View {
     /// A complete object of a cached kind, with its metadata.
     pub fn object(&self, kind: &'static Kind, key: &Key) -> Option<Object<'_>> {
         let object_ref = (id_of(kind), key.clone());
-        Some(Object { kind, json: self.whole.get(&object_ref)?, meta: self.metas.get(&object_ref)? })
+        Some(Object::new(kind, self.metas.get(&object_ref)?, self.whole.get(&object_ref)?))
     }
 
     /// A cluster-wide object of a cached kind.

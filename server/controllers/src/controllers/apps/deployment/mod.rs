@@ -5,13 +5,15 @@ mod scaling;
 mod status;
 mod version;
 
-use api_json::{Map, Value, json};
+use api_json::{Map, json};
 use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::apps::replica_set::REPLICA_SET;
+use api_types::meta::OwnerReference;
 
 use self::status::NewSet;
 use self::version::{DESIRED, MAX, REVISION, Version, bounds, scaled};
 use super::replica_set;
+use crate::controllers::ownership::managed_by;
 use crate::objects::{Deployment, Meta, ReplicaSet};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
@@ -116,7 +118,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 /// A ReplicaSet that matches and belongs to nobody becomes the Deployment's; one that matches no longer is let go.
 fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut Plan) {
     let matches = |set: &ReplicaSet| deployment.selector.matches(|label| set.meta.labels.get(label));
-    let mut own = |set: &ReplicaSet, owners: Vec<Value>| {
+    let mut own = |set: &ReplicaSet, owners: Vec<OwnerReference>| {
         plan.push(Intent::Patch {
             target: Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name),
             at: Some(set.meta.revision),
@@ -125,19 +127,12 @@ fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut 
     };
     for set in view.replica_sets_in(&deployment.meta.namespace) {
         if set.meta.controller().is_none() && !set.meta.deleting && matches(set) {
-            own(set, [set.meta.references_except(|_| false), vec![owner(deployment)]].concat());
+            own(set, [set.meta.references_except(|_| false), vec![managed_by(&DEPLOYMENT, &deployment.meta)]].concat());
         }
     }
     for version in versions.iter().filter(|version| !matches(&version.set)) {
         own(&version.set, version.set.meta.references_except(|owner| owner.uid == deployment.meta.uid));
     }
-}
-
-fn owner(deployment: &Deployment) -> Value {
-    json!({
-        "apiVersion": "apps/v1", "kind": "Deployment", "name": deployment.meta.name, "uid": deployment.meta.uid,
-        "controller": true, "blockOwnerDeletion": true,
-    })
 }
 
 /// Whether a ReplicaSet was made of the Deployment's template: the label that tells versions apart does not count.
@@ -204,7 +199,7 @@ fn create(
         object: json!({
             "metadata": {
                 "name": name, "namespace": namespace, "labels": template["metadata"]["labels"],
-                "annotations": annotations, "ownerReferences": [owner(deployment)],
+                "annotations": annotations, "ownerReferences": [managed_by(&DEPLOYMENT, &deployment.meta)],
             },
             "spec": {
                 "replicas": replicas, "minReadySeconds": deployment.min_ready_s, "selector": selector,

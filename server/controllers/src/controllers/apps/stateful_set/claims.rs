@@ -8,6 +8,8 @@ use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+use api_types::View as _;
+use api_types::meta::OwnerReference;
 
 use super::set::{Member, Set};
 use crate::controllers::ownership::{managed_by, own};
@@ -89,7 +91,7 @@ fn claim(set: &Set<'_>, template: &Value, name: &str) -> Intent {
     // A claim that the template gives a controller is not subject to the retention policy.
     if set.deletes("whenDeleted") && !owners.iter().any(|owner| owner["controller"] == true) {
         metadata["ownerReferences"] =
-            owners.iter().cloned().chain([managed_by(&STATEFUL_SET, set.workload.meta)]).collect();
+            owners.iter().cloned().chain([managed_by(&STATEFUL_SET, set.workload.meta).into_json()]).collect();
     }
     let object =
         json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": template["spec"]});
@@ -135,7 +137,7 @@ fn is_managed_by_another(set: &Set<'_>, member: Member<'_>, claim: &Meta) -> boo
 
 /// The owners that a claim should have; `None` when it has them. It goes with the set, with a pod that is not wanted, or with
 /// neither.
-fn owners(set: &Set<'_>, member: Member<'_>, claim: &Meta, is_foreign: bool) -> Option<Vec<Value>> {
+fn owners(set: &Set<'_>, member: Member<'_>, claim: &Meta, is_foreign: bool) -> Option<Vec<OwnerReference>> {
     let (own, pod) = (set.workload.meta, &member.pod.meta);
     let is_pod = |owner: &Owner| refers(owner, POD.kind, "v1", &pod.name);
     let is_stale = |owner: &Owner| (set.owns(owner) && owner.uid != own.uid) || (is_pod(owner) && owner.uid != pod.uid);

@@ -2,11 +2,13 @@
 
 use std::borrow::Cow;
 
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::batch::job::JOB;
 use api_kinds::path::{has, integer, is_true, text};
 use api_kinds::selector::Selector;
+use api_types::meta::OwnerReference;
 
+use crate::controllers::ownership::managed_by;
 use crate::objects::{Meta, Phase, Pod};
 use crate::{Intent, Target};
 
@@ -80,11 +82,8 @@ impl<'a> Job<'a> {
     }
 
     /// The owner reference in its pods.
-    pub(super) fn owner(&self) -> Value {
-        json!({
-            "apiVersion": JOB.api_version(), "kind": JOB.kind, "name": self.meta.name, "uid": self.meta.uid,
-            "controller": true, "blockOwnerDeletion": true,
-        })
+    pub(super) fn owner(&self) -> OwnerReference {
+        managed_by(&JOB, self.meta)
     }
 
     /// An event about it.

@@ -1,0 +1,44 @@
+//! Lookups of objects by their typed view, which names the kind: `view.find::<Service>(key)`.
+
+use super::{Index, View, id_of};
+use crate::Key;
+use crate::objects::{Object, Resource};
+
+impl View {
+    /// An object of a cached kind, with its metadata.
+    pub fn find<K: Resource>(&self, key: &Key) -> Option<Object<'_, K>> {
+        let object_ref = (id_of(K::resource()), key.clone());
+        let json = self.whole.get(&object_ref)?;
+        Some(Object::new(K::resource(), self.metas.get(&object_ref)?, json))
+    }
+
+    /// A cluster-wide object of a cached kind, with its metadata.
+    pub fn find_named<K: Resource>(&self, name: &str) -> Option<Object<'_, K>> {
+        self.find(&Key::new("", name))
+    }
+
+    /// The objects in an index of a cached kind, with their metadata.
+    pub fn find_by<K: Resource>(&self, index: Index) -> impl Iterator<Item = Object<'_, K>> {
+        self.keys(index).filter_map(|key| self.find(key))
+    }
+
+    /// An object of a cached kind. It saves the lookup of the metadata.
+    pub fn body<K: Resource>(&self, key: &Key) -> Option<&K> {
+        self.get(K::resource(), key).map(|object| K::of(object))
+    }
+
+    /// The objects of a cached kind in a namespace, or in all when `namespace` is empty.
+    pub fn all<K: Resource>(&self, namespace: &str) -> impl Iterator<Item = (&Key, &K)> + use<'_, K> {
+        self.list(K::resource(), namespace).map(|(key, object)| (key, K::of(object)))
+    }
+
+    /// An object, read from the state: for kinds that are not cached.
+    pub fn read<K: Resource>(&self, key: &Key) -> Option<K> {
+        self.read_object(K::resource(), key).map(K::from_json)
+    }
+
+    /// The objects in a namespace, or in all when `namespace` is empty, read from the state.
+    pub fn read_all<K: Resource>(&self, namespace: &str) -> impl Iterator<Item = (Key, K)> + use<K> {
+        self.read_list(K::resource(), namespace).map(|(key, object)| (key, K::from_json(object)))
+    }
+}
