@@ -1,0 +1,353 @@
+//! The effective requests and limits of a pod, by the rules of Kubernetes' `PodRequests` and `PodLimits`.
+//!
+//! An init container runs beside the sidecars before it, the other containers beside all sidecars, and the pod needs the peak
+//! (KEP-753). Amounts for the whole pod take precedence (KEP-2837), and the overhead is added (KEP-688). During a resize the pod
+//! holds the largest of what it wants, what the node has allocated and what is in force, each summed by itself (KEP-1287).
+
+use std::collections::BTreeMap;
+
+use api_json::{Text, Value};
+use api_types::core::{Container, ContainerStatus, Pod, PodSpec, PodStatus};
+use api_types::quantity::Quantity;
+use api_types::{Amount, MapOf, View};
+
+/// A `ResourceList` as an object holds it.
+pub type ResourceList = MapOf<Amount>;
+
+/// A parsed `ResourceList`: amounts by the name of their resource.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resources(BTreeMap<Text, Quantity>);
+
+impl Resources {
+    /// Reads a `ResourceList` from JSON; `from` reads its view.
+    pub fn of(list: &Value) -> Self {
+        ResourceList::of(list).into()
+    }
+
+    /// Writes a `ResourceList` as JSON.
+    pub fn to_json(&self) -> Value {
+        self.to_list().into_json()
+    }
+
+    /// Writes a `ResourceList`.
+    pub fn to_list(&self) -> ResourceList {
+        self.iter().collect()
+    }
+
+    /// The amount of a resource.
+    pub fn get(&self, name: &str) -> Option<Quantity> {
+        self.0.get(name).copied()
+    }
+
+    /// All amounts, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, Quantity)> {
+        self.0.iter().map(|(name, amount)| (name.as_str(), *amount))
+    }
+
+    /// Whether it names no resource.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Sets the amount of a resource.
+    pub fn set(&mut self, name: impl Into<Text>, amount: Quantity) {
+        self.0.insert(name.into(), amount);
+    }
+
+    /// Adds the amounts of another list.
+    pub fn add(&mut self, other: &Self) {
+        self.combine(other, Quantity::plus);
+    }
+
+    /// Takes the amounts of another list where they are larger.
+    pub fn raise_to(&mut self, other: &Self) {
+        self.combine(other, |own, other| if other > own { other } else { own });
+    }
+
+    fn combine(&mut self, other: &Self, combined: fn(Quantity, Quantity) -> Quantity) {
+        for (name, amount) in &other.0 {
+            self.0.entry(name.clone()).and_modify(|own| *own = combined(*own, *amount)).or_insert(*amount);
+        }
+    }
+}
+
+impl From<&ResourceList> for Resources {
+    fn from(list: &ResourceList) -> Self {
+        amounts(list).collect()
+    }
+}
+
+impl<N: Into<Text>> FromIterator<(N, Quantity)> for Resources {
+    fn from_iter<I: IntoIterator<Item = (N, Quantity)>>(amounts: I) -> Self {
+        Self(amounts.into_iter().map(|(name, amount)| (name.into(), amount)).collect())
+    }
+}
+
+/// Which parts of a pod's status count beside its spec.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Statuses {
+    /// None: what the pod wants. For cgroups, LimitRanges, and the question whether a resize can fit.
+    #[default]
+    Ignored,
+    /// Those of the containers. For quotas.
+    OfContainers,
+    /// Those of the containers and of the pod as a whole. For the room that the pod takes on its node.
+    All,
+}
+
+/// How to count. The default is the spec with its overhead.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options<'a> {
+    /// Which parts of the status count.
+    pub statuses: Statuses,
+    /// Leaves `spec.overhead` out.
+    pub exclude_overhead: bool,
+    /// Requests that stand in where a container names none of that resource. A request of zero stays.
+    pub default_requests: Option<&'a Resources>,
+}
+
+/// The effective requests of a pod.
+pub fn pod_requests(pod: &Pod, options: Options<'_>) -> Resources {
+    let (spec, status) = (pod.spec(), pod.status());
+    let sum = Sum { spec, status, options };
+    let whole = [status.allocated_resources(), status.resources().requests()];
+    let mut requests = sum.of_containers(
+        |container| container.resources().requests(),
+        [ContainerStatus::allocated_resources, |status| {
+            non_empty(status.resources().requests()).unwrap_or(status.allocated_resources())
+        }],
+        whole,
+    );
+    sum.apply_pod_level(&mut requests, spec.resources().requests(), &whole);
+    if !options.exclude_overhead {
+        requests.add(&Resources::from(spec.overhead()));
+    }
+    requests
+}
+
+/// The effective limits of a pod. A container without a limit adds nothing, and the overhead is added only to limits above zero.
+pub fn pod_limits(pod: &Pod, options: Options<'_>) -> Resources {
+    let (spec, status) = (pod.spec(), pod.status());
+    let sum = Sum { spec, status, options: Options { default_requests: None, ..options } };
+    let whole = [status.resources().limits()];
+    let mut limits =
+        sum.of_containers(|container| container.resources().limits(), [|status| status.resources().limits()], whole);
+    sum.apply_pod_level(&mut limits, spec.resources().limits(), &whole);
+    for (name, overhead) in amounts(spec.overhead()).filter(|_| !options.exclude_overhead) {
+        if let Some(limit) = limits.0.get_mut(name).filter(|limit| limit.sign().is_ne()) {
+            *limit = limit.plus(overhead);
+        }
+    }
+    limits
+}
+
+/// What the containers of a spec request at their peak, without amounts for the whole pod and without the overhead.
+pub fn container_requests(spec: &PodSpec) -> Resources {
+    peak(spec, |container| Resources::from(container.resources().requests()))
+}
+
+/// Whether an init container keeps running beside the other containers.
+pub fn is_sidecar(init_container: &Container) -> bool {
+    init_container.restart_policy() == "Always"
+}
+
+/// Whether the node has refused the pod's resize for good. The amounts in the spec then hold nothing.
+pub fn is_resize_infeasible(status: &PodStatus) -> bool {
+    status.conditions().condition("PodResizePending").is_some_and(|pending| pending.reason() == "Infeasible")
+}
+
+/// The steps that requests and limits share.
+struct Sum<'a> {
+    spec: &'a PodSpec,
+    status: &'a PodStatus,
+    options: Options<'a>,
+}
+
+impl Sum<'_> {
+    /// The largest of the containers' peaks: by their specs, and by each list that their statuses report. `whole` has the
+    /// node's own sums of those lists.
+    fn of_containers<const N: usize>(
+        &self,
+        wanted: fn(&Container) -> &ResourceList,
+        reported: [fn(&ContainerStatus) -> &ResourceList; N],
+        whole: [&ResourceList; N],
+    ) -> Resources {
+        let of_specs = || peak(self.spec, |container| self.with_defaults(wanted(container)));
+        if self.options.statuses == Statuses::Ignored {
+            return of_specs();
+        }
+        let is_infeasible = is_resize_infeasible(self.status);
+        let mut largest = if is_infeasible { Resources::default() } else { of_specs() };
+        let statuses = || self.status.container_statuses().iter().chain(self.status.init_container_statuses());
+        if self.options.statuses == Statuses::All && whole.iter().all(|list| !list.is_empty()) {
+            whole.iter().for_each(|list| largest.raise_to(&Resources::from(*list)));
+        } else if is_infeasible || statuses().next().is_some() {
+            for reported in reported {
+                largest.raise_to(&peak(self.spec, |container| {
+                    let own = statuses().find(|status| status.name() == container.name());
+                    let fallback = if is_infeasible { ResourceList::absent() } else { wanted(container) };
+                    self.with_defaults(own.map(reported).and_then(non_empty).unwrap_or(fallback))
+                }));
+            }
+        }
+        largest
+    }
+
+    fn with_defaults(&self, list: &ResourceList) -> Resources {
+        let mut resources = self.options.default_requests.cloned().unwrap_or_default();
+        amounts(list).for_each(|(name, amount)| resources.set(name, amount));
+        resources
+    }
+
+    /// Replaces the containers' amounts by those for the whole pod, if its spec has any.
+    fn apply_pod_level(&self, sum: &mut Resources, wanted: &ResourceList, reported: &[&ResourceList]) {
+        if !wanted.keys().any(is_pod_level) {
+            return;
+        }
+        let mut effective = Resources::from(wanted);
+        if self.options.statuses == Statuses::All && self.status.resources().is_present() {
+            if is_resize_infeasible(self.status) {
+                effective = Resources::default();
+            }
+            reported.iter().for_each(|list| effective.raise_to(&Resources::from(*list)));
+        }
+        sum.0.extend(effective.0.into_iter().filter(|(name, _)| is_pod_level(name)));
+    }
+}
+
+/// The most that the containers need at one time.
+fn peak(spec: &PodSpec, of_container: impl Fn(&Container) -> Resources) -> Resources {
+    let (mut running, mut sidecars, mut initializing) = <(Resources, Resources, Resources)>::default();
+    spec.containers().iter().for_each(|container| running.add(&of_container(container)));
+    for container in spec.init_containers() {
+        let mut needed = of_container(container);
+        if is_sidecar(container) {
+            sidecars.add(&needed);
+        } else {
+            needed.add(&sidecars);
+            initializing.raise_to(&needed);
+        }
+    }
+    running.add(&sidecars);
+    running.raise_to(&initializing);
+    running
+}
+
+/// Whether a resource can be stated for the whole pod.
+fn is_pod_level(name: &str) -> bool {
+    matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
+}
+
+fn amounts(list: &ResourceList) -> impl Iterator<Item = (&str, Quantity)> {
+    list.iter().filter_map(|(name, amount)| Some((name, amount.quantity()?)))
+}
+
+/// Kubernetes stores an empty list as an absent one.
+fn non_empty(list: &ResourceList) -> Option<&ResourceList> {
+    (!list.is_empty()).then_some(list)
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    /// A container or its status, with the same request and limit of CPU.
+    fn cpu(name: &str, amount: u32) -> Value {
+        json!({"name": name, "resources": {"requests": {"cpu": amount}, "limits": {"cpu": amount}}})
+    }
+
+    fn with(mut object: Value, field: &str, value: Value) -> Value {
+        object[field] = value;
+        object
+    }
+
+    /// `requests / limits`
+    fn effective(spec: &Value, status: &Value, options: Options<'_>) -> String {
+        let pod = Pod::from_json(json!({"spec": spec, "status": status}));
+        let show = |list: Resources| {
+            list.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(",")
+        };
+        format!("{} / {}", show(pod_requests(&pod, options)), show(pod_limits(&pod, options)))
+    }
+
+    #[test]
+    fn a_spec_needs_its_peak_and_its_overhead() {
+        let sidecar = |amount| with(cpu("s", amount), "restartPolicy", "Always".into());
+        let (one, overhead) = (json!([cpu("a", 1)]), json!({"cpu": "250m", "memory": "1Mi"}));
+        let whole = json!({"requests": {"cpu": 4, "example.com/gpu": 1}, "limits": {"memory": "1Gi"}});
+        for (spec, expected) in [
+            (json!({"containers": [{"name": "a"}]}), " / "),
+            (json!({"containers": [cpu("a", 1), cpu("b", 2), {"name": "c"}]}), "cpu=3 / cpu=3"),
+            (json!({"containers": one, "initContainers": [cpu("i", 5), cpu("j", 4)]}), "cpu=5 / cpu=5"),
+            (json!({"containers": one, "initContainers": [sidecar(2), sidecar(3)]}), "cpu=6 / cpu=6"),
+            (json!({"containers": one, "initContainers": [sidecar(2), cpu("i", 5)]}), "cpu=7 / cpu=7"),
+            (json!({"containers": one, "initContainers": [cpu("i", 5), sidecar(2)]}), "cpu=5 / cpu=5"),
+            (json!({"containers": one, "ephemeralContainers": [cpu("e", 5)]}), "cpu=1 / cpu=1"),
+            (json!({"containers": one, "overhead": overhead}), "cpu=1250m,memory=1Mi / cpu=1250m"),
+            (json!({"containers": [cpu("a", 0)], "overhead": overhead}), "cpu=250m,memory=1Mi / cpu=0"),
+            (json!({"containers": one, "resources": whole}), "cpu=4 / cpu=1,memory=1Gi"),
+        ] {
+            assert_eq!(effective(&spec, &Value::Null, Options::default()), expected, "{spec}");
+        }
+        let without = Options { exclude_overhead: true, ..Options::default() };
+        assert_eq!(
+            effective(&json!({"containers": one, "overhead": overhead}), &Value::Null, without),
+            "cpu=1 / cpu=1"
+        );
+    }
+
+    #[test]
+    fn defaults_stand_in_for_missing_requests_only() {
+        let defaults = Resources::from_iter([("cpu", Quantity::from_milli(100))]);
+        let options = Options { default_requests: Some(&defaults), ..Options::default() };
+        let spec = json!({"containers": [cpu("a", 1), cpu("b", 0), {"name": "c"}]});
+        assert_eq!(effective(&spec, &Value::Null, options), "cpu=1100m / cpu=1");
+    }
+
+    #[test]
+    fn a_resize_holds_the_largest_sum_unless_infeasible() {
+        let spec = json!({"containers": [cpu("a", 4), cpu("b", 1)]});
+        let pending = |reason| json!([{"type": "PodResizePending", "reason": reason}]);
+        let allocated = with(cpu("a", 2), "allocatedResources", json!({"cpu": 7}));
+        let smaller = json!([cpu("a", 2), cpu("b", 1)]);
+        for (status, expected) in [
+            (json!({}), "cpu=5 / cpu=5"),
+            (json!({"containerStatuses": smaller}), "cpu=5 / cpu=5"),
+            (json!({"containerStatuses": [cpu("a", 6)]}), "cpu=7 / cpu=7"),
+            (json!({"containerStatuses": [allocated]}), "cpu=8 / cpu=5"),
+            // What one container hands to another is not counted twice.
+            (json!({"containerStatuses": [cpu("a", 1), cpu("b", 4)]}), "cpu=5 / cpu=5"),
+            (json!({"containerStatuses": smaller, "conditions": pending("Deferred")}), "cpu=5 / cpu=5"),
+            (json!({"containerStatuses": smaller, "conditions": pending("Infeasible")}), "cpu=3 / cpu=3"),
+            (json!({"containerStatuses": [cpu("a", 2)], "conditions": pending("Infeasible")}), "cpu=2 / cpu=2"),
+            (
+                json!({"containerStatuses": smaller, "conditions": [{"type": "Other", "reason": "Infeasible"}]}),
+                "cpu=5 / cpu=5",
+            ),
+        ] {
+            for statuses in [Statuses::OfContainers, Statuses::All] {
+                assert_eq!(effective(&spec, &status, Options { statuses, ..Options::default() }), expected, "{status}");
+            }
+            assert_eq!(effective(&spec, &status, Options::default()), "cpu=5 / cpu=5");
+        }
+    }
+
+    #[test]
+    fn the_status_of_the_whole_pod_counts_when_asked_for() {
+        let containers = json!({"containers": [cpu("a", 1)]});
+        let whole = |amount| with(containers.clone(), "resources", cpu("", amount)["resources"].clone());
+        let status = json!({"resources": cpu("", 3)["resources"], "allocatedResources": {"cpu": 4}});
+        let refused = with(status.clone(), "conditions", json!([{"type": "PodResizePending", "reason": "Infeasible"}]));
+        for (spec, status, statuses, expected) in [
+            (containers.clone(), &status, Statuses::All, "cpu=4 / cpu=3"),
+            (whole(2), &status, Statuses::All, "cpu=4 / cpu=3"),
+            (whole(2), &status, Statuses::OfContainers, "cpu=2 / cpu=2"),
+            (whole(9), &status, Statuses::All, "cpu=9 / cpu=9"),
+            (whole(9), &refused, Statuses::All, "cpu=4 / cpu=3"),
+        ] {
+            assert_eq!(effective(&spec, status, Options { statuses, ..Options::default() }), expected, "{spec}");
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Whether a toleration matches a taint, of a node or of a device.
+//!
+//! The views implement the two traits; a compact struct that a cache keeps does so by lending its strings.
+
+use api_types::{View, core, resource};
+
+/// The fields of a taint that are matched, or the same fields of a toleration. Absent ones are empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaintFields<'a> {
+    /// In a toleration, an empty key matches every key.
+    pub key: &'a str,
+    /// What the operator compares.
+    pub value: &'a str,
+    /// In a toleration, an empty effect matches every effect.
+    pub effect: &'a str,
+}
+
+/// A taint in any representation.
+pub trait AnyTaint {
+    /// Its key, value and effect.
+    fn fields(&self) -> TaintFields<'_>;
+}
+
+/// A toleration in any representation.
+pub trait AnyToleration {
+    /// Its key, value and effect.
+    fn pattern(&self) -> TaintFields<'_>;
+
+    /// Its operator; an empty one is `Equal`.
+    fn operator_name(&self) -> &str;
+
+    /// Whether it matches a taint. `tolerationSeconds` plays no part.
+    fn tolerates(&self, taint: &impl AnyTaint) -> bool {
+        matches(self.pattern(), self.operator_name(), taint.fields())
+    }
+}
+
+fn matches(pattern: TaintFields<'_>, operator: &str, taint: TaintFields<'_>) -> bool {
+    use core::TolerationOperator::{self, Equal, Exists, Gt, Lt};
+
+    let numbers = || taint.value.parse::<i64>().ok().zip(pattern.value.parse::<i64>().ok());
+    (pattern.effect.is_empty() || pattern.effect == taint.effect)
+        && (pattern.key.is_empty() || pattern.key == taint.key)
+        && match TolerationOperator::parse(operator) {
+            Some(Exists) => true,
+            Some(Gt) => numbers().is_some_and(|(taint, own)| taint > own),
+            Some(Lt) => numbers().is_some_and(|(taint, own)| taint < own),
+            Some(Equal) => pattern.value == taint.value,
+            None => operator.is_empty() && pattern.value == taint.value,
+        }
+}
+
+impl AnyTaint for TaintFields<'_> {
+    fn fields(&self) -> TaintFields<'_> {
+        *self
+    }
+}
+
+macro_rules! implement_for_views {
+    ($taint:ty, $toleration:ty) => {
+        impl AnyTaint for $taint {
+            fn fields(&self) -> TaintFields<'_> {
+                let effect = self.text(Self::EFFECT).unwrap_or_default();
+                TaintFields { key: self.key(), value: self.value(), effect }
+            }
+        }
+
+        impl AnyToleration for $toleration {
+            fn pattern(&self) -> TaintFields<'_> {
+                let effect = self.text(Self::EFFECT).unwrap_or_default();
+                TaintFields { key: self.key(), value: self.value(), effect }
+            }
+
+            fn operator_name(&self) -> &str {
+                self.text(Self::OPERATOR).unwrap_or_default()
+            }
+        }
+    };
+}
+
+implement_for_views!(core::Taint, core::Toleration);
+implement_for_views!(resource::DeviceTaint, resource::DeviceToleration);
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_toleration_matches_by_key_effect_and_operator() {
+        let taint = json!({"key": "k", "value": "5", "effect": "NoSchedule"});
+        for (toleration, expected) in [
+            (json!({"operator": "Exists"}), true),
+            (json!({"operator": "Exists", "key": "k", "effect": "NoSchedule"}), true),
+            (json!({"operator": "Exists", "key": "other"}), false),
+            (json!({"operator": "Exists", "effect": "NoExecute"}), false),
+            (json!({"key": "k", "value": "5"}), true),
+            (json!({"key": "k"}), false),
+            (json!({"operator": "Equal", "key": "k", "value": "5"}), true),
+            (json!({"operator": "Equal", "key": "k", "value": "6"}), false),
+            (json!({"operator": "Gt", "key": "k", "value": "4"}), true),
+            (json!({"operator": "Gt", "key": "k", "value": "5"}), false),
+            (json!({"operator": "Lt", "key": "k", "value": "10"}), true),
+            (json!({"operator": "Lt", "key": "k", "value": "many"}), false),
+            (json!({"operator": "Unknown", "key": "k", "value": "5"}), false),
+        ] {
+            assert_eq!(core::Toleration::of(&toleration).tolerates(core::Taint::of(&taint)), expected, "{toleration}");
+            let of_device = resource::DeviceToleration::of(&toleration);
+            assert_eq!(of_device.tolerates(resource::DeviceTaint::of(&taint)), expected, "{toleration}");
+        }
+    }
+}
