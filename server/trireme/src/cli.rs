@@ -103,3 +103,22 @@ fn start_logging(filter: &str, json: bool) {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
     if json { builder.json().init() } else { builder.init() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_passes_the_assertions_of_clap() {
+        Cli::command().debug_assert();
+    }
+
+    /// Values are checked one by one, by commands that clap asserts on too.
+    #[test]
+    fn settings_that_name_other_settings_can_be_checked() {
+        let flags =
+            "--name=m --data-dir=d --tls-dir=t --join=a:1 --cluster-id=c --audit-policy-file=p --audit-log-path=l";
+        let line: Vec<_> = ["trireme", "server"].into_iter().chain(flags.split(' ')).map(Into::into).collect();
+        assert_eq!(crate::config::merge(&Cli::command(), line.clone()).unwrap(), line);
+    }
+}

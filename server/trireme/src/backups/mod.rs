@@ -40,6 +40,7 @@ pub use target::BackupTarget;
 
 /// When to make backups, where to keep them, for how long.
 #[derive(Clone, Debug, clap::Args)]
+#[group(id = "backups")]
 pub struct Args {
     /// Where the leader keeps backups: a folder (which all masters share, or each has for itself), or `s3://bucket/prefix`.
     #[arg(long, value_name = "PLACE", env = "TRIREME_BACKUP_TO")]

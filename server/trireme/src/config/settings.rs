@@ -217,16 +217,16 @@ fn split(arg: &Arg, values: &[String]) -> Vec<String> {
 
 /// Checks a value with the setting's own parser, by a command that has no other setting.
 fn try_value(arg: &Arg, value: &str) -> Result<(), String> {
-    let long = arg.get_long().unwrap_or_default();
     if !takes_value(arg) {
         return match value {
             "true" | "false" | "1" | "0" => Ok(()),
             other => Err(format!("\"{other}\" is neither true nor false")),
         };
     }
-    let alone = arg.clone().required(false).global(false).env(None::<&str>);
+    // Not a clone: that would name the settings that it requires or conflicts with, and this command has none of them.
+    let alone = Arg::new("value").long("value").value_parser(arg.get_value_parser().clone());
     let parsed =
-        Command::new("setting").no_binary_name(true).arg(alone).try_get_matches_from([format!("--{long}={value}")]);
+        Command::new("setting").no_binary_name(true).arg(alone).try_get_matches_from([format!("--value={value}")]);
     parsed.map(drop).map_err(|error| {
         let why = match (error.source(), error.get(ContextKind::ValidValue)) {
             (Some(why), _) => why.to_string(),

@@ -15,6 +15,7 @@ use crate::pki::{CertifiedKey, reload, tls};
 
 /// Flags of a process that can show its metrics.
 #[derive(Clone, Debug, Default, clap::Args)]
+#[group(id = "metrics")]
 pub struct Args {
     /// Serve metrics here, over mutual TLS.
     #[arg(long, env = "TRIREME_METRICS_LISTEN")]

@@ -6,6 +6,7 @@ use url::Url;
 
 /// What others are told of tokens.
 #[derive(Clone, Debug, clap::Args)]
+#[group(id = "token_issuer")]
 pub struct Args {
     /// Issuer of ServiceAccount tokens (`iss`), an https:// URL where others find how to check them. Once for each that is to be
     /// accepted; new tokens name the first. The same on all masters. [default: <https://kubernetes.default.svc.cluster.local>]

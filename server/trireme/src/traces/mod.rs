@@ -15,6 +15,7 @@ use raft_trace::{Span, SpanContext};
 
 /// Where traces go, and how many.
 #[derive(Clone, Debug, clap::Args)]
+#[group(id = "traces")]
 pub struct Args {
     /// A collector that speaks OTLP over HTTP, http(s)://host:port; traces go to /v1/traces there.
     #[arg(long, value_name = "URL", env = "OTEL_EXPORTER_OTLP_ENDPOINT")]
