@@ -146,7 +146,8 @@ tested=(--release -p trireme -p tests-bench -p jepsen)
 
 # With the planted bugs in crates of ours, compiled lightly and once for simulator and black box; what they stand on is as before.
 planted=(--release -p trireme -p tests-sim --features "trireme/planted-bugs,tests-sim/planted-bugs")
-for crate in raft-{state,log,backup,node} api-rest server-{controllers,pod-planner,manager,scheduler,etcd} trireme; do
+for crate in raft-{state,log,backup,node} api-rest server-{controllers,pod-planner,manager,scheduler,etcd} trireme \
+  trireme-{admin,agent,api-port,backup,endpoints,etcd-port,grpc,join,local,master,outbound,pki,ui}; do
   planted+=(--config "profile.release.package.$crate.opt-level=1" --config "profile.release.package.$crate.debug=false")
 done
 

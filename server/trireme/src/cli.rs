@@ -23,21 +23,21 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run one master.
-    Server(Box<crate::master::Args>),
+    Server(Box<trireme_master::Args>),
     /// Run worker nodes.
-    Agent(Box<crate::agent::Args>),
+    Agent(Box<trireme_agent::Args>),
     /// Run one master and simulated nodes in one process, with nothing to configure.
-    Dev(crate::commands::dev::Args),
+    Dev(crate::dev::Args),
     /// Run a front door: one address for the API of all masters.
     FrontDoor(crate::front_door::Args),
     /// Run a node's pod network, service proxy and DNS beside a stock kubelet.
-    Network(crate::commands::network::Args),
+    Network(trireme_agent::network::Args),
     /// Watch the cluster: members, log, latencies, nodes, pods, controllers.
-    Top(crate::commands::top::Args),
+    Top(trireme_admin::top::Args),
     /// Ask a master, or the front door, whether it can serve: exit code 0 when it can.
-    Health(crate::commands::health::Args),
+    Health(trireme_admin::health::Args),
     /// Save a backup of a cluster, look into one, restore a cluster from one.
-    Snapshot(crate::commands::snapshot::Args),
+    Snapshot(trireme_admin::snapshot::Args),
     /// Print completions for a shell: `source <(trireme completion bash)`.
     Completion {
         /// bash, zsh, fish, elvish or powershell.
@@ -49,43 +49,43 @@ enum Command {
         folder: PathBuf,
     },
     /// Show the configuration in force.
-    Config(crate::config::ShowArgs),
+    Config(crate::settings::ShowArgs),
     /// Issue certificates for a cluster whose masters do not share a folder.
-    Certs(crate::commands::certs::Args),
+    Certs(trireme_admin::certs::Args),
     /// Rotate the keys that encrypt Secrets and sign tokens.
-    Keys(crate::commands::keys::Args),
+    Keys(trireme_admin::keys::Args),
     /// Show the masters, and let them come and go.
-    Cluster(crate::commands::cluster::Args),
+    Cluster(trireme_admin::cluster::Args),
     /// Run a whole cluster as processes on this machine (what ./x up does).
-    Local(crate::commands::local::Args),
+    Local(trireme_local::Args),
 }
 
 /// Reads the command line and runs it.
 pub fn run() -> Result<()> {
-    let line = crate::config::merge(&Cli::command(), std::env::args_os().collect())?;
+    let line = crate::settings::merge(&Cli::command(), std::env::args_os().collect())?;
     let cli = Cli::parse_from(line);
     start_logging(&cli.log, cli.log_json);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         match cli.command {
-            Command::Server(args) => crate::master::run(*args).await,
-            Command::Agent(args) => crate::agent::run(*args).await,
-            Command::Dev(args) => crate::commands::dev::run(args).await,
-            Command::FrontDoor(args) => crate::front_door::run_command(args).await,
-            Command::Network(args) => crate::commands::network::run(args).await,
-            Command::Top(args) => crate::commands::top::run(args).await,
-            Command::Health(args) => crate::commands::health::run(args).await,
-            Command::Snapshot(args) => crate::commands::snapshot::run(args).await,
+            Command::Server(args) => trireme_master::run(*args).await,
+            Command::Agent(args) => trireme_agent::run(*args).await,
+            Command::Dev(args) => crate::dev::run(args).await,
+            Command::FrontDoor(args) => crate::front_door::run(args).await,
+            Command::Network(args) => trireme_agent::network::run(args).await,
+            Command::Top(args) => trireme_admin::top::run(args).await,
+            Command::Health(args) => trireme_admin::health::run(args).await,
+            Command::Snapshot(args) => trireme_admin::snapshot::run(args).await,
             Command::Completion { shell } => {
                 clap_complete::generate(shell, &mut Cli::command(), "trireme", &mut std::io::stdout());
                 Ok(())
             }
             Command::Man { folder } => write_man_pages(&folder),
-            Command::Config(args) => crate::config::run(args, Cli::command()),
-            Command::Certs(args) => crate::commands::certs::run(args).await,
-            Command::Keys(args) => crate::commands::keys::run(args).await,
-            Command::Cluster(args) => crate::commands::cluster::run(args).await,
-            Command::Local(args) => crate::commands::local::run(args).await,
+            Command::Config(args) => crate::settings::run(args, Cli::command()),
+            Command::Certs(args) => trireme_admin::certs::run(args).await,
+            Command::Keys(args) => trireme_admin::keys::run(args).await,
+            Command::Cluster(args) => trireme_admin::cluster::run(args).await,
+            Command::Local(args) => trireme_local::run(args).await,
         }
     });
     // Tasks that still run must not keep the process from exiting.
@@ -119,6 +119,6 @@ mod tests {
         let flags =
             "--name=m --data-dir=d --tls-dir=t --join=a:1 --cluster-id=c --audit-policy-file=p --audit-log-path=l";
         let line: Vec<_> = ["trireme", "server"].into_iter().chain(flags.split(' ')).map(Into::into).collect();
-        assert_eq!(crate::config::merge(&Cli::command(), line.clone()).unwrap(), line);
+        assert_eq!(crate::settings::merge(&Cli::command(), line.clone()).unwrap(), line);
     }
 }

@@ -1,31 +1,13 @@
-//! The binary `trireme`: a master, a front door, nodes and the command line.
+//! The binary `trireme`: the command line over the crates of `server/`.
 //!
-//! All clocks, sockets and processes are in this crate, and the certificates; the crates below it get them as arguments or behind
-//! traits.
+//! Every command's future comes boxed from the crate that has the command. So this crate, which is compiled again after any change,
+//! has next to no code of its own.
 
-/// Prints a line for people. A closed pipe (`./x logs m1 | head`) is no error.
-macro_rules! say {
-    ($($part:tt)*) => {{
-        use std::io::Write;
-        let _ = writeln!(std::io::stdout().lock(), $($part)*);
-    }};
-}
-
-mod agent;
-mod backups;
+mod allocators;
 mod cli;
-mod client;
-mod commands;
-mod config;
-mod endpoints;
+mod dev;
 mod front_door;
-mod join;
-mod master;
-mod net;
-mod outbound;
-mod pki;
-mod process;
-mod traces;
+mod settings;
 
 use std::process::ExitCode;
 
@@ -34,8 +16,8 @@ fn main() -> ExitCode {
         return code;
     }
     #[cfg(target_env = "gnu")]
-    process::allocators::configure_glibc();
-    pki::tls::install_provider();
+    allocators::configure_glibc();
+    trireme_pki::tls::install_provider();
     panic_boundary::install_hook();
     let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {
         Err(anyhow::anyhow!("this build has bugs planted in it: {} must name one, or none", planted_bugs::VARIABLE))
@@ -47,8 +29,8 @@ fn main() -> ExitCode {
         Err(error) => {
             use std::io::Write;
             let _ = writeln!(std::io::stderr().lock(), "trireme: {error:#}");
-            match error.is::<master::Removed>() {
-                true => ExitCode::from(master::Removed::EXIT_STATUS),
+            match error.is::<trireme_master::Removed>() {
+                true => ExitCode::from(trireme_master::Removed::EXIT_STATUS),
                 false => ExitCode::FAILURE,
             }
         }

@@ -1,0 +1,89 @@
+//! `trireme certs revoke` and `trireme certs revocations`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use api_client::v1;
+use api_json::{Value, json};
+use api_kinds::time::rfc3339;
+use trireme_pki::certificates;
+use trireme_process::say;
+
+use crate::cluster::access::ClusterAccess;
+use crate::output::Output;
+
+/// How long a call may take: longer than an election with its retries.
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// `trireme certs revoke`
+#[derive(Debug, clap::Args)]
+pub struct Revoke {
+    /// PEM files of certificates.
+    #[arg(required_unless_present_any = ["serials", "users"])]
+    files: Vec<PathBuf>,
+    /// The serial number of a certificate, hexadecimal; once for each.
+    #[arg(long = "serial", value_name = "HEX")]
+    serials: Vec<String>,
+    /// All certificates that were issued to this user until now; once for each.
+    #[arg(long = "user", value_name = "NAME")]
+    users: Vec<String>,
+    #[command(flatten)]
+    access: ClusterAccess,
+}
+
+impl Revoke {
+    pub async fn run(self) -> Result<()> {
+        let Self { files, mut serials, users, access } = self;
+        for path in &files {
+            serials.push(serial_of(path).with_context(|| format!("reading {}", path.display()))?);
+        }
+        let request = v1::RevokeRequest { serials: serials.clone(), users: users.clone() };
+        let note = access.client(DEADLINE)?.revoke(request).await.context("revoking")?;
+        for serial in serials {
+            say!("the certificate with serial {serial} is revoked");
+        }
+        for user in users {
+            say!("the certificates of {user} are revoked; those that are issued from now on are good");
+        }
+        if !note.is_empty() {
+            say!("{note}");
+        }
+        Ok(())
+    }
+}
+
+/// The serial number of the first certificate in a file.
+fn serial_of(path: &Path) -> Result<String> {
+    let pem = std::fs::read_to_string(path)?;
+    let first =
+        x509_parser::pem::Pem::iter_from_buffer(pem.as_bytes()).flatten().find(|pem| pem.label == "CERTIFICATE");
+    let is_ca = first.is_some_and(|first| first.parse_x509().is_ok_and(|parsed| parsed.is_ca()));
+    ensure!(!is_ca, "it is the certificate of a CA: only those of clients can be revoked");
+    Ok(certificates::parse(&pem)?.serial)
+}
+
+/// `trireme certs revocations`
+#[derive(Debug, clap::Args)]
+pub struct List {
+    /// How to print: table, json, yaml.
+    #[arg(short, long, default_value = "table")]
+    output: Output,
+    #[command(flatten)]
+    access: ClusterAccess,
+}
+
+impl List {
+    pub async fn run(self) -> Result<()> {
+        let all = self.access.client(DEADLINE)?.revocations().await.context("asking for the revocations")?;
+        let since = |revocation: &v1::Revocation| rfc3339(revocation.revoked_s.saturating_mul(1_000_000));
+        let value = |one: &v1::Revocation| json!({"kind": one.kind.as_str(), "name": one.name.as_str(), "revokedAt": since(one)});
+        if !self.output.value(&json!({"revocations": all.iter().map(value).collect::<Vec<Value>>()})) {
+            say!("{:<17}{:<22}{}", "KIND", "REVOKED", "NAME");
+            for revocation in &all {
+                say!("{:<17}{:<22}{}", revocation.kind, since(revocation), revocation.name);
+            }
+        }
+        Ok(())
+    }
+}

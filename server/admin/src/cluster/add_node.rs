@@ -1,0 +1,28 @@
+//! `trireme cluster add-node`: makes a token, and prints the command that a machine joins with.
+
+use anyhow::{Context, Result};
+use api_json::json;
+use api_kinds::time::rfc3339;
+use api_kube::{Client, Options};
+use trireme_join::NodeToken;
+use trireme_process::clock::now_us;
+use trireme_process::say;
+
+use crate::output::Output;
+
+pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
+    let (token, client) = (NodeToken::generate(&access.ca_pem)?, Client::new(access)?);
+    let expiration = rfc3339(now_us() + i64::from(ttl_s) * 1_000_000);
+    client
+        .create("/api/v1/namespaces/kube-system/secrets", &token.secret(&expiration))
+        .await
+        .context("making a token")?;
+    let masters: Vec<String> = api_json::from_value(client.get("/trireme/masters").await?)?;
+    let command = format!("trireme agent --api={} --token={token}", masters.join(" --api="));
+    if !output
+        .value(&json!({"token": token.to_string(), "expiration": expiration, "masters": masters, "command": command}))
+    {
+        say!("On each new machine, as root, until {expiration}:\n\n  {command}");
+    }
+    Ok(())
+}

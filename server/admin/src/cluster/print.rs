@@ -1,0 +1,122 @@
+//! What `trireme cluster` prints: members, changes, tokens.
+
+use anyhow::Result;
+use api_client::v1;
+use api_client::v1::cluster_member::Kind;
+use api_json::{Value, json};
+use trireme_process::say;
+
+use crate::output::Output;
+
+/// Prints the members.
+pub fn status(output: Output, status: &v1::ClusterStatusResponse) -> Result<()> {
+    if output.value(&status_value(status)) {
+        return Ok(());
+    }
+    say!("{:<10}{:<6}{:<10}{:<10}{:<10}{:<22}{}", "NAME", "ID", "ROLE", "LAG", "SILENT", "API", "NOTE");
+    for member in &status.members {
+        let lag = status.last_index.saturating_sub(member.matched_index);
+        say!(
+            "{:<10}{:<6}{:<10}{:<10}{:<10}{:<22}{}",
+            member.name,
+            member.id,
+            role(status, member),
+            lag,
+            silence(member.silent_ms),
+            member.api_address,
+            member.note
+        );
+    }
+    let changing = if status.changing { ", the voters are changing" } else { "" };
+    let v1::ClusterStatusResponse { cluster_id, term, last_index, level, .. } = status;
+    say!("\ncluster {cluster_id}, term {term}, index {last_index}, level {level}{changing}");
+    Ok(())
+}
+
+/// Prints a change of one member.
+pub fn changed(output: Output, member: &str, what: &str, note: &str) -> Result<()> {
+    if output.value(&json!({"member": member, "note": note})) {
+        return Ok(());
+    }
+    if note.is_empty() {
+        say!("{member} {what}")
+    } else {
+        say!("{note}")
+    }
+    Ok(())
+}
+
+/// Prints a join token, and the command that uses it.
+pub fn token(output: Output, token: &v1::CreateTokenResponse, name: &str, replica: bool) -> Result<()> {
+    let joins: Vec<String> = token.masters.iter().map(|master| format!("--join={master}")).collect();
+    let mut command = format!("trireme server --name={name} {} --token={}", joins.join(" "), token.token);
+    if replica {
+        command.push_str(" --replica");
+    }
+    let value = json!({
+        "token": token.token,
+        "expiresAt": token.expires_s,
+        "masters": token.masters,
+        "command": command,
+    });
+    if output.value(&value) {
+        return Ok(());
+    }
+    say!("On the new machine, within the token's time:\n");
+    say!("  {command} \\");
+    say!("    --data-dir=<folder> --tls-dir=<folder> --api-listen=<address:port> --peer-listen=<address:port>\n");
+    say!(
+        "It joins as a learner and votes when it has caught up and the number of voters stays odd: `trireme cluster status`."
+    );
+    Ok(())
+}
+
+fn role(status: &v1::ClusterStatusResponse, member: &v1::ClusterMember) -> &'static str {
+    match member.kind() {
+        _ if member.id == status.leader => "leader",
+        Kind::Leaving => "leaving",
+        Kind::Replica => "replica",
+        _ if member.voter => "voter",
+        Kind::Standby => "standby",
+        Kind::Master => "learner",
+    }
+}
+
+fn silence(ms: u64) -> String {
+    match ms {
+        0..1000 => "-".to_owned(),
+        1000..120_000 => format!("{}s", ms / 1000),
+        _ => format!("{}m", ms / 60_000),
+    }
+}
+
+fn status_value(status: &v1::ClusterStatusResponse) -> Value {
+    let members: Vec<Value> = status
+        .members
+        .iter()
+        .map(|member| {
+            json!({
+                "id": member.id,
+                "name": member.name,
+                "role": role(status, member),
+                "voter": member.voter,
+                "kind": member.kind().as_str_name().to_lowercase(),
+                "apiAddress": member.api_address,
+                "peerAddress": member.peer_address,
+                "matchedIndex": member.matched_index,
+                "lag": status.last_index.saturating_sub(member.matched_index),
+                "silentMilliseconds": member.silent_ms,
+                "note": member.note,
+            })
+        })
+        .collect();
+    json!({
+        "clusterID": status.cluster_id,
+        "leader": status.leader,
+        "term": status.term,
+        "lastIndex": status.last_index,
+        "level": status.level,
+        "changing": status.changing,
+        "members": members,
+    })
+}

@@ -1,0 +1,32 @@
+//! `trireme cluster remove-node`: revokes a node's certificates, and deletes its Node.
+
+use anyhow::{Context, Result, ensure};
+use api_client::v1;
+use api_json::json;
+use api_kube::{Client, Options};
+use trireme_process::say;
+
+use crate::output::Output;
+
+pub async fn run(cluster: &api_client::Client, access: Options, output: Output, node: &str) -> Result<()> {
+    let is_name = !node.is_empty() && node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
+    ensure!(is_name && !node.starts_with('.'), "{node:?} is no name of a Node");
+    // First, or the agent would register its Node again.
+    let request = v1::RevokeRequest { users: vec![format!("system:node:{node}")], serials: Vec::new() };
+    let note = cluster.revoke(request).await.with_context(|| format!("revoking the certificates of {node}"))?;
+    let was_there = match Client::new(access)?.delete(&format!("/api/v1/nodes/{node}"), &json!({})).await {
+        Ok(_) => true,
+        Err(error) if error.code() == 404 => false,
+        Err(error) => return Err(error).with_context(|| format!("deleting the Node {node}")),
+    };
+    if !output.value(&json!({"node": node, "deleted": was_there, "note": note.as_str()})) {
+        say!(
+            "the certificates of {node} are revoked; {}",
+            if was_there { "its Node is deleted" } else { "there is no such Node" }
+        );
+        if !note.is_empty() {
+            say!("{note}");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,81 @@
+//! `trireme keys`: rotation of the keys that encrypt Secrets and sign tokens.
+//!
+//! A step is refused until every master runs with the result of the one before: a master that meets a value under a key that
+//! it lacks diverges from the others.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use api_kube::Client;
+use futures::future::LocalBoxFuture;
+use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
+use trireme_endpoints::reencryption::{self, Progress};
+use trireme_pki::keyring::Keyring;
+use trireme_process::say;
+
+use crate::kubeconfig::KubeconfigArgs;
+
+/// `trireme keys`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The step of a rotation; they come in this order.
+    step: Step,
+    /// Copies of secrets.key, the authority's among them. Copy the result to masters on other machines.
+    #[arg(required = true)]
+    files: Vec<PathBuf>,
+    #[command(flatten)]
+    cluster: KubeconfigArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Step {
+    /// Add a key that is not used yet.
+    Add,
+    /// Encrypt and sign with the added key.
+    Promote,
+    /// Write all Secrets again under that key.
+    Reencrypt,
+    /// Refuse tokens that older keys have signed.
+    Retire,
+}
+
+/// Runs the command.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let mut keyring = Keyring::open(&args.files[0])?;
+        for file in &args.files {
+            ensure!(Keyring::open(file)?.text() == keyring.text(), "{} differs from the first file", file.display());
+        }
+        let client = Client::new(args.cluster.options()?)?;
+        check_masters(&client, &keyring).await?;
+        match args.step {
+            Step::Add => keyring.add()?,
+            Step::Promote => keyring.promote()?,
+            Step::Reencrypt => return reencrypt(&client).await,
+            Step::Retire => keyring.retire()?,
+        }
+        args.files.iter().try_for_each(|file| keyring.write(file))?;
+        say!("written; restart the masters with this secrets.key, one after the other");
+        Ok(())
+    })
+}
+
+async fn check_masters(client: &Client, keyring: &Keyring) -> Result<()> {
+    let ClusterReport { mut members, .. } = api_json::from_value(client.get(cluster::PATH).await?)?;
+    members.retain(|member| member.report.as_ref().is_none_or(|report| report.keyring != keyring.fingerprint()));
+    let names: Vec<String> = members.into_iter().map(|member| member.name).collect();
+    ensure!(names.is_empty(), "not running with this secrets.key: {}; restart with it first", names.join(", "));
+    Ok(())
+}
+
+async fn reencrypt(client: &Client) -> Result<()> {
+    let mut progress = Progress::default();
+    loop {
+        let next = api_json::from_value(client.create(reencryption::PATH, &api_json::to_value(&progress)?).await?)?;
+        if progress == next {
+            say!("{} objects are encrypted under the active key", progress.count);
+            return Ok(());
+        }
+        progress = next;
+    }
+}

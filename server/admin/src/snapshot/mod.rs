@@ -1,0 +1,54 @@
+//! `trireme snapshot`: makes, checks and lists backups, and restores clusters from them.
+
+mod fetch;
+mod file;
+mod inspect;
+mod list;
+mod restore;
+mod save;
+
+use anyhow::Result;
+use futures::future::LocalBoxFuture;
+
+use crate::output::Output;
+
+/// `trireme snapshot …`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// How to print: table, json, yaml.
+    #[arg(short, long, global = true, default_value = "table")]
+    output: Output,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Take a backup of a running cluster, from any master, without stopping anything.
+    Save(save::Args),
+    /// Check a backup, and say what is in it.
+    Inspect(inspect::Args),
+    /// Show the backups that masters keep at a place (`trireme server --backup-to`).
+    List(list::Args),
+    /// Copy a backup out of a store onto this disk, and check it.
+    Fetch(fetch::Args),
+    /// Make the data folders of a new cluster from a backup.
+    Restore(restore::Args),
+}
+
+/// Runs the command.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let output = args.output;
+        match args.command {
+            Command::Save(args) => save::run(args, output).await,
+            Command::Inspect(args) => inspect::run(&args, output).await,
+            Command::List(args) => list::run(&args, output).await,
+            Command::Fetch(args) => fetch::run(&args, output).await,
+            Command::Restore(args) => {
+                let sound = file::open(&args.file, &args.s3).await?;
+                file::blocking(move || restore::run(&args, sound, output)).await
+            }
+        }
+    })
+}

@@ -1,0 +1,81 @@
+//! Scheduled backups, to a folder or an S3-compatible store. Each is read back and checked once it is written.
+//!
+//! The leader makes them: there is one leader at a time, and it has the latest state. The next leader goes on from the backups at
+//! the target, so a schedule survives failovers and restarts without state in the cluster.
+//!
+//! Invariants:
+//! - a backup counts only when it was read back from the target to its end and found whole;
+//! - nothing is pruned unless a newer one counts, and the newest is never pruned;
+//! - backups of another cluster at the same target are left alone;
+//! - a target that fails does no harm: it is tried again, and metrics, `trireme top` and the log say so.
+
+mod check;
+mod folder;
+pub mod location;
+mod name;
+mod retention;
+mod s3;
+mod scheduler;
+mod source;
+mod status;
+mod target;
+mod transfer;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use trireme_pki::keyring::passphrase;
+
+pub use check::ChunkReader;
+pub use location::Location;
+pub use name::StoredBackup;
+pub use retention::Retention;
+pub use s3::S3Args;
+pub use scheduler::{BackupPlan, BackupScheduler};
+pub use source::BackupSource;
+pub use status::{BackupMetrics, BackupReport, BackupStatus};
+pub use target::BackupTarget;
+
+/// When to make backups, where to keep them, for how long.
+#[derive(Clone, Debug, clap::Args)]
+#[group(id = "backups")]
+pub struct Args {
+    /// Where the leader keeps backups: a folder (which all masters share, or each has for itself), or `s3://bucket/prefix`.
+    #[arg(long, value_name = "PLACE", env = "TRIREME_BACKUP_TO")]
+    backup_to: Option<Location>,
+    /// From one backup to the next: 30s, 15m, 6h, 1d.
+    #[arg(long, value_name = "TIME", env = "TRIREME_BACKUP_EVERY", default_value = "6h", value_parser = api_duration::flag::period)]
+    backup_every: Duration,
+    /// So many are kept.
+    #[arg(long, value_name = "N", env = "TRIREME_BACKUP_KEEP", default_value_t = 28,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    backup_keep: u32,
+    /// None is kept for longer than this, but for the newest.
+    #[arg(long, value_name = "TIME", env = "TRIREME_BACKUP_KEEP_FOR", value_parser = api_duration::flag::period)]
+    backup_keep_for: Option<Duration>,
+    /// Put the keys of Secrets into the backups, wrapped by the passphrase in the first line of this file. Without it, keep
+    /// secrets.key elsewhere: a restore needs it.
+    #[arg(long, value_name = "FILE", env = "TRIREME_BACKUP_PASSPHRASE_FILE")]
+    backup_passphrase_file: Option<PathBuf>,
+    #[command(flatten)]
+    s3: S3Args,
+}
+
+impl Args {
+    /// The plan, and its target as people write it; `None` without `--backup-to`.
+    ///
+    /// # Errors
+    /// When the plan cannot work: no keys for the store, a passphrase that cannot be read.
+    pub fn plan(&self) -> Result<Option<(BackupPlan, String)>> {
+        let Some(location) = &self.backup_to else { return Ok(None) };
+        let passphrase = self.backup_passphrase_file.as_ref().map(|path| passphrase(path)).transpose()?;
+        let plan = BackupPlan {
+            target: BackupTarget::open(location, &self.s3).context("--backup-to")?,
+            every: self.backup_every,
+            retention: Retention { count: self.backup_keep as usize, age: self.backup_keep_for },
+            passphrase: passphrase.unwrap_or_default(),
+        };
+        Ok(Some((plan, location.to_string())))
+    }
+}

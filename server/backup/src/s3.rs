@@ -1,0 +1,347 @@
+//! The backup target in a bucket of an S3-compatible store. `rusty_s3` signs requests and parses answers.
+//!
+//! A store may be slow, busy or away for a while: requests that fail for a reason that may pass are sent again, each part of a large
+//! backup by itself, and a download goes on where it broke off. Uploads carry the MD5 of their body: the one checksum that every
+//! store knows, and that buckets with object lock ask for.
+
+#[cfg(test)]
+mod mock;
+mod retries;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::{Bytes, BytesMut};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header};
+use http_body_util::BodyExt;
+use hyper::body::Incoming as Body;
+use md5::{Digest, Md5};
+use rusty_s3::actions::{CompleteMultipartUploadResponse, CreateMultipartUpload, ListObjectsV2};
+use rusty_s3::{Credentials, S3Action, UrlStyle};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use trireme_net::http_client::{self, HttpClient, StallLimits};
+use url::Url;
+
+use self::retries::{RequestError, Retries, RetryPolicy, retry};
+use crate::transfer::{CHUNKS_AHEAD, DownloadChunks, StoredObject, UploadChunks};
+
+/// How long a signed request is good for: clocks differ a little.
+const SIGNED_FOR: Duration = Duration::from_secs(900);
+/// The size of a part. A smaller backup goes in one request. S3 takes 10,000 parts, so a backup of 160 GB.
+const PART_BYTES: usize = 16 << 20;
+const PARTS_MAX: usize = 10_000;
+/// From the last piece of an upload to the answer. The system still holds some 4 MB then, which leave at 32 KB/s within this.
+const UPLOADED_LIMIT: Duration = Duration::from_secs(180);
+/// How long completing an upload may take: S3 needs several minutes.
+const COMPLETE_LIMIT: Duration = Duration::from_secs(900);
+/// The header of the checksum.
+const CONTENT_MD5: &str = "content-md5";
+
+/// How to reach an S3-compatible store.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct S3Args {
+    /// Address of an S3-compatible store, http(s)://host:port. [default: Amazon's]
+    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
+    s3_endpoint: Option<String>,
+    /// Its region. The keys are taken from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.
+    #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
+    s3_region: String,
+    /// Authorities that it is verified with, PEM. [default: the system's]
+    #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]
+    s3_ca: Option<PathBuf>,
+}
+
+/// A bucket, with the credentials for it.
+#[derive(Clone)]
+pub struct Bucket {
+    bucket: rusty_s3::Bucket,
+    prefix: String,
+    credentials: Credentials,
+    web: HttpClient,
+    settings: Settings,
+}
+
+/// Sizes and times, which tests make smaller.
+#[derive(Clone, Copy)]
+struct Settings {
+    part_bytes: usize,
+    /// Of uploads.
+    limits: StallLimits,
+    /// How long completing an upload may take.
+    complete_limit: Duration,
+    /// For backups on their way.
+    transfer: RetryPolicy,
+    /// For everything else.
+    question: RetryPolicy,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            part_bytes: PART_BYTES,
+            limits: StallLimits { answer: UPLOADED_LIMIT, ..StallLimits::default() },
+            complete_limit: COMPLETE_LIMIT,
+            transfer: RetryPolicy::TRANSFER,
+            question: RetryPolicy::QUESTION,
+        }
+    }
+}
+
+impl Settings {
+    /// The limits of requests without a body.
+    fn small(&self) -> StallLimits {
+        StallLimits { answer: self.limits.piece, ..self.limits }
+    }
+}
+
+impl Bucket {
+    pub(super) fn new(name: &str, prefix: &str, args: &S3Args) -> Result<Self> {
+        let credentials =
+            Credentials::from_env().context("s3:// needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to be set")?;
+        // Amazon wants the bucket in the host's name; others seldom have names for their buckets, nor has TLS for dots.
+        let (endpoint, style) = match &args.s3_endpoint {
+            Some(url) => (url.clone(), UrlStyle::Path),
+            None if name.contains('.') => (format!("https://s3.{}.amazonaws.com", args.s3_region), UrlStyle::Path),
+            None => (format!("https://s3.{}.amazonaws.com", args.s3_region), UrlStyle::VirtualHost),
+        };
+        let endpoint: Url = endpoint.parse().with_context(|| format!("{endpoint} is no URL"))?;
+        let bucket = rusty_s3::Bucket::new(endpoint, style, name.to_owned(), args.s3_region.clone())?;
+        let web = HttpClient::new(args.s3_ca.as_deref())?;
+        Ok(Self { bucket, prefix: prefix.to_owned(), credentials, web, settings: Settings::default() })
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    pub(super) async fn list(&self) -> Result<Vec<StoredObject>> {
+        let mut found = Vec::new();
+        let mut token: Option<String> = None;
+        loop {
+            let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+            action.with_prefix(self.prefix.as_str());
+            // Objects in deeper folders are not listed.
+            action.with_delimiter("/");
+            if let Some(token) = &token {
+                action.with_continuation_token(token.as_str());
+            }
+            let ask = || self.ask(Method::GET, &action);
+            let answer = retry(self.settings.question, ask).await.context("listing")?;
+            let page = ListObjectsV2::parse_response(&answer).context("reading a list")?;
+            found.extend(page.contents.into_iter().filter_map(|object| {
+                let name = object.key.strip_prefix(&self.prefix)?.to_owned();
+                Some(StoredObject { name, bytes: object.size.unwrap_or_default() })
+            }));
+            token = page.next_continuation_token;
+            if token.is_none() {
+                return Ok(found);
+            }
+        }
+    }
+
+    pub(super) async fn put(&self, name: &str, mut chunks: UploadChunks) -> Result<()> {
+        let (key, credentials) = (self.key(name), Some(&self.credentials));
+        let first = Part::gather(&mut chunks, self.settings.part_bytes).await?;
+        if first.bytes.len() < self.settings.part_bytes {
+            let put = || self.upload(self.bucket.put_object(credentials, &key), &first);
+            return retry(self.settings.transfer, put).await.map(drop);
+        }
+        let create = self.bucket.create_multipart_upload(credentials, &key);
+        let ask = || self.ask(Method::POST, &create);
+        let answer = retry(self.settings.transfer, ask).await.context("beginning an upload")?;
+        let upload = CreateMultipartUpload::parse_response(&answer)?;
+        let sent = self.parts(&key, upload.upload_id(), first, &mut chunks).await;
+        if sent.is_err() {
+            let abort = self.bucket.abort_multipart_upload(credentials, &key, upload.upload_id());
+            // If that fails, too, the store's lifecycle rule for incomplete uploads removes the parts.
+            let _ = retry(self.settings.question, || self.ask(Method::DELETE, &abort)).await;
+        }
+        sent
+    }
+
+    /// Uploads the parts one by one, and completes the upload.
+    async fn parts(&self, key: &str, upload: &str, first: Part, chunks: &mut UploadChunks) -> Result<()> {
+        let mut tags: Vec<String> = Vec::new();
+        let mut next = first;
+        while !next.bytes.is_empty() {
+            ensure!(tags.len() < PARTS_MAX, "it is larger than the store takes");
+            let number = u16::try_from(tags.len() + 1).context("too many parts")?;
+            let action = || self.bucket.upload_part(Some(&self.credentials), key, number, upload);
+            let put = || self.upload(action(), &next);
+            let answer = retry(self.settings.transfer, put).await.with_context(|| format!("part {number}"))?;
+            let tag = answer.get(header::ETAG).and_then(|tag| tag.to_str().ok());
+            tags.push(tag.context("the store gave a part no tag")?.to_owned());
+            next = Part::gather(chunks, self.settings.part_bytes).await?;
+        }
+        self.complete(key, upload, &tags).await.context("joining the parts")
+    }
+
+    /// Completes the upload: the store makes one object of the parts.
+    async fn complete(&self, key: &str, upload: &str, tags: &[String]) -> Result<()> {
+        let mut retries = Retries::new(self.settings.transfer);
+        let mut is_first = true;
+        loop {
+            let tags = tags.iter().map(String::as_str);
+            let action = self.bucket.complete_multipart_upload(Some(&self.credentials), key, upload, tags);
+            let url = action.sign(SIGNED_FOR);
+            let error = match self.try_complete(&url, action.body()).await {
+                Ok(()) => return Ok(()),
+                // It was done, and the answer was lost. The check of the backup finds out if not.
+                Err(error) if !is_first && error.code == "NoSuchUpload" => return Ok(()),
+                Err(error) => error,
+            };
+            is_first = false;
+            retries.wait_to_retry(error).await?;
+        }
+    }
+
+    async fn try_complete(&self, url: &Url, body: String) -> Result<(), RequestError> {
+        let limits = StallLimits { answer: self.settings.complete_limit, ..self.settings.limits };
+        let request = Request::post(url.as_str()).body(Bytes::from(body)).map_err(RequestError::permanent)?;
+        let answer = self.send(request, limits).await?;
+        let status = answer.status();
+        let answer = http_client::body_within(answer, limits.answer).await?;
+        // The store answers before the object is complete: blanks come first, and an error may follow a status of success.
+        let answer = String::from_utf8_lossy(&answer);
+        let parsed = CompleteMultipartUploadResponse::parse(answer.trim());
+        parsed.map(drop).map_err(|_| RequestError::answered(status, &answer))
+    }
+
+    pub(super) async fn get(&self, name: &str) -> Result<DownloadChunks> {
+        let key = self.key(name);
+        let response = retry(self.settings.question, || self.open(&key, 0, None)).await?;
+        let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
+        tokio::spawn(self.clone().forward(key, response, send));
+        Ok(receive)
+    }
+
+    /// Requests an object from a byte on; with a tag, only while the object has that tag.
+    async fn open(&self, key: &str, from: u64, tag: Option<&str>) -> Result<Response<Body>, RequestError> {
+        let url = self.bucket.get_object(Some(&self.credentials), key).sign(SIGNED_FOR);
+        let mut request = Request::get(url.as_str());
+        if from > 0 {
+            request = request.header(header::RANGE, format!("bytes={from}-"));
+        }
+        if let Some(tag) = tag {
+            request = request.header(header::IF_MATCH, tag);
+        }
+        let request = request.body(Bytes::new()).map_err(RequestError::permanent)?;
+        let response = self.send(request, self.settings.small()).await?;
+        if from > 0 && response.status() != StatusCode::PARTIAL_CONTENT {
+            return Err(RequestError::permanent(anyhow!("the store cannot send the rest of what broke off")));
+        }
+        Ok(response)
+    }
+
+    /// Sends the pieces of an object to the reader. A download that breaks off goes on over another connection, or ends in an error.
+    async fn forward(self, key: String, mut response: Response<Body>, send: mpsc::Sender<io::Result<Bytes>>) {
+        let tag = response.headers().get(header::ETAG).and_then(|tag| tag.to_str().ok()).map(str::to_owned);
+        let (mut at, mut retries) = (0, Retries::new(self.settings.transfer));
+        loop {
+            let broken = match piece(response.body_mut(), self.settings.limits.piece).await {
+                Ok(None) => return,
+                Ok(Some(data)) => {
+                    at += data.len() as u64;
+                    retries.progress();
+                    if send.send(Ok(data)).await.is_err() {
+                        return;
+                    }
+                    continue;
+                }
+                Err(error) => error,
+            };
+            let mut error = RequestError::from(broken);
+            response = loop {
+                if let Err(last) = retries.wait_to_retry(error).await {
+                    // The reader may be gone.
+                    let _ = send.send(Err(io::Error::other(format!("{last:#}")))).await;
+                    return;
+                }
+                match self.open(&key, at, tag.as_deref()).await {
+                    Ok(response) => break response,
+                    Err(next) => error = next,
+                }
+            };
+        }
+    }
+
+    pub(super) async fn remove(&self, name: &str) -> Result<()> {
+        let key = self.key(name);
+        let action = self.bucket.delete_object(Some(&self.credentials), &key);
+        retry(self.settings.question, || self.ask(Method::DELETE, &action)).await.map(drop)
+    }
+
+    /// Sends a request without a body, and returns its small answer.
+    async fn ask<'a>(&self, method: Method, action: &impl S3Action<'a>) -> Result<String, RequestError> {
+        let url = action.sign(SIGNED_FOR);
+        let request =
+            Request::builder().method(method).uri(url.as_str()).body(Bytes::new()).map_err(RequestError::permanent)?;
+        let answer = http_client::body(self.send(request, self.settings.small()).await?).await?;
+        Ok(String::from_utf8_lossy(&answer).into_owned())
+    }
+
+    /// Uploads a part with its checksum, and returns the headers of the answer.
+    async fn upload<'a>(&self, mut action: impl S3Action<'a>, part: &Part) -> Result<HeaderMap, RequestError> {
+        action.headers_mut().insert(CONTENT_MD5, part.md5.clone());
+        let request = Request::put(action.sign(SIGNED_FOR).as_str()).header(CONTENT_MD5, &part.md5);
+        let request = request.body(part.bytes.clone()).map_err(RequestError::permanent)?;
+        Ok(self.send(request, self.settings.limits).await?.headers().clone())
+    }
+
+    /// Sends a signed request. An answer without success is an error, with the store's message.
+    async fn send(&self, request: Request<Bytes>, limits: StallLimits) -> Result<Response<Body>, RequestError> {
+        let response = self.web.send_within(request, limits).await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let said = http_client::body(response).await.unwrap_or_default();
+        Err(RequestError::answered(status, &String::from_utf8_lossy(&said)))
+    }
+}
+
+/// The body of an upload request.
+struct Part {
+    bytes: Bytes,
+    /// Of the bytes, in base64.
+    md5: String,
+}
+
+impl Part {
+    /// Gathers chunks until they fill a part, or end.
+    async fn gather(chunks: &mut UploadChunks, length: usize) -> Result<Self> {
+        let mut part = BytesMut::new();
+        while part.len() < length {
+            match chunks.recv().await {
+                Some(chunk) => part.extend_from_slice(&chunk),
+                None => break,
+            }
+        }
+        let bytes = part.freeze();
+        let hashed = bytes.clone();
+        // Some 30 ms for a whole part: too long for a thread that serves requests.
+        let digest = tokio::task::spawn_blocking(move || Md5::digest(&hashed)).await?;
+        Ok(Self { bytes, md5: STANDARD.encode(digest) })
+    }
+}
+
+/// The next bytes of a body; `None` at its end.
+async fn piece(body: &mut Body, limit: Duration) -> Result<Option<Bytes>> {
+    loop {
+        match timeout(limit, body.frame()).await.context("the store went silent")? {
+            None => return Ok(None),
+            // Trailers say nothing that is needed.
+            Some(frame) => match frame?.into_data() {
+                Ok(data) => return Ok(Some(data)),
+                Err(_) => continue,
+            },
+        }
+    }
+}

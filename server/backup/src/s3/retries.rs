@@ -1,0 +1,198 @@
+//! Retries of requests to an S3-compatible store: which errors are transient, and when to give up.
+
+use std::time::Duration;
+
+use anyhow::{Error, anyhow};
+use http::StatusCode;
+use tokio::time::Instant;
+
+/// When a request is sent again, and when not any longer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RetryPolicy {
+    /// After the first failure; twice as long after each that follows.
+    pub(super) pause: Duration,
+    /// Between two attempts, at most.
+    pub(super) pause_max: Duration,
+    /// Without progress, from the first failure to the last attempt. A transfer that progresses has no limit.
+    pub(super) limit: Duration,
+}
+
+impl RetryPolicy {
+    /// For transfers of backups: longer than a store is usually away, and shorter than from one backup to the next.
+    pub(super) const TRANSFER: Self =
+        Self { pause: Duration::from_secs(1), pause_max: Duration::from_secs(60), limit: Duration::from_secs(600) };
+    /// For small requests, for which a person may wait at a terminal.
+    pub(super) const QUESTION: Self =
+        Self { pause: Duration::from_millis(500), pause_max: Duration::from_secs(4), limit: Duration::from_secs(5) };
+}
+
+/// A request that failed.
+#[derive(Debug)]
+pub(super) struct RequestError {
+    error: Error,
+    /// Whether the same request may succeed later.
+    is_transient: bool,
+    /// As the store's XML names it.
+    pub(super) code: String,
+}
+
+impl RequestError {
+    /// What the store answered, with the code and the words of its XML.
+    pub(super) fn answered(status: StatusCode, xml: &str) -> Self {
+        let code = xml_element(xml, "Code").unwrap_or_default().to_owned();
+        Self { error: anyhow!("{status}: {}", error_text(xml)), is_transient: is_transient(status, &code), code }
+    }
+
+    /// An error that no retry helps against.
+    pub(super) fn permanent(error: impl Into<Error>) -> Self {
+        Self { error: error.into(), is_transient: false, code: String::new() }
+    }
+}
+
+/// The connection broke, or there was none.
+impl From<Error> for RequestError {
+    fn from(error: Error) -> Self {
+        Self { error, is_transient: true, code: String::new() }
+    }
+}
+
+/// Whether a store that answers so may answer otherwise later.
+fn is_transient(status: StatusCode, code: &str) -> bool {
+    // Bytes that were changed or late on their way, and stores that are busy, whatever the status.
+    let codes = [
+        "BadDigest",
+        "IncompleteBody",
+        "InternalError",
+        "OperationAborted",
+        "RequestTimeout",
+        "ServiceUnavailable",
+        "SlowDown",
+    ];
+    let lasts = status == StatusCode::NOT_IMPLEMENTED || status == StatusCode::HTTP_VERSION_NOT_SUPPORTED;
+    status.is_server_error() && !lasts
+        || status == StatusCode::TOO_MANY_REQUESTS
+        || status == StatusCode::REQUEST_TIMEOUT
+        || codes.contains(&code)
+}
+
+/// The attempts at one request.
+pub(super) struct Retries {
+    patience: RetryPolicy,
+    pause: Duration,
+    /// The last progress.
+    since: Instant,
+}
+
+impl Retries {
+    pub(super) fn new(patience: RetryPolicy) -> Self {
+        Self { patience, pause: patience.pause, since: Instant::now() }
+    }
+
+    /// Restarts the limit and the pauses.
+    pub(super) fn progress(&mut self) {
+        *self = Self::new(self.patience);
+    }
+
+    /// Waits until it is time for the next attempt.
+    ///
+    /// # Errors
+    /// With the error, when there is to be no other attempt.
+    pub(super) async fn wait_to_retry(&mut self, error: RequestError) -> Result<(), Error> {
+        let RequestError { error, is_transient, .. } = error;
+        if !is_transient || self.since.elapsed() + self.pause >= self.patience.limit {
+            return Err(error);
+        }
+        tracing::warn!("the store of backups is asked again in {} ms: {error:#}", self.pause.as_millis());
+        tokio::time::sleep(self.pause).await;
+        self.pause = (self.pause * 2).min(self.patience.pause_max);
+        Ok(())
+    }
+}
+
+/// Makes attempts until one succeeds or the policy gives up.
+///
+/// # Errors
+/// With the last error.
+pub(super) async fn retry<T, F: Future<Output = Result<T, RequestError>>>(
+    patience: RetryPolicy,
+    attempt: impl Fn() -> F,
+) -> Result<T, Error> {
+    let mut retries = Retries::new(patience);
+    loop {
+        match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(error) => retries.wait_to_retry(error).await?,
+        }
+    }
+}
+
+fn xml_element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
+}
+
+/// What a store's XML says is wrong: `<Code>` and `<Message>`.
+pub(super) fn error_text(xml: &str) -> String {
+    match (xml_element(xml, "Code"), xml_element(xml, "Message")) {
+        (Some(code), Some(message)) if !message.is_empty() => format!("{code}: {message}"),
+        (Some(code), _) => code.to_owned(),
+        _ => xml.chars().take(200).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stores_own_words_are_the_error() {
+        let check = |xml: &str, expected: &str| assert_eq!(error_text(xml), expected);
+        check(
+            "<Error><Code>NoSuchBucket</Code><Message>It is not there</Message></Error>",
+            "NoSuchBucket: It is not there",
+        );
+        check("<Error><Code>AccessDenied</Code><Message></Message></Error>", "AccessDenied");
+        check("<html>gateway</html>", "<html>gateway</html>");
+        check("", "");
+    }
+
+    #[test]
+    fn a_busy_store_is_asked_again_and_one_that_refuses_is_not() {
+        let check = |status: u16, code: &str, expected: bool| {
+            let xml = format!("<Error><Code>{code}</Code></Error>");
+            let error = RequestError::answered(StatusCode::from_u16(status).unwrap(), &xml);
+            assert_eq!(error.is_transient, expected, "{error:?}");
+        };
+        check(503, "SlowDown", true);
+        check(500, "InternalError", true);
+        check(502, "", true);
+        check(429, "TooManyRequests", true);
+        check(400, "RequestTimeout", true);
+        check(400, "BadDigest", true);
+        check(200, "InternalError", true);
+        check(501, "NotImplemented", false);
+        check(400, "InvalidRequest", false);
+        check(403, "SignatureDoesNotMatch", false);
+        check(404, "NoSuchBucket", false);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn attempts_end_after_so_long_without_progress() {
+        let patience = RetryPolicy {
+            pause: Duration::from_secs(1),
+            pause_max: Duration::from_secs(4),
+            limit: Duration::from_secs(20),
+        };
+        let mut retries = Retries::new(patience);
+        let busy = || RequestError::answered(StatusCode::SERVICE_UNAVAILABLE, "");
+        let begun = Instant::now();
+        let mut at = Vec::new();
+        while retries.wait_to_retry(busy()).await.is_ok() {
+            at.push(begun.elapsed().as_secs());
+        }
+        assert_eq!(at, [1, 3, 7, 11, 15, 19]);
+        retries.progress();
+        assert!(retries.wait_to_retry(busy()).await.is_ok(), "it counts anew");
+        assert!(retries.wait_to_retry(RequestError::answered(StatusCode::FORBIDDEN, "")).await.is_err());
+    }
+}

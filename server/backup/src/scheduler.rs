@@ -1,0 +1,216 @@
+//! The backup scheduler: makes a backup whenever one is due, while this member leads.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use futures::future::BoxFuture;
+use raft_node::Node;
+use raft_state::store::{ReadLevel, Store, StoreStatus};
+use tokio::sync::{mpsc, watch};
+
+use crate::check;
+use crate::name::{BackupName, StoredBackup};
+use crate::retention::Retention;
+use crate::source::BackupSource;
+use crate::status::BackupStatus;
+use crate::target::BackupTarget;
+use crate::transfer::{CHUNKS_AHEAD, UploadChunks};
+
+/// How long the latest state may take to be read.
+const READ_LIMIT: Duration = Duration::from_secs(30);
+/// Where there is none yet, the first is made by a process of this age, or of one interval if that is shorter: a cluster that
+/// was made a moment ago holds nothing.
+const FIRST: Duration = Duration::from_secs(60);
+/// Pause after the first failure; twice as long after each that follows.
+const RETRY: Duration = Duration::from_secs(5);
+/// The longest pause, unless backups are made more often: a store that is away for an hour is not asked more than it can bear.
+const RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// When backups are made, and how they are kept.
+pub struct BackupPlan {
+    /// Where they are kept.
+    pub target: BackupTarget,
+    /// From one backup to the next.
+    pub every: Duration,
+    /// Which are kept.
+    pub retention: Retention,
+    /// Wraps the keys of Secrets. When empty, backups are made without the keys.
+    pub passphrase: Vec<u8>,
+}
+
+/// Makes backups while its member leads.
+pub struct BackupScheduler {
+    node: Arc<Node>,
+    source: BackupSource,
+    plan: BackupPlan,
+    status: Arc<BackupStatus>,
+    begun: Instant,
+}
+
+impl BackupScheduler {
+    /// Reports to `status`. `place` is the target as people write it.
+    pub fn new(
+        node: Arc<Node>,
+        source: BackupSource,
+        plan: BackupPlan,
+        place: String,
+        status: Arc<BackupStatus>,
+    ) -> Self {
+        status.plan(place, plan.every);
+        Self { node, source, plan, status, begun: Instant::now() }
+    }
+
+    /// Runs until it is dropped, or the store ends.
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut status = self.node.status();
+            while status.wait_for(|now| now.leads).await.is_ok() {
+                self.run_while_leading(&mut status).await;
+                self.status.clear_failure();
+            }
+        })
+    }
+
+    /// A backup that has begun is finished after a loss of leadership, too: two backups do no harm.
+    async fn run_while_leading(&self, status: &mut watch::Receiver<StoreStatus>) {
+        let mut failures = 0;
+        loop {
+            let attempt = match self.until_due().await {
+                Ok(Duration::ZERO) => self.make().await.map(|()| Duration::ZERO),
+                other => other,
+            };
+            let pause = match attempt {
+                Ok(pause) => {
+                    failures = 0;
+                    pause
+                }
+                Err(error) => {
+                    let why = format!("{error:#}");
+                    tracing::error!("no backup was made: {why}");
+                    self.status.count_failure(why);
+                    failures += 1;
+                    pause_after(failures, self.plan.every)
+                }
+            };
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                // An error: the store has ended.
+                _ = status.wait_for(|now| !now.leads) => return,
+            }
+        }
+    }
+
+    /// The time until the next backup is due, by the latest at the target.
+    async fn until_due(&self) -> Result<Duration> {
+        let all = self.plan.target.list(Some(&self.source.cluster)).await?;
+        self.status.set_stored(&all);
+        let every = self.plan.every;
+        let first = every.min(FIRST).saturating_sub(self.begun.elapsed());
+        Ok(all.last().map_or(first, |last| time_until_due(last.taken_s, every, now_s())))
+    }
+
+    async fn make(&self) -> Result<()> {
+        let begun = Instant::now();
+        let read = self.node.read(ReadLevel::Linearizable, begun + READ_LIMIT).await;
+        let snapshot = read.context("reading the latest state")?;
+        let (taken_s, revision) = (now_s(), snapshot.revision());
+        let name = BackupName::new(&self.source.cluster, taken_s, revision).to_string();
+        let (source, passphrase) = (self.source.clone(), self.plan.passphrase.clone());
+        let (chunks, made) = produce(move || source.backup(snapshot, taken_s, &passphrase));
+        self.plan.target.put(&name, chunks).await?;
+        let checking = async {
+            made.await.context("making it was cut short")??;
+            check::check(self.plan.target.get(&name).await?, revision).await
+        };
+        let checked = match checking.await {
+            Ok(checked) => checked,
+            Err(error) => {
+                // A bad backup must not count. If it cannot be removed either, a restore finds out as this check did.
+                let _ = self.plan.target.remove(&name).await;
+                return Err(error.context(format!("{name} was written, and is no good")));
+            }
+        };
+        let all = self.prune().await?;
+        self.status.set_stored(&all);
+        self.status.count_success(begun.elapsed());
+        tracing::info!(name, bytes = checked.bytes, keys = checked.entries, kept = all.len(), "a backup is made");
+        Ok(())
+    }
+
+    /// Removes expired backups, and returns the others.
+    async fn prune(&self) -> Result<Vec<StoredBackup>> {
+        let mut all = self.plan.target.list(Some(&self.source.cluster)).await?;
+        let expired: Vec<String> =
+            self.plan.retention.expired(&all, now_s()).into_iter().map(|kept| kept.name.clone()).collect();
+        for name in &expired {
+            self.plan.target.remove(name).await?;
+        }
+        all.retain(|kept| !expired.contains(&kept.name));
+        Ok(all)
+    }
+}
+
+fn now_s() -> u64 {
+    u64::try_from(trireme_process::clock::now_us() / 1_000_000).unwrap_or_default()
+}
+
+/// The time until a backup is due. A last one from the future, by this clock, counts as one of now.
+fn time_until_due(last_s: u64, every: Duration, now_s: u64) -> Duration {
+    let since = Duration::from_secs(now_s.saturating_sub(last_s));
+    every.saturating_sub(since)
+}
+
+fn pause_after(failures: u32, every: Duration) -> Duration {
+    let doubled = RETRY.saturating_mul(1 << (failures - 1).min(16));
+    doubled.min(RETRY_MAX).min(every)
+}
+
+/// Makes the bytes of a backup on a blocking thread, as fast as the target takes them.
+fn produce<I: Iterator<Item = bytes::Bytes>>(
+    begin: impl FnOnce() -> Result<I> + Send + 'static,
+) -> (UploadChunks, tokio::task::JoinHandle<Result<()>>) {
+    let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
+    let made = tokio::task::spawn_blocking(move || {
+        for chunk in begin()? {
+            if send.blocking_send(chunk).is_err() {
+                // The upload has failed, and reports why.
+                break;
+            }
+        }
+        Ok(())
+    });
+    (receive, made)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_due_one_interval_after_the_last() {
+        let check = |last_s: u64, now_s: u64, expected: u64| {
+            assert_eq!(
+                time_until_due(last_s, Duration::from_secs(60), now_s).as_secs(),
+                expected,
+                "{last_s} at {now_s}"
+            );
+        };
+        check(100, 100, 60);
+        check(100, 130, 30);
+        check(100, 160, 0);
+        check(100, 900, 0);
+        check(100, 40, 60);
+    }
+
+    #[test]
+    fn pauses_after_failures_grow() {
+        let check = |failures: u32, every_s: u64, expected: u64| {
+            assert_eq!(pause_after(failures, Duration::from_secs(every_s)).as_secs(), expected, "{failures}");
+        };
+        check(1, 3600, 5);
+        check(2, 3600, 10);
+        check(20, 3600, 600);
+        check(3, 10, 10);
+    }
+}

@@ -1,0 +1,81 @@
+//! The backup target: a folder or a bucket, behind one interface.
+
+use anyhow::{Context, Result};
+
+use crate::folder::Folder;
+use crate::location::Location;
+use crate::name::{BackupName, StoredBackup};
+use crate::s3::{Bucket, S3Args};
+use crate::transfer::{DownloadChunks, StoredObject, UploadChunks};
+
+/// Where backups are kept.
+pub enum BackupTarget {
+    /// On a disk.
+    Folder(Folder),
+    /// In an S3-compatible store.
+    S3(Box<Bucket>),
+}
+
+impl BackupTarget {
+    /// The target at a location, which is not read yet.
+    ///
+    /// # Errors
+    /// When the settings for it cannot work.
+    pub fn open(location: &Location, s3: &S3Args) -> Result<Self> {
+        Ok(match location {
+            Location::Folder(path) => Self::Folder(Folder::new(path.clone())),
+            Location::S3 { bucket, prefix } => Self::S3(Box::new(Bucket::new(bucket, prefix, s3)?)),
+        })
+    }
+
+    /// Scheduled backups, oldest first; of one cluster, or of all.
+    ///
+    /// # Errors
+    /// When the place cannot be read.
+    pub async fn list(&self, cluster: Option<&str>) -> Result<Vec<StoredBackup>> {
+        let found = match self {
+            Self::Folder(folder) => folder.list().await?,
+            Self::S3(bucket) => bucket.list().await?,
+        };
+        let mut all: Vec<StoredBackup> = found
+            .into_iter()
+            .filter_map(|StoredObject { name, bytes }| {
+                let BackupName { taken_s, revision, .. } =
+                    BackupName::parse(&name).filter(|said| cluster.is_none_or(|cluster| said.is_of(cluster)))?;
+                Some(StoredBackup { name, taken_s, revision, bytes })
+            })
+            .collect();
+        all.sort_by(|a, b| (a.taken_s, a.revision, &a.name).cmp(&(b.taken_s, b.revision, &b.name)));
+        Ok(all)
+    }
+
+    /// Writes a backup, which appears whole or not at all.
+    pub(super) async fn put(&self, name: &str, chunks: UploadChunks) -> Result<()> {
+        match self {
+            Self::Folder(folder) => folder.put(name, chunks).await,
+            Self::S3(bucket) => bucket.put(name, chunks).await,
+        }
+        .with_context(|| format!("writing {name}"))
+    }
+
+    /// The bytes of a backup.
+    ///
+    /// # Errors
+    /// When there is no such thing, or it cannot be read.
+    pub async fn get(&self, name: &str) -> Result<DownloadChunks> {
+        match self {
+            Self::Folder(folder) => folder.get(name).await,
+            Self::S3(bucket) => bucket.get(name).await,
+        }
+        .with_context(|| format!("reading {name}"))
+    }
+
+    /// Removes a backup. One that is gone already is no error.
+    pub(super) async fn remove(&self, name: &str) -> Result<()> {
+        match self {
+            Self::Folder(folder) => folder.remove(name).await,
+            Self::S3(bucket) => bucket.remove(name).await,
+        }
+        .with_context(|| format!("removing {name}"))
+    }
+}

@@ -1,0 +1,7 @@
+//! The routes `/metrics` and `/trireme/…`, and the types that their clients read.
+
+pub mod master_discovery;
+pub mod metrics_port;
+pub mod monitoring;
+pub mod reencryption;
+pub mod revocation_check;

@@ -1,0 +1,29 @@
+//! Master discovery: front doors get the API addresses of all masters from any of them, at `/trireme/masters`.
+//!
+//! No certificate is needed, as with `cluster-info`: a client that reaches the port has one address already, and without a certificate
+//! the others are worth no more.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Json, Router};
+use raft_state::store::{MemberKind, Store};
+
+/// A master's route.
+pub fn router(store: Arc<dyn Store>) -> Router {
+    Router::new().route("/trireme/masters", get(list)).with_state(store)
+}
+
+/// The masters that serve, without those that are leaving.
+async fn list(State(store): State<Arc<dyn Store>>) -> Json<Vec<String>> {
+    let members = store.status().borrow().members.clone();
+    Json(
+        members
+            .into_iter()
+            .filter(|m| m.kind != MemberKind::Leaving)
+            .map(|m| m.api_address)
+            .filter(|a| !a.is_empty())
+            .collect(),
+    )
+}

@@ -1,0 +1,106 @@
+//! The cluster report: any master collects the reports of all.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_kube::Client;
+use axum::Json;
+use axum::extract::{Query, State};
+use futures::future::join_all;
+use raft_state::store::{Member, Store};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::history::{self, HistoryReport};
+use super::master_status::MasterStatus;
+use super::report::{self, MasterReport};
+
+/// The path of the report.
+pub const PATH: &str = "/trireme/cluster";
+
+/// A master that does not answer within this is shown as unreachable.
+const ANSWER_LIMIT: Duration = Duration::from_millis(800);
+
+/// What [`PATH`] answers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterReport {
+    /// The id of the master that was asked.
+    pub asked: u64,
+    /// Milliseconds since the epoch, by that master's clock.
+    pub at_ms: i64,
+    /// By id.
+    pub members: Vec<MemberReport>,
+}
+
+/// A member, as the master that was asked knows it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MemberReport {
+    /// Member id.
+    pub id: u64,
+    /// `m1`
+    pub name: String,
+    /// host:port of its peer port.
+    pub peer_address: String,
+    /// host:port of its API.
+    pub api_address: String,
+    /// Where its etcd clients connect; empty when it serves none.
+    pub etcd_url: String,
+    /// Voter, or learner.
+    pub voter: bool,
+    /// Its report; `None` when it does not answer.
+    pub report: Option<MasterReport>,
+    /// Why it does not answer.
+    pub error: Option<String>,
+    /// Its history, when that was asked for.
+    pub history: Option<HistoryReport>,
+}
+
+/// The query of [`PATH`].
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterQuery {
+    /// Adds every member's history after this moment.
+    history_after_ms: Option<i64>,
+}
+
+/// Serves the report.
+pub(super) async fn serve(
+    State(master): State<Arc<MasterStatus>>,
+    Query(asked): Query<ClusterQuery>,
+) -> Json<ClusterReport> {
+    let status = master.node.status().borrow().clone();
+    let members = join_all(status.members.into_iter().map(|member| report_of(&master, member, &asked))).await;
+    Json(ClusterReport { asked: master.node.id(), at_ms: trireme_process::clock::now_us() / 1000, members })
+}
+
+async fn report_of(master: &MasterStatus, member: Member, asked: &ClusterQuery) -> MemberReport {
+    let Member { id, name, peer_address, api_address, etcd_url, voter, .. } = member;
+    let mut member = MemberReport { id, name, peer_address, api_address, etcd_url, voter, ..MemberReport::default() };
+    if id == master.node.id() {
+        member.report = Some(master.report());
+        member.history = asked.history_after_ms.map(|after| master.history.since(id, after));
+        return member;
+    }
+    let asking = async {
+        let client = master.client(&member.api_address)?;
+        let report: MasterReport = get(&client, report::PATH).await?;
+        let answer = match asked.history_after_ms {
+            None => None,
+            Some(after) => Some(get::<HistoryReport>(&client, &format!("{}?afterMs={after}", history::PATH)).await?),
+        };
+        Ok::<_, api_kube::Error>((report, answer))
+    };
+    match tokio::time::timeout(ANSWER_LIMIT, asking).await {
+        Ok(Ok((report, answer))) => (member.report, member.history) = (Some(report), answer),
+        Ok(Err(error)) => member.error = Some(error.to_string()),
+        Err(_) => member.error = Some(format!("no answer within {} ms", ANSWER_LIMIT.as_millis())),
+    }
+    member
+}
+
+async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, api_kube::Error> {
+    let value = client.get(path).await?;
+    api_json::from_value(value).map_err(|error| api_kube::Error::Malformed(error.to_string()))
+}

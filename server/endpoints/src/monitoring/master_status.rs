@@ -1,0 +1,150 @@
+//! The status of this master: metrics and reports of the member, its API, its manager and its backups.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use api_kube::Client;
+use parking_lot::Mutex;
+use prometheus_client::registry::Registry;
+use raft_node::Node;
+use raft_state::store::Store;
+use trireme_pki::certificates::ActiveCertificates;
+use trireme_pki::credentials::MasterIdentity;
+
+use super::history::History;
+use super::report::{ManagerReport, MasterReport};
+use super::{process, sampler, store};
+
+/// What the manager counts. Behind a trait, so that a change to a controller does not compile this crate again.
+pub trait ManagerMetrics: Send + Sync {
+    /// Adds its metrics.
+    fn register(&self, registry: &mut Registry);
+
+    /// What the manager is doing; `None` when it does not run here.
+    fn report(&self) -> Option<ManagerReport>;
+}
+
+/// Where the numbers of this master come from.
+pub struct MasterStatus {
+    pub(super) node: Arc<Node>,
+    requests: Arc<api_rest::Metrics>,
+    manager: Box<dyn ManagerMetrics>,
+    certificates: Arc<ActiveCertificates>,
+    keyring: String,
+    backups: Arc<trireme_backup::BackupStatus>,
+    pub(super) history: Arc<History>,
+    pub(super) registry: Registry,
+    begun: Instant,
+    /// The certificate for requests to other masters.
+    identity: Mutex<MasterIdentity>,
+    clients: Mutex<Vec<(String, Client)>>,
+}
+
+/// What [`MasterStatus::new`] takes.
+pub struct StatusParts {
+    /// The member.
+    pub node: Arc<Node>,
+    /// Its API's counters.
+    pub requests: Arc<api_rest::Metrics>,
+    /// Its manager's counters.
+    pub manager: Box<dyn ManagerMetrics>,
+    /// Its certificates.
+    pub certificates: Arc<ActiveCertificates>,
+    /// The fingerprint of its keyring.
+    pub keyring: String,
+    /// The backups that it makes.
+    pub backups: Arc<trireme_backup::BackupStatus>,
+    /// Where its data lie.
+    pub data_dir: PathBuf,
+    /// The certificate for requests to other masters.
+    pub identity: MasterIdentity,
+}
+
+impl MasterStatus {
+    /// Registers all metrics, and takes samples for as long as the result lives.
+    pub fn new(parts: StatusParts) -> Arc<Self> {
+        let StatusParts { node, requests, manager, certificates, keyring, backups, data_dir, identity } = parts;
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(store::StoreMetrics { node: node.clone(), data_dir }));
+        requests.register(&mut registry, node.clone());
+        manager.register(&mut registry);
+        process::register(&mut registry, certificates.clone());
+        registry.register_collector(Box::new(trireme_backup::BackupMetrics(backups.clone())));
+        let history = Arc::new(History::default());
+        tokio::spawn(sampler::run(Arc::downgrade(&node), Arc::downgrade(&requests), Arc::downgrade(&history)));
+        tokio::spawn(sampler::follow(node.status(), Arc::downgrade(&history)));
+        let (begun, clients, identity) = (Instant::now(), Mutex::default(), Mutex::new(identity));
+        Arc::new(Self {
+            node,
+            requests,
+            manager,
+            certificates,
+            keyring,
+            backups,
+            history,
+            registry,
+            begun,
+            identity,
+            clients,
+        })
+    }
+
+    /// Uses another certificate for requests to other masters.
+    pub fn set_identity(&self, identity: MasterIdentity) {
+        *self.identity.lock() = identity;
+        self.clients.lock().clear();
+    }
+
+    /// The report of this master.
+    pub fn report(&self) -> MasterReport {
+        use std::sync::atomic::Ordering::Relaxed;
+        let (progress, metrics) = (self.node.raft_status(), self.node.metrics());
+        let (status, snapshot) = (self.node.status().borrow().clone(), self.node.snapshot());
+        MasterReport {
+            id: status.id,
+            name: status.name,
+            role: progress.role.name().to_owned(),
+            leads: status.leads,
+            ready: status.ready,
+            leader: status.leader,
+            term: status.term,
+            last_index: progress.last_index,
+            committed_index: progress.committed_index,
+            applied_index: status.applied_index,
+            snapshot_index: progress.snapshot_index,
+            revision: status.revision,
+            compacted: snapshot.compacted(),
+            epoch: status.epoch,
+            lag: metrics.replication_lag(),
+            elections_won: metrics.elections_won.load(Relaxed),
+            leader_changes: metrics.leader_changes.load(Relaxed),
+            watches: self.requests.watches_open(),
+            watch_lag: self.requests.watch_lag(snapshot.revision()),
+            objects: store::counts(&snapshot).filter(|(_, count)| *count > 0).collect(),
+            manager: self.manager.report(),
+            certificates: self.certificates.all(),
+            keyring: self.keyring.clone(),
+            backups: self.backups.report(),
+            process: process::usage(),
+            recent: self.history.latest(),
+            uptime_s: self.begun.elapsed().as_secs(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            level: self.node.levels().own(),
+            cluster_level: self.node.levels().cluster(),
+        }
+    }
+
+    /// A client of another master's API. Its connection is kept.
+    pub(super) fn client(&self, address: &str) -> Result<Client, api_kube::Error> {
+        let mut clients = self.clients.lock();
+        if let Some((_, client)) = clients.iter().find(|(known, _)| known == address) {
+            return Ok(client.clone());
+        }
+        let MasterIdentity { ca_pem, pair } = self.identity.lock().clone();
+        let options = api_kube::Options::new(vec![address.to_owned()], ca_pem, pair.cert_pem, pair.key_pem);
+        let client = Client::new(options)?;
+        clients.push((address.to_owned(), client.clone()));
+        Ok(client)
+    }
+}

@@ -1,0 +1,127 @@
+//! The report of a master, at `/trireme/standing`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use api_kube::Client;
+use serde::{Deserialize, Serialize};
+use trireme_pki::CertifiedKey;
+use trireme_pki::certificates::CertificateInfo;
+
+use super::history::Sample;
+use super::process;
+
+/// The path of the report.
+pub const PATH: &str = "/trireme/standing";
+
+/// What a master knows of itself and its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MasterReport {
+    /// Member id.
+    pub id: u64,
+    /// `m1`
+    pub name: String,
+    /// `leader`, `follower`, `candidate` or `learner`
+    pub role: String,
+    /// Whether it leads, with a quorum behind it.
+    pub leads: bool,
+    /// Whether it serves.
+    pub ready: bool,
+    /// The leader's id, as far as it knows.
+    pub leader: Option<u64>,
+    /// Raft term.
+    pub term: u64,
+    /// Last entry of its log.
+    pub last_index: u64,
+    /// Last entry that it knows to be committed.
+    pub committed_index: u64,
+    /// Highest log index applied.
+    pub applied_index: u64,
+    /// Last entry in its latest snapshot.
+    pub snapshot_index: u64,
+    /// The store's revision.
+    pub revision: u64,
+    /// History up to here is forgotten.
+    pub compacted: u64,
+    /// The manager's epoch.
+    pub epoch: u64,
+    /// At the leader: entries that each other member lacks, by id.
+    pub lag: BTreeMap<u64, u64>,
+    /// Elections that it won since it started.
+    pub elections_won: u64,
+    /// Changes of leader that it saw since it started.
+    pub leader_changes: u64,
+    /// Watches open here.
+    pub watches: u64,
+    /// Revisions that the slowest of them lacks.
+    pub watch_lag: u64,
+    /// Objects stored, by `<resource>.<group>`; what there is none of is left out.
+    pub objects: BTreeMap<String, usize>,
+    /// Its manager; `None` where none runs.
+    pub manager: Option<ManagerReport>,
+    /// Its certificates.
+    pub certificates: Vec<CertificateInfo>,
+    /// The fingerprint of the keyring that it runs with.
+    pub keyring: String,
+    /// Scheduled backups; `None` where there are none.
+    pub backups: Option<trireme_backup::BackupReport>,
+    /// Memory, processor time, descriptors.
+    pub process: process::ProcessUsage,
+    /// The last second.
+    pub recent: Sample,
+    /// Seconds since it started.
+    pub uptime_s: u64,
+    /// Of the build.
+    pub version: String,
+    /// What the build can do.
+    pub level: u32,
+    /// What all members' builds can do.
+    pub cluster_level: u32,
+}
+
+/// What the manager of the leader does.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ManagerReport {
+    /// Its epoch.
+    pub epoch: u64,
+    /// The controllers' queues.
+    pub controllers: Vec<QueueReport>,
+    /// Pods to be tried next.
+    pub pods_active: usize,
+    /// Pods tried again after a pause.
+    pub pods_backoff: usize,
+    /// Pods that fit nowhere status.
+    pub pods_unschedulable: usize,
+    /// Pods placed whose binding is on its way.
+    pub pods_in_flight: usize,
+    /// Pods bound since the process started.
+    pub bound: u64,
+}
+
+/// One controller's queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct QueueReport {
+    /// The controller.
+    pub name: String,
+    /// Keys to be looked at.
+    pub ready: usize,
+    /// Keys whose plans are being carried out.
+    pub in_flight: usize,
+    /// Keys whose last plan failed.
+    pub failing: usize,
+    /// Keys looked at within the last half second.
+    pub looked: u64,
+}
+
+/// Gets a master's report, with the certificate in `<stem>.crt` and `<stem>.key`.
+pub async fn fetch(address: SocketAddr, ca: &Path, stem: &Path) -> Result<MasterReport> {
+    let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+    let pair = CertifiedKey::read(stem)?;
+    let client = Client::new(api_kube::Options::new(vec![address.to_string()], ca_pem, pair.cert_pem, pair.key_pem))?;
+    Ok(api_json::from_value(client.get(PATH).await?)?)
+}

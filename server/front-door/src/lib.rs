@@ -1,0 +1,344 @@
+//! The front door: a TCP load balancer, which gives the API of all masters one address.
+//!
+//! It does not end TLS: clients' certificates reach the masters, and it needs no key. A connection goes to the ready master with the
+//! fewest connections, and to the next when that one does not answer. A master that is no longer ready gets no new connections, and
+//! keeps its old ones. Any master tells which others there are, so masters may come and go.
+
+mod client_hello;
+mod discovery;
+mod relay;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures::future::BoxFuture;
+use parking_lot::RwLock;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use rustls::ClientConfig;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use trireme_net::{readiness, tcp};
+
+use self::client_hello::{ClientHello, Reply};
+
+/// Between two readiness probes of a master: a stopped one gets no more connections after this.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// Between two requests for the list of masters.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// A master that does not answer a probe within this is not ready.
+const PROBE_LIMIT: Duration = Duration::from_secs(1);
+/// A master that does not accept a connection within this is passed over.
+const CONNECT_LIMIT: Duration = Duration::from_millis(500);
+/// How long each master has to answer a client's first bytes, in the first round over all masters and in those after: all may be
+/// short of processors. Then the connection is closed, and the client has to try again.
+const REPLY_LIMITS: [Duration; 3] = [Duration::from_millis(400), Duration::from_secs(1), Duration::from_secs(3)];
+
+#[derive(Debug)]
+struct Backend {
+    address: SocketAddr,
+    ready: AtomicBool,
+    connections: AtomicUsize,
+    /// Connections relayed so far.
+    carried: AtomicU64,
+    /// Whether it has left the cluster.
+    gone: AtomicBool,
+}
+
+impl Backend {
+    fn new(address: SocketAddr) -> Arc<Self> {
+        let (ready, connections, carried, gone) = Default::default();
+        Arc::new(Self { address, ready, connections, carried, gone })
+    }
+}
+
+/// Counts a connection to a master for as long as it exists.
+struct CountedConnection<'b>(&'b Backend);
+
+impl<'b> CountedConnection<'b> {
+    fn count(backend: &'b Backend) -> Self {
+        backend.connections.fetch_add(1, Ordering::Relaxed);
+        Self(backend)
+    }
+}
+
+impl Drop for CountedConnection<'_> {
+    fn drop(&mut self) {
+        self.0.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A front door, with the masters behind it.
+#[derive(Debug)]
+pub struct FrontDoor {
+    backends: RwLock<Vec<Arc<Backend>>>,
+    /// Masters named on the command line. They stay, for all others may leave.
+    given: Vec<SocketAddr>,
+    tls: Arc<ClientConfig>,
+    /// Connections that no master took.
+    turned_away: AtomicU64,
+}
+
+impl FrontDoor {
+    /// Begins to probe the masters that are given.
+    pub fn new(given: Vec<SocketAddr>, tls: Arc<ClientConfig>) -> Arc<Self> {
+        let door = Arc::new(Self { backends: RwLock::default(), given, tls, turned_away: AtomicU64::new(0) });
+        door.set_masters(&BTreeSet::new());
+        door
+    }
+
+    /// Adds new masters, and removes those that are neither in the cluster nor on the command line.
+    fn set_masters(self: &Arc<Self>, members: &BTreeSet<SocketAddr>) {
+        let wanted: BTreeSet<SocketAddr> = self.given.iter().chain(members).copied().collect();
+        let mut backends = self.backends.write();
+        backends.retain(|backend| {
+            let stays = wanted.contains(&backend.address);
+            if !stays {
+                tracing::info!(master = %backend.address, "this master has left the cluster");
+                backend.gone.store(true, Ordering::Relaxed);
+            }
+            stays
+        });
+        for address in wanted {
+            if backends.iter().all(|backend| backend.address != address) {
+                let backend = Backend::new(address);
+                backends.push(backend.clone());
+                tokio::spawn(probe(backend, self.tls.clone()));
+            }
+        }
+    }
+
+    /// Keeps the list of masters current: any ready master has it.
+    async fn discover(self: Arc<Self>) {
+        let mut tick = tokio::time::interval(DISCOVERY_INTERVAL);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            let asked = order(&self.backends.read()).into_iter().find(|backend| backend.ready.load(Ordering::Relaxed));
+            let Some(asked) = asked else { continue };
+            let Some(named) = discovery::fetch(asked.address, &self.tls, PROBE_LIMIT).await else { continue };
+            let mut members = BTreeSet::new();
+            for name in named {
+                members.extend(tokio::net::lookup_host(&name).await.ok().and_then(|mut found| found.next()));
+            }
+            if !members.is_empty() {
+                self.set_masters(&members);
+            }
+        }
+    }
+}
+
+/// Serves until `stop` turns true.
+pub fn serve(
+    listen: SocketAddr,
+    door: Arc<FrontDoor>,
+    mut stop: watch::Receiver<bool>,
+) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let listener = TcpListener::bind(listen).await.with_context(|| format!("listening on {listen}"))?;
+        let discovery = tokio::spawn(door.clone().discover());
+        tracing::info!(%listen, "front door open");
+        trireme_process::systemd::ready("open");
+        loop {
+            tokio::select! {
+                accepted = listener.accept() => match accepted {
+                    Ok((client, _)) => drop(tokio::spawn(forward(client, door.clone()))),
+                    // Out of file descriptors, most likely. Connections that end make room; until then this loop must not spin.
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot accept");
+                        tokio::time::sleep(PROBE_INTERVAL).await;
+                    }
+                },
+                () = trireme_process::shutdown::requested(&mut stop) => {
+                    discovery.abort();
+                    return Ok(());
+                }
+            }
+        }
+    })
+}
+
+async fn probe(backend: Arc<Backend>, tls: Arc<ClientConfig>) {
+    let mut tick = tokio::time::interval(PROBE_INTERVAL);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    while !backend.gone.load(Ordering::Relaxed) {
+        tick.tick().await;
+        let ready = readiness::ready(backend.address, &tls, PROBE_LIMIT).await;
+        if backend.ready.swap(ready, Ordering::Relaxed) != ready {
+            tracing::info!(master = %backend.address, ready, "readiness changed");
+        }
+    }
+}
+
+/// The order in which to try the masters: ready ones first, then by load.
+fn order(backends: &[Arc<Backend>]) -> Vec<Arc<Backend>> {
+    let mut order = backends.to_vec();
+    order.sort_by_key(|backend| (!backend.ready.load(Ordering::Relaxed), backend.connections.load(Ordering::Relaxed)));
+    order
+}
+
+/// Relays a client's connection to a master that answers.
+async fn forward(mut client: TcpStream, door: Arc<FrontDoor>) {
+    if tcp::set_options(&client).is_err() {
+        return;
+    }
+    let Some(mut client_hello) = ClientHello::read(&mut client).await else { return };
+    for limit in REPLY_LIMITS {
+        let mut is_anyone_there = false;
+        let tried = order(&door.backends.read());
+        for backend in tried {
+            let connecting = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(backend.address));
+            let Ok(Ok(mut master)) = connecting.await else {
+                backend.ready.store(false, Ordering::Relaxed);
+                continue;
+            };
+            is_anyone_there = true;
+            let _ = master.set_nodelay(true);
+            let _counted = CountedConnection::count(&backend);
+            match client_hello.offer(&mut client, &mut master, limit).await {
+                Reply::Answered => {
+                    backend.carried.fetch_add(1, Ordering::Relaxed);
+                    relay::run(&mut client, &mut master).await;
+                    return;
+                }
+                // The next probe may find it ready again.
+                Reply::None => backend.ready.store(false, Ordering::Relaxed),
+                Reply::ClientGone => return,
+            }
+        }
+        if !is_anyone_there {
+            break;
+        }
+    }
+    door.turned_away.fetch_add(1, Ordering::Relaxed);
+    tracing::warn!("no master answers connections");
+}
+
+impl Collector for FrontDoor {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
+        type Count = fn(&Backend) -> u64;
+        let gauges: [(&str, &str, Count); 2] = [
+            ("trireme_front_master_ready", "Whether a master is ready", |b| u64::from(b.ready.load(Ordering::Relaxed))),
+            ("trireme_front_connections", "Connections that are open", |b| {
+                b.connections.load(Ordering::Relaxed) as u64
+            }),
+        ];
+        for (name, help, count) in gauges {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for backend in self.backends.read().iter() {
+                let labels = [("master", backend.address.to_string())];
+                ConstGauge::new(count(backend)).encode(family.encode_family(&labels)?)?;
+            }
+        }
+        let (name, help) = ("trireme_front_carried_connections", "Connections carried so far");
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for backend in self.backends.read().iter() {
+            let labels = [("master", backend.address.to_string())];
+            ConstCounter::new(backend.carried.load(Ordering::Relaxed)).encode(family.encode_family(&labels)?)?;
+        }
+        let (name, help) = ("trireme_front_turned_away_connections", "Connections that no master took");
+        let turned_away = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        ConstCounter::new(self.turned_away.load(Ordering::Relaxed)).encode(turned_away)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    fn address(port: u16) -> SocketAddr {
+        ([127, 0, 0, 1], port).into()
+    }
+
+    #[test]
+    fn ready_masters_with_few_connections_come_first() {
+        let backend = |port, ready, connections| {
+            Arc::new(Backend {
+                address: address(port),
+                ready: AtomicBool::new(ready),
+                connections: AtomicUsize::new(connections),
+                carried: AtomicU64::new(0),
+                gone: AtomicBool::new(false),
+            })
+        };
+        let ports: Vec<u16> = order(&[backend(1, false, 0), backend(2, true, 5), backend(3, true, 2)])
+            .iter()
+            .map(|backend| backend.address.port())
+            .collect();
+        assert_eq!(ports, [3, 2, 1]);
+    }
+
+    #[tokio::test]
+    async fn masters_come_and_go_and_named_ones_stay() {
+        trireme_pki::tls::install_provider();
+        let authority = trireme_pki::CertificateAuthority::generate().unwrap();
+        let tls = trireme_pki::tls::anonymous_client(&authority.cert_pem).unwrap();
+        let door = FrontDoor::new(vec![address(1)], tls);
+        let check = |members: &[u16], expected: &[u16]| {
+            door.set_masters(&members.iter().copied().map(address).collect());
+            let mut known: Vec<u16> = door.backends.read().iter().map(|b| b.address.port()).collect();
+            known.sort_unstable();
+            assert_eq!(known, expected, "{members:?}");
+        };
+        check(&[1, 2, 3], &[1, 2, 3]);
+        check(&[2, 4], &[1, 2, 4]);
+        check(&[], &[1]);
+    }
+
+    /// A master that accepts connections, and answers only if it is well.
+    async fn master(is_well: bool) -> SocketAddr {
+        let listener = TcpListener::bind(address(0)).await.unwrap();
+        let at = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            let mut open = Vec::new();
+            loop {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                if is_well {
+                    tokio::spawn(async move {
+                        let (mut from, mut to) = stream.split();
+                        tokio::io::copy(&mut from, &mut to).await
+                    });
+                } else {
+                    open.push(stream);
+                }
+            }
+        });
+        at
+    }
+
+    #[tokio::test]
+    async fn a_client_gets_from_a_silent_master_to_one_that_answers() {
+        trireme_pki::tls::install_provider();
+        let authority = trireme_pki::CertificateAuthority::generate().unwrap();
+        let (paused, well) = (master(false).await, master(true).await);
+        let door = FrontDoor::new(vec![paused, well], trireme_pki::tls::anonymous_client(&authority.cert_pem).unwrap());
+        let backend = |at: SocketAddr| door.backends.read().iter().find(|b| b.address == at).unwrap().clone();
+        // So that it comes first.
+        backend(paused).ready.store(true, Ordering::Relaxed);
+        let listener = TcpListener::bind(address(0)).await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let carried = tokio::spawn(forward(listener.accept().await.unwrap().0, door.clone()));
+        client.write_all(b"hello").await.unwrap();
+        let mut answer = [0; 5];
+        client.read_exact(&mut answer).await.unwrap();
+        assert_eq!(&answer, b"hello");
+        assert!(!backend(paused).ready.load(Ordering::Relaxed));
+        assert_eq!(backend(well).carried.load(Ordering::Relaxed), 1);
+        client.write_all(b"again").await.unwrap();
+        client.read_exact(&mut answer).await.unwrap();
+        assert_eq!(&answer, b"again");
+        drop(client);
+        carried.await.unwrap();
+        assert_eq!(backend(well).connections.load(Ordering::Relaxed), 0);
+        assert_eq!(backend(paused).connections.load(Ordering::Relaxed), 0);
+    }
+}

@@ -1,0 +1,74 @@
+//! Connections of a joining master to the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use api_proto::v1;
+use api_proto::v1::cluster_client::ClusterClient;
+use hyper_util::rt::TokioIo;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use trireme_pki::CertifiedKey;
+
+use crate::JoinError;
+
+/// A master that does not accept within this is passed over.
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+/// Joining waits for a leader, and for a commit.
+const CALL_LIMIT: Duration = Duration::from_secs(30);
+
+/// A connection without a client certificate.
+pub(super) fn anonymous(master: &str, ca_pem: &str) -> Result<ClusterClient<Channel>> {
+    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca_pem));
+    Ok(ClusterClient::new(endpoint(master)?.tls_config(tls)?.connect_lazy()))
+}
+
+/// A connection with a master's certificate.
+pub(super) fn as_master(master: &str, ca_pem: &str, pair: &CertifiedKey) -> Result<ClusterClient<Channel>> {
+    let tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(ca_pem))
+        .identity(Identity::from_pem(&pair.cert_pem, &pair.key_pem));
+    Ok(ClusterClient::new(endpoint(master)?.tls_config(tls)?.connect_lazy()))
+}
+
+fn endpoint(master: &str) -> Result<Endpoint> {
+    let endpoint = Endpoint::from_shared(format!("https://{master}"));
+    Ok(endpoint.map_err(|e| anyhow!("{master} is no address: {e}"))?.connect_timeout(CONNECT_LIMIT).timeout(CALL_LIMIT))
+}
+
+/// Gets the authority's certificate over an unverified connection, and checks it against the hash in the token.
+pub(super) async fn authority(master: &str, trusts: impl Fn(&str) -> bool) -> Result<String, JoinError> {
+    let provider = CryptoProvider::get_default().cloned();
+    let provider = provider.ok_or_else(|| JoinError::Permanent(anyhow!("no TLS provider is installed")))?;
+    let config = api_client::unverified_tls(provider).map_err(|e| JoinError::Permanent(e.into()))?;
+    let connector = TlsConnector::from(Arc::new(config));
+    let address = master.to_owned();
+    let dialled = tower::service_fn(move |_: http::Uri| {
+        let (connector, address) = (connector.clone(), address.clone());
+        async move {
+            let socket = TcpStream::connect(&address).await?;
+            let nobody = ServerName::try_from("trireme").map_err(std::io::Error::other)?;
+            connector.connect(nobody, socket).await.map(TokioIo::new)
+        }
+    });
+    // tonic wants a scheme; the connector does TLS.
+    let endpoint = Endpoint::from_shared(format!("http://{master}"));
+    let endpoint = endpoint.map_err(|e| JoinError::Permanent(anyhow!("{master} is no address: {e}")))?;
+    let channel = endpoint.connect_timeout(CONNECT_LIMIT).timeout(CALL_LIMIT).connect_with_connector(dialled).await;
+    let channel = channel.map_err(|e| JoinError::Transient(format!("it does not answer: {}", cause(&e))))?;
+    let answer = ClusterClient::new(channel).authority(v1::AuthorityRequest {}).await?.into_inner();
+    if trusts(&answer.ca_pem) {
+        Ok(answer.ca_pem)
+    } else {
+        let why = "it belongs to another cluster than the token, or somebody sits in between: its authority is not the token's";
+        Err(JoinError::Permanent(anyhow!(why)))
+    }
+}
+
+fn cause(error: &tonic::transport::Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string)
+}

@@ -1,0 +1,88 @@
+//! Tokens that nodes join with.
+
+use std::fmt;
+use std::str::FromStr;
+
+use anyhow::{Result, bail};
+use api_json::{Value, json};
+use futures::future::BoxFuture;
+use rand::distr::{Alphanumeric, SampleString};
+
+use crate::token::fingerprint;
+use crate::{JoinError, dial};
+
+/// The lengths of id, secret and hash. Kubernetes fixes the first two.
+const LENGTHS: [usize; 3] = [6, 16, 64];
+
+/// `<id>.<secret>.<hash of the authority>`: a bootstrap token of Kubernetes, and the hash by which a node knows the cluster.
+#[derive(Clone)]
+pub struct NodeToken {
+    id: String,
+    secret: String,
+    authority: String,
+}
+
+impl NodeToken {
+    /// A new token for the cluster of this authority.
+    pub fn generate(ca_pem: &str) -> Result<Self> {
+        let random = |length| Alphanumeric.sample_string(&mut rand::rng(), length).to_lowercase();
+        Ok(Self { id: random(LENGTHS[0]), secret: random(LENGTHS[1]), authority: fingerprint(ca_pem)? })
+    }
+
+    /// The bootstrap token.
+    pub fn bearer(&self) -> String {
+        format!("{}.{}", self.id, self.secret)
+    }
+
+    /// The Secret in `kube-system` that makes it valid until a time.
+    pub fn secret(&self, expiration: &str) -> Value {
+        json!({
+            "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
+            "metadata": {"name": format!("bootstrap-token-{}", self.id)},
+            "stringData": {"token-id": self.id, "token-secret": self.secret, "expiration": expiration, "usage-bootstrap-authentication": "true"},
+        })
+    }
+
+    /// The cluster's CA certificate, from the first master that answers.
+    pub fn authority<'a>(&'a self, masters: &'a [String]) -> BoxFuture<'a, Result<String>> {
+        Box::pin(async move {
+            let mut failures = Vec::new();
+            for master in masters {
+                match dial::authority(master, |ca_pem| fingerprint(ca_pem).is_ok_and(|found| found == self.authority))
+                    .await
+                {
+                    Ok(ca_pem) => return Ok(ca_pem),
+                    Err(JoinError::Permanent(error)) => return Err(error.context(master.clone())),
+                    Err(JoinError::Transient(why)) => failures.push(format!("{master}: {why}")),
+                }
+            }
+            bail!("cannot join: {}", failures.join("; "))
+        })
+    }
+}
+
+impl FromStr for NodeToken {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        match text.trim().split('.').collect::<Vec<_>>()[..] {
+            [id, secret, authority] if [id, secret, authority].map(str::len) == LENGTHS => {
+                Ok(Self { id: id.to_owned(), secret: secret.to_owned(), authority: authority.to_owned() })
+            }
+            _ => bail!("that is no node's token: `trireme cluster add-node` makes one"),
+        }
+    }
+}
+
+impl fmt::Display for NodeToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.bearer(), self.authority)
+    }
+}
+
+impl fmt::Debug for NodeToken {
+    /// Without the secret, for logs.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "NodeToken({}…)", self.id)
+    }
+}

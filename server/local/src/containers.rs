@@ -1,0 +1,68 @@
+//! `./x up --containers`: this machine as a real node of the local cluster.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use api_kinds::path::items;
+use api_kube::{Client, Options};
+use trireme_pki::CertifiedKey;
+use trireme_process::say;
+
+use crate::layout::{Layout, REAL_NODE};
+use crate::process::ProcessState;
+use crate::up;
+
+/// How long the node may take to be ready: containerd starts, and imports its images.
+const READY_LIMIT: Duration = Duration::from_secs(120);
+/// Between two looks at the Node: shorter than people notice.
+const POLL: Duration = Duration::from_millis(100);
+
+/// Starts the cluster with its real node. A machine that cannot be one leaves the cluster's shape as it was.
+pub async fn up(layout: &mut Layout) -> Result<()> {
+    ensure!(layout.shape.store_only.is_none(), "a store alone has no nodes");
+    layout.shape.containers = true;
+    layout.save()?;
+    let outcome = async {
+        up::run(layout).await?;
+        wait_until_ready(layout).await
+    }
+    .await;
+    if !has_run(layout) && !matches!(layout.real_node().state(), ProcessState::Running(_)) {
+        layout.shape.containers = false;
+        layout.save()?;
+    }
+    outcome
+}
+
+/// Removes the containers, mounts and network of the stopped node.
+pub async fn clean_up(layout: &Layout) -> Result<()> {
+    if has_run(layout) {
+        let mut agent = tokio::process::Command::new(std::env::current_exe()?);
+        let status = agent.args(layout.real_node().args).arg("--cleanup").status().await?;
+        ensure!(status.success(), "the containers of the node {REAL_NODE} could not be removed");
+    }
+    Ok(())
+}
+
+fn has_run(layout: &Layout) -> bool {
+    layout.real_node().folder.join("kubelet/pods").exists()
+}
+
+async fn wait_until_ready(layout: &Layout) -> Result<()> {
+    let (admin, ca_pem) = (CertifiedKey::read(&layout.dir.join("admin"))?, std::fs::read_to_string(layout.ca())?);
+    let client = Client::new(Options::new(vec![layout.front().to_string()], ca_pem, admin.cert_pem, admin.key_pem))?;
+    let (process, begun) = (layout.real_node(), Instant::now());
+    while matches!(process.state(), ProcessState::Running(_)) && begun.elapsed() < READY_LIMIT {
+        let node = client.get(&format!("/api/v1/nodes/{REAL_NODE}")).await.unwrap_or_default();
+        // While it has the taint, pods would go to the simulated nodes.
+        let tainted = items(&node["spec"], "taints").iter().any(|taint| taint["key"] == "node.kubernetes.io/not-ready");
+        let conditions = items(&node["status"], "conditions");
+        if conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True") && !tainted
+        {
+            say!("the node {REAL_NODE} runs real containers\n");
+            return Ok(());
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    bail!("the node {REAL_NODE} is not ready; its last words:\n{}", up::log_tail(&process))
+}

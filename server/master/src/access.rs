@@ -1,0 +1,168 @@
+//! The flags of authentication, authorization, audit and flow control, named as kube-apiserver's.
+
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use api_duration::flag;
+use api_rest::access::{AccessOptions, Audit, AuditLog, RequestHeaders, ReviewWebhook};
+use clap::ArgAction::Set;
+use http::HeaderName;
+use trireme_api_port::client_authentication::ClientAuthorities;
+use trireme_pki::tls;
+use trireme_process::config_errors::ConfigErrors;
+
+use crate::audit_file::{AuditFile, Rotation, StandardOutput};
+use crate::webhook_config;
+
+/// Who is let in, how many at once, and what is recorded of it.
+#[derive(Debug, clap::Args)]
+pub struct AccessArgs {
+    /// Give clients without credentials what RBAC gives system:unauthenticated.
+    #[arg(long, action = Set, default_value_t = true, value_name = "BOOL")]
+    anonymous_auth: bool,
+    /// Static bearer tokens, CSV: token,user,uid,"group,group".
+    #[arg(long, env = "TRIREME_TOKEN_AUTH_FILE", value_name = "FILE")]
+    token_auth_file: Option<PathBuf>,
+    /// Accept the bootstrap tokens in kube-system.
+    #[arg(long, action = Set, default_value_t = true, value_name = "BOOL")]
+    enable_bootstrap_token_auth: bool,
+    /// OpenID Connect issuers: an AuthenticationConfiguration of apiserver.config.k8s.io/v1.
+    #[arg(long, value_name = "FILE")]
+    authentication_config: Option<PathBuf>,
+    /// Authorities of users' certificates, beside the cluster's own.
+    #[arg(long, value_name = "FILE")]
+    client_ca_file: Option<PathBuf>,
+    /// Authorities of front proxies, which name the user in headers.
+    #[arg(long, value_name = "FILE")]
+    requestheader_client_ca_file: Option<PathBuf>,
+    /// Common names of front proxies. [default: any]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    requestheader_allowed_names: Vec<String>,
+    /// Where a front proxy names the user.
+    #[arg(long, value_name = "HEADER", value_delimiter = ',', default_value = "X-Remote-User")]
+    requestheader_username_headers: Vec<HeaderName>,
+    /// Where a front proxy names the user's uid.
+    #[arg(long, value_name = "HEADER", value_delimiter = ',')]
+    requestheader_uid_headers: Vec<HeaderName>,
+    /// Where a front proxy names the user's groups, usually X-Remote-Group.
+    #[arg(long, value_name = "HEADER", value_delimiter = ',')]
+    requestheader_group_headers: Vec<HeaderName>,
+    /// Where a front proxy names further attributes, usually X-Remote-Extra-.
+    #[arg(long, value_name = "PREFIX", value_delimiter = ',')]
+    requestheader_extra_headers_prefix: Vec<HeaderName>,
+    /// The kubeconfig of a server that answers TokenReviews (v1).
+    #[arg(long, value_name = "FILE")]
+    authentication_token_webhook_config_file: Option<PathBuf>,
+    /// How long its answers are kept.
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = flag::duration)]
+    authentication_token_webhook_cache_ttl: Duration,
+    /// The kubeconfig of a server that answers SubjectAccessReviews (v1) of what RBAC does not allow.
+    #[arg(long, value_name = "FILE")]
+    authorization_webhook_config_file: Option<PathBuf>,
+    /// How long its yes is kept.
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = flag::duration)]
+    authorization_webhook_cache_authorized_ttl: Duration,
+    /// How long its no is kept.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = flag::duration)]
+    authorization_webhook_cache_unauthorized_ttl: Duration,
+    /// What is audited: a Policy of audit.k8s.io/v1.
+    #[arg(long, value_name = "FILE")]
+    audit_policy_file: Option<PathBuf>,
+    /// Append audit events to this file; - is standard output.
+    #[arg(long, value_name = "FILE", requires = "audit_policy_file")]
+    audit_log_path: Option<PathBuf>,
+    /// Megabytes at which the audit log is rotated; 0 is never.
+    #[arg(long, value_name = "MB", default_value_t = 100)]
+    audit_log_maxsize: u32,
+    /// Rotated audit logs that are kept.
+    #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
+    audit_log_maxbackup: u16,
+    /// The kubeconfig of a server that takes audit events.
+    #[arg(long, value_name = "FILE", requires = "audit_policy_file")]
+    audit_webhook_config_file: Option<PathBuf>,
+    /// With the next: the concurrent requests that priority levels share. Both 0 turn flow control off.
+    #[arg(long, value_name = "COUNT", default_value_t = AccessOptions::SEATS[0])]
+    max_requests_inflight: u32,
+    /// Added to --max-requests-inflight.
+    #[arg(long, value_name = "COUNT", default_value_t = AccessOptions::SEATS[1])]
+    max_mutating_requests_inflight: u32,
+}
+
+/// What the flags come to.
+#[derive(Default)]
+pub struct Access {
+    /// For the API.
+    pub options: AccessOptions,
+    /// For its port.
+    pub authorities: ClientAuthorities,
+}
+
+impl AccessArgs {
+    /// Reads the files that the flags name.
+    ///
+    /// # Errors
+    /// Names all that is wrong with them.
+    pub fn read(&self) -> Result<Access> {
+        let errors = &mut ConfigErrors::default();
+        let mut reviewer = |file, granted_ttl, refused_ttl| {
+            Some(ReviewWebhook { webhook: load(errors, file, webhook_config::read)?, granted_ttl, refused_ttl })
+        };
+        let token_ttl = self.authentication_token_webhook_cache_ttl;
+        let options = AccessOptions {
+            token_webhook: reviewer(&self.authentication_token_webhook_config_file, token_ttl, token_ttl),
+            authorization_webhook: reviewer(
+                &self.authorization_webhook_config_file,
+                self.authorization_webhook_cache_authorized_ttl,
+                self.authorization_webhook_cache_unauthorized_ttl,
+            ),
+            anonymous: self.anonymous_auth,
+            static_tokens: load(errors, &self.token_auth_file, parsed).unwrap_or_default(),
+            authentication: Arc::new(load(errors, &self.authentication_config, parsed).unwrap_or_default()),
+            bootstrap_tokens: self.enable_bootstrap_token_auth,
+            request_headers: RequestHeaders {
+                username: self.requestheader_username_headers.clone(),
+                uid: self.requestheader_uid_headers.clone(),
+                group: self.requestheader_group_headers.clone(),
+                extra_prefixes: self.requestheader_extra_headers_prefix.clone(),
+            },
+            audit: self.audit(errors),
+            seats: self.max_requests_inflight.saturating_add(self.max_mutating_requests_inflight),
+            ..AccessOptions::default()
+        };
+        let authorities = ClientAuthorities {
+            users: load(errors, &self.client_ca_file, certificates).unwrap_or_default(),
+            proxies: load(errors, &self.requestheader_client_ca_file, certificates),
+            proxy_names: self.requestheader_allowed_names.clone(),
+        };
+        std::mem::take(errors).into_result().map(|()| Access { options, authorities })
+    }
+
+    fn audit(&self, errors: &mut ConfigErrors) -> Option<Audit> {
+        let policy = Arc::new(load(errors, &self.audit_policy_file, parsed)?);
+        let rotation = Rotation { bytes: u64::from(self.audit_log_maxsize) << 20, kept: self.audit_log_maxbackup };
+        let log = load(errors, &self.audit_log_path, |path| -> Result<Arc<dyn AuditLog>> {
+            Ok(if path == "-" { Arc::new(StandardOutput) } else { Arc::new(AuditFile::open(path, rotation)?) })
+        });
+        Some(Audit { policy, log, webhook: load(errors, &self.audit_webhook_config_file, webhook_config::read) })
+    }
+}
+
+/// What `open` makes of the file that a flag names.
+fn load<T>(errors: &mut ConfigErrors, flag: &Option<PathBuf>, open: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
+    let path = flag.as_deref()?;
+    errors.collect(open(path).with_context(|| path.display().to_string()))
+}
+
+fn parsed<T: FromStr<Err = String>>(path: &Path) -> Result<T> {
+    let file = std::fs::read(path)?;
+    api_schema::yaml::decode(&file).map_err(anyhow::Error::msg)?.parse().map_err(anyhow::Error::msg)
+}
+
+fn certificates(path: &Path) -> Result<String> {
+    let pem = std::fs::read_to_string(path)?;
+    ensure!(!tls::roots(&pem)?.is_empty(), "it holds no certificate");
+    Ok(pem)
+}

@@ -1,0 +1,43 @@
+//! The member identity of a master: a first member of a new cluster, or one that joins.
+
+use anyhow::{Context, Result};
+use raft_node::Identity;
+use trireme_process::systemd;
+
+use crate::args::Args;
+
+/// Which member of which cluster this master is.
+pub(super) struct MemberIdentity {
+    pub(super) id: u64,
+    pub(super) cluster_id: String,
+}
+
+impl MemberIdentity {
+    /// By the `--member` of this master's name.
+    pub(super) fn of_first_member(args: &Args) -> Result<Self> {
+        let id = args.members.iter().find(|m| m.0.name == args.name).map(|m| m.0.id);
+        let id = id.with_context(|| format!("--name {} is none of the members", args.name))?;
+        Ok(Self { id, cluster_id: args.cluster_id.clone().unwrap_or_default() })
+    }
+
+    /// By the data folder, when this master has joined before. Else it joins.
+    pub(super) async fn by_joining(args: &Args) -> Result<Self> {
+        let known = Identity::read(&args.data_dir)?.filter(|known| known.member != 0);
+        if let Some(known) = known {
+            return Ok(Self { id: known.member, cluster_id: known.cluster });
+        }
+        let options = trireme_join::JoinOptions {
+            masters: args.join.clone(),
+            token: args.token.clone(),
+            name: args.name.clone(),
+            peer_address: args.peer_address(),
+            api_address: args.api_address(),
+            etcd_url: args.etcd_url(),
+            replica: args.replica,
+            tls_dir: args.tls_dir.clone(),
+        };
+        let joined =
+            systemd::waiting_for_peers("waits to be taken into the cluster", trireme_join::run(&options)).await?;
+        Ok(Self { id: joined.id, cluster_id: joined.cluster_id })
+    }
+}

@@ -1,0 +1,324 @@
+//! The wiring of a master: its flags, the store, its ports, and the manager while it leads.
+//!
+//! This crate runs at the start and at the stop. What runs for every request is in `server/ports`.
+
+mod access;
+mod admission;
+mod args;
+mod audit_file;
+mod etcd_member;
+mod exit;
+mod identity;
+mod manager_metrics;
+mod manager_runtime;
+mod network;
+mod readiness;
+mod request_signer;
+mod router;
+mod scheduler_config;
+mod tasks;
+mod token_issuer;
+mod token_keys;
+mod webhook_config;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use api_rest::token::Issuer;
+use futures::future::BoxFuture;
+use futures::future::LocalBoxFuture;
+use raft_node::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
+use raft_state::store::MemberKind;
+use rustls::ServerConfig;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use trireme_api_port::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
+use trireme_api_port::{https_server, middleware};
+use trireme_endpoints::monitoring::MasterStatus;
+use trireme_etcd_port::EtcdPort;
+use trireme_join::check_members;
+use trireme_outbound::NetworkDialer;
+use trireme_pki::certificates::ActiveCertificates;
+use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
+use trireme_pki::keyring::Keyring;
+use trireme_pki::{CertificateAuthority, reload, tls};
+use trireme_process::config_errors::ConfigErrors;
+use trireme_process::{shutdown, systemd};
+
+pub use self::args::Args;
+pub use self::exit::Removed;
+pub use self::network::Args as NetworkArgs;
+pub use self::router::Mode;
+
+use self::access::Access;
+use self::etcd_member::EtcdMember;
+use self::exit::ExitReason;
+use self::identity::MemberIdentity;
+use self::tasks::Tasks;
+
+/// How long a master that leaves the cluster waits for the others to know it. They remove it without that, too.
+const LEAVE_LIMIT: Duration = Duration::from_secs(5);
+
+/// How long a master that stops waits for the audit webhook: with the rest, well within the ten seconds of a container.
+const AUDIT_LIMIT: Duration = Duration::from_secs(2);
+
+/// What a master is started with, by `trireme server` or `trireme dev`.
+pub struct Options {
+    /// The member.
+    pub node: NodeConfig,
+    /// Encrypts and decrypts Secrets.
+    pub keyring: Arc<Keyring>,
+    /// The cluster's authority, when this master may sign certificates of others that join.
+    pub authority: Option<CertificateAuthority>,
+    /// Certificates and keys of the ports.
+    pub credentials: MasterCredentials,
+    /// Takes new certificates of the peer port.
+    pub peer_tls: watch::Sender<PeerTls>,
+    /// The files of the credentials, which are reloaded.
+    pub files: CredentialFiles,
+    /// The API port, bound already: a taken port is known before the store opens.
+    pub api_listener: TcpListener,
+    /// The port of etcd's API, when that is served.
+    pub etcd: Option<EtcdPort>,
+    /// What the API port serves.
+    pub mode: Mode,
+    /// Authentication, authorization, audit and flow control.
+    pub access: Access,
+    /// Address ranges, and the cloud provider.
+    pub network: NetworkArgs,
+    /// Scheduled backups, and their target as people write it.
+    pub backups: Option<(trireme_backup::BackupPlan, String)>,
+    /// The scheduler's configuration.
+    pub scheduler: server_manager::SchedulerOptions,
+    /// Chooses which requests are traced.
+    pub tracing: Option<trireme_traces::TraceSampler>,
+    /// The issuer of ServiceAccount tokens.
+    pub issuer: Issuer,
+    /// The admission plugins that are enabled.
+    pub admission: api_rest::AdmissionChain,
+}
+
+/// Runs `trireme server`.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let mut errors = ConfigErrors::default();
+        errors.collect(check_members(&args.members));
+        errors.collect(args.network.check());
+        if args.api_listen == args.peer_listen {
+            errors.push(format!("--api-listen and --peer-listen are both {}", args.api_listen));
+        }
+        let identity = match args.join.is_empty() {
+            true => errors.collect(MemberIdentity::of_first_member(&args)),
+            // Joining brings the certificates, and is tried only when all else is in order.
+            false => {
+                std::mem::take(&mut errors).into_result()?;
+                Some(MemberIdentity::by_joining(&args).await?)
+            }
+        };
+        let files = CredentialFiles::in_folder(&args.tls_dir);
+        let credentials = errors.collect(files.read());
+        let authority = errors.collect(CertificateAuthority::open(&files.ca, &args.tls_dir.join("ca.key")));
+        let keyring = errors.collect(Keyring::open(&args.tls_dir.join("secrets.key")));
+        let access = errors.collect(args.access.read()).unwrap_or_default();
+        let backups = errors.collect(args.backups.plan()).flatten();
+        let scheduler = errors.collect(scheduler_config::read(args.scheduler_config.as_deref())).unwrap_or_default();
+        let tracing = errors.collect(args.traces.begin(&args.name)).flatten();
+        let issuer = errors.collect(args.issuer.issuer()).unwrap_or_default();
+        let admission = errors.collect(args.admission.chain()).unwrap_or_default();
+        errors.into_result()?;
+        let (Some(identity), Some(credentials), Some(authority), Some(keyring)) =
+            (identity, credentials, authority, keyring)
+        else {
+            unreachable!("no error, yet something is missing")
+        };
+        let keyring = Arc::new(keyring);
+        let peer_tls = watch::Sender::new(credentials.peer_tls());
+        let node = NodeConfig {
+            id: identity.id,
+            cluster_id: identity.cluster_id,
+            kind: if args.replica { MemberKind::Replica } else { MemberKind::Master },
+            peer_address: args.peer_address(),
+            api_address: args.api_address(),
+            etcd_url: args.etcd_url(),
+            name: args.name,
+            data_dir: args.data_dir,
+            peer_listen: args.peer_listen,
+            initial_members: args.members.into_iter().map(|m| m.0).collect(),
+            peers: args.peers,
+            tls: peer_tls.subscribe(),
+            keyring: keyring.clone(),
+            timing: Timing::default(),
+            // Clients of a store alone compact it themselves, as with etcd.
+            compaction: if args.store_only {
+                Compaction { every: Duration::ZERO, ..Compaction::default() }
+            } else {
+                Compaction::default()
+            },
+            limits: Limits {
+                snapshot_log_bytes: args.snapshot_log_bytes,
+                keep_log_bytes: args.keep_log_bytes,
+                reserve_bytes: args.disk_reserve,
+                ..Limits::default()
+            },
+            scrub: Scrub { every: Duration::from_secs(args.scrub_every), bytes_per_second: args.scrub_rate },
+            autopilot: Autopilot::default(),
+            level: args.level,
+        };
+        let api_listener = https_server::bind(args.api_listen).await?;
+        let etcd = match &args.etcd_listen {
+            Some(url) => Some(EtcdPort::bind(url, args.store_only, &credentials.ca_pem, &credentials.api).await?),
+            None => None,
+        };
+        let mode = if args.store_only { Mode::StoreOnly } else { Mode::Kubernetes };
+        let options = Options {
+            node,
+            keyring,
+            authority,
+            credentials,
+            peer_tls,
+            files,
+            api_listener,
+            etcd,
+            mode,
+            access,
+            network: args.network,
+            backups,
+            scheduler,
+            tracing,
+            issuer,
+            admission,
+        };
+        start(options, shutdown::on_signal()?).await
+    })
+}
+
+/// Runs a master until `stop` turns true or the cluster removes it. Then it hands leadership over, and answers the requests that it
+/// has.
+pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let Options {
+            node,
+            keyring,
+            authority,
+            credentials,
+            peer_tls,
+            files,
+            api_listener,
+            etcd,
+            mode,
+            access,
+            network,
+            backups,
+            scheduler,
+            tracing,
+            issuer,
+            admission,
+        } = options;
+        std::fs::create_dir_all(&node.data_dir).with_context(|| format!("making {}", node.data_dir.display()))?;
+        let (data_dir, name) = (node.data_dir.clone(), node.name.clone());
+        let certificates = Arc::new(ActiveCertificates::default());
+        credentials.publish(&certificates);
+        let node = tokio::select! {
+            started = Box::pin(readiness::open_store(node)) => started?,
+            () = shutdown::requested(&mut stop) => return Ok(()),
+        };
+        let parts = router::Parts {
+            name,
+            data_dir: data_dir.clone(),
+            access: access.options,
+            keyring,
+            issuer,
+            admission,
+            authority,
+            scheduler,
+            network: &network,
+            credentials: &credentials,
+            certificates: certificates.clone(),
+        };
+        let api = router::build(&node, parts, mode)?;
+        let api_tls = watch::Sender::new(ApiTls::build(&credentials.ca_pem, &credentials.api, &access.authorities)?);
+        let tls = api_tls.subscribe();
+        let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);
+        let reloader = Reloader {
+            api: api_tls,
+            authorities: access.authorities,
+            peer: peer_tls,
+            etcd: etcd_tls,
+            status: api.status,
+            dialer: api.dialer,
+            certificates,
+        };
+        tokio::spawn(reload::watch_files(files.all(), move || reloader.reload(&files.read()?)));
+        let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
+        tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
+        let mut tasks = Tasks::default();
+        if let Some((plan, target)) = backups {
+            let scheduler =
+                trireme_backup::BackupScheduler::new(node.clone(), api.backup_source, plan, target, api.backup_status);
+            tasks.spawn_background(scheduler.run());
+        }
+        tracing::info!(address = %api_listener.local_addr()?, "serving the API");
+
+        let router = match tracing.clone() {
+            Some(tracing) => middleware::trace(api.router, tracing),
+            None => api.router,
+        };
+        tasks.spawn_server(|stop| https_server::serve(api_listener, tls, node.revocations().clone(), router, stop));
+        if let Some(port) = etcd {
+            let member = EtcdMember { node: node.clone(), data_dir: data_dir.clone() };
+            let etcd_api =
+                etcd_member::api(node.clone(), member, node.cluster_id().to_owned(), mode == Mode::StoreOnly);
+            tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));
+        }
+        if let Some(manager) = api.manager {
+            tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));
+            tasks.spawn_manager(|stop| server_manager::run(manager, stop))?;
+        }
+        let reason = tokio::select! {
+            () = shutdown::requested(&mut stop) => ExitReason::Signal,
+            reason = exit::removal(&node) => reason,
+        };
+        systemd::stopping();
+        tasks.shut_down(&node).await?;
+        if let Some(api) = kubernetes
+            && tokio::time::timeout(AUDIT_LIMIT, api.flush_audit()).await.is_err()
+        {
+            tracing::warn!("the audit webhook has not taken the last events");
+        }
+        if reason == ExitReason::Leaving
+            && let Err(e) = node.leave(Instant::now() + LEAVE_LIMIT).await
+        {
+            tracing::warn!("the others were not told that this master is gone: {e}");
+        }
+        node.shutdown().await;
+        tracing::info!("stopped");
+        reason.into_result(node.id(), &data_dir)
+    })
+}
+
+/// Hands new certificates to all that use them.
+struct Reloader {
+    api: watch::Sender<Arc<dyn ServerTls>>,
+    authorities: ClientAuthorities,
+    peer: watch::Sender<PeerTls>,
+    etcd: Option<watch::Sender<Arc<ServerConfig>>>,
+    status: Arc<MasterStatus>,
+    dialer: NetworkDialer,
+    certificates: Arc<ActiveCertificates>,
+}
+
+impl Reloader {
+    fn reload(&self, new: &MasterCredentials) -> Result<()> {
+        let api = ApiTls::build(&new.ca_pem, &new.api, &self.authorities)?;
+        if let Some(etcd) = &self.etcd {
+            etcd.send_replace(tls::mutual_server(&new.ca_pem, &new.api)?);
+        }
+        self.api.send_replace(api);
+        self.peer.send_replace(new.peer_tls());
+        self.status.set_identity(new.identity());
+        self.dialer.set_identity(new.identity());
+        new.publish(&self.certificates);
+        Ok(())
+    }
+}

@@ -1,0 +1,143 @@
+//! The router of the API port: the Kubernetes API, gRPC, monitoring and the web page, and what stands behind them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+use api_rest::access::AccessOptions;
+use api_rest::token::Issuer;
+use api_rest::{AdmissionChain, Api};
+use axum::Router;
+use raft_node::{Feature, Node};
+use raft_state::store::Store;
+use trireme_api_port::middleware;
+use trireme_backup::{BackupSource, BackupStatus};
+use trireme_endpoints::monitoring::{self, MasterStatus};
+use trireme_endpoints::{master_discovery, reencryption, revocation_check};
+use trireme_outbound::{AgentTunnels, NetworkDialer};
+use trireme_pki::CertificateAuthority;
+use trireme_pki::certificates::ActiveCertificates;
+use trireme_pki::credentials::MasterCredentials;
+use trireme_pki::keyring::Keyring;
+
+use crate::manager_metrics::LocalManager;
+use crate::manager_runtime::TokioRuntime;
+use crate::request_signer::RequestSigner;
+use crate::token_keys::DerivedTokenKeys;
+
+/// What a master serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// Kubernetes: API, controllers, scheduler.
+    Kubernetes,
+    /// The store, without Kubernetes (`--store-only`).
+    StoreOnly,
+}
+
+/// What the router is built of, beside the member.
+pub(super) struct Parts<'a> {
+    /// The master's name.
+    pub(super) name: String,
+    pub(super) data_dir: PathBuf,
+    pub(super) access: AccessOptions,
+    pub(super) keyring: Arc<Keyring>,
+    pub(super) issuer: Issuer,
+    pub(super) admission: AdmissionChain,
+    pub(super) authority: Option<CertificateAuthority>,
+    pub(super) scheduler: server_manager::SchedulerOptions,
+    pub(super) network: &'a super::network::Args,
+    pub(super) credentials: &'a MasterCredentials,
+    pub(super) certificates: Arc<ActiveCertificates>,
+}
+
+/// The router, and what other tasks of the master share with it.
+pub(super) struct ApiPort {
+    pub(super) router: Router,
+    pub(super) status: Arc<MasterStatus>,
+    pub(super) dialer: NetworkDialer,
+    pub(super) backup_source: BackupSource,
+    pub(super) backup_status: Arc<BackupStatus>,
+    /// Options of the manager; `None` without Kubernetes.
+    pub(super) manager: Option<server_manager::Options>,
+}
+
+/// Builds the router.
+pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<ApiPort> {
+    let Parts {
+        name,
+        data_dir,
+        access,
+        keyring,
+        issuer,
+        admission,
+        authority,
+        scheduler,
+        network,
+        credentials,
+        certificates,
+    } = parts;
+    let store: Arc<dyn Store> = node.clone();
+    let source = BackupSource { cluster: node.cluster_id().to_owned(), member: name, keyring: keyring.clone() };
+    let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
+    let ca_pem = credentials.ca_pem.clone();
+    let signer = authority.as_ref().map(RequestSigner::of).transpose()?;
+    let for_joiners = trireme_grpc::JoinCredentials { ca_pem: ca_pem.clone(), authority, secrets_key: keyring.text() };
+    let grpc = trireme_grpc::router(&trireme_grpc::Options {
+        node: node.clone(),
+        registry_is_free: mode == Mode::StoreOnly,
+        source,
+        credentials: Arc::new(for_joiners),
+    })?;
+    let tunnels = AgentTunnels::default();
+    let dialer = NetworkDialer::new(credentials.identity(), &keyring, Arc::new(tunnels.clone()))?;
+    let api = match mode {
+        Mode::Kubernetes => {
+            let members = node.clone();
+            let all_know_es256 = Box::new(move || members.levels().allow(Feature::SharedTokens));
+            let tokens = Arc::new(DerivedTokenKeys::from_keyring(&keyring, all_know_es256)?);
+            let access = AccessOptions { stores_defaults: true, ..access };
+            let members = node.clone();
+            let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));
+            let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
+            Some(Api::new(
+                store.clone(),
+                api_rest::Config {
+                    issuer,
+                    admission,
+                    all_know_atomic_writes,
+                    access,
+                    dialer: Arc::new(dialer.clone()),
+                    service_ranges: network.service_cluster_ip_range.clone(),
+                    pod_ranges: network.cluster_cidr.clone(),
+                    ..config
+                },
+            ))
+        }
+        Mode::StoreOnly => None,
+    };
+    let metrics = Arc::<server_manager::Metrics>::default();
+    let status = MasterStatus::new(monitoring::StatusParts {
+        node: node.clone(),
+        requests: api.as_ref().map(|api| api.metrics().clone()).unwrap_or_default(),
+        manager: Box::new(LocalManager(metrics.clone())),
+        certificates,
+        keyring: backup_source.keyring.fingerprint(),
+        backups: backup_status.clone(),
+        data_dir,
+        identity: credentials.identity(),
+    });
+    let router = monitoring::router(status.clone()).merge(master_discovery::router(store.clone())).merge(grpc);
+    let Some(api) = api else {
+        let router = middleware::impersonate(router).merge(monitoring::health_router(store));
+        return Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager: None });
+    };
+    let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
+    let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
+    let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
+    let router =
+        router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
+    let router = middleware::refuse_cross_site(router);
+    let (runtime, boot_id) = (Arc::new(TokioRuntime { signer }), node.boot_id());
+    let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, scheduler, metrics });
+    Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })
+}

@@ -1,0 +1,189 @@
+//! Graceful shutdown of HTTP ports: every request that reaches this process is answered, and every connection ends as its protocol
+//! has it.
+//!
+//! hyper-util's `GracefulShutdown` drops a connection on which it has read nothing yet, though the client may have sent its
+//! request: one whose TLS handshake ends while the process stops, or whose first bytes are late. And hyper closes a connection of
+//! HTTP/1.1 between two requests, while the next may be on its way. So:
+//! - the first bytes of a connection are read here, and hyper gets it with them;
+//! - a client of HTTP/2 gets a GOAWAY at once: it opens no more streams, and those that it has opened are answered. On a new
+//!   connection the GOAWAY waits for [`IDLE_LIMIT`]: a client that gets it first does not send its first request;
+//! - a client of HTTP/1.1 learns it from its next answer (`Connection: close`); only one that asks nothing for [`IDLE_LIMIT`] finds
+//!   its connection closed;
+//! - connections that the kernel has accepted are served, too.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::Result;
+use http::{HeaderValue, Response, StatusCode, header};
+use hyper_util::server::graceful::GracefulConnection;
+use panic_boundary::{Part, contain_future};
+use server_wire::rewrite::HTTP2_PREFACE;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+use trireme_process::shutdown;
+
+/// How long a connection without a request stays open once the process is to stop. Clients at work send their next request within
+/// this, and no stop takes much longer by it.
+const IDLE_LIMIT: Duration = Duration::from_secs(1);
+/// Between two attempts to accept: the process is out of file descriptors, most likely, and connections that end make room.
+const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+/// Connections that the kernel accepts ahead: tokio listens with this backlog.
+const BACKLOG: usize = 1024;
+
+/// What a client speaks on a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// HTTP/1.0 or 1.1.
+    Http1,
+    /// HTTP/2, however it was agreed on.
+    Http2,
+}
+
+/// Connections of a port that accepts no more.
+pub struct OpenConnections(mpsc::Receiver<Infallible>);
+
+/// Accepts connections until `stop` turns true, and then those that the kernel has accepted by then. Each is served by a task.
+pub async fn accept<F>(
+    listener: TcpListener,
+    mut stop: watch::Receiver<bool>,
+    serve: impl Fn(TcpStream) -> F,
+) -> OpenConnections
+where
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    // Every connection holds a sender: the receiver ends with the last of them.
+    let (open, ended) = mpsc::channel(1);
+    let begin = |socket| {
+        let (connection, open) = (serve(socket), open.clone());
+        tokio::spawn(async move {
+            if let Ok(Err(error)) = contain_future(Part::Request, Box::pin(connection)).await {
+                tracing::debug!("connection ended: {error:#}");
+            }
+            drop(open);
+        });
+    };
+    loop {
+        tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((socket, _)) => begin(socket),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept");
+                    sleep(ACCEPT_RETRY).await;
+                }
+            },
+            () = shutdown::requested(&mut stop) => break,
+        }
+    }
+    match listener.into_std() {
+        // Asked directly: the runtime may not have heard of them.
+        Ok(listener) => std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG).for_each(|(socket, _)| {
+            let socket = socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket));
+            socket.map_or_else(|error| tracing::debug!(%error, "connection lost"), begin);
+        }),
+        Err(error) => tracing::debug!(%error, "the backlog is lost"),
+    }
+    OpenConnections(ended)
+}
+
+impl OpenConnections {
+    /// Waits until all have ended, but not longer than `limit`.
+    pub async fn drain(mut self, limit: Duration) {
+        if timeout(limit, self.0.recv()).await.is_err() {
+            tracing::debug!("connections left open at the end of the drain");
+        }
+    }
+}
+
+/// Reads a client's first bytes, and what it speaks. `None`: it has sent none within `limit`, or none while the process stops, and the
+/// connection is closed.
+///
+/// # Errors
+/// When the connection breaks.
+pub async fn first_bytes<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: &mut S,
+    limit: Duration,
+    stop: &mut watch::Receiver<bool>,
+) -> io::Result<Option<(Protocol, Vec<u8>)>> {
+    let first = tokio::select! {
+        first = read_first(stream) => first?,
+        () = sleep(limit) => None,
+        () = stopped_for(IDLE_LIMIT, stop) => None,
+    };
+    if first.is_none() {
+        stream.shutdown().await?;
+    }
+    Ok(first)
+}
+
+/// Reads until the bytes are HTTP/2's preface, or cannot become it. `None` when the client has left.
+async fn read_first<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<(Protocol, Vec<u8>)>> {
+    let mut first = Vec::with_capacity(HTTP2_PREFACE.len());
+    loop {
+        let has_ended = stream.read_buf(&mut first).await? == 0;
+        let seen = first.len().min(HTTP2_PREFACE.len());
+        if first.is_empty() {
+            return Ok(None);
+        } else if first[..seen] != HTTP2_PREFACE[..seen] || has_ended {
+            return Ok(Some((Protocol::Http1, first)));
+        } else if seen == HTTP2_PREFACE.len() {
+            return Ok(Some((Protocol::Http2, first)));
+        }
+    }
+}
+
+async fn stopped_for(limit: Duration, stop: &mut watch::Receiver<bool>) {
+    shutdown::requested(stop).await;
+    sleep(limit).await;
+}
+
+/// Serves a connection until it ends, which it is asked for when `stop` turns true.
+///
+/// # Errors
+/// When the connection breaks.
+pub async fn serve<C: GracefulConnection>(
+    connection: C,
+    protocol: Protocol,
+    mut stop: watch::Receiver<bool>,
+) -> Result<(), C::Error> {
+    let mut connection = pin!(connection);
+    let is_new = *stop.borrow();
+    let closing = async {
+        if protocol == Protocol::Http1 || is_new {
+            stopped_for(IDLE_LIMIT, &mut stop).await;
+        } else {
+            shutdown::requested(&mut stop).await;
+        }
+    };
+    tokio::select! {
+        // The connection first: hyper-util drops one that is to end before it has read the bytes that are there.
+        biased;
+        ended = &mut connection => return ended,
+        () = closing => {}
+    }
+    connection.as_mut().graceful_shutdown();
+    connection.await
+}
+
+/// Marks the last answer on a connection of HTTP/1.1. For HTTP/2 it does nothing: there GOAWAY tells the client.
+#[derive(Clone)]
+pub struct LastAnswer(Option<watch::Receiver<bool>>);
+
+impl LastAnswer {
+    /// For a connection of a port that serves until `stop` turns true.
+    pub fn new(protocol: Protocol, stop: &watch::Receiver<bool>) -> Self {
+        Self((protocol == Protocol::Http1).then(|| stop.clone()))
+    }
+
+    /// Adds `Connection: close` when the process is to stop.
+    pub fn mark<B>(&self, response: &mut Response<B>) {
+        let is_stopping = self.0.as_ref().is_some_and(|stop| *stop.borrow());
+        if is_stopping && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! A node's certificates: got with a token (TLS bootstrapping), and renewed by CertificateSigningRequests.
+//!
+//! The key stays at a renewal. So only one file changes, and no crash leaves a pair that does not fit.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use api_json::{Value, json};
+use api_kinds::path::{items, text};
+use api_kube::Client;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{CertificateParams, DnType, KeyPair};
+use rustls::ServerConfig;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use trireme_join::NodeToken;
+use trireme_pki::certificates::CertificateInfo;
+use trireme_pki::{CertifiedKey, reload, tls, write_private};
+use trireme_process::clock::now_us;
+
+const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+/// Later than `trireme certs issue` renews the certificates that it manages.
+const RENEW_AT_PERCENT: i64 = 70;
+/// Between two looks at a certificate's age: the shortest lives ten minutes.
+const CHECK_PERIOD: Duration = Duration::from_secs(30);
+/// The first wait for a request's signature. It doubles up to [`CHECK_PERIOD`], since a person may have to approve.
+const POLL_MIN: Duration = Duration::from_millis(100);
+/// How long a node with a token and a certificate waits at its start to learn whether that is revoked: masters may be down.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
+
+/// How a node gets its certificates.
+#[derive(Clone, Debug, clap::Args)]
+#[group(id = "certificates")]
+pub struct Flags {
+    /// A token of `trireme cluster add-node`; used only while the node has no valid certificate, or a revoked one.
+    #[arg(long, env = "TRIREME_NODE_TOKEN", hide_env_values = true)]
+    token: Option<NodeToken>,
+    /// How long the certificates last that the node asks for: 7d, or seconds.
+    #[arg(long, default_value_t = 7 * 86_400, value_name = "TIME", value_parser = ttl_s)]
+    certificate_ttl_s: i32,
+    /// Ask the cluster for the certificate of the node's port, in place of a self-signed one. An administrator approves.
+    #[arg(long)]
+    rotate_server_certificates: bool,
+}
+
+/// The API refuses a request for less than ten minutes.
+fn ttl_s(text: &str) -> Result<i32, String> {
+    let seconds = api_duration::flag::seconds(text)?;
+    if seconds >= 600 { Ok(seconds) } else { Err("at least 10m is expected".to_owned()) }
+}
+
+/// The certificates of one node.
+pub struct NodeCertificates {
+    pub node: String,
+    pub api: Vec<String>,
+    pub ca_pem: String,
+    tls_dir: PathBuf,
+    flags: Flags,
+}
+
+impl NodeCertificates {
+    /// Joins the cluster with the token, unless the node has a certificate that is neither expired nor revoked.
+    pub async fn open(node: String, api: Vec<String>, ca: &Path, tls_dir: PathBuf, flags: Flags) -> Result<Self> {
+        let stem = tls_dir.join(&node);
+        let missing = || {
+            format!(
+                "{} holds no valid certificate of {node}: give a --token (trireme cluster add-node)",
+                tls_dir.display()
+            )
+        };
+        let token = is_past(&stem, 100).then(|| flags.token.clone().with_context(missing)).transpose()?;
+        if let Some(token) = &token {
+            std::fs::create_dir_all(&tls_dir).with_context(|| format!("making {}", tls_dir.display()))?;
+            write_private(ca, token.authority(&api).await?.as_bytes())?;
+        }
+        let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+        let this = Self { node, api, ca_pem, tls_dir, flags };
+        let is_refused = token.is_none() && this.flags.token.is_some() && this.is_refused().await?;
+        if let Some(token) = token.or_else(|| this.flags.token.clone().filter(|_| is_refused)) {
+            let client =
+                Client::new(api_kube::Options::with_token(this.api.clone(), this.ca_pem.clone(), token.bearer()))?;
+            // With a new key: that of a revoked certificate may be in other hands.
+            let joined = this.request(&client, &stem, KeyPair::generate()?, &[]).await;
+            joined.context("joining with the token, which may have expired")?;
+        }
+        Ok(this)
+    }
+
+    /// Whether the masters refuse the node's certificate.
+    async fn is_refused(&self) -> Result<bool> {
+        let answer = tokio::time::timeout(REFUSAL_LIMIT, self.client()?.get("/api")).await;
+        Ok(matches!(answer, Ok(Err(error)) if error.code() == 401))
+    }
+
+    pub fn client(&self) -> Result<Client> {
+        let pair = CertifiedKey::read(&self.tls_dir.join(&self.node))?;
+        Ok(Client::new(api_kube::Options::new(self.api.clone(), self.ca_pem.clone(), pair.cert_pem, pair.key_pem))?)
+    }
+
+    /// Renews the certificates and takes up new files, for ever. Returns TLS of the node's port.
+    pub fn keep_fresh(self: Arc<Self>, client: &Client, address: IpAddr) -> Result<watch::Receiver<Arc<ServerConfig>>> {
+        let (own, serving) = (self.tls_dir.join(&self.node), self.tls_dir.join("kubelet-serving"));
+        let names = vec![self.node.clone(), address.to_string()];
+        let pair = if is_past(&serving, 100) { self_signed(names.clone())? } else { CertifiedKey::read(&serving)? };
+        let (reloaded, config) = watch::channel(tls::api_server(&self.ca_pem, &pair)?);
+        tokio::spawn(self.clone().renew(client.clone(), own.clone(), Vec::new()));
+        tokio::spawn(super::simulated::renew(client.clone(), self.ca_pem.clone(), own));
+        if self.flags.rotate_server_certificates {
+            tokio::spawn(self.clone().renew(client.clone(), serving.clone(), names));
+        }
+        tokio::spawn(reload::watch_files(reload::key_files(&serving).to_vec(), move || {
+            reloaded.send_replace(tls::api_server(&self.ca_pem, &CertifiedKey::read(&serving)?)?);
+            Ok(())
+        }));
+        Ok(config)
+    }
+
+    async fn renew(self: Arc<Self>, client: Client, stem: PathBuf, names: Vec<String>) {
+        loop {
+            let renewal = async {
+                let pair = CertifiedKey::read(&stem);
+                let key = pair.map_or_else(|_| KeyPair::generate(), |pair| KeyPair::from_pem(&pair.key_pem))?;
+                self.request(&client, &stem, key, &names).await
+            };
+            if is_past(&stem, RENEW_AT_PERCENT)
+                && let Err(error) = renewal.await
+            {
+                tracing::warn!("cannot renew {}.crt: {error:#}", stem.display());
+            }
+            sleep(CHECK_PERIOD).await;
+        }
+    }
+
+    /// Has a certificate signed and writes it: a server's for `names`, or without any the node's client certificate.
+    async fn request(&self, client: &Client, stem: &Path, key: KeyPair, names: &[String]) -> Result<()> {
+        let mut params = CertificateParams::new(names)?;
+        params.distinguished_name.push(DnType::CommonName, format!("system:node:{}", self.node));
+        params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
+        let (signer, usage) = match names {
+            [] => ("kubernetes.io/kube-apiserver-client-kubelet", "client auth"),
+            _ => ("kubernetes.io/kubelet-serving", "server auth"),
+        };
+        let spec = json!({
+            "request": STANDARD.encode(params.serialize_request(&key)?.pem()?), "signerName": signer,
+            "usages": ["digital signature", usage], "expirationSeconds": self.flags.certificate_ttl_s,
+        });
+        CertifiedKey { cert_pem: signed(client, spec).await?, key_pem: key.serialize_pem() }.write(stem)
+    }
+}
+
+/// Creates a request, and waits for its certificate.
+async fn signed(client: &Client, spec: Value) -> Result<String> {
+    let request = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"generateName": "csr-"}, "spec": spec});
+    let created = client.create(REQUESTS, &request).await?;
+    let (name, mut pause) = (text(&created["metadata"], "name"), POLL_MIN);
+    tracing::info!("waiting for the CertificateSigningRequest {name}: a leader with ca.key signs it");
+    loop {
+        sleep(pause).await;
+        let status = client.get(&format!("{REQUESTS}/{name}")).await?["status"].take();
+        if let Some(certificate) = status["certificate"].as_str() {
+            return Ok(String::from_utf8(STANDARD.decode(certificate)?)?);
+        }
+        if let Some(end) = items(&status, "conditions").iter().find(|c| matches!(text(c, "type"), "Denied" | "Failed"))
+        {
+            bail!("{name} is {}: {}", text(end, "type"), text(end, "message"));
+        }
+        pause = (pause * 2).min(CHECK_PERIOD);
+    }
+}
+
+/// Whether a certificate is missing, or has lived this part of its time.
+fn is_past(stem: &Path, percent: i64) -> bool {
+    let found = CertifiedKey::read(stem).and_then(|pair| CertificateInfo::read("", &pair.cert_pem));
+    found.ok().is_none_or(|c| now_us() / 1_000_000 >= c.not_before + (c.not_after - c.not_before) * percent / 100)
+}
+
+fn self_signed(names: Vec<String>) -> Result<CertifiedKey> {
+    let key = KeyPair::generate()?;
+    Ok(CertifiedKey { cert_pem: CertificateParams::new(names)?.self_signed(&key)?.pem(), key_pem: key.serialize_pem() })
+}

@@ -1,0 +1,92 @@
+//! `trireme agent`: a node that runs containers, or many simulated ones.
+
+mod certificates;
+pub mod network;
+mod port_clients;
+mod real;
+pub mod simulated;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::LocalBoxFuture;
+use trireme_pki::CertifiedKey;
+use trireme_process::shutdown;
+
+use self::certificates::NodeCertificates;
+
+/// `trireme agent`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Where the configuration lies.
+    #[command(flatten)]
+    _config: trireme_process::config_file::ConfigFile,
+    /// Run pods through their phases without containers.
+    #[arg(long)]
+    simulated: bool,
+    /// Address of an API server; once for each master.
+    #[arg(long = "api", required = true)]
+    api: Vec<String>,
+    /// The cluster's CA certificate. [default: ca.crt in --tls-dir]
+    #[arg(long)]
+    ca: Option<PathBuf>,
+    /// Holds <node>.crt and <node>.key of each node.
+    #[arg(long, default_value = "/var/lib/kubelet/pki")]
+    tls_dir: PathBuf,
+    /// Name of the node; once for each simulated one. [default: the host name]
+    #[arg(long = "node")]
+    nodes: Vec<String>,
+    /// Where its metrics are served.
+    #[command(flatten)]
+    metrics: trireme_endpoints::metrics_port::Args,
+    /// How simulated pods behave.
+    #[command(flatten)]
+    behaviour: simulated::Behaviour,
+    /// How containers run.
+    #[command(flatten)]
+    real: real::Flags,
+}
+
+/// Runs nodes as a process.
+pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let ca = args.ca.take().unwrap_or_else(|| args.tls_dir.join("ca.crt"));
+        if args.nodes.is_empty() {
+            args.nodes.push(server_kubelet::hostname());
+        }
+        if args.simulated { run_simulated(args, &ca).await } else { Box::pin(run_real(args, &ca)).await }
+    })
+}
+
+async fn run_real(mut args: Args, ca: &Path) -> Result<()> {
+    ensure!(args.nodes.len() == 1, "a machine is one node: give --node once, or add --simulated");
+    server_kubelet::check_machine(&args.real.kubelet).await?;
+    if args.real.clean_up {
+        return real::clean_up(&args.real).await;
+    }
+    let certificates =
+        NodeCertificates::open(args.nodes.remove(0), args.api, ca, args.tls_dir, args.real.certificates.clone())
+            .await?;
+    let shutdown = shutdown::on_signal()?;
+    args.metrics.open(&certificates.ca_pem, |_| {}, shutdown.clone()).await?;
+    real::run(args.real, certificates, shutdown).await
+}
+
+async fn run_simulated(args: Args, ca: &Path) -> Result<()> {
+    let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+    let nodes = args
+        .nodes
+        .into_iter()
+        .map(|name| {
+            let pair = CertifiedKey::read(&args.tls_dir.join(&name))?;
+            Ok(simulated::NodeIdentity { stem: args.tls_dir.join(&name), name, pair })
+        })
+        .collect::<Result<Vec<_>>>()?;
+    let shutdown = shutdown::on_signal()?;
+    let counts = Arc::<simulated::AgentMetrics>::default();
+    let shown = counts.clone();
+    args.metrics.open(&ca_pem, move |registry| shown.register(registry), shutdown.clone()).await?;
+    simulated::run(simulated::Options { api: args.api, ca_pem, nodes, behaviour: args.behaviour, counts, shutdown })
+        .await
+}

@@ -1,0 +1,68 @@
+//! `trireme network`: a node's network alone, beside a stock kubelet.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use api_kube::Client;
+use futures::future::LocalBoxFuture;
+use server_network::{Network, Options};
+use trireme_pki::CertifiedKey;
+use trireme_process::shutdown;
+
+/// `trireme network`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Address of an API server; once for each master.
+    #[arg(long, required = true)]
+    api: Vec<String>,
+    /// The cluster's CA certificate.
+    #[arg(long)]
+    ca: PathBuf,
+    /// Holds NODE.crt and NODE.key.
+    #[arg(long)]
+    tls_dir: PathBuf,
+    /// The name of the kubelet's Node.
+    #[arg(long)]
+    node: String,
+    /// The Node's internal address.
+    #[arg(long)]
+    node_ip: IpAddr,
+    /// Where the runtime looks for CNI configurations.
+    #[arg(long, default_value = "/etc/cni/net.d")]
+    cni_conf_dir: PathBuf,
+    /// Where the runtime looks for CNI plugins.
+    #[arg(long, default_value = "/opt/cni/bin")]
+    cni_bin_dir: PathBuf,
+    /// The cluster's DNS domain.
+    #[arg(long, default_value = "cluster.local")]
+    cluster_domain: String,
+    /// The machine's resolver configuration.
+    #[arg(long, default_value = "/etc/resolv.conf")]
+    resolv_conf: PathBuf,
+    /// Remove the tables, links, routes and files of an earlier run, and exit.
+    #[arg(long)]
+    cleanup: bool,
+    #[command(flatten)]
+    flags: server_network::Flags,
+}
+
+/// Runs until a signal comes.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let Args { api, node, node_ip: address, cluster_domain, resolv_conf, flags, .. } = args;
+        let cni_dirs = (args.cni_conf_dir, args.cni_bin_dir);
+        if args.cleanup {
+            return server_network::clean_up(&cni_dirs).await;
+        }
+        let ca_pem = std::fs::read_to_string(&args.ca).with_context(|| format!("reading {}", args.ca.display()))?;
+        let pair = CertifiedKey::read(&args.tls_dir.join(&node))?;
+        let client = Client::new(api_kube::Options::new(api.clone(), ca_pem, pair.cert_pem, pair.key_pem))?;
+        let mut stop = shutdown::on_signal()?;
+        let _network =
+            Network::start(Options { node, address, client, api, flags, cni_dirs, cluster_domain, resolv_conf })
+                .await?;
+        shutdown::requested(&mut stop).await;
+        Ok(())
+    })
+}

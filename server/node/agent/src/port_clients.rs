@@ -1,0 +1,61 @@
+//! Clients of the node's port that show a certificate: a master says whether it is revoked, before the first request and for as
+//! long as the connection lasts. A node without such a client asks nothing.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use api_kube::Client;
+use futures::stream;
+use raft_node::{Certificate, Guarded};
+use server_kubelet::PortClient;
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
+use trireme_endpoints::revocation_check::{self, RevocationCheck};
+
+/// How long the first answer may take: longer than the client's attempts with every master.
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// Before a question is repeated that no master has answered.
+const RETRY: Duration = Duration::from_millis(500);
+/// Between two questions to masters of an earlier build, which do not wait for a change.
+const EARLIER_BUILD_RETRY: Duration = Duration::from_secs(30);
+
+/// The client of a connection whose handshake is over. A certificate about which no master answers counts as revoked.
+pub async fn identify(masters: Client, stream: TlsStream<TcpStream>) -> PortClient {
+    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let Some(certificate) = leaf.and_then(|der| Certificate::parse(der)).filter(|read| !read.user.is_empty()) else {
+        return PortClient { stream: Box::new(stream), identity: Box::new(|| None) };
+    };
+    let first = tokio::time::timeout(ANSWER_LIMIT, ask(&masters, &certificate, None)).await;
+    let is_revoked = first.map_err(anyhow::Error::from).flatten().unwrap_or_else(|error| {
+        tracing::warn!(user = certificate.user, "no master says whether a client's certificate is revoked: {error:#}");
+        true
+    });
+    let changes =
+        stream::unfold((masters, certificate.clone(), is_revoked), |(masters, certificate, known)| async move {
+            loop {
+                match ask(&masters, &certificate, Some(known)).await {
+                    Ok(is_revoked) => return Some((is_revoked, (masters, certificate, is_revoked))),
+                    Err(_) => tokio::time::sleep(RETRY).await,
+                }
+            }
+        });
+    let (stream, validity) = Guarded::new(stream, certificate.not_after_s, is_revoked, changes);
+    let identity = move || validity.is_valid().then(|| (certificate.user.clone(), certificate.groups.clone()));
+    PortClient { stream: Box::new(stream), identity: Box::new(identity) }
+}
+
+/// Whether a certificate is revoked. With a `known` answer it waits for another one, or for some time.
+async fn ask(masters: &Client, certificate: &Certificate, known: Option<bool>) -> Result<bool> {
+    let check = api_json::to_value(&RevocationCheck { certificate: certificate.clone(), known })?;
+    match masters.create(revocation_check::PATH, &check).await {
+        Ok(answer) => Ok(api_json::from_value(answer)?),
+        // A master of an earlier build has no such path, and no revocations.
+        Err(error) if matches!(error.code(), 403 | 404) => {
+            if known.is_some() {
+                tokio::time::sleep(EARLIER_BUILD_RETRY).await;
+            }
+            Ok(known.unwrap_or(false))
+        }
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,85 @@
+//! A node that runs containers: its certificates, the pod network and the kubelet.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use anyhow::Result;
+use server_kubelet::{Kubelet, ServerTls};
+use server_network::Network;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use trireme_process::{shutdown, systemd};
+
+use crate::certificates::{self, NodeCertificates};
+
+/// The flags of a node that runs containers.
+#[derive(Debug, clap::Args)]
+#[group(id = "real")]
+#[command(next_help_heading = "Containers")]
+pub struct Flags {
+    /// The node's address. [default: the machine's towards the masters]
+    #[arg(long)]
+    node_ip: Option<IpAddr>,
+    /// Remove what a stopped agent has left (containers, mounts, cgroups, links, rules), and exit.
+    #[arg(long = "cleanup", alias = "clean-up")]
+    pub clean_up: bool,
+    #[command(flatten)]
+    pub certificates: certificates::Flags,
+    #[command(flatten)]
+    pub kubelet: server_kubelet::Flags,
+    #[command(flatten)]
+    network: server_network::Flags,
+}
+
+/// Runs the node until `stop` turns true. Its containers go on, unless the machine is shutting down.
+pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::Receiver<bool>) -> Result<()> {
+    let (name, api, client) = (certificates.node.clone(), certificates.api.clone(), certificates.client()?);
+    let address = flags.node_ip.or_else(|| server_kubelet::default_address(&api)).unwrap_or(Ipv4Addr::LOCALHOST.into());
+    let masters = client.clone();
+    let tls = ServerTls {
+        config: Arc::new(certificates).keep_fresh(&client, address)?,
+        identify: Box::new(move |stream| Box::pin(super::port_clients::identify(masters.clone(), stream))),
+    };
+    let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
+    let network = Network::start(server_network::Options {
+        node: name.clone(),
+        address,
+        client: client.clone(),
+        api,
+        flags: flags.network,
+        cni_dirs: flags.kubelet.cni_dirs(),
+        cluster_domain: flags.kubelet.cluster_domain.clone(),
+        resolv_conf: flags.kubelet.resolv_conf.clone(),
+    })
+    .await?;
+    let version = format!("v1.37.0-trireme-{}", env!("CARGO_PKG_VERSION"));
+    let options = server_kubelet::Options {
+        name,
+        address,
+        version,
+        flags: flags.kubelet,
+        client,
+        cluster_dns: network.cluster_dns(),
+    };
+    let kubelet = Kubelet::start(options, tls).await?;
+    systemd::ready("the node runs");
+    let machine_ends = tokio::select! {
+        () = shutdown::requested(&mut stop) => is_system_stopping().await,
+        _ = power_failure.recv() => true,
+    };
+    if machine_ends {
+        systemd::extending(kubelet.shut_down()).await;
+    }
+    Ok(())
+}
+
+/// Removes what a stopped agent has left.
+pub async fn clean_up(flags: &Flags) -> Result<()> {
+    server_kubelet::clean_up(&flags.kubelet).await?;
+    server_network::clean_up(&flags.kubelet.cni_dirs()).await
+}
+
+async fn is_system_stopping() -> bool {
+    let state = tokio::process::Command::new("systemctl").arg("is-system-running").output().await;
+    state.is_ok_and(|state| state.stdout.starts_with(b"stopping"))
+}

@@ -1,0 +1,92 @@
+//! A process of simulated nodes (`server/node/simulated`).
+//!
+//! Each node uses the API with a certificate of its own, as a kubelet does.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+use api_kube::Client;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use trireme_pki::{CertifiedKey, reload, tls};
+use trireme_process::systemd;
+
+pub use trireme_simulated_node::{AgentMetrics, Behaviour};
+
+/// Name and certificate of a node.
+#[derive(Clone, Debug)]
+pub struct NodeIdentity {
+    /// Its name.
+    pub name: String,
+    /// Its certificate and key.
+    pub pair: CertifiedKey,
+    /// Their files, without `.crt` and `.key`.
+    pub stem: PathBuf,
+}
+
+/// What a process of simulated nodes needs.
+pub struct Options {
+    /// `host:port` of each API server.
+    pub api: Vec<String>,
+    /// The cluster's authority, PEM.
+    pub ca_pem: String,
+    /// The nodes.
+    pub nodes: Vec<NodeIdentity>,
+    /// How pods behave.
+    pub behaviour: Behaviour,
+    /// Metrics of the process.
+    pub counts: Arc<AgentMetrics>,
+    /// Turns true when the process is to end.
+    pub shutdown: watch::Receiver<bool>,
+}
+
+/// Runs the nodes until `shutdown` turns true.
+///
+/// # Errors
+/// When a certificate cannot be read. That the API does not answer is no error: nodes wait for it.
+pub fn run(options: Options) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let (mut nodes, mut renewals) = (JoinSet::new(), JoinSet::new());
+        for (index, identity) in options.nodes.into_iter().enumerate() {
+            let client = Client::new(api_kube::Options::new(
+                options.api.clone(),
+                options.ca_pem.clone(),
+                identity.pair.cert_pem,
+                identity.pair.key_pem,
+            ))?;
+            renewals.spawn(renew(client.clone(), options.ca_pem.clone(), identity.stem));
+            let number = u32::try_from(index).unwrap_or(u32::MAX);
+            nodes.spawn(trireme_simulated_node::run(
+                identity.name,
+                number,
+                client,
+                options.behaviour.clone(),
+                options.counts.clone(),
+            ));
+        }
+        systemd::ready("nodes run");
+        let mut shutdown = options.shutdown;
+        let _ = shutdown.wait_for(|stop| *stop).await;
+        nodes.shutdown().await;
+        Ok(())
+    })
+}
+
+/// Reloads a node's certificate whenever it is replaced, for ever.
+pub(super) async fn renew(client: Client, ca_pem: String, stem: PathBuf) {
+    reload::watch_files(reload::key_files(&stem).to_vec(), move || {
+        let pair = CertifiedKey::read(&stem)?;
+        let (client, ca_pem) = (client.clone(), ca_pem.clone());
+        // The two files were read whole and fit, or the client keeps what it has.
+        tls::api_server(&ca_pem, &pair)?;
+        tokio::spawn(async move {
+            if let Err(error) = client.renew(&ca_pem, &pair.cert_pem, &pair.key_pem).await {
+                tracing::warn!(%error, "a node's new certificate cannot be used");
+            }
+        });
+        Ok(())
+    })
+    .await;
+}

@@ -1,0 +1,275 @@
+//! The cluster's certificate authority, and the certificates that it issues.
+//!
+//! Kubernetes reads identities from client certificates: the common name is the user, the organizations are its groups.
+
+use std::fs;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use raft_node::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
+};
+
+use crate::certificates::CertificateInfo;
+use crate::certified_key::{CertifiedKey, write_private};
+
+/// How long certificates are valid: a year, as kubeadm's.
+pub const VALIDITY: Duration = Duration::from_hours(365 * 24);
+
+/// How long the authority is valid: ten years, as kubeadm's.
+const CA_VALIDITY: Duration = Duration::from_hours(3650 * 24);
+
+/// The subject of a certificate: whom it identifies, and what it may be used for.
+#[derive(Clone, Debug, Default)]
+pub struct Subject {
+    /// Common name: the user.
+    pub common_name: String,
+    /// Organization: the group. rcgen writes one at most.
+    pub organization: Option<String>,
+    /// DNS names and addresses a server may be reached by.
+    pub names: Vec<String>,
+    /// Whether servers may use it.
+    pub server: bool,
+    /// Whether clients may use it.
+    pub client: bool,
+}
+
+impl Subject {
+    /// A client: a user of a group.
+    pub fn client(user: &str, group: &str) -> Self {
+        Self { common_name: user.to_owned(), organization: Some(group.to_owned()), client: true, ..Self::default() }
+    }
+
+    /// The API of one master, under every name that clients may know it by, the front door's included.
+    pub fn api_server(extra_names: &[String]) -> Self {
+        let mut names: Vec<String> = [
+            "localhost",
+            "127.0.0.1",
+            "::1",
+            "kubernetes",
+            "kubernetes.default",
+            "kubernetes.default.svc",
+            "kubernetes.default.svc.cluster.local",
+            "10.96.0.1",
+        ]
+        .map(str::to_owned)
+        .to_vec();
+        names.extend(extra_names.iter().filter(|n| !names.contains(n)).cloned().collect::<Vec<_>>());
+        Self { common_name: "kube-apiserver".to_owned(), names, server: true, ..Self::default() }
+    }
+
+    /// A master on the peer port.
+    pub fn master(name: &str) -> Self {
+        Self {
+            common_name: name.to_owned(),
+            organization: Some(MASTERS_GROUP.to_owned()),
+            names: vec![PEER_NAME.to_owned(), "localhost".to_owned(), "127.0.0.1".to_owned()],
+            server: true,
+            client: true,
+        }
+    }
+
+    /// A read replica on the peer port.
+    pub fn replica(name: &str) -> Self {
+        Self { organization: Some(REPLICAS_GROUP.to_owned()), ..Self::master(name) }
+    }
+
+    /// The metrics port of a process that serves nothing else.
+    pub fn metrics(name: &str) -> Self {
+        let names = vec![name.to_owned(), "localhost".to_owned(), "127.0.0.1".to_owned()];
+        Self { common_name: format!("trireme:metrics:{name}"), names, server: true, ..Self::default() }
+    }
+
+    /// A worker node.
+    pub fn node(name: &str) -> Self {
+        Self::client(&format!("system:node:{name}"), "system:nodes")
+    }
+}
+
+impl Subject {
+    /// Its certificate before it is signed, valid for so long.
+    fn certificate(&self, validity: Duration) -> Result<CertificateParams> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, self.common_name.as_str());
+        if let Some(organization) = &self.organization {
+            params.distinguished_name.push(DnType::OrganizationName, organization.as_str());
+        }
+        for name in &self.names {
+            params.subject_alt_names.push(match name.parse::<IpAddr>() {
+                Ok(address) => SanType::IpAddress(address),
+                Err(_) => SanType::DnsName(name.as_str().try_into()?),
+            });
+        }
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        if self.server {
+            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        }
+        if self.client {
+            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+        }
+        params.use_authority_key_identifier_extension = true;
+        params.serial_number = Some(Certificate::new_serial().into());
+        set_validity(&mut params, validity);
+        Ok(params)
+    }
+}
+
+/// The certificate authority of a cluster.
+pub struct CertificateAuthority {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its certificate, PEM.
+    pub cert_pem: String,
+    key_pem: String,
+}
+
+impl CertificateAuthority {
+    /// A new authority, valid for [`CA_VALIDITY`].
+    pub fn generate() -> Result<Self> {
+        let key = KeyPair::generate()?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, "trireme-ca");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages =
+            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+        set_validity(&mut params, CA_VALIDITY);
+        let cert_pem = params.self_signed(&key)?.pem();
+        let key_pem = key.serialize_pem();
+        Ok(Self { issuer: Issuer::new(params, key), cert_pem, key_pem })
+    }
+
+    /// Reads the authority where its key is at hand; `None` where it is not.
+    pub fn open(cert: &Path, key: &Path) -> Result<Option<Self>> {
+        if key.exists() { Self::open_or_generate(cert, key).map(Some) } else { Ok(None) }
+    }
+
+    /// Reads `ca.crt` and `ca.key` of a folder, or makes them.
+    pub fn open_or_generate(cert: &Path, key: &Path) -> Result<Self> {
+        if key.exists() {
+            let cert_pem = fs::read_to_string(cert).with_context(|| format!("reading {}", cert.display()))?;
+            let key_pem = fs::read_to_string(key).with_context(|| format!("reading {}", key.display()))?;
+            let issuer = Issuer::from_ca_cert_pem(&cert_pem, super::key_formats::key_pair(&key_pem)?)
+                .with_context(|| format!("{} is no certificate authority", cert.display()))?;
+            return Ok(Self { issuer, cert_pem, key_pem });
+        }
+        let authority = Self::generate()?;
+        for folder in [cert.parent(), key.parent()].into_iter().flatten() {
+            fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+        }
+        fs::write(cert, &authority.cert_pem).with_context(|| format!("writing {}", cert.display()))?;
+        write_private(key, authority.key_pem.as_bytes())?;
+        Ok(authority)
+    }
+
+    /// Issues a certificate for [`VALIDITY`].
+    pub fn issue(&self, subject: &Subject) -> Result<CertifiedKey> {
+        self.issue_for(subject, VALIDITY)
+    }
+
+    /// Issues a certificate, valid for so long.
+    pub fn issue_for(&self, subject: &Subject, validity: Duration) -> Result<CertifiedKey> {
+        let key = KeyPair::generate()?;
+        let certificate = subject.certificate(validity)?.signed_by(&key, &self.issuer)?;
+        Ok(CertifiedKey { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
+    }
+
+    /// Signs a certificate request (PKCS#10, PEM) for `subject`, whatever subject the request names. Returns the certificate, PEM.
+    pub fn sign(&self, request_pem: &str, subject: &Subject) -> Result<String> {
+        let mut request =
+            CertificateSigningRequestParams::from_pem(request_pem).context("reading the certificate request")?;
+        request.params = subject.certificate(VALIDITY)?;
+        Ok(request.signed_by(&self.issuer)?.pem())
+    }
+
+    /// Its key, PEM.
+    pub fn key_pem(&self) -> &str {
+        &self.key_pem
+    }
+
+    /// Reads a certificate and its key, or issues and writes them. After two thirds of its time a certificate is issued anew:
+    /// processes that use it reload it.
+    pub fn read_or_issue(&self, stem: &Path, subject: &Subject) -> Result<CertifiedKey> {
+        self.read_or_renew(stem, subject, &RenewalPolicy::default())
+    }
+
+    /// As [`CertificateAuthority::read_or_issue`], by a policy of the caller's.
+    pub fn read_or_renew(&self, stem: &Path, subject: &Subject, renewal: &RenewalPolicy) -> Result<CertifiedKey> {
+        if stem.with_extension("key").exists() {
+            let pair = CertifiedKey::read(stem)?;
+            if !renewal.is_due(&pair)? {
+                return Ok(pair);
+            }
+        }
+        let pair = self.issue_for(subject, renewal.validity)?;
+        pair.write(stem)?;
+        Ok(pair)
+    }
+}
+
+/// When certificates are issued anew, and for how long they are valid.
+#[derive(Clone, Debug)]
+pub struct RenewalPolicy {
+    /// How long new certificates are valid.
+    pub validity: Duration,
+    /// Whether all are issued anew, however fresh they are.
+    pub force: bool,
+}
+
+impl Default for RenewalPolicy {
+    fn default() -> Self {
+        Self { validity: VALIDITY, force: false }
+    }
+}
+
+impl RenewalPolicy {
+    fn is_due(&self, pair: &CertifiedKey) -> Result<bool> {
+        let CertificateInfo { not_before, not_after, .. } = CertificateInfo::read("", &pair.cert_pem)?;
+        let now = trireme_process::clock::now_us() / 1_000_000;
+        Ok(self.force || is_due(not_before, not_after, now))
+    }
+}
+
+/// Whether less than a third of its time is left.
+fn is_due(not_before: i64, not_after: i64, now: i64) -> bool {
+    not_after - now < (not_after - not_before) / 3
+}
+
+/// From an hour ago (clocks of machines differ) for so long.
+fn set_validity(params: &mut CertificateParams, validity: Duration) {
+    let now = std::time::SystemTime::now();
+    params.not_before = (now - Duration::from_hours(1)).into();
+    params.not_after = (now + validity).into();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_due_when_two_thirds_of_its_time_are_over() {
+        let check = |now: i64, expected: bool| assert_eq!(is_due(0, 300, now), expected, "{now} of 300");
+        check(0, false);
+        check(199, false);
+        check(201, true);
+        check(300, true);
+        check(1000, true);
+    }
+
+    #[test]
+    fn what_is_fresh_is_kept_and_what_is_forced_is_new() {
+        let folder = tempfile::tempdir().unwrap();
+        let (authority, stem) = (CertificateAuthority::generate().unwrap(), folder.path().join("peer"));
+        let subject = Subject::master("m1");
+        let first = authority.read_or_issue(&stem, &subject).unwrap();
+        assert_eq!(authority.read_or_issue(&stem, &subject).unwrap().cert_pem, first.cert_pem);
+        let forced = RenewalPolicy { force: true, ..RenewalPolicy::default() };
+        let second = authority.read_or_renew(&stem, &subject, &forced).unwrap();
+        assert_ne!(second.cert_pem, first.cert_pem);
+        assert_eq!(CertifiedKey::read(&stem).unwrap().cert_pem, second.cert_pem);
+    }
+}

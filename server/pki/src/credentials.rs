@@ -1,0 +1,131 @@
+//! A master's credentials: the certificates and keys of its ports, and the files that hold them.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use raft_node::PeerTls;
+use trireme_process::config_errors::ConfigErrors;
+
+use crate::certificates::{ActiveCertificates, CertificateInfo};
+use crate::{CertifiedKey, reload, tls};
+
+/// The files of a master's certificates and keys.
+#[derive(Clone, Debug)]
+pub struct CredentialFiles {
+    /// The cluster's authority.
+    pub ca: PathBuf,
+    /// Certificate and key of the API port, without `.crt` and `.key`.
+    pub api: PathBuf,
+    /// Certificate and key of the peer port, without `.crt` and `.key`.
+    pub peer: PathBuf,
+}
+
+/// The certificates and keys of a master's ports.
+#[derive(Clone, Debug)]
+pub struct MasterCredentials {
+    /// The cluster's authority, PEM.
+    pub ca_pem: String,
+    /// Of the API port.
+    pub api: CertifiedKey,
+    /// Of the peer port.
+    pub peer: CertifiedKey,
+}
+
+/// The client certificate by which other masters know this one.
+#[derive(Clone)]
+pub struct MasterIdentity {
+    /// The cluster's authority, PEM.
+    pub ca_pem: String,
+    /// Certificate and key.
+    pub pair: CertifiedKey,
+}
+
+impl CredentialFiles {
+    /// The files in a master's `--tls-dir`.
+    pub fn in_folder(tls_dir: &Path) -> Self {
+        Self { ca: tls_dir.join("ca.crt"), api: tls_dir.join("apiserver"), peer: tls_dir.join("peer") }
+    }
+
+    /// The paths of all files.
+    pub fn all(&self) -> Vec<PathBuf> {
+        let pairs = [&self.api, &self.peer].into_iter().flat_map(|stem| reload::key_files(stem));
+        std::iter::once(self.ca.clone()).chain(pairs).collect()
+    }
+
+    /// Reads the files, and checks that certificates and keys fit and have not expired.
+    ///
+    /// # Errors
+    /// Names all that is wrong.
+    pub fn read(&self) -> Result<MasterCredentials> {
+        let mut errors = ConfigErrors::default();
+        let ca = std::fs::read_to_string(&self.ca).with_context(|| format!("reading {}", self.ca.display()));
+        let (ca_pem, api, peer) = (
+            errors.collect(ca),
+            errors.collect(CertifiedKey::read(&self.api)),
+            errors.collect(CertifiedKey::read(&self.peer)),
+        );
+        if let Some(ca_pem) = &ca_pem {
+            for (stem, pair) in [(&self.api, &api), (&self.peer, &peer)] {
+                let Some(pair) = pair else { continue };
+                let usable = tls::api_server(ca_pem, pair).map(drop);
+                errors.collect(usable.with_context(|| format!("{}.crt and .key are no pair", stem.display())));
+                let read = CertificateInfo::read("", &pair.cert_pem).with_context(|| stem.display().to_string());
+                if let Some(certificate) = errors.collect(read)
+                    && certificate.not_after < trireme_process::clock::now_us() / 1_000_000
+                {
+                    errors.push(format!("{}.crt has expired: `trireme certs issue` renews it", stem.display()));
+                }
+            }
+        }
+        errors.into_result()?;
+        let (Some(ca_pem), Some(api), Some(peer)) = (ca_pem, api, peer) else {
+            unreachable!("no error, yet something is missing")
+        };
+        Ok(MasterCredentials { ca_pem, api, peer })
+    }
+}
+
+impl MasterCredentials {
+    /// What the peer port is served and asked with.
+    pub fn peer_tls(&self) -> PeerTls {
+        let CertifiedKey { cert_pem, key_pem } = self.peer.clone();
+        PeerTls { ca_pem: self.ca_pem.clone(), cert_pem, key_pem }
+    }
+
+    /// What this master asks the API of others with.
+    pub fn identity(&self) -> MasterIdentity {
+        MasterIdentity { ca_pem: self.ca_pem.clone(), pair: self.peer.clone() }
+    }
+
+    /// Has metrics and reports show them.
+    pub fn publish(&self, certificates: &ActiveCertificates) {
+        certificates.put("ca", &self.ca_pem);
+        certificates.put("apiserver", &self.api.cert_pem);
+        certificates.put("peer", &self.peer.cert_pem);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{CertificateAuthority, Subject};
+
+    #[test]
+    fn everything_that_is_wrong_is_named_at_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = CredentialFiles::in_folder(folder.path());
+        let told = format!("{:#}", files.read().unwrap_err());
+        for name in ["ca.crt", "apiserver.crt", "peer.crt"] {
+            assert!(told.contains(name), "{told}");
+        }
+        let authority = CertificateAuthority::generate().unwrap();
+        std::fs::write(&files.ca, &authority.cert_pem).unwrap();
+        authority.read_or_issue(&files.api, &Subject::api_server(&[])).unwrap();
+        authority.read_or_issue(&files.peer, &Subject::master("m1")).unwrap();
+        assert_eq!(files.read().unwrap().ca_pem, authority.cert_pem);
+        // A certificate of one pair with the key of another.
+        std::fs::copy(files.api.with_extension("crt"), files.peer.with_extension("crt")).unwrap();
+        let told = format!("{:#}", files.read().unwrap_err());
+        assert!(told.contains("peer.crt and .key are no pair"), "{told}");
+    }
+}

@@ -1,0 +1,283 @@
+//! The keyring: the keys that encrypt Secrets in log, state, snapshots and backups (AES-256-GCM).
+//!
+//! Every master holds the same keyring in its TLS folder, readable by its owner only; a joiner gets it with its
+//! certificates. Backups carry ciphertext and the key ids; the keys only when asked for, wrapped by a passphrase.
+
+use std::fs;
+use std::num::NonZeroU32;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use raft_backup::WrappedKeys;
+use raft_state::Payload;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::digest::{SHA256, digest};
+use ring::hkdf::{HKDF_SHA256, Salt};
+use ring::pbkdf2;
+use ring::rand::{SecureRandom, SystemRandom};
+
+impl raft_state::Keyring for Keyring {
+    fn open(&self, key: &[u8], key_id: u32, nonce: &[u8; 12], ciphertext: &[u8]) -> Option<Bytes> {
+        let opener = &self.keys.iter().find(|key| key.id == key_id)?.cipher;
+        let mut buffer = ciphertext.to_vec();
+        let plain = opener.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(key), &mut buffer).ok()?;
+        let length = plain.len();
+        buffer.truncate(length);
+        Some(buffer.into())
+    }
+
+    fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload {
+        let Key { id: key_id, cipher: sealer, .. } = self.active();
+        let mut nonce = [0; 12];
+        self.random.fill(&mut nonce).expect("the system's randomness does not fail once it has begun");
+        let mut buffer = json.to_vec();
+        sealer
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(key), &mut buffer)
+            .expect("an object is far below the cipher's limit");
+        Payload::Sealed { key_id: *key_id, nonce, ciphertext: buffer.into(), splice_at }
+    }
+}
+
+const KEY_BYTES: usize = 32;
+
+/// Rounds of PBKDF2 over a passphrase, as OWASP recommends for SHA-256; about a third of a second.
+const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).expect("above 0");
+/// A backup that names more is damaged, or made to keep a restore busy.
+const ROUNDS_MAX: u32 = 10_000_000;
+/// The associated data of a wrapped keyring: it opens as nothing else.
+const WRAPPING: &[u8] = b"trireme keyring";
+
+/// Ends the line of a retired key.
+const RETIRED: &str = " retired";
+
+struct Key {
+    id: u32,
+    bytes: [u8; KEY_BYTES],
+    cipher: LessSafeKey,
+    /// Nothing is derived from it. It still opens the history, snapshots and backups of its time.
+    is_retired: bool,
+}
+
+impl Key {
+    fn new(id: u32, bytes: [u8; KEY_BYTES]) -> Self {
+        let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).expect("AES-256 takes 32 bytes"));
+        Self { id, bytes, cipher, is_retired: false }
+    }
+
+    fn generate(id: u32) -> Result<Self> {
+        let mut bytes = [0; KEY_BYTES];
+        SystemRandom::new().fill(&mut bytes).ok().context("no randomness to be had")?;
+        Ok(Self::new(id, bytes))
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let (id, bytes) = line.trim_end_matches(RETIRED).split_once(' ')?;
+        let key = Self::new(id.parse().ok()?, STANDARD.decode(bytes.trim()).ok()?.try_into().ok()?);
+        Some(Self { is_retired: line.ends_with(RETIRED), ..key })
+    }
+
+    fn line(&self) -> String {
+        format!("{} {}{}\n", self.id, STANDARD.encode(self.bytes), if self.is_retired { RETIRED } else { "" })
+    }
+}
+
+/// Keys by id; the last one seals, all of them open.
+pub struct Keyring {
+    keys: Vec<Key>,
+    random: SystemRandom,
+}
+
+impl Keyring {
+    /// Reads a keyring, or makes one with a new key.
+    pub fn open_or_generate(path: &Path) -> Result<Self> {
+        if path.exists() {
+            return Self::open(path);
+        }
+        let keyring = Self::generate()?;
+        keyring.write(path)?;
+        Ok(keyring)
+    }
+
+    /// A keyring with a new key.
+    pub fn generate() -> Result<Self> {
+        Ok(Self { keys: vec![Key::generate(1)?], random: SystemRandom::new() })
+    }
+
+    /// How many keys it has.
+    pub fn count(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Reads a keyring: a line a key, `<id> <base64>`.
+    pub fn open(path: &Path) -> Result<Self> {
+        let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+        Self::parse(&text, &path.display().to_string())
+    }
+
+    fn parse(text: &str, what: &str) -> Result<Self> {
+        let keys: Option<Vec<Key>> =
+            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(Key::parse).collect();
+        let keys = keys.with_context(|| format!("{what} holds a damaged key"))?;
+        let active = keys.last().with_context(|| format!("{what} holds no key"))?;
+        ensure!(!active.is_retired, "the last key of {what} is the active one, and cannot be retired");
+        Ok(Self { keys, random: SystemRandom::new() })
+    }
+
+    fn active(&self) -> &Key {
+        self.keys.last().expect("a keyring is never empty")
+    }
+
+    /// The place of a key that is newer than the active one.
+    fn staged(&self) -> Option<usize> {
+        self.keys.iter().position(|key| key.id > self.active().id)
+    }
+
+    /// Adds a key that opens, but does not seal until all masters have it.
+    pub fn add(&mut self) -> Result<()> {
+        ensure!(self.staged().is_none(), "a new key waits to be promoted");
+        self.keys.insert(0, Key::generate(self.active().id.checked_add(1).context("no id is left")?)?);
+        Ok(())
+    }
+
+    /// Makes the added key the active one.
+    pub fn promote(&mut self) -> Result<()> {
+        let key = self.keys.remove(self.staged().context("no key has been added")?);
+        self.keys.push(key);
+        Ok(())
+    }
+
+    /// Retires the keys that are older than the active one.
+    pub fn retire(&mut self) -> Result<()> {
+        let active = self.active().id;
+        ensure!(self.keys.iter().any(|key| key.id < active && !key.is_retired), "no older key is in use");
+        self.keys.iter_mut().for_each(|key| key.is_retired = key.id < active);
+        Ok(())
+    }
+
+    /// Equal for equal keyrings, and no secret.
+    pub fn fingerprint(&self) -> String {
+        STANDARD.encode(&digest(&SHA256, self.text().as_bytes()).as_ref()[..12])
+    }
+
+    /// Derives a key for another purpose from each key that is not retired, the active one first. Every master that has the
+    /// keyring derives the same; a derived key tells nothing of the keyring's.
+    pub fn derived(&self, purpose: &str) -> Result<Vec<[u8; KEY_BYTES]>> {
+        let salt = Salt::new(HKDF_SHA256, b"trireme keyring");
+        let derive = |key: &Key| {
+            let mut derived = [0; KEY_BYTES];
+            let info = [purpose.as_bytes()];
+            let filled = salt.extract(&key.bytes).expand(&info, HKDF_SHA256).and_then(|okm| okm.fill(&mut derived));
+            filled.ok().context("a derived key of the wrong length")?;
+            Ok(derived)
+        };
+        self.keys.iter().rev().filter(|key| !key.is_retired).map(derive).collect()
+    }
+
+    /// Writes it where only its owner reads.
+    pub fn write(&self, path: &Path) -> Result<()> {
+        if let Some(folder) = path.parent() {
+            fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+        }
+        crate::write_private(path, self.text().as_bytes())
+    }
+
+    /// The text of its file.
+    pub fn text(&self) -> String {
+        self.keys.iter().map(Key::line).collect()
+    }
+
+    /// Encrypts the keyring under a passphrase, for a backup. Takes a third of a second, so that guessing is slow.
+    pub fn wrap(&self, passphrase: &[u8]) -> Result<WrappedKeys> {
+        let (mut salt, mut nonce) = ([0; 16], [0; 12]);
+        self.random.fill(&mut salt).and_then(|()| self.random.fill(&mut nonce)).ok().context("no randomness")?;
+        let mut text = self.text().into_bytes();
+        wrapping(passphrase, &salt, ROUNDS)?
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(WRAPPING), &mut text)
+            .ok()
+            .context("a keyring of absurd size")?;
+        Ok(WrappedKeys {
+            iterations: ROUNDS.get(),
+            salt: salt.to_vec().into(),
+            nonce: nonce.to_vec().into(),
+            ciphertext: text.into(),
+        })
+    }
+
+    /// Opens what [`Keyring::wrap`] made.
+    pub fn unwrap(wrapped: &WrappedKeys, passphrase: &[u8]) -> Result<Self> {
+        let rounds = NonZeroU32::new(wrapped.iterations).filter(|rounds| rounds.get() <= ROUNDS_MAX);
+        let rounds = rounds.context("the backup's keys are wrapped in a way that this build does not know")?;
+        let nonce = wrapped.nonce[..].try_into().ok().context("a nonce of the wrong length")?;
+        let mut buffer = wrapped.ciphertext.to_vec();
+        let text = wrapping(passphrase, &wrapped.salt, rounds)?
+            .open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(WRAPPING), &mut buffer)
+            .ok()
+            .context("the passphrase is not the one that the backup's keys are wrapped with")?;
+        Self::parse(std::str::from_utf8(text)?, "the backup")
+    }
+}
+
+/// Reads a passphrase: the first line of a file.
+pub fn passphrase(path: &Path) -> Result<Vec<u8>> {
+    let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+    match text.lines().next().map(str::trim) {
+        Some(line) if !line.is_empty() => Ok(line.as_bytes().to_vec()),
+        _ => bail!("{} holds no passphrase", path.display()),
+    }
+}
+
+/// Derives the key that wraps a keyring.
+fn wrapping(passphrase: &[u8], salt: &[u8], rounds: NonZeroU32) -> Result<LessSafeKey> {
+    let mut key = [0; KEY_BYTES];
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, salt, passphrase, &mut key);
+    Ok(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).ok().context("a key of the wrong length")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_state::Keyring as _;
+
+    use super::*;
+
+    #[test]
+    fn what_is_sealed_opens_under_its_own_key_alone() {
+        let folder = tempfile::tempdir().unwrap();
+        let keyring = Keyring::open_or_generate(&folder.path().join("keys")).unwrap();
+        let again = Keyring::open(&folder.path().join("keys")).unwrap();
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0) else { panic!() };
+        assert_eq!(again.open(b"/a", key_id, &nonce, &ciphertext).as_deref(), Some(&b"secret"[..]));
+        assert_eq!(again.open(b"/b", key_id, &nonce, &ciphertext), None);
+        assert_eq!(again.open(b"/a", key_id + 1, &nonce, &ciphertext), None);
+    }
+
+    #[test]
+    fn a_rotation_keeps_old_values_and_ends_old_tokens() {
+        let mut keyring = Keyring::generate().unwrap();
+        let old = keyring.derived("tokens").unwrap()[0];
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0) else { panic!() };
+        assert!(keyring.promote().is_err() && keyring.retire().is_err());
+        keyring.add().unwrap();
+        assert!(keyring.add().is_err() && keyring.retire().is_err());
+        assert_eq!((keyring.active().id, keyring.derived("tokens").unwrap()[0]), (1, old));
+        keyring.promote().unwrap();
+        assert_eq!((keyring.active().id, keyring.derived("tokens").unwrap()[1]), (2, old));
+        keyring.retire().unwrap();
+        let keyring = Keyring::parse(&keyring.text(), "").unwrap();
+        assert!(!keyring.derived("tokens").unwrap().contains(&old));
+        assert!(keyring.open(b"/a", key_id, &nonce, &ciphertext).is_some());
+    }
+
+    #[test]
+    fn a_wrapped_keyring_opens_with_its_passphrase_alone() {
+        let folder = tempfile::tempdir().unwrap();
+        let keyring = Keyring::open_or_generate(&folder.path().join("keys")).unwrap();
+        let wrapped = keyring.wrap(b"a passphrase").unwrap();
+        assert_eq!(Keyring::unwrap(&wrapped, b"a passphrase").unwrap().text(), keyring.text());
+        assert!(Keyring::unwrap(&wrapped, b"another").is_err());
+        let altered = WrappedKeys { iterations: 0, ..wrapped };
+        assert!(Keyring::unwrap(&altered, b"a passphrase").is_err());
+    }
+}

@@ -1,0 +1,14 @@
+//! Certificates and keys: the certificate authority, TLS of every port, the keys of Secrets.
+
+mod authority;
+pub mod certificates;
+mod certified_key;
+pub mod credentials;
+pub mod key_formats;
+pub mod keyring;
+pub mod kubeconfig;
+pub mod reload;
+pub mod tls;
+
+pub use authority::{CertificateAuthority, RenewalPolicy, Subject, VALIDITY};
+pub use certified_key::{CertifiedKey, write_private};

@@ -1,0 +1,198 @@
+//! Authentication by client certificate on the API port.
+//!
+//! The handshake proves only that the client has the key of its certificate; who has signed that is checked afterwards. So a
+//! foreign or expired certificate gets 401, as from kube-apiserver, and a front proxy's authority cannot issue users.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use api_rest::Identity;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
+use trireme_pki::{CertifiedKey, tls};
+
+/// Whom a client certificate stands for.
+#[derive(Clone)]
+pub enum CertifiedClient {
+    /// The user in its subject, by the cluster's own CA.
+    User(Identity),
+    /// The user in its subject, by a CA of `--client-ca-file`.
+    ForeignUser(Identity),
+    /// A proxy that names users in headers.
+    FrontProxy,
+}
+
+/// The TLS of an HTTPS server.
+pub trait ServerTls: Send + Sync + 'static {
+    /// What handshakes are made with.
+    fn config(self: Arc<Self>) -> Arc<ServerConfig>;
+
+    /// The client that has completed a handshake with these certificates; `None` when it stays anonymous.
+    fn client(&self, chain: &[CertificateDer<'_>]) -> Option<CertifiedClient>;
+}
+
+/// For a configuration whose handshake verifies the chain.
+impl ServerTls for ServerConfig {
+    fn config(self: Arc<Self>) -> Arc<ServerConfig> {
+        self
+    }
+
+    fn client(&self, chain: &[CertificateDer<'_>]) -> Option<CertifiedClient> {
+        let (user, groups) = tls::subject(chain.first()?)?;
+        Some(CertifiedClient::User(Identity::new(user, groups)))
+    }
+}
+
+/// The authorities of clients, beside the cluster's own.
+#[derive(Clone, Debug, Default)]
+pub struct ClientAuthorities {
+    /// Those of users, PEM.
+    pub users: String,
+    /// Those of front proxies, PEM.
+    pub proxies: Option<String>,
+    /// The common names of front proxies; any when empty.
+    pub proxy_names: Vec<String>,
+}
+
+/// The TLS of a master's API port.
+pub struct ApiTls {
+    config: Arc<ServerConfig>,
+    own: Arc<dyn ClientCertVerifier>,
+    users: Arc<dyn ClientCertVerifier>,
+    proxies: Option<Arc<dyn ClientCertVerifier>>,
+    proxy_names: Vec<String>,
+}
+
+impl ApiTls {
+    /// Serves with `pair`, and trusts the cluster's authority and the others.
+    pub fn build(ca_pem: &str, pair: &CertifiedKey, others: &ClientAuthorities) -> Result<Arc<dyn ServerTls>> {
+        let users = format!("{ca_pem}\n{}", others.users);
+        let all = verifier(&format!("{users}\n{}", others.proxies.as_deref().unwrap_or_default()))?;
+        Ok(Arc::new(Self {
+            config: tls::server(Arc::new(ProofOfPossession(all)), pair)?,
+            own: verifier(ca_pem)?,
+            users: verifier(&users)?,
+            proxies: others.proxies.as_deref().map(verifier).transpose()?,
+            proxy_names: others.proxy_names.clone(),
+        }))
+    }
+}
+
+impl ServerTls for ApiTls {
+    fn config(self: Arc<Self>) -> Arc<ServerConfig> {
+        self.config.clone()
+    }
+
+    fn client(&self, chain: &[CertificateDer<'_>]) -> Option<CertifiedClient> {
+        let (own, intermediates) = chain.split_first()?;
+        let has_signed = |authority: &Arc<dyn ClientCertVerifier>| {
+            authority.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
+        };
+        let is_own = has_signed(&self.own);
+        let (is_user, is_proxy) = (is_own || has_signed(&self.users), self.proxies.as_ref().is_some_and(has_signed));
+        let (name, groups) = (is_user || is_proxy).then(|| tls::subject(own))??;
+        // Where one authority signs both, a proxy must be named: else every user could be anybody.
+        if is_proxy && (self.proxy_names.contains(&name) || (self.proxy_names.is_empty() && !is_user)) {
+            return Some(CertifiedClient::FrontProxy);
+        }
+        let identity = Identity::new(name, groups);
+        match is_own {
+            true => Some(CertifiedClient::User(identity)),
+            false => is_user.then(|| CertifiedClient::ForeignUser(identity.without_member_groups())),
+        }
+    }
+}
+
+fn verifier(pem: &str) -> Result<Arc<dyn ClientCertVerifier>> {
+    Ok(WebPkiClientVerifier::builder(Arc::new(tls::roots(pem)?)).build()?)
+}
+
+/// Names the authorities to clients and checks the handshake's signature, but takes any certificate.
+#[derive(Debug)]
+struct ProofOfPossession(Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for ProofOfPossession {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::pem::PemObject;
+
+    use super::*;
+    use trireme_pki::{CertificateAuthority, Subject};
+
+    #[test]
+    fn the_authority_decides_between_user_proxy_and_nobody() {
+        tls::install_provider();
+        let [own, people, proxies, foreign] = [(); 4].map(|()| CertificateAuthority::generate().unwrap());
+        let pair = own.issue(&Subject::api_server(&[])).unwrap();
+        for (row, (signer, of_proxies, allowed, expected)) in [
+            (&own, &proxies, None, "user"),
+            (&people, &proxies, None, "foreign user"),
+            (&foreign, &proxies, Some("jane"), "nobody"),
+            (&proxies, &proxies, None, "proxy"),
+            (&proxies, &proxies, Some("other"), "nobody"),
+            (&own, &own, None, "user"),
+            (&own, &own, Some("jane"), "proxy"),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let others = ClientAuthorities {
+                users: people.cert_pem.clone(),
+                proxies: Some(of_proxies.cert_pem.clone()),
+                proxy_names: allowed.into_iter().map(str::to_owned).collect(),
+            };
+            let issued = signer.issue(&Subject::client("jane", "system:masters")).unwrap();
+            let chain = [CertificateDer::from_pem_slice(issued.cert_pem.as_bytes()).unwrap()];
+            let found = match ApiTls::build(&own.cert_pem, &pair, &others).unwrap().client(&chain) {
+                Some(CertifiedClient::User(_)) => "user",
+                Some(CertifiedClient::ForeignUser(_)) => "foreign user",
+                Some(CertifiedClient::FrontProxy) => "proxy",
+                None => "nobody",
+            };
+            assert_eq!(found, expected, "row {row}");
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The identity that a connection's certificate gives to each request, for as long as the certificate is good.
+
+use std::sync::Arc;
+
+use api_rest::access::FrontProxy;
+use http::Extensions;
+use raft_node::{Certificate, Guarded, Revocations, Validity};
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
+
+use crate::client_authentication::{CertifiedClient, ServerTls};
+
+/// A request extension: the connection's own certificate, which the cluster's CA has issued. No token, proxy or impersonation
+/// gives one. It is there when it is revoked, too.
+#[derive(Clone)]
+pub struct ClusterCertificate {
+    /// The certificate.
+    pub certificate: Arc<Certificate>,
+    /// Whether it is neither revoked nor expired.
+    pub is_valid: bool,
+}
+
+/// The client of a connection. Without a good certificate it is anonymous.
+#[derive(Clone)]
+pub struct ConnectionIdentity(Option<(CertifiedClient, Arc<Certificate>, Validity)>);
+
+impl ConnectionIdentity {
+    /// The client of a connection whose handshake is over, and the stream, which ends when its certificate is revoked or expires.
+    pub fn of(
+        stream: TlsStream<TcpStream>,
+        tls: &dyn ServerTls,
+        revocations: &Revocations,
+    ) -> (Guarded<TlsStream<TcpStream>>, Self) {
+        let chain = stream.get_ref().1.peer_certificates();
+        let known = chain.and_then(|chain| Some((tls.client(chain)?, Certificate::parse(chain.first()?)?)));
+        let Some((client, certificate)) = known else { return (Guarded::anonymous(stream), Self(None)) };
+        let (stream, validity) = revocations.guard(stream, &certificate);
+        (stream, Self(Some((client, Arc::new(certificate), validity))))
+    }
+
+    /// Gives a request its identity.
+    pub fn insert_into(&self, extensions: &mut Extensions) {
+        let Some((client, certificate, validity)) = &self.0 else { return };
+        let is_valid = validity.is_valid();
+        if let CertifiedClient::User(_) = client {
+            extensions.insert(ClusterCertificate { certificate: certificate.clone(), is_valid });
+        }
+        match client {
+            _ if !is_valid => {}
+            CertifiedClient::User(user) | CertifiedClient::ForeignUser(user) => _ = extensions.insert(user.clone()),
+            CertifiedClient::FrontProxy => _ = extensions.insert(FrontProxy),
+        }
+    }
+}

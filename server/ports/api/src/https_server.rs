@@ -1,0 +1,261 @@
+//! The HTTPS server of the API port: HTTP/1.1 and HTTP/2 on one listener, with the client's identity on every request.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use axum::Router;
+use axum::body::Body;
+use futures::future::BoxFuture;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use raft_node::Revocations;
+use server_wire::rewrite::long_uri::{self, LongUriRewriter};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
+use tower::ServiceExt;
+use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
+use trireme_net::{is_grpc, tcp};
+
+use crate::client_authentication::ServerTls;
+use crate::connection_identity::ConnectionIdentity;
+use crate::containment::{self, StreamExecutor};
+use crate::drained_body::DrainedBody;
+
+/// A client that does not finish its handshake within this is dropped.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+/// How long requests in flight may go on once the server stops. The master ends watches at that time.
+const DRAIN_LIMIT: Duration = Duration::from_secs(5);
+/// Requests and watches at once on a connection.
+const HTTP2_STREAMS_MAX: u32 = 1000;
+/// Headers of a request over HTTP/1.1: a group that is impersonated is one, and people are in hundreds.
+const HTTP1_HEADERS_MAX: usize = 1000;
+/// Requests that a client cancels before they are accepted. A program that cancels all its requests at once must not lose the
+/// connection, which others share.
+const HTTP2_CANCELLED_MAX: usize = 1000;
+/// An idle connection of HTTP/1.1 is closed after this. Go's clients close theirs after 90 s, and the client must be the first: when
+/// the server is, the client's next request may be lost.
+const HTTP1_IDLE_LIMIT: Duration = Duration::from_secs(100);
+
+/// Binds the API port.
+pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
+    TcpListener::bind(address).await.with_context(|| format!("listening on {address} (API)"))
+}
+
+/// Serves until `stop` turns true, then lets requests in flight finish. Each connection gets the certificate that is the
+/// latest when it comes.
+pub fn serve(
+    listener: TcpListener,
+    tls: watch::Receiver<Arc<dyn ServerTls>>,
+    revocations: Revocations,
+    router: Router,
+    stop: watch::Receiver<bool>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
+            let tls = tls.borrow().clone();
+            connection(socket, tls, revocations.clone(), router.clone(), stop.clone())
+        });
+        connections.await.drain(DRAIN_LIMIT).await;
+    })
+}
+
+async fn connection(
+    socket: TcpStream,
+    tls: Arc<dyn ServerTls>,
+    revocations: Revocations,
+    router: Router,
+    mut stop: watch::Receiver<bool>,
+) -> Result<()> {
+    tcp::set_options(&socket)?;
+    let (address, acceptor) = (socket.peer_addr()?, TlsAcceptor::from(tls.clone().config()));
+    let stream = tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(socket)).await.context("handshake")??;
+    let (mut stream, client) = ConnectionIdentity::of(stream, &*tls, &revocations);
+    let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
+    let last_answer = LastAnswer::new(protocol, &stop);
+    let service = router
+        .map_request(move |mut request: http::Request<hyper::body::Incoming>| {
+            let extensions = request.extensions_mut();
+            extensions.insert(address);
+            client.insert_into(extensions);
+            if let Some(query) = long_uri::restore(&mut request) {
+                request.extensions_mut().insert(api_rest::LongQuery(query));
+            }
+            api_rest::plain_path(&mut request);
+            request.map(|body| Body::new(DrainedBody(Body::new(body))))
+        })
+        .map_response(move |mut response| {
+            last_answer.mark(&mut response);
+            response
+        });
+    let service = service_fn(move |request| containment::respond(is_grpc(&request), service.clone().oneshot(request)));
+    let mut builder = Builder::new(StreamExecutor);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        .max_pending_accept_reset_streams(HTTP2_CANCELLED_MAX)
+        .max_header_list_size(long_uri::HEAD_BYTES_MAX as u32)
+        .initial_stream_window_size(1 << 20)
+        .initial_connection_window_size(4 << 20)
+        .keep_alive_interval(Duration::from_secs(30));
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .max_buf_size(long_uri::HEAD_BYTES_MAX)
+        .max_headers(HTTP1_HEADERS_MAX)
+        .header_read_timeout(HTTP1_IDLE_LIMIT);
+    let stream = TokioIo::new(LongUriRewriter::new(stream, first));
+    let connection = builder.serve_connection_with_upgrades(stream, service).into_owned();
+    graceful_shutdown::serve(connection, protocol, stop).await.map_err(|error| anyhow!(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use axum::routing::get;
+    use bytes::Bytes;
+    use http_body_util::{BodyExt, Empty};
+    use hyper::client::conn::http2;
+    use hyper_util::rt::TokioExecutor;
+    use rustls::pki_types::ServerName;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio_rustls::TlsConnector;
+    use tokio_rustls::client::TlsStream;
+
+    use super::*;
+    use trireme_pki::{CertificateAuthority, Subject, tls};
+
+    const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
+
+    async fn panics() {
+        panic!("on purpose");
+    }
+
+    /// A server with one page, and how to reach and to stop it.
+    struct Server {
+        address: SocketAddr,
+        ca_pem: String,
+        stop: watch::Sender<bool>,
+        ended: tokio::task::JoinHandle<()>,
+    }
+
+    impl Server {
+        async fn start() -> Self {
+            tls::install_provider();
+            let authority = CertificateAuthority::generate().unwrap();
+            let key = authority.issue(&Subject::api_server(&[])).unwrap();
+            let (_, config) = watch::channel::<Arc<dyn ServerTls>>(tls::api_server(&authority.cert_pem, &key).unwrap());
+            let listener = bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+            let address = listener.local_addr().unwrap();
+            let stop = watch::Sender::new(false);
+            let router = Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
+            let ended = tokio::spawn(serve(listener, config, Revocations::default(), router, stop.subscribe()));
+            Self { address, ca_pem: authority.cert_pem, stop, ended }
+        }
+
+        /// A connection whose handshake is over.
+        async fn connect(&self, protocol: &[u8]) -> TlsStream<TcpStream> {
+            let mut config = (*tls::anonymous_client(&self.ca_pem).unwrap()).clone();
+            config.alpn_protocols = vec![protocol.to_vec()];
+            let socket = TcpStream::connect(self.address).await.unwrap();
+            let name = ServerName::try_from("localhost").unwrap();
+            TlsConnector::from(Arc::new(config)).connect(name, socket).await.unwrap()
+        }
+
+        /// Tells it to stop, and waits until it accepts no more.
+        async fn stop(&self) {
+            self.stop.send_replace(true);
+            while TcpStream::connect(self.address).await.is_ok() {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// The last answer on a connection; fails when the server does not close TLS as it should.
+    async fn last_answer(stream: &mut TlsStream<TcpStream>) -> String {
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.expect("an end with close_notify");
+        answer
+    }
+
+    #[tokio::test]
+    async fn a_panic_fails_its_request_and_keeps_the_connection() {
+        let server = Server::start().await;
+        let mut stream = server.connect(b"http/1.1").await;
+        stream.write_all(b"GET /panic HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+        stream.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
+        let answers = last_answer(&mut stream).await;
+        assert!(answers.starts_with("HTTP/1.1 500") && answers.contains("InternalError"), "{answers}");
+        assert!(answers.ends_with("here"), "{answers}");
+    }
+
+    #[tokio::test]
+    async fn a_refusal_before_the_body_keeps_the_connection() {
+        let server = Server::start().await;
+        let mut stream = server.connect(b"http/1.1").await;
+        stream.write_all(b"POST / HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n").await.unwrap();
+        let mut refusal = [0; 12];
+        stream.read_exact(&mut refusal).await.unwrap();
+        assert_eq!(&refusal, b"HTTP/1.1 405");
+        stream.write_all(b"{}GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
+        assert!(last_answer(&mut stream).await.ends_with("here"));
+    }
+
+    #[tokio::test]
+    async fn a_server_that_stops_answers_the_first_request_over_http1() {
+        let server = Server::start().await;
+        let mut stream = server.connect(b"http/1.1").await;
+        server.stop().await;
+        stream.write_all(REQUEST).await.unwrap();
+        let answer = last_answer(&mut stream).await;
+        assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"), "{answer}");
+        server.ended.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_server_that_stops_answers_the_first_request_over_http2() {
+        let server = Server::start().await;
+        let stream = server.connect(b"h2").await;
+        server.stop().await;
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+        let connection = tokio::spawn(connection);
+        let request = http::Request::get("https://localhost/").body(Empty::<Bytes>::new()).unwrap();
+        let answer = sender.send_request(request).await.unwrap();
+        assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), "here");
+        connection.await.unwrap().expect("an orderly end");
+        server.ended.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_server_that_stops_answers_on_a_connection_that_was_used() {
+        let server = Server::start().await;
+        let mut stream = server.connect(b"http/1.1").await;
+        stream.write_all(REQUEST).await.unwrap();
+        let mut answer = Vec::new();
+        while !answer.ends_with(b"here") {
+            assert_ne!(stream.read_buf(&mut answer).await.unwrap(), 0, "closed too early");
+        }
+        assert!(!String::from_utf8(answer).unwrap().contains("connection:"));
+        server.stop().await;
+        stream.write_all(REQUEST).await.unwrap();
+        let answer = last_answer(&mut stream).await;
+        assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"), "{answer}");
+        server.ended.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_server_that_stops_closes_idle_connections() {
+        let server = Server::start().await;
+        let (mut unused, mut idle) = (server.connect(b"http/1.1").await, server.connect(b"http/1.1").await);
+        idle.write_all(REQUEST).await.unwrap();
+        server.stop().await;
+        assert_eq!(last_answer(&mut unused).await, "");
+        assert!(last_answer(&mut idle).await.ends_with("here"));
+        server.ended.await.unwrap();
+    }
+}

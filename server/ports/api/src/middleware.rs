@@ -1,0 +1,42 @@
+//! The middleware of the API port. Each function puts one layer around the routes that a router has so far.
+
+use std::sync::Arc;
+
+use api_rest::Api;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::Response;
+use trireme_traces::TraceSampler;
+
+/// Authenticates requests as the Kubernetes API does, for routes beside it.
+pub fn authenticate(router: Router, api: Arc<Api>) -> Router {
+    router.layer(from_fn_with_state(api, api_rest::identified))
+}
+
+/// Applies impersonation, on a master without the Kubernetes API.
+pub fn impersonate(router: Router) -> Router {
+    router.layer(from_fn(api_rest::impersonated))
+}
+
+/// Refuses requests that a page of another site makes a browser send.
+pub fn refuse_cross_site(router: Router) -> Router {
+    router.layer(from_fn(api_rest::access::refuse_cross_site))
+}
+
+/// Traces the requests that the sampler chooses.
+pub fn trace(router: Router, sampler: TraceSampler) -> Router {
+    router.layer(from_fn_with_state(Arc::new(sampler), trace_request))
+}
+
+async fn trace_request(State(tracing): State<Arc<TraceSampler>>, request: Request, next: Next) -> Response {
+    let Some(mut span) = tracing.begin(&request, || request.method().to_string()) else {
+        return next.run(request).await;
+    };
+    let response = raft_trace::within(span.context(), next.run(request)).await;
+    span.set_attribute("http.response.status_code", u64::from(response.status().as_u16()));
+    if response.status().is_server_error() {
+        span.set_error(response.status().to_string());
+    }
+    response
+}

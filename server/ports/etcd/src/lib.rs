@@ -1,0 +1,230 @@
+//! The etcd port: sockets and TLS under the API of `server_etcd`.
+//!
+//! All of it runs for every connection or call. The server's future is boxed, so hyper's generic code and the calls are compiled here,
+//! at this crate's level of optimisation, and in no caller.
+
+mod connection_task;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail};
+use futures::future::BoxFuture;
+use http::Request;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use panic_boundary::{Part, contain_future};
+use raft_node::{Certificate, Revocations, Validity};
+use rustls::ServerConfig;
+use server_etcd::{Certified, EtcdApi};
+use server_wire::rewrite::authority::AuthorityRewriter;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
+use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
+use trireme_net::is_grpc;
+use trireme_pki::{CertifiedKey, tls};
+use trireme_traces::TraceSampler;
+
+use crate::connection_task::{CallExecutor, ConnectionTask};
+
+/// The group that may use the port where it asks for certificates.
+const ADMINISTRATORS: &str = "system:masters";
+/// A client that does not finish its handshake within this is dropped.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+/// Headers of a request together. Go's servers take 1 MB.
+const HEADERS_MAX: u32 = 1 << 20;
+/// How long a connection of HTTP/1.1 may be silent between two requests. etcd sets no limit, and a client whose pool keeps
+/// connections for minutes must not find them closed.
+const SILENCE_MAX: Duration = Duration::from_secs(3600);
+/// How long calls in flight may go on once the port is told to close.
+const DRAIN_LIMIT: Duration = Duration::from_secs(3);
+
+/// The port, which is bound and does not serve yet.
+pub struct EtcdPort {
+    listener: TcpListener,
+    /// `None` listens in plain text.
+    tls: Option<watch::Sender<Arc<ServerConfig>>>,
+}
+
+impl EtcdPort {
+    /// Binds what a URL says: `https://host:port` asks every client for a certificate of the cluster's authority, in
+    /// system:masters; `http://host:port` asks for nothing, and is for stores alone.
+    ///
+    /// # Errors
+    /// When the URL is none, plain text is not allowed, or the port is taken.
+    pub async fn bind(url: &str, plain_allowed: bool, ca_pem: &str, pair: &CertifiedKey) -> Result<Self> {
+        let (is_plain, address) = parse(url)?;
+        if is_plain && !plain_allowed {
+            bail!("{url}: only a store alone (--store-only) may listen in plain text, use https://");
+        }
+        let tls = if is_plain { None } else { Some(watch::Sender::new(tls::mutual_server(ca_pem, pair)?)) };
+        let listener =
+            TcpListener::bind(address).await.with_context(|| format!("listening on {address} (etcd clients)"))?;
+        tracing::info!(url, "serving etcd's API");
+        Ok(Self { listener, tls })
+    }
+
+    /// Takes new certificates, which new connections get; `None` for plain text.
+    pub fn tls_sender(&self) -> Option<watch::Sender<Arc<ServerConfig>>> {
+        self.tls.clone()
+    }
+
+    /// Serves until `stop` turns true, then ends the streams and lets calls in flight finish.
+    pub fn serve(
+        self,
+        api: Arc<EtcdApi>,
+        revocations: Revocations,
+        tracing: Option<TraceSampler>,
+        stop: watch::Receiver<bool>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Self { listener, tls } = self;
+            let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
+                let tls = tls.as_ref().map(|latest| latest.borrow().clone());
+                let service = ConnectionService { api: api.clone(), tracing: tracing.clone(), stop: stop.clone() };
+                let revocations = revocations.clone();
+                async move {
+                    match tls {
+                        Some(tls) => serve_tls(socket, tls, &revocations, service).await,
+                        None => serve_plain(socket, service).await,
+                    }
+                }
+            });
+            let connections = connections.await;
+            api.stop();
+            connections.drain(DRAIN_LIMIT).await;
+        })
+    }
+}
+
+/// Whether a URL asks for plain text, and its address.
+fn parse(url: &str) -> Result<(bool, SocketAddr)> {
+    let (scheme, address) =
+        url.split_once("://").with_context(|| format!("{url}: expected https://<address>:<port>"))?;
+    let is_plain = match scheme {
+        "http" => true,
+        "https" => false,
+        _ => bail!("{url}: expected https:// or http://"),
+    };
+    let address = address.trim_end_matches('/');
+    let address = address.parse().with_context(|| format!("{url}: {address} is no <ip address>:<port>"))?;
+    Ok((is_plain, address))
+}
+
+/// What serves a connection.
+struct ConnectionService {
+    api: Arc<EtcdApi>,
+    /// Chooses which calls are traced.
+    tracing: Option<TraceSampler>,
+    stop: watch::Receiver<bool>,
+}
+
+/// How a client is authenticated.
+#[derive(Clone)]
+enum Client {
+    /// Plain text: by nothing. While etcd's authentication is on, tokens tell.
+    Unknown,
+    /// By a certificate in [`ADMINISTRATORS`], while that is good.
+    Certified(Validity),
+    /// By another certificate, which admits it to nothing.
+    Refused,
+}
+
+async fn serve_plain(socket: TcpStream, service: ConnectionService) -> Result<()> {
+    socket.set_nodelay(true)?;
+    serve(socket, service, Client::Unknown).await
+}
+
+async fn serve_tls(
+    socket: TcpStream,
+    tls: Arc<ServerConfig>,
+    revocations: &Revocations,
+    service: ConnectionService,
+) -> Result<()> {
+    socket.set_nodelay(true)?;
+    let handshake = TlsAcceptor::from(tls).accept(socket);
+    let stream = tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await.context("handshake")??;
+    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+    let certificate = certificate.and_then(|der| Certificate::parse(der)).context("an unreadable certificate")?;
+    let (stream, validity) = revocations.guard(stream, &certificate);
+    let is_administrator = !certificate.user.is_empty() && certificate.is_in(ADMINISTRATORS);
+    serve(stream, service, if is_administrator { Client::Certified(validity) } else { Client::Refused }).await
+}
+
+async fn serve<S>(mut stream: S, service: ConnectionService, client: Client) -> Result<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let ConnectionService { api, tracing, mut stop } = service;
+    let Some((protocol, first)) = first_bytes(&mut stream, SILENCE_MAX, &mut stop).await? else { return Ok(()) };
+    let last_answer = LastAnswer::new(protocol, &stop);
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        let (api, last_answer) = (api.clone(), last_answer.clone());
+        let span = tracing.as_ref().and_then(|tracing| tracing.begin_call(&request));
+        let (is_refused, is_certified) = match &client {
+            Client::Unknown => (false, false),
+            Client::Certified(validity) if validity.is_valid() => (false, true),
+            Client::Certified(_) | Client::Refused => (true, false),
+        };
+        async move {
+            if is_refused {
+                return Ok::<_, Infallible>(EtcdApi::deny(&request));
+            }
+            if is_certified {
+                request.extensions_mut().insert(Certified);
+            }
+            let is_grpc = is_grpc(&request);
+            let call = pin!(api.call(request));
+            let call = contain_future(Part::Request, call);
+            let response = match &span {
+                Some(span) => raft_trace::within(span.context(), call).await,
+                None => call.await,
+            };
+            let mut response = response.unwrap_or_else(|panic| EtcdApi::panicked(is_grpc, panic));
+            last_answer.mark(&mut response);
+            Ok(response)
+        }
+    });
+    let calls = CallExecutor::default();
+    let mut builder = Builder::new(calls.clone());
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        // As etcd's servers: clients put all they do on one connection, and cancel watches by the thousand.
+        .max_concurrent_streams(u32::MAX)
+        .max_pending_accept_reset_streams(Some(1 << 16))
+        .max_local_error_reset_streams(None)
+        .initial_stream_window_size(1 << 20)
+        .initial_connection_window_size(8 << 20)
+        .max_header_list_size(HEADERS_MAX)
+        .keep_alive_interval(Duration::from_secs(30));
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEADERS_MAX as usize);
+    let stream = TokioIo::new(AuthorityRewriter::new(stream, &first));
+    let connection = graceful_shutdown::serve(builder.serve_connection(stream, service).into_owned(), protocol, stop);
+    ConnectionTask::new(Box::pin(connection), calls).await.map_err(|error| anyhow!(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_says_where_and_how() {
+        let check = |url: &str, expected: Option<(bool, &str)>| {
+            let parsed = parse(url).ok().map(|(is_plain, address)| (is_plain, address.to_string()));
+            assert_eq!(parsed, expected.map(|(is_plain, address)| (is_plain, address.to_owned())), "{url}");
+        };
+        check("https://127.0.0.1:2379", Some((false, "127.0.0.1:2379")));
+        check("http://0.0.0.0:2379/", Some((true, "0.0.0.0:2379")));
+        check("127.0.0.1:2379", None);
+        check("ftp://127.0.0.1:2379", None);
+        check("https://127.0.0.1", None);
+    }
+}

@@ -1,0 +1,59 @@
+//! Streams a backup to a client.
+
+use std::time::SystemTime;
+
+use api_proto::v1;
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt};
+use raft_backup::etcd::Export;
+use raft_state::Snapshot;
+use tokio::sync::mpsc;
+use tonic::Status;
+use trireme_backup::BackupSource;
+
+/// Chunks made ahead of the network.
+const CHUNKS_AHEAD: usize = 4;
+
+type Chunks = BoxStream<'static, Result<v1::BackupChunk, Status>>;
+
+/// Streams a backup of a snapshot.
+pub(super) fn stream(source: &BackupSource, snapshot: Snapshot, request: &v1::BackupRequest) -> Result<Chunks, Status> {
+    if request.format() == v1::backup_request::Format::Etcd {
+        if !request.passphrase.is_empty() {
+            return Err(Status::invalid_argument("etcd's format has no place for keys"));
+        }
+        return Ok(chunks(move |send| send_all(&send, Export::new(&snapshot))));
+    }
+    let (source, passphrase) = (source.clone(), request.passphrase.clone());
+    Ok(chunks(move |send| {
+        let taken = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        match source.backup(snapshot, taken.as_secs(), &passphrase) {
+            Ok(backup) => send_all(&send, backup),
+            // The client may be gone.
+            Err(error) => drop(send.blocking_send(Err(Status::internal(format!("{error:#}"))))),
+        }
+    }))
+}
+
+type Sender = mpsc::Sender<Result<v1::BackupChunk, Status>>;
+
+/// Makes chunks on a blocking thread, as fast as the client takes them.
+fn chunks(make: impl FnOnce(Sender) + Send + 'static) -> Chunks {
+    let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
+    tokio::task::spawn_blocking(move || make(send));
+    stream::unfold(receive, |mut receive| async move { Some((receive.recv().await?, receive)) }).boxed()
+}
+
+/// Sends the parts of a file, and then its length, until the client is gone.
+fn send_all(send: &Sender, parts: impl Iterator<Item = Bytes>) {
+    let mut offset = 0;
+    for data in parts {
+        let length = data.len() as u64;
+        let chunk = v1::BackupChunk { checksum: crc32c::crc32c(&data), data, offset, total: None };
+        if send.blocking_send(Ok(chunk)).is_err() {
+            return;
+        }
+        offset += length;
+    }
+    let _ = send.blocking_send(Ok(v1::BackupChunk { offset, total: Some(offset), ..Default::default() }));
+}

@@ -1,0 +1,182 @@
+//! `trireme.v1.Cluster`: the members, and changes of the membership.
+
+use std::sync::Arc;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use api_proto::v1;
+use raft_node::Node;
+use raft_state::store::{MemberKind, Store};
+use raft_state::{Command, JoinToken};
+use tonic::{Request, Response, Status};
+use trireme_join::Token;
+
+use crate::audit::annotate;
+use crate::deadline::deadline;
+use crate::join::{self, JoinCredentials};
+use crate::revocations;
+use crate::status::{self, from_admin_error};
+
+/// How long a token is valid by default, seconds: long enough to start a machine.
+const TTL_S: u64 = 600;
+/// The longest validity, seconds: tokens are secrets, and get lost.
+const TTL_MAX_S: u64 = 7 * 86_400;
+
+/// The service.
+pub(super) struct Service {
+    node: Arc<Node>,
+    credentials: Arc<JoinCredentials>,
+}
+
+impl Service {
+    pub(super) fn new(node: Arc<Node>, credentials: Arc<JoinCredentials>) -> Self {
+        Self { node, credentials }
+    }
+
+    /// The id of a member, given by id or name.
+    async fn member(&self, text: &str, until: Instant) -> Result<u64, Status> {
+        annotate("member", text);
+        if let Ok(id) = text.parse() {
+            return Ok(id);
+        }
+        let status = self.node.cluster_status(until).await.map_err(|e| from_admin_error(&e))?;
+        // While a replaced master is a member under two ids, its name means the newer.
+        let named = status.members.iter().rev().find(|m| m.member.name == text);
+        let names: Vec<&str> = status.members.iter().map(|m| m.member.name.as_str()).collect();
+        let nobody = || Status::not_found(format!("no member is called {text}: there are {}", names.join(", ")));
+        named.map(|m| m.member.id).ok_or_else(nobody)
+    }
+
+    async fn change(
+        &self,
+        request: Request<v1::MemberRequest>,
+        kind: MemberKind,
+    ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let until = deadline(request.metadata());
+        let id = self.member(&request.get_ref().member, until).await?;
+        let changed = match kind {
+            MemberKind::Master => self.node.promote(id, until).await,
+            MemberKind::Leaving => self.node.remove(id, until).await.map(|()| String::new()),
+            MemberKind::Standby | MemberKind::Replica => self.node.demote(id, until).await.map(|()| String::new()),
+        };
+        Ok(Response::new(v1::ChangeResponse { note: changed.map_err(|e| from_admin_error(&e))? }))
+    }
+}
+
+#[tonic::async_trait]
+impl v1::cluster_server::Cluster for Service {
+    async fn status(
+        &self,
+        request: Request<v1::ClusterStatusRequest>,
+    ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
+        let status = self.node.cluster_status(deadline(request.metadata())).await.map_err(|e| from_admin_error(&e))?;
+        let members = status.members.into_iter().map(|m| v1::ClusterMember {
+            id: m.member.id,
+            name: m.member.name,
+            kind: kind(m.member.kind).into(),
+            voter: m.member.voter,
+            api_address: m.member.api_address,
+            peer_address: m.member.peer_address,
+            matched_index: m.matched_index,
+            silent_ms: u64::try_from(m.silent.as_millis()).unwrap_or(u64::MAX),
+            note: m.note,
+        });
+        Ok(Response::new(v1::ClusterStatusResponse {
+            cluster_id: self.node.cluster_id().to_owned(),
+            leader: status.leader,
+            term: status.term,
+            last_index: status.last_index,
+            changing: status.changing,
+            members: members.collect(),
+            level: self.node.levels().cluster(),
+        }))
+    }
+
+    async fn create_token(
+        &self,
+        request: Request<v1::CreateTokenRequest>,
+    ) -> Result<Response<v1::CreateTokenResponse>, Status> {
+        let until = deadline(request.metadata());
+        join::require_certified_administrator(&request, "making a join token")?;
+        let wish = request.into_inner();
+        annotate("member", &wish.name);
+        let ttl_s = if wish.ttl_s == 0 { TTL_S } else { u64::from(wish.ttl_s) };
+        if ttl_s > TTL_MAX_S {
+            return Err(Status::invalid_argument(format!("a token lasts {TTL_MAX_S} s at most")));
+        }
+        let token = Token::generate(&self.credentials.ca_pem).map_err(|e| Status::internal(e.to_string()))?;
+        annotate("token-id", &token.id);
+        let expires_s = now_s() + ttl_s;
+        let name = Some(wish.name).filter(|name| !name.is_empty());
+        let known = JoinToken { hash: token.hash(), replica: wish.replica, name, expires_s };
+        // Expired tokens are removed with the same entry.
+        let snapshot = self.node.snapshot();
+        let ended = snapshot.cluster_metadata().tokens().iter().filter(|(_, token)| token.expires_s <= now_s());
+        let mut commands: Vec<Command> =
+            ended.map(|(id, _)| Command::JoinToken { id: id.clone(), token: None }).collect();
+        commands.push(Command::JoinToken { id: token.id.clone(), token: Some(known) });
+        let proposed = self.node.propose(commands, until).await;
+        // A token that was stored and not answered is known to nobody: the call may be repeated.
+        proposed.map_err(|error| status::from_repeatable_propose_error(&error))?;
+        let status = self.node.status().borrow().clone();
+        let masters = status.members.into_iter().filter(|m| m.kind != MemberKind::Leaving).map(|m| m.api_address);
+        // A member that was added and has not started has no address yet.
+        let masters = masters.filter(|address| !address.is_empty()).collect();
+        Ok(Response::new(v1::CreateTokenResponse { token: token.to_string(), expires_s, masters }))
+    }
+
+    async fn authority(&self, _: Request<v1::AuthorityRequest>) -> Result<Response<v1::AuthorityResponse>, Status> {
+        Ok(Response::new(v1::AuthorityResponse { ca_pem: self.credentials.ca_pem.clone() }))
+    }
+
+    async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
+        Box::pin(join::join(&self.node, &self.credentials, request)).await.map(Response::new)
+    }
+
+    async fn promote(&self, request: Request<v1::MemberRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
+        self.change(request, MemberKind::Master).await
+    }
+
+    async fn demote(&self, request: Request<v1::MemberRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
+        self.change(request, MemberKind::Standby).await
+    }
+
+    async fn remove(&self, request: Request<v1::MemberRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
+        self.change(request, MemberKind::Leaving).await
+    }
+
+    async fn transfer_leadership(
+        &self,
+        request: Request<v1::MemberRequest>,
+    ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let until = deadline(request.metadata());
+        let to = self.member(&request.get_ref().member, until).await?;
+        self.node.transfer(to, until).await.map_err(|e| from_admin_error(&e))?;
+        Ok(Response::new(v1::ChangeResponse::default()))
+    }
+
+    async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
+        let note = revocations::revoke(&self.node, request.get_ref(), deadline(request.metadata())).await?;
+        Ok(Response::new(v1::ChangeResponse { note }))
+    }
+
+    async fn list_revocations(
+        &self,
+        request: Request<v1::ListRevocationsRequest>,
+    ) -> Result<Response<v1::ListRevocationsResponse>, Status> {
+        let revocations = revocations::list(&self.node, deadline(request.metadata())).await?;
+        Ok(Response::new(v1::ListRevocationsResponse { revocations }))
+    }
+}
+
+fn kind(kind: MemberKind) -> v1::cluster_member::Kind {
+    match kind {
+        MemberKind::Master => v1::cluster_member::Kind::Master,
+        MemberKind::Standby => v1::cluster_member::Kind::Standby,
+        MemberKind::Replica => v1::cluster_member::Kind::Replica,
+        MemberKind::Leaving => v1::cluster_member::Kind::Leaving,
+    }
+}
+
+fn now_s() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}

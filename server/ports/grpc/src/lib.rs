@@ -1,0 +1,140 @@
+//! gRPC on the API port: `trireme.v1`, health and reflection.
+//!
+//! The services are routes of the router that serves the Kubernetes API, so both have one listener and one identity. Health is for
+//! everybody, reflection for authenticated clients, objects are as in REST, and everything else is for administrators.
+
+mod audit;
+mod backup;
+mod cluster;
+mod deadline;
+mod join;
+mod maintenance;
+mod messages;
+mod objects;
+mod request_body;
+mod rest_call;
+mod revocations;
+mod status;
+mod store;
+mod txn;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use api_proto::v1;
+use api_proto::v1::cluster_server::ClusterServer;
+use api_proto::v1::maintenance_server::MaintenanceServer;
+use api_proto::v1::objects_server::ObjectsServer;
+use api_proto::v1::store_server::StoreServer;
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use raft_node::Node;
+use raft_state::store::Store as _;
+use tonic::Status;
+use tonic::server::NamedService;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
+use trireme_backup::BackupSource;
+
+pub use audit::mark_audited;
+pub use join::JoinCredentials;
+
+/// The largest request: what a proposal may hold, and a little for what is around it.
+const REQUEST_BYTES_MAX: usize = 17 << 20;
+/// The services that health checks may name.
+const SERVICES: [&str; 5] =
+    ["", "trireme.v1.Objects", "trireme.v1.Store", "trireme.v1.Maintenance", "trireme.v1.Cluster"];
+/// What a joining master calls before it has a certificate: joining checks its token.
+const FOR_JOINERS: [&str; 2] = ["/trireme.v1.Cluster/Authority", "/trireme.v1.Cluster/Join"];
+
+/// What the services need.
+#[derive(Clone)]
+pub struct Options {
+    /// The member.
+    pub node: Arc<Node>,
+    /// Whether keys below `/registry/` may be written: only where no Kubernetes API owns them.
+    pub registry_is_free: bool,
+    /// Makes backups.
+    pub source: BackupSource,
+    /// What joining masters get.
+    pub credentials: Arc<JoinCredentials>,
+}
+
+/// The routes of all services, without a fallback: other paths belong to the Kubernetes API.
+///
+/// # Errors
+/// When the descriptors for reflection do not parse: a defect of the build.
+pub fn router(options: &Options) -> anyhow::Result<Router> {
+    let (reporter, health) = tonic_health::server::health_reporter();
+    tokio::spawn(report_health(reporter, options.node.status()));
+    let reflection = tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(v1::DESCRIPTORS)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        .build_v1()?
+        .max_decoding_message_size(request_body::SMALL_BYTES_MAX);
+    let store = StoreServer::new(store::Service::new(options.node.clone(), options.registry_is_free))
+        .max_decoding_message_size(REQUEST_BYTES_MAX);
+    let maintenance = MaintenanceServer::new(maintenance::Service::new(options.node.clone(), options.source.clone()));
+    let cluster = ClusterServer::new(cluster::Service::new(options.node.clone(), options.credentials.clone()));
+    let router = serve(serve(serve(Router::new(), store), maintenance), cluster);
+    let router = serve(serve(router, reflection), health);
+    Ok(router.route_layer(middleware::from_fn(authorize)))
+}
+
+/// The routes of `trireme.v1.Objects`. The API's own filters see every call.
+pub fn objects_router(api: Arc<api_rest::Api>) -> Router {
+    let router = serve(Router::new(), ObjectsServer::new(objects::Service { api: api.clone().router() }));
+    router.route_layer(middleware::from_fn_with_state(api, request_body::read_authenticated))
+}
+
+/// Adds a service under its name.
+fn serve<S>(router: Router, service: S) -> Router
+where
+    S: tower::Service<Request, Error = Infallible> + NamedService + Clone + Send + Sync + 'static,
+    S::Response: IntoResponse,
+    S::Future: Send + 'static,
+{
+    router.route_service(&format!("/{}/{{*method}}", S::NAME), service)
+}
+
+/// Authorizes a call by the client's groups.
+async fn authorize(request: Request, next: Next) -> Response {
+    let path = request.uri().path();
+    if path.starts_with("/grpc.health.") || FOR_JOINERS.contains(&path) {
+        return request_body::read_small(request, next).await;
+    }
+    let refusal = match request.extensions().get::<api_rest::Identity>() {
+        None => Status::unauthenticated("a client certificate is needed"),
+        Some(identity) if identity.is_in("system:masters") || path.starts_with("/grpc.reflection.") => {
+            return next.run(request).await;
+        }
+        Some(identity) => {
+            let method = path.trim_start_matches('/');
+            Status::permission_denied(format!("User {:?} cannot call {method}: system:masters can", identity.user))
+        }
+    };
+    refusal.into_http::<axum::body::Body>().into_response()
+}
+
+/// Sets the health of all services by the member's readiness, for as long as it runs.
+async fn report_health(
+    reporter: HealthReporter,
+    mut status: tokio::sync::watch::Receiver<raft_state::store::StoreStatus>,
+) {
+    let mut told = None;
+    loop {
+        let ready = status.borrow_and_update().ready;
+        if told != Some(ready) {
+            told = Some(ready);
+            let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
+            for service in SERVICES {
+                reporter.set_service_status(service, status).await;
+            }
+        }
+        if status.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! `trireme.v1.Maintenance`: backups, compaction, state hashes.
+
+use std::sync::Arc;
+
+use api_proto::v1;
+use futures::stream::BoxStream;
+use raft_node::Node;
+use raft_state::store::{ReadLevel, Store};
+use raft_state::{Command, Outcome};
+use tonic::{Request, Response, Status};
+use trireme_backup::BackupSource;
+
+use crate::deadline::deadline;
+use crate::{audit, backup, join, status};
+
+/// The service.
+pub(super) struct Service {
+    node: Arc<Node>,
+    source: BackupSource,
+}
+
+impl Service {
+    pub(super) fn new(node: Arc<Node>, source: BackupSource) -> Self {
+        Self { node, source }
+    }
+}
+
+#[tonic::async_trait]
+impl v1::maintenance_server::Maintenance for Service {
+    type BackupStream = BoxStream<'static, Result<v1::BackupChunk, Status>>;
+
+    async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+        if !request.get_ref().passphrase.is_empty() {
+            audit::annotate("keys", "secrets.key");
+            join::require_certified_administrator(&request, "a backup with the keys of Secrets")?;
+        }
+        let read = self.node.read(ReadLevel::Linearizable, deadline(request.metadata())).await;
+        let snapshot = read.map_err(|error| status::from_read_error(&error))?;
+        backup::stream(&self.source, snapshot, request.get_ref()).map(Response::new)
+    }
+
+    async fn compact(&self, request: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {
+        let until = deadline(request.metadata());
+        let revision = request.into_inner().revision;
+        let proposed = self.node.propose(vec![Command::Compact { revision }], until).await;
+        match proposed.map_err(|error| status::from_propose_error(&error))?.into_iter().next() {
+            Some(Outcome::Compacted { revision: floor }) => Ok(Response::new(v1::CompactResponse { floor })),
+            Some(Outcome::Refused(refusal)) => Err(status::refused(&refusal)),
+            other => Err(Status::internal(format!("a compaction came to {other:?}"))),
+        }
+    }
+
+    async fn hash(&self, _: Request<v1::HashRequest>) -> Result<Response<v1::HashResponse>, Status> {
+        let hash = self.node.state_hash();
+        Ok(Response::new(v1::HashResponse {
+            member: self.node.id(),
+            applied_index: hash.index,
+            revision: hash.revision,
+            hash: hash.hash.to_be_bytes().to_vec().into(),
+        }))
+    }
+}

@@ -1,0 +1,190 @@
+//! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same filters and handlers.
+
+use api_json::{RawValue, Value, json};
+use api_proto::v1;
+use api_proto::v1::patch_object_request::Type as PatchType;
+use axum::Router;
+use axum::body::BodyDataStream;
+use bytes::{Bytes, BytesMut};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use http::Method;
+use serde::Deserialize;
+use tonic::{Request, Response, Status};
+
+use crate::rest_call::{RestCall, failure, invalid, read};
+
+const JSON: &str = "application/json";
+/// The objects of a page when the client names no limit, as with kubectl.
+const PAGE: u32 = 500;
+
+type Answer<T> = Result<Response<T>, Status>;
+
+/// The service.
+pub(super) struct Service {
+    /// The routes of the Kubernetes API.
+    pub(super) api: Router,
+}
+
+impl Service {
+    /// Sends a request about one object.
+    async fn one(&self, call: RestCall, method: Method, target: Option<v1::ObjectRef>) -> Answer<v1::Object> {
+        let mut target = target.unwrap_or_default();
+        if method == Method::POST && target.subresource.is_empty() {
+            target.name.clear();
+        } else if target.name.is_empty() {
+            return Err(invalid("target.name is required"));
+        }
+        let response = call.send(&self.api, method, &target).await?;
+        let headers = response.headers().get_all(http::header::WARNING).iter();
+        let warnings = headers.filter_map(|value| parse(value.as_bytes().strip_prefix(b"299 - ")?).ok()).collect();
+        Ok(Response::new(v1::Object { warnings, ..object(read(response).await?)? }))
+    }
+}
+
+#[tonic::async_trait]
+impl v1::objects_server::Objects for Service {
+    type WatchStream = BoxStream<'static, Result<v1::ObjectEvent, Status>>;
+
+    async fn get(&self, request: Request<v1::GetObjectRequest>) -> Answer<v1::Object> {
+        let (call, get) = RestCall::of(request);
+        self.one(call.with("resourceVersion", &get.resource_version), Method::GET, get.target).await
+    }
+
+    async fn list(&self, request: Request<v1::ListObjectsRequest>) -> Answer<v1::ObjectList> {
+        let (call, list) = RestCall::of(request);
+        let target = list
+            .target
+            .filter(|target| target.name.is_empty())
+            .ok_or_else(|| invalid("a list has a target without a name"))?;
+        let call = call
+            .with("resourceVersion", &list.resource_version)
+            .with("labelSelector", &list.label_selector)
+            .with("fieldSelector", &list.field_selector)
+            .with("limit", &if list.limit == 0 { PAGE } else { list.limit }.to_string())
+            .with("continue", &list.continue_token);
+        let body = read(call.send(&self.api, Method::GET, &target).await?).await?;
+        let List { metadata, items } = parse(&body)?;
+        let items = items.iter().map(|item| object(body.slice_ref(item.get().as_bytes()))).collect::<Result<_, _>>()?;
+        Ok(Response::new(v1::ObjectList {
+            items,
+            resource_version: metadata.resource_version,
+            continue_token: metadata.r#continue,
+        }))
+    }
+
+    async fn watch(&self, request: Request<v1::WatchObjectsRequest>) -> Answer<Self::WatchStream> {
+        let (call, watch) = RestCall::of(request);
+        let target = watch
+            .target
+            .filter(|target| target.subresource.is_empty())
+            .ok_or_else(|| invalid("a watch has a target without a subresource"))?;
+        let begins_now = watch.resource_version.is_empty();
+        let call = call
+            .with("watch", "true")
+            .with("allowWatchBookmarks", "true")
+            .with("resourceVersion", &watch.resource_version)
+            .with_if(begins_now, "sendInitialEvents", "false")
+            .with_if(begins_now, "resourceVersionMatch", "NotOlderThan")
+            .with("labelSelector", &watch.label_selector)
+            .with("fieldSelector", &watch.field_selector);
+        let body = call.send(&self.api, Method::GET, &target).await?.into_body().into_data_stream();
+        Ok(Response::new(stream::try_unfold(Events { body, pending: BytesMut::new() }, Events::next).boxed()))
+    }
+
+    async fn create(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
+        let (call, write) = RestCall::of(request);
+        self.one(call.with_options(write.options).with_body(JSON, write.json), Method::POST, write.target).await
+    }
+
+    async fn update(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
+        let (call, write) = RestCall::of(request);
+        self.one(call.with_options(write.options).with_body(JSON, write.json), Method::PUT, write.target).await
+    }
+
+    async fn patch(&self, request: Request<v1::PatchObjectRequest>) -> Answer<v1::Object> {
+        let (call, patch) = RestCall::of(request);
+        let media_type = match PatchType::try_from(patch.r#type).map_err(|error| invalid(format!("type: {error}")))? {
+            PatchType::Merge => "application/merge-patch+json",
+            PatchType::Json => "application/json-patch+json",
+            PatchType::StrategicMerge => "application/strategic-merge-patch+json",
+            PatchType::Apply => "application/apply-patch+yaml",
+        };
+        let call = call.with_options(patch.options).with_if(patch.force, "force", "true");
+        self.one(call.with_body(media_type, patch.patch), Method::PATCH, patch.target).await
+    }
+
+    async fn delete(&self, request: Request<v1::DeleteObjectRequest>) -> Answer<v1::Object> {
+        let (call, delete) = RestCall::of(request);
+        let given = |text: String| Some(text).filter(|text| !text.is_empty());
+        let options = json!({
+            "dryRun": delete.dry_run.then_some(["All"]),
+            "gracePeriodSeconds": delete.grace_period_seconds,
+            "propagationPolicy": given(delete.propagation_policy),
+            "preconditions": {"uid": given(delete.uid), "resourceVersion": given(delete.resource_version)},
+        });
+        self.one(call.with_body(JSON, options.to_string().into()), Method::DELETE, delete.target).await
+    }
+}
+
+/// The events of a watch's response, one a line.
+struct Events {
+    body: BodyDataStream,
+    pending: BytesMut,
+}
+
+impl Events {
+    async fn next(mut self) -> Result<Option<(v1::ObjectEvent, Self)>, Status> {
+        loop {
+            if let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
+                return Ok(Some((event(&self.pending.split_to(end + 1).freeze())?, self)));
+            }
+            match self.body.try_next().await.map_err(|error| Status::unavailable(error.to_string()))? {
+                Some(more) => self.pending.extend_from_slice(&more),
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    resource_version: String,
+    r#continue: String,
+}
+
+#[derive(Deserialize)]
+struct List<'a> {
+    metadata: Metadata,
+    #[serde(borrow)]
+    items: Vec<&'a RawValue>,
+}
+
+fn event(line: &Bytes) -> Result<v1::ObjectEvent, Status> {
+    #[derive(Deserialize)]
+    struct Event<'a> {
+        r#type: &'a str,
+        object: &'a RawValue,
+    }
+    let event: Event<'_> = parse(line)?;
+    let json = line.slice_ref(event.object.get().as_bytes());
+    let Some(known) = v1::object_event::Type::from_str_name(event.r#type) else {
+        let status: Value = parse(&json)?;
+        return Err(failure(status["code"].as_u64().unwrap_or_default(), &status));
+    };
+    Ok(v1::ObjectEvent { r#type: known.into(), object: Some(object(json)?) })
+}
+
+fn object(json: Bytes) -> Result<v1::Object, Status> {
+    #[derive(Deserialize)]
+    struct Head {
+        #[serde(default)]
+        metadata: Metadata,
+    }
+    Ok(v1::Object { resource_version: parse::<Head>(&json)?.metadata.resource_version, json, warnings: Vec::new() })
+}
+
+fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Status> {
+    api_json::from_slice(json).map_err(|error| Status::internal(format!("the API's answer cannot be read: {error}")))
+}

@@ -1,0 +1,179 @@
+//! A gRPC call as a request to the Kubernetes API in this process, and its failure as a gRPC status.
+
+use std::time::Instant;
+
+use api_json::Value;
+use api_proto::v1;
+use axum::Router;
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use http::{Extensions, HeaderMap, HeaderValue, Method, header};
+use tonic::{Code, Status};
+use tower::ServiceExt;
+use url::form_urlencoded::byte_serialize;
+
+use crate::deadline::deadline;
+use crate::status::mark_not_applied;
+
+/// The largest answer that is made a message. A longer list needs a lower limit.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// A request in the making, with the credentials of its call.
+pub(super) struct RestCall {
+    headers: HeaderMap,
+    extensions: Extensions,
+    query: String,
+    body: Bytes,
+}
+
+impl RestCall {
+    /// Takes a call apart.
+    pub(super) fn of<M>(call: tonic::Request<M>) -> (Self, M) {
+        let (metadata, mut extensions, message) = call.into_parts();
+        let timeout_ms = deadline(&metadata).saturating_duration_since(Instant::now()).as_millis().max(1);
+        let mut headers = metadata.into_headers();
+        for name in [
+            header::ACCEPT,
+            header::ACCEPT_ENCODING,
+            header::CONTENT_LENGTH,
+            header::CONTENT_TYPE,
+            header::TE,
+            header::UPGRADE,
+        ] {
+            headers.remove(name);
+        }
+        extensions.remove::<api_rest::LongQuery>();
+        (Self { headers, extensions, query: format!("timeout={timeout_ms}ms"), body: Bytes::new() }, message)
+    }
+
+    /// Adds a query parameter, unless its value is empty.
+    pub(super) fn with(mut self, name: &str, value: &str) -> Self {
+        if !value.is_empty() {
+            self.query.extend(["&", name, "=", &escaped(value)]);
+        }
+        self
+    }
+
+    pub(super) fn with_if(self, is_wanted: bool, name: &str, value: &str) -> Self {
+        if is_wanted { self.with(name, value) } else { self }
+    }
+
+    pub(super) fn with_options(self, options: Option<v1::WriteOptions>) -> Self {
+        let v1::WriteOptions { dry_run, field_manager, strict } = options.unwrap_or_default();
+        self.with_if(dry_run, "dryRun", "All").with("fieldManager", &field_manager).with_if(
+            strict,
+            "fieldValidation",
+            "Strict",
+        )
+    }
+
+    pub(super) fn with_body(mut self, media_type: &'static str, body: Bytes) -> Self {
+        self.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+        Self { body, ..self }
+    }
+
+    /// Sends it; the response is a success.
+    pub(super) async fn send(self, api: &Router, method: Method, target: &v1::ObjectRef) -> Result<Response, Status> {
+        let request = http::Request::builder().method(method).uri(format!("{}?{}", path(target)?, self.query));
+        let mut request = request.body(Body::from(self.body)).map_err(|error| invalid(error.to_string()))?;
+        (*request.headers_mut(), *request.extensions_mut()) = (self.headers, self.extensions);
+        let Ok(response) = api.clone().oneshot(request).await;
+        let code = response.status();
+        if code.is_success() {
+            return Ok(response);
+        }
+        let body = read(response).await?;
+        let plain = |_| api_json::json!({"message": String::from_utf8_lossy(&body).trim()});
+        Err(failure(code.as_u16().into(), &api_json::from_slice(&body).unwrap_or_else(plain)))
+    }
+}
+
+/// The refusal of a call that makes no sense.
+pub(super) fn invalid(message: impl Into<String>) -> Status {
+    mark_not_applied(Status::invalid_argument(message))
+}
+
+/// The whole body of a response.
+pub(super) async fn read(response: Response) -> Result<Bytes, Status> {
+    let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await;
+    body.map_err(|error| Status::resource_exhausted(format!("the answer cannot be made a message: {error}")))
+}
+
+/// The gRPC status of a `metav1.Status`.
+pub(super) fn failure(http_code: u64, status: &Value) -> Status {
+    let reason = status["reason"].as_str().unwrap_or_default();
+    let may_be_repeated = status["details"]["retryAfterSeconds"].is_number();
+    let code = match http_code {
+        401 => Code::Unauthenticated,
+        403 => Code::PermissionDenied,
+        404 => Code::NotFound,
+        405 | 501 => Code::Unimplemented,
+        409 if reason == "AlreadyExists" => Code::AlreadyExists,
+        409 => Code::Aborted,
+        410 => Code::OutOfRange,
+        429 | 507 => Code::ResourceExhausted,
+        400..=499 => Code::InvalidArgument,
+        503 => Code::Unavailable,
+        504 => Code::DeadlineExceeded,
+        _ => Code::Internal,
+    };
+    // The message is a header, and clients take 8 KiB of those.
+    let message = status["message"].as_str().unwrap_or_default();
+    let mut failure = Status::new(code, &message[..message.floor_char_boundary(2048)]);
+    if let Ok(reason) = reason.parse() {
+        failure.metadata_mut().insert("trireme-reason", reason);
+    }
+    if matches!(http_code, 400..=499 | 507) || may_be_repeated { mark_not_applied(failure) } else { failure }
+}
+
+fn path(target: &v1::ObjectRef) -> Result<String, Status> {
+    let v1::ObjectRef { api_version, resource, namespace, name, subresource } = target;
+    if matches!(subresource.as_str(), "attach" | "exec" | "log" | "portforward" | "proxy") || resource == "watch" {
+        return Err(invalid("target: a stream is no object"));
+    }
+    let mut segments = api_version
+        .split_once('/')
+        .map_or_else(|| vec!["api", api_version], |(group, version)| vec!["apis", group, version]);
+    if !namespace.is_empty() {
+        segments.extend(["namespaces", namespace]);
+    }
+    segments.push(resource);
+    if !subresource.is_empty() {
+        segments.extend([name.as_str(), subresource]);
+    } else if !name.is_empty() {
+        segments.push(name);
+    }
+    if segments.iter().any(|segment| segment.is_empty() || segment.contains('/')) {
+        return Err(invalid(
+            "target: api_version, resource and a subresource's name are required, and no part has a '/'",
+        ));
+    }
+    Ok(segments.iter().fold(String::new(), |path, segment| path + "/" + &escaped(segment)))
+}
+
+fn escaped(text: &str) -> String {
+    byte_serialize(text.as_bytes()).map(|part| if part == "+" { "%20" } else { part }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_names_its_own_path_and_no_other() {
+        for (parts, expected) in [
+            (["v1", "pods", "", "", ""], Some("/api/v1/pods")),
+            (["apps/v1", "deployments", "a", "b", "scale"], Some("/apis/apps/v1/namespaces/a/deployments/b/scale")),
+            (["v1", "nodes", "", "a b?c+", ""], Some("/api/v1/nodes/a%20b%3Fc%2B")),
+            (["v1", "pods", "a", "b/exec", ""], None),
+            (["v1", "pods", "a", "b", "exec"], None),
+            (["v1", "pods", "a", "", "status"], None),
+            (["", "pods", "", "", ""], None),
+        ] {
+            let [api_version, resource, namespace, name, subresource] = parts.map(str::to_owned);
+            let found = path(&v1::ObjectRef { api_version, resource, namespace, name, subresource });
+            assert_eq!(found.ok().as_deref(), expected, "{parts:?}");
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! What every process of the binary has: the wall clock, shutdown signals, systemd's notifications, errors of its configuration.
+
+pub mod clock;
+pub mod config_errors;
+pub mod config_file;
+pub mod shutdown;
+pub mod systemd;
+pub mod units;
+
+/// Prints a line for people. A closed pipe (`./x logs m1 | head`) is no error.
+#[macro_export]
+macro_rules! say {
+    ($($part:tt)*) => {{
+        use std::io::Write;
+        let _ = writeln!(std::io::stdout().lock(), $($part)*);
+    }};
+}

@@ -1,0 +1,36 @@
+//! `trireme front-door`: its flags, and its port for metrics.
+
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result};
+use trireme_front_door::FrontDoor;
+
+/// `trireme front-door`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Where the configuration lies.
+    #[command(flatten)]
+    _config: trireme_process::config_file::ConfigFile,
+    /// Where to listen.
+    #[arg(long)]
+    listen: SocketAddr,
+    /// API address of a master; given once for each that is known. They tell of the others.
+    #[arg(long = "backend", required = true)]
+    backends: Vec<SocketAddr>,
+    /// The cluster's CA certificate.
+    #[arg(long)]
+    ca: std::path::PathBuf,
+    /// Where its metrics are served, over mutual TLS.
+    #[command(flatten)]
+    metrics: trireme_endpoints::metrics_port::Args,
+}
+
+/// Runs a front door as a process.
+pub async fn run(args: Args) -> Result<()> {
+    let ca_pem = std::fs::read_to_string(&args.ca).with_context(|| format!("reading {}", args.ca.display()))?;
+    let stop = trireme_process::shutdown::on_signal()?;
+    let door = FrontDoor::new(args.backends, trireme_pki::tls::anonymous_client(&ca_pem)?);
+    let shown = door.clone();
+    args.metrics.open(&ca_pem, move |registry| registry.register_collector(Box::new(shown)), stop.clone()).await?;
+    trireme_front_door::serve(args.listen, door, stop).await
+}
