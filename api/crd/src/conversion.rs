@@ -1,77 +1,122 @@
 //! The ConversionReview that a conversion webhook gets, and what of its answer is believed.
 
-use api_json::{Value, json};
-use api_kinds::path::{count, items, remove, set, text};
+use api_json::Value;
 use api_kinds::{Kind, meta};
+use api_types::View;
+use api_types::apiextensions::WebhookConversion;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata, Status};
+use serde::{Deserialize, Serialize};
+
+const V1: &str = "apiextensions.k8s.io/v1";
+const V1_BETA: &str = "apiextensions.k8s.io/v1beta1";
+
+/// The review that a webhook is sent.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ConversionReview<'a> {
+    kind: &'static str,
+    api_version: &'static str,
+    request: ConversionRequest<'a>,
+}
+
+#[derive(Debug, Serialize)]
+struct ConversionRequest<'a> {
+    uid: &'a str,
+    #[serde(rename = "desiredAPIVersion")]
+    desired_api_version: String,
+    objects: &'a [Value],
+}
+
+/// The review that a webhook answers with.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ReturnedReview<'a> {
+    kind: &'a str,
+    api_version: &'a str,
+    response: Option<ConversionResponse>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ConversionResponse {
+    uid: String,
+    /// A Status.
+    result: Value,
+    converted_objects: Vec<Value>,
+}
 
 /// The request to convert objects to the version of a kind.
-pub fn review(webhook: &Value, uid: &str, to: &Kind, objects: &[Value]) -> Value {
-    let mut understood = items(webhook, "conversionReviewVersions").iter().filter_map(Value::as_str);
-    let version = understood.find(|version| matches!(*version, "v1" | "v1beta1")).unwrap_or("v1");
-    json!({
-        "kind": "ConversionReview", "apiVersion": format!("apiextensions.k8s.io/{version}"),
-        "request": {"uid": uid, "desiredAPIVersion": to.api_version(), "objects": objects},
-    })
+pub fn review<'a>(webhook: &WebhookConversion, uid: &'a str, to: &Kind, objects: &'a [Value]) -> ConversionReview<'a> {
+    let version = webhook.conversion_review_versions().iter().find(|version| matches!(*version, "v1" | "v1beta1"));
+    ConversionReview {
+        kind: "ConversionReview",
+        api_version: if version == Some("v1beta1") { V1_BETA } else { V1 },
+        request: ConversionRequest { uid, desired_api_version: to.api_version().to_string(), objects },
+    }
 }
 
 /// The converted objects in the answer to a review. Of their metadata a webhook may change labels and annotations only.
 ///
 /// # Errors
 /// With the end of the sentence "conversion webhook for <kind> …".
-pub fn converted(review: &Value, answer: &Value, to: &Kind) -> Result<Vec<Value>, String> {
-    check_envelope(review, answer).map_err(|why| format!("failed: {why}"))?;
-    let (sent, returned) = (items(&review["request"], "objects"), items(&answer["response"], "convertedObjects"));
+pub fn converted(review: &ConversionReview<'_>, answer: &Value, to: &Kind) -> Result<Vec<Value>, String> {
+    let response = response(review, answer).map_err(|why| format!("failed: {why}"))?;
+    let (sent, returned) = (review.request.objects, response.converted_objects);
     if sent.len() != returned.len() {
         return Err(format!("returned {} objects, expected {}", returned.len(), sent.len()));
     }
-    let objects = sent.iter().zip(returned).map(|(sent, returned)| accept(sent, returned, to));
+    let objects =
+        sent.iter().zip(returned).map(|(sent, returned)| accept(View::of(sent), View::from_json(returned), to));
     objects.map(|object| object.map_err(|why| format!("returned invalid object: {why}"))).collect()
 }
 
-fn check_envelope(review: &Value, answer: &Value) -> Result<(), String> {
-    let response = Some(&answer["response"]).filter(|response| response.is_object()).ok_or("no response provided")?;
+/// The response in an answer, if it belongs to the review and reports success.
+fn response(review: &ConversionReview<'_>, answer: &Value) -> Result<ConversionResponse, String> {
+    let ReturnedReview { kind, api_version, response } = api_schema::lenient::read(answer);
+    let response = response.ok_or("no response provided")?;
     // Webhooks of v1beta1 need not repeat the type or the uid.
-    if review["apiVersion"] == "apiextensions.k8s.io/v1" {
-        if ["apiVersion", "kind"].into_iter().any(|field| answer[field] != review[field]) {
+    if review.api_version == V1 {
+        if (api_version, kind) != (V1, review.kind) {
             let found = api_schema::apply::gvk(answer);
-            return Err(format!(
-                "expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview, got {found}"
-            ));
+            return Err(format!("expected webhook response of {V1}, Kind=ConversionReview, got {found}"));
         }
-        if response["uid"] != review["request"]["uid"] {
-            return Err(format!("expected response.uid={}, got {:?}", review["request"]["uid"], text(response, "uid")));
+        if response.uid != review.request.uid {
+            return Err(format!("expected response.uid={:?}, got {:?}", review.request.uid, response.uid));
         }
     }
-    match (text(&response["result"], "status"), text(&response["result"], "message")) {
-        ("Success", _) => Ok(()),
+    let result = Status::of(&response.result);
+    match (result.status(), result.message()) {
+        ("Success", _) => Ok(response),
         (status, "") => Err(format!("response.result.status was '{status}', not 'Success'")),
         (_, message) => Err(message.to_owned()),
     }
 }
 
-fn accept(sent: &Value, returned: &Value, to: &Kind) -> Result<Value, String> {
-    let (expected, found) = (to.api_version(), text(returned, "apiVersion"));
+fn accept(sent: &PartialObjectMetadata, mut returned: PartialObjectMetadata, to: &Kind) -> Result<Value, String> {
+    let (expected, found) = (to.api_version(), returned.api_version());
     if found != expected {
         return Err(format!("invalid groupVersion (expected {expected}, received {found})"));
     }
-    let (before, after) = (&sent["metadata"], &returned["metadata"]);
-    for (field, sent, returned) in
-        [("kind", sent, returned), ("name", before, after), ("namespace", before, after), ("uid", before, after)]
-    {
-        if text(sent, field) != text(returned, field) {
-            return Err(format!("must have the same {field}: {} != {}", text(sent, field), text(returned, field)));
+    let (before, after) = (sent.metadata(), returned.metadata());
+    let identity = [ObjectMeta::NAME, ObjectMeta::NAMESPACE, ObjectMeta::UID]
+        .map(|field| (field.name(), before.get(field), after.get(field)));
+    for (field, sent, returned) in [("kind", sent.kind(), returned.kind())].into_iter().chain(identity) {
+        if sent != returned {
+            return Err(format!("must have the same {field}: {sent} != {returned}"));
         }
     }
     let mut metadata = before.clone();
-    for field in ["labels", "annotations"] {
-        match count(after, field) {
-            0 => drop(remove(&mut metadata, field)),
-            _ => set(&mut metadata, field, after[field].clone()),
+    for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
+        // A list in place of the map is copied too, so that the check below refuses it.
+        if after.get(field).is_empty() && after.json_at(field).as_array().is_none_or(Vec::is_empty) {
+            metadata.remove(field);
+        } else {
+            metadata.copy_from(after, field);
         }
     }
-    api_schema::check_metadata(&mut metadata)?;
-    let mut object = returned.clone();
-    set(&mut object, "metadata", metadata);
+    api_schema::check_metadata(metadata.json_mut())?;
+    returned.set_metadata(metadata);
+    let object = returned.into_json();
     let mut causes = meta::validate(to, &object).into_iter();
     let fault = causes.find(|cause| matches!(&*cause.field, "metadata.labels" | "metadata.annotations"));
     fault.map_or(Ok(object), |cause| Err(cause.to_string()))

@@ -1,11 +1,17 @@
 //! The identity of a client (`user.Info` in Kubernetes).
 
-use api_json::{Value, json};
-use api_kinds::path::{entries, items, text};
+use api_json::Value;
+use api_types::authentication::UserInfo;
+use api_types::{ListOf, View, typed};
 
 pub(crate) const ANONYMOUS: &str = "system:anonymous";
 pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 pub(crate) const UNAUTHENTICATED: &str = "system:unauthenticated";
+
+/// The texts of a list that nothing has checked. A `null` in it must not become the empty name.
+pub(crate) fn texts(list: &ListOf<String>) -> impl Iterator<Item = String> {
+    list.json().as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned)
+}
 
 /// A user with groups, from a client certificate or a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,14 +52,9 @@ impl Identity {
 
     /// A user with the `groups`, `uid` and `extra` of an object.
     pub(crate) fn described_by(user: &str, info: &Value) -> Self {
-        let texts = |of, field| items(of, field).iter().filter_map(Value::as_str).map(str::to_owned);
-        let extra =
-            entries(info, "extra").flat_map(|(key, _)| texts(&info["extra"], key).map(|value| (key.to_owned(), value)));
-        Self {
-            uid: text(info, "uid").to_owned(),
-            extra: extra.collect(),
-            ..Self::new(user, texts(info, "groups").collect())
-        }
+        let info = UserInfo::of(info);
+        let extra = info.extra().iter().flat_map(|(key, values)| texts(values).map(|value| (key.to_owned(), value)));
+        Self { uid: info.uid().to_owned(), extra: extra.collect(), ..Self::new(user, texts(info.groups()).collect()) }
     }
 
     /// The identity without the groups of masters and read replicas, which only certificates of the cluster's CA give.
@@ -80,17 +81,15 @@ impl Identity {
         self.groups.iter().map(String::as_str).chain((!is_complete).then_some(AUTHENTICATED))
     }
 
-    /// `authentication/v1 UserInfo`
-    pub(crate) fn user_info(&self) -> Value {
-        let mut info = json!({"username": self.user.as_str(), "groups": self.all_groups().collect::<Vec<_>>()});
+    /// The identity as reviews and audit events show it.
+    pub(crate) fn user_info(&self) -> UserInfo {
+        let mut info = typed!(UserInfo { username: self.user });
+        info.groups_mut().extend(self.all_groups());
         if !self.uid.is_empty() {
-            info["uid"] = self.uid.as_str().into();
+            info.set_uid(&self.uid);
         }
         for (key, value) in &self.extra {
-            match info["extra"][key.as_str()].as_array_mut() {
-                Some(values) => values.push(value.as_str().into()),
-                None => info["extra"][key.as_str()] = json!([value.as_str()]),
-            }
+            info.extra_mut().entry(key).push(value);
         }
         info
     }

@@ -124,16 +124,16 @@ impl Status {
     }
 
     /// A webhook's Status with another message. Its code is that of an error, whatever the webhook says.
-    pub(crate) fn relayed(status: &Value, message: String) -> Self {
+    pub(crate) fn relayed(status: &api_types::meta::Status, message: String) -> Self {
         use StatusReason::{
             AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound, Unauthorized,
         };
         let known = [AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound, Unauthorized];
         let reason =
-            known.into_iter().find(|reason| status["reason"] == reason.as_str()).unwrap_or(StatusReason::Unknown);
-        let code = status["code"].as_u64().unwrap_or_default().clamp(400, 599) as u16;
+            known.into_iter().find(|reason| status.reason() == reason.as_str()).unwrap_or(StatusReason::Unknown);
+        let code = status.code().unwrap_or_default().clamp(400, 599) as u16;
         Self {
-            details: status["details"].as_object().cloned().unwrap_or_default().into(),
+            details: api_types::View::json(status.details()).as_object().cloned().unwrap_or_default().into(),
             ..Self::new(code, reason, message)
         }
     }

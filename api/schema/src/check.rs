@@ -27,15 +27,67 @@ pub(crate) enum EmptyValues {
 ///
 /// # Errors
 /// With Go's message, at the first field that holds something of another type.
-pub(crate) fn shape(schema: Schema<'_>, object: &mut Value, empty_values: EmptyValues) -> Result<Vec<String>, String> {
+pub(crate) fn shape(
+    schema: Schema<'_>,
+    object: &mut Value,
+    empty_values: EmptyValues,
+) -> Result<Vec<String>, TypeError> {
     let mut walk = Checker { definitions: schema.definitions(), empty_values, unknown: Vec::new() };
-    walk.structure(schema.root, object).map_err(Mismatch::into_message)?;
+    walk.structure(schema.root, object).map_err(Mismatch::into_error)?;
     Ok(walk.unknown)
+}
+
+/// A field that holds something of another type. It displays in the words of Go's decoder.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct TypeError {
+    message: String,
+    collection: Option<CollectionMismatch>,
+}
+
+/// What stands in the place of a map or a slice, in the words of Kubernetes' converter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct CollectionMismatch {
+    wanted: &'static str,
+    found: &'static str,
+}
+
+impl TypeError {
+    /// The message of Kubernetes' converter from maps, where it differs from the decoder's. Elsewhere the decoder's is better,
+    /// because it names the field.
+    pub(crate) fn of_conversion(&self) -> Option<String> {
+        self.collection.map(|CollectionMismatch { wanted, found }| format!("cannot restore {wanted} from {found}"))
+    }
+}
+
+impl From<String> for TypeError {
+    fn from(message: String) -> Self {
+        Self { message, collection: None }
+    }
+}
+
+impl CollectionMismatch {
+    fn of(ty: &Type, value: &Value) -> Option<Self> {
+        let wanted = match ty {
+            Type::List(inner) | Type::Map(inner) if **inner == Type::Any => return None,
+            Type::List(_) | Type::Bytes => "slice",
+            Type::Map(inner) if **inner != Type::Quantity => "map",
+            _ => return None,
+        };
+        let found = match value {
+            Value::Number(_) => "int64",
+            Value::Array(_) => "slice",
+            Value::Object(_) => "map",
+            _ => kind_of(value),
+        };
+        Some(Self { wanted, found })
+    }
 }
 
 /// Something of another type; filled in while the walk unwinds.
 struct Mismatch<'a> {
     reason: Reason,
+    collection: Option<CollectionMismatch>,
     /// The struct whose field it is.
     owner: Option<&'a str>,
     /// Struct fields from the inside out. Go does not name map keys and indexes.
@@ -50,8 +102,8 @@ enum Reason {
 }
 
 impl Mismatch<'_> {
-    fn into_message(self) -> String {
-        match self.reason {
+    fn into_error(self) -> TypeError {
+        let message = match self.reason {
             Reason::Other(message) => message,
             Reason::Type { found, wanted } => match self.owner {
                 None => format!("json: cannot unmarshal {found} into Go value of type {wanted}"),
@@ -61,7 +113,8 @@ impl Mismatch<'_> {
                     format!("json: cannot unmarshal {found} into Go struct field {owner}.{path} of type {wanted}")
                 }
             },
-        }
+        };
+        TypeError { message, collection: self.collection }
     }
 }
 
@@ -143,7 +196,10 @@ impl<'a> Checker<'a> {
             (Type::Time | Type::MicroTime, _) => Err(mismatch(value, "string")),
             (Type::IntOrString, _) => Err(mismatch(value, "int32")),
             (Type::Quantity, _) => Err(other(QuantityError::Malformed.to_string())),
-            _ => Err(mismatch(value, &go_type(ty, self.definitions))),
+            _ => Err(Mismatch {
+                collection: CollectionMismatch::of(ty, value),
+                ..mismatch(value, &go_type(ty, self.definitions))
+            }),
         }
     }
 
@@ -184,11 +240,16 @@ fn mismatch<'a>(value: &Value, wanted: &str) -> Mismatch<'a> {
         Value::Number(number) if wanted.starts_with("int") || wanted.starts_with("float") => format!("number {number}"),
         _ => kind_of(value).to_owned(),
     };
-    Mismatch { reason: Reason::Type { found, wanted: wanted.to_owned() }, owner: None, path: Vec::new() }
+    Mismatch {
+        reason: Reason::Type { found, wanted: wanted.to_owned() },
+        collection: None,
+        owner: None,
+        path: Vec::new(),
+    }
 }
 
 fn other<'a>(message: impl Into<String>) -> Mismatch<'a> {
-    Mismatch { reason: Reason::Other(message.into()), owner: None, path: Vec::new() }
+    Mismatch { reason: Reason::Other(message.into()), collection: None, owner: None, path: Vec::new() }
 }
 
 fn time<'a>(text: &mut Text, precision: Precision) -> Result<(), Mismatch<'a>> {
@@ -319,7 +380,7 @@ mod tests {
     #[test]
     fn another_type_is_refused_in_gos_words() {
         let check = |object: Value, expected: &str| {
-            let error = shape(deployment(), &mut object.clone(), EmptyValues::Dropped).unwrap_err();
+            let error = shape(deployment(), &mut object.clone(), EmptyValues::Dropped).unwrap_err().to_string();
             assert_eq!(error, expected, "{object}");
         };
         let field = |rest: &str| format!("json: cannot unmarshal {rest}");
@@ -380,7 +441,8 @@ mod tests {
         let mut object = json!({"data": {"a": "YWJj\nYWJj", "b": null}});
         shape(secret, &mut object, EmptyValues::Dropped).unwrap();
         assert_eq!(object["data"], json!({"a": "YWJjYWJj", "b": ""}));
-        let error = shape(secret, &mut json!({"data": {"a": "not base64"}}), EmptyValues::Dropped).unwrap_err();
+        let error =
+            shape(secret, &mut json!({"data": {"a": "not base64"}}), EmptyValues::Dropped).unwrap_err().to_string();
         assert_eq!(error, "illegal base64 data at input byte 3");
     }
 }

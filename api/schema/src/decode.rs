@@ -3,7 +3,7 @@
 use api_json::{Value, json};
 
 use crate::Schema;
-use crate::check::{EmptyValues, shape};
+use crate::check::{EmptyValues, TypeError, shape};
 use crate::go::{kind_of, summary_of};
 use crate::parse::{self, Duplicate, ParseError, Parsed};
 
@@ -58,7 +58,7 @@ pub enum DecodeError {
     Syntax(ParseError),
     /// A field holds something of another type, in the words of Go's decoder.
     #[error("{0}")]
-    Type(String),
+    Type(TypeError),
     /// Unknown and duplicate fields where [`FieldValidation::Strict`] was asked for.
     #[error("strict decoding error: {}", .0.join(", "))]
     Strict(Vec<String>),
@@ -72,19 +72,9 @@ impl DecodeError {
 
     /// The message for the result of a strategic merge patch, which Kubernetes converts from maps and does not decode.
     pub fn of_conversion(&self) -> String {
-        let message = self.to_string();
-        let found = match message.strip_prefix("json: cannot unmarshal ").and_then(|rest| rest.split(' ').next()) {
-            Some("number") => "int64",
-            Some("array") => "slice",
-            Some("object") => "map",
-            Some(same) => same,
-            None => return message,
-        };
-        match message.rsplit(' ').next() {
-            Some(wanted) if wanted.starts_with("map[") => format!("cannot restore map from {found}"),
-            Some(wanted) if wanted.starts_with("[]") => format!("cannot restore slice from {found}"),
-            // The decoder's message names the field, which the converter's does not.
-            _ => message,
+        match self {
+            Self::Type(error) => error.of_conversion().unwrap_or_else(|| error.to_string()),
+            _ => self.to_string(),
         }
     }
 }
@@ -156,7 +146,7 @@ pub fn check(
 /// When a field holds something of another type.
 pub fn check_metadata(metadata: &mut Value) -> Result<Vec<String>, String> {
     keep_managed_fields_reset(metadata);
-    shape(Schema::object_meta(), metadata, EmptyValues::Dropped)
+    shape(Schema::object_meta(), metadata, EmptyValues::Dropped).map_err(|error| error.to_string())
 }
 
 /// Warnings about the unknown and duplicate fields of an object.

@@ -19,6 +19,7 @@ mod check;
 mod decode;
 pub mod definitions;
 pub mod go;
+pub mod lenient;
 pub mod openapi;
 pub mod parse;
 mod parsed;
@@ -28,6 +29,7 @@ mod scalar;
 pub mod yaml;
 mod zero_values;
 
+pub use check::TypeError;
 pub use decode::{
     DecodeError, Decoded, FieldValidation, Format, check, check_metadata, decode, no_object, report_strays, set_twice,
     unrecognized,

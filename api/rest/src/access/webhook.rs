@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use api_json::Value;
+use api_types::{Field, View};
 use bytes::Bytes;
 
 use super::options::{ReviewWebhook, Webhook};
@@ -38,23 +39,26 @@ fn may_pass(error: &DialError) -> bool {
     }
 }
 
-/// The status that a webhook gives a review; its field `verdict` says yes or no. Failures are not cached.
-pub(crate) async fn review(
+/// The status that a webhook gives a review; the field `verdict` of the status says yes or no. Failures are not cached.
+pub(crate) async fn review<R: View, S: View>(
     api: &Api,
     asked: &ReviewWebhook,
-    review: &Value,
-    verdict: &str,
+    review: &R,
+    (status, verdict): (Field<R, S>, Field<S, bool>),
     deadline: Instant,
-) -> Result<Value, DialError> {
-    let body = review.to_string().into_bytes();
+) -> Result<S, DialError> {
+    let body = review.json().to_string().into_bytes();
     let key = fingerprint(&body);
     if let Some(status) = api.authentication.reviews.get(&key) {
-        return Ok(status);
+        return Ok(S::from_json(status));
     }
     let answer = tokio::time::timeout_at(deadline.into(), post(api, &asked.webhook, &body)).await;
     let answer = api_json::from_slice::<Value>(&answer.map_err(|_| DialError::Timeout)??).unwrap_or_default();
-    let status = answer.get("status").ok_or_else(|| DialError::Transport("the answer is no review".to_owned()))?;
-    let ttl = if status[verdict] == true { asked.granted_ttl } else { asked.refused_ttl };
-    api.authentication.reviews.insert(key, status.clone(), ttl);
+    let status = answer
+        .get(status.name())
+        .map(S::of)
+        .ok_or_else(|| DialError::Transport("the answer is no review".to_owned()))?;
+    let ttl = if status.get(verdict) == Some(true) { asked.granted_ttl } else { asked.refused_ttl };
+    api.authentication.reviews.insert(key, status.json().clone(), ttl);
     Ok(status.clone())
 }

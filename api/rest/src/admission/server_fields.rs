@@ -4,6 +4,7 @@ use api_admission::Operation;
 use api_json::Value;
 use api_kinds::certificates::signing_request;
 use api_kinds::resource::{device_taint_rule, slice};
+use api_types::View;
 
 use super::request::Request;
 use crate::Api;
@@ -14,7 +15,7 @@ pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
     }
     let identity = &request.context.identity;
     match (request.context.kind.builtin_name(), request.old) {
-        ("CertificateSigningRequest", None) => signing_request::set_requester(object, &identity.user_info()),
+        ("CertificateSigningRequest", None) => signing_request::set_requester(object, identity.user_info().json()),
         ("CertificateSigningRequest", Some(old)) => signing_request::set_condition_times(object, old, api.now_us()),
         ("DeviceTaintRule", old) => device_taint_rule::set_time_added(object, old, api.now_us()),
         ("ResourceSlice", _) => slice::set_time_added(object, api.now_us()),

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use api_json::Value;
 use api_kinds::api_registration::API_SERVICE;
-use api_kinds::path::{has, integer, items, text};
+use api_kinds::path::{has, integer, text};
 use api_kinds::registry::KINDS;
+use api_types::apiregistration::{APIService, APIServiceCondition};
+use api_types::{ConditionStatus, View};
 use raft_state::{Entry, Snapshot};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -73,16 +75,13 @@ impl RemoteApi {
         format!("/apis/{}/{}", self.group, self.version)
     }
 
-    /// The condition `Available`; null without it.
-    pub(crate) fn availability(&self) -> &Value {
-        items(&self.object["status"], "conditions")
-            .iter()
-            .find(|condition| condition["type"] == "Available")
-            .unwrap_or_default()
+    /// The condition `Available`; absent without it.
+    pub(crate) fn availability(&self) -> &APIServiceCondition {
+        APIService::of(&self.object).status().conditions().condition("Available").unwrap_or(View::absent())
     }
 
     pub(crate) fn is_available(&self) -> bool {
-        self.availability()["status"] == "True"
+        self.availability().status() == Some(ConditionStatus::True)
     }
 }
 

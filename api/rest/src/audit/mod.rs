@@ -2,6 +2,7 @@
 
 pub(crate) mod annotations;
 pub(crate) mod buffer;
+mod event;
 pub(crate) mod grpc_call;
 pub(crate) mod policy;
 pub(crate) mod record;

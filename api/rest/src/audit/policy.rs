@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Identity;
 use crate::access::config_file;
@@ -18,7 +18,7 @@ pub struct AuditPolicy {
     omit_managed_fields: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub(super) enum Level {
     None,
     Metadata,
@@ -26,7 +26,7 @@ pub(super) enum Level {
     RequestResponse,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) enum Stage {
     RequestReceived,
     ResponseStarted,

@@ -5,10 +5,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::core::secret::SECRET;
-use api_kinds::path::{each_mut, has, remove, text};
 use api_kinds::time::rfc3339_micro;
+use api_types::core::PodList;
+use api_types::meta::{self, ObjectMeta, PartialObjectMetadata};
+use api_types::{View, typed};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -18,6 +20,7 @@ use http::{HeaderName, HeaderValue};
 use http_body::{Frame, SizeHint};
 
 use super::annotations::Annotations;
+use super::event::{Event, ObjectReference};
 use super::policy::{Detail, Level, Stage};
 use super::webhook;
 use crate::authorization::Attributes;
@@ -36,7 +39,7 @@ const RESPONSE_BYTES_MAX: usize = 3 << 20;
 pub(crate) struct Record {
     api: Arc<Api>,
     detail: Detail,
-    event: Value,
+    event: Event,
     is_long_running: bool,
     is_about_secrets: bool,
     /// Whether a refusal may quote a Secret: a write of one has passed authorization.
@@ -61,19 +64,26 @@ impl Record {
             "" => request.uri().path().to_owned(),
             query => format!("{}?{query}", request.uri().path()),
         };
-        let mut event = json!({
-            "kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": format!("{:?}", detail.level), "auditID": id,
-            "stage": "", "requestURI": uri, "verb": a.verb, "user": sender.map_or_else(|| json!({}), Identity::user_info),
-            "sourceIPs": source_addresses(request), "userAgent": header(USER_AGENT),
-            "requestReceivedTimestamp": rfc3339_micro(api.now_us()),
-        });
-        let fields = ["resource", "namespace", "name", "apiGroup", "apiVersion", "subresource"];
-        for (field, value) in fields.into_iter().zip([a.plural, a.namespace, a.name, a.group, a.version, a.subresource])
-        {
-            if !value.is_empty() {
-                event["objectRef"][field] = value.into();
-            }
-        }
+        let event = Event {
+            kind: "Event",
+            api_version: "audit.k8s.io/v1",
+            level: detail.level,
+            audit_id: id,
+            stage: Stage::RequestReceived,
+            request_uri: uri,
+            verb: a.verb.to_owned(),
+            user: sender.map(Identity::user_info).unwrap_or_default().into_json(),
+            source_ips: source_addresses(request),
+            user_agent: header(USER_AGENT),
+            request_received_timestamp: rfc3339_micro(api.now_us()),
+            object_ref: ObjectReference::of(a),
+            stage_timestamp: String::new(),
+            response_status: None,
+            impersonated_user: None,
+            request_object: None,
+            response_object: None,
+            annotations: Default::default(),
+        };
         let (api, is_long_running) = (api.clone(), a.is_long_running());
         let is_about_secrets = (a.group, a.plural) == (SECRET.group, SECRET.plural);
         let mut record = Self {
@@ -92,24 +102,26 @@ impl Record {
     }
 
     pub(crate) fn set_impersonated(&mut self, identity: &Identity) {
-        self.event["impersonatedUser"] = identity.user_info();
+        self.event.impersonated_user = Some(identity.user_info().into_json());
     }
 
     /// Records the object of a request, or of a creation at least its name; returns the request as it was.
     pub(crate) async fn read_request(&mut self, request: Request) -> Result<Request, Status> {
-        self.hides_message = self.is_about_secrets && !matches!(text(&self.event, "verb"), "get" | "list" | "watch");
-        let lacks_name = self.event["verb"] == "create" && !has(&self.event["objectRef"], "name");
+        self.hides_message = self.is_about_secrets && !matches!(self.event.verb.as_str(), "get" | "list" | "watch");
+        let lacks_name =
+            self.event.verb == "create" && self.event.object_ref.as_ref().is_none_or(|of| of.name.is_none());
         if !self.has_objects() || (self.detail.level < Level::Request && !lacks_name) {
             return Ok(request);
         }
         let (parts, body) = request.into_parts();
         let body = RequestBody::read(Request::from_parts(parts.clone(), body)).await?;
         if let Some(object) = self.decode(&body) {
-            if lacks_name && object["metadata"]["name"].is_string() {
-                self.event["objectRef"]["name"] = object["metadata"]["name"].clone();
+            if lacks_name && let Some(reference) = &mut self.event.object_ref {
+                reference.name =
+                    PartialObjectMetadata::of(&object).metadata().text(ObjectMeta::NAME).map(str::to_owned);
             }
             if self.detail.level >= Level::Request {
-                self.event["requestObject"] = object;
+                self.event.request_object = Some(object);
             }
         }
         Ok(Request::from_parts(parts, body.bytes.into()))
@@ -118,11 +130,14 @@ impl Record {
     /// Records the answer. The record lives on in the response's body, and ends with it.
     pub(crate) fn respond(mut self, answer: Result<Response, Status>) -> Response {
         match &answer {
-            Ok(response) => self.event["responseStatus"] = json!({"metadata": {}, "code": response.status().as_u16()}),
+            Ok(response) => {
+                let status = typed!(meta::Status { metadata: {}, code: response.status().as_u16() });
+                self.event.response_status = Some(status.into_json());
+            }
             Err(status) => self.set_status(status),
         }
         let mut response = answer.into_response();
-        if let Ok(id) = HeaderValue::from_str(text(&self.event, "auditID")) {
+        if let Ok(id) = HeaderValue::from_str(&self.event.audit_id) {
             response.headers_mut().insert(AUDIT_ID, id);
         }
         if self.is_long_running {
@@ -147,46 +162,48 @@ impl Record {
 
     /// Whether the bodies are objects of the API, and no streams or documents.
     fn has_objects(&self) -> bool {
-        !self.is_long_running && has(&self.event, "objectRef")
+        !self.is_long_running && self.event.object_ref.is_some()
     }
 
     fn decode(&self, body: &RequestBody) -> Option<Value> {
         let parsed = api_schema::parse::json(&body.bytes).ok().or_else(|| decode::body(body).ok())?;
         let mut object = Some(parsed.value).filter(|object| !object.is_null())?;
         if self.detail.omit_managed_fields {
-            let strip =
-                |object: &mut Value| drop(object.get_mut("metadata").and_then(|of| remove(of, "managedFields")));
-            each_mut(&mut object, "items").for_each(strip);
-            strip(&mut object);
+            // Every list has its items where a list of pods has them.
+            let items = PodList::of_mut(&mut object).get_mut(PodList::ITEMS);
+            items.into_iter().flatten().for_each(|item| remove_managed_fields(item.json_mut()));
+            remove_managed_fields(&mut object);
         }
-        if self.is_about_secrets && object["kind"] != "DeleteOptions" {
+        if self.is_about_secrets && PartialObjectMetadata::of(&object).kind() != "DeleteOptions" {
             redaction::mask(&mut object);
         }
         Some(object)
     }
 
     fn set_status(&mut self, status: &Status) {
-        let mut status = status.to_json();
-        remove(&mut status, "kind");
-        remove(&mut status, "apiVersion");
+        let mut status = meta::Status::from_json(status.to_json());
+        status.remove(meta::Status::KIND);
+        status.remove(meta::Status::API_VERSION);
         // Webhooks and policies word their own refusals.
         if self.hides_message {
-            status["message"] = redaction::REDACTED.into();
-            remove(&mut status, "details");
+            status.set_message(redaction::REDACTED);
+            status.remove(meta::Status::DETAILS);
         }
-        self.event["responseStatus"] = status;
+        self.event.response_status = Some(status.into_json());
     }
 
     fn write(&mut self, stage: Stage) {
         if self.detail.omit_stages.contains(&stage) {
             return;
         }
-        self.event["stage"] = format!("{stage:?}").into();
-        self.event["stageTimestamp"] = rfc3339_micro(self.api.now_us()).into();
-        for (key, value) in self.annotations.lock().iter() {
-            self.event["annotations"][key.as_str()] = value.as_str().into();
-        }
-        let (line, metrics) = (format!("{}\n", self.event), &self.api.metrics.access);
+        self.event.stage = stage;
+        self.event.stage_timestamp = rfc3339_micro(self.api.now_us());
+        self.event.annotations.clone_from(&self.annotations.lock());
+        let metrics = &self.api.metrics.access;
+        let line = match api_json::to_string(&self.event) {
+            Ok(json) => json + "\n",
+            Err(error) => return metrics.audit_events_lost("log", 1, &error),
+        };
         metrics.audit_events.inc();
         let Some(audit) = &self.api.config.access.audit else { return };
         if let Some(Err(error)) = audit.log.as_ref().map(|log| log.record(&line)) {
@@ -203,7 +220,7 @@ impl Drop for Record {
         if let Some((content_type, bytes)) = self.response.take()
             && let Some(object) = self.decode(&RequestBody { content_type, bytes: bytes.into() })
         {
-            self.event["responseObject"] = object;
+            self.event.response_object = Some(object);
         }
         if std::thread::panicking() {
             self.set_status(&Status::internal("the request panicked"));
@@ -235,6 +252,12 @@ impl http_body::Body for RecordedBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+fn remove_managed_fields(object: &mut Value) {
+    if let Some(metadata) = PartialObjectMetadata::of_mut(object).get_mut(PartialObjectMetadata::METADATA) {
+        metadata.remove(ObjectMeta::MANAGED_FIELDS);
     }
 }
 

@@ -7,6 +7,8 @@ use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::path::set;
 use api_schema::apply::gvk;
+use api_types::View;
+use api_types::apiextensions::WebhookConversion;
 
 use crate::outbound::Endpoint;
 use crate::{Api, Status};
@@ -22,7 +24,7 @@ pub(crate) async fn convert(api: &Api, to: &CustomVersion, objects: &mut [Value]
     {
         let sent: Vec<Value> = foreign.iter().map(|object| Value::clone(object)).collect();
         let failed = |why| Status::unknown(format!("conversion webhook for {} {why}", gvk(&sent[0])));
-        let converted = Box::pin(call(api, webhook, to.kind(), &sent)).await.map_err(failed)?;
+        let converted = Box::pin(call(api, WebhookConversion::of(webhook), to.kind(), &sent)).await.map_err(failed)?;
         foreign.iter_mut().zip(converted).for_each(|(object, converted)| **object = converted);
     }
     for object in foreign {
@@ -32,12 +34,14 @@ pub(crate) async fn convert(api: &Api, to: &CustomVersion, objects: &mut [Value]
     Ok(())
 }
 
-async fn call(api: &Api, webhook: &Value, to: &Kind, objects: &[Value]) -> Result<Vec<Value>, String> {
+async fn call(api: &Api, webhook: &WebhookConversion, to: &Kind, objects: &[Value]) -> Result<Vec<Value>, String> {
     let endpoint =
-        Endpoint::from_client_config(&webhook["clientConfig"]).map_err(|error| format!("failed: {error}"))?;
+        Endpoint::from_client_config(webhook.client_config().json()).map_err(|error| format!("failed: {error}"))?;
     let endpoint = endpoint.with_query(&format!("timeout={}s", TIMEOUT.as_secs()));
-    let review = conversion::review(webhook, &api.config.uid(), to, objects);
-    let answer = endpoint.post_json(api, review.to_string().into_bytes(), TIMEOUT).await;
+    let uid = api.config.uid();
+    let review = conversion::review(webhook, &uid, to, objects);
+    let body = api_json::to_vec(&review).map_err(|error| format!("failed: {error}"))?;
+    let answer = endpoint.post_json(api, body, TIMEOUT).await;
     let answer = answer.map_err(|error| format!("failed: Post \"{endpoint}\": {error}"))?;
     conversion::converted(&review, &api_json::from_slice(&answer).map_err(|error| format!("failed: {error}"))?, to)
 }

@@ -1,8 +1,9 @@
 //! Publishes how aggregated API servers recognise clients and masters: `kube-system/extension-apiserver-authentication`.
 
-use api_json::json;
+use api_json::Value;
 use api_kinds::core::config_map::CONFIG_MAP;
-use api_kinds::path::entries;
+use api_types::core::ConfigMap;
+use api_types::{View, typed};
 
 use super::pass::{Controller, Pass, Reconciled};
 use crate::loopback::Verb;
@@ -15,25 +16,25 @@ pub(super) const CONTROLLER: Controller =
     Controller { name: "cluster-authentication-trust", prefixes: &[KEY], reconcile: |pass| Box::pin(reconcile(pass)) };
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
-    let (config, list) = (&pass.api.config, |item: &str| json!([item]).to_string());
-    let wanted = json!({
-        "metadata": {"namespace": "kube-system", "name": "extension-apiserver-authentication"},
-        "data": {
-            "client-ca-file": config.ca_pem,
-            "requestheader-client-ca-file": config.dialer.front_proxy_ca().unwrap_or_default(),
-            "requestheader-allowed-names": list(ClientCertificate::FRONT_PROXY_NAME),
-            "requestheader-username-headers": list("X-Remote-User"),
-            "requestheader-uid-headers": list("X-Remote-Uid"),
-            "requestheader-group-headers": list("X-Remote-Group"),
-            "requestheader-extra-headers-prefix": list("X-Remote-Extra-"),
+    let (config, list) = (&pass.api.config, |item: &str| Value::from([item]).to_string());
+    let wanted = typed!(ConfigMap {
+        metadata: { namespace: "kube-system", name: "extension-apiserver-authentication" },
+        data: {
+            "client-ca-file" => config.ca_pem,
+            "requestheader-client-ca-file" => config.dialer.front_proxy_ca().unwrap_or_default(),
+            "requestheader-allowed-names" => list(ClientCertificate::FRONT_PROXY_NAME),
+            "requestheader-username-headers" => list("X-Remote-User"),
+            "requestheader-uid-headers" => list("X-Remote-Uid"),
+            "requestheader-group-headers" => list("X-Remote-Group"),
+            "requestheader-extra-headers-prefix" => list("X-Remote-Extra-"),
         },
     });
+    let is_complete =
+        |stored: &ConfigMap| wanted.data().iter().all(|(key, value)| stored.data().get(key) == Some(value));
     let verb = match pass.snapshot.get(KEY.as_bytes()) {
-        None => Verb::Create(wanted.clone()),
-        Some(stored) if entries(&wanted, "data").all(|(key, value)| decoded(stored)["data"][key] == *value) => {
-            return Ok(None);
-        }
-        Some(_) => Verb::Merge { subresource: "", patch: wanted.clone(), at: None },
+        None => Verb::Create(wanted.json().clone()),
+        Some(stored) if is_complete(ConfigMap::of(decoded(stored))) => return Ok(None),
+        Some(_) => Verb::Merge { subresource: "", patch: wanted.json().clone(), at: None },
     };
-    pass.call(&CONFIG_MAP, &wanted, verb).await.map(|()| None)
+    pass.call(&CONFIG_MAP, wanted.metadata(), verb).await.map(|()| None)
 }

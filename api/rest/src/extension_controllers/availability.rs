@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use api_json::{Value, json};
 use api_kinds::api_registration::API_SERVICE;
-use api_kinds::path::{items, text};
-use api_kinds::time::rfc3339;
+use api_types::apiregistration::{APIService, APIServiceCondition, ServiceReference};
+use api_types::{AnyCondition, ConditionStatus, ListOf, View, typed};
 use futures::future::{join_all, select_ok};
 use panic_boundary::{Part, contain_future};
 
@@ -34,21 +33,22 @@ async fn reconcile(pass: Pass<'_>) -> Reconciled {
 }
 
 async fn check(pass: &Pass<'_>, remote: &RemoteApi) -> Result<(), Status> {
+    let object = APIService::of(&remote.object);
     let (status, (reason, message)) = match probe(pass, remote).await {
-        Ok(()) => ("True", ("Passed", "all checks passed".to_owned())),
-        Err(error) => ("False", explain(&remote.object["spec"]["service"], &error)),
+        Ok(()) => (ConditionStatus::True, ("Passed", "all checks passed".to_owned())),
+        Err(error) => (ConditionStatus::False, explain(object.spec().service(), &error)),
     };
     let old = remote.availability();
     // Messages name random endpoints: following them would write without end.
-    if old["status"] == status && old["reason"] == reason {
+    if old.status() == Some(status) && old.reason() == reason {
         return Ok(());
     }
-    let since =
-        if old["status"] == status { old["lastTransitionTime"].clone() } else { rfc3339(pass.api.now_us()).into() };
-    let new = json!({"type": "Available", "status": status, "lastTransitionTime": since, "reason": reason, "message": message});
-    let others = items(&remote.object["status"], "conditions").iter().filter(|condition| *condition != old).cloned();
-    let conditions: Value = [new].into_iter().chain(others).collect();
-    pass.set_status(&API_SERVICE, &remote.object, json!({"conditions": conditions})).await
+    let mut new =
+        typed!(APIServiceCondition { type: "Available", status, last_transition_time: null, reason, message });
+    new.stamp_transition(old.present(), pass.api.now_us());
+    let others = object.status().conditions().iter().filter(|condition| *condition != old);
+    let conditions: ListOf<APIServiceCondition> = [&new].into_iter().chain(others).collect();
+    pass.patch_status(&API_SERVICE, object.metadata(), typed!(APIService { status: { conditions } })).await
 }
 
 /// A sound server gets one request.
@@ -61,8 +61,8 @@ async fn probe(pass: &Pass<'_>, remote: &RemoteApi) -> Result<(), DialError> {
     select_ok(std::iter::repeat_with(once).take(PROBES)).await.map(drop)
 }
 
-fn explain(service: &Value, error: &DialError) -> (&'static str, String) {
-    let service = format!("service/{} in {:?}", text(service, "name"), text(service, "namespace"));
+fn explain(service: &ServiceReference, error: &DialError) -> (&'static str, String) {
+    let service = format!("service/{} in {:?}", service.name(), service.namespace());
     match error {
         DialError::NoService(_) => ("ServiceNotFound", format!("{service} is not present")),
         DialError::NoPort { port, .. } => ("ServicePortError", format!("{service} is not listening on port {port}")),

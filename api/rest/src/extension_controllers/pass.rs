@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use api_json::{Value, json};
 use api_kinds::Kind;
-use api_kinds::path::text;
+use api_types::View;
+use api_types::meta::ObjectMeta;
 use raft_state::store::BoxFuture;
 use raft_state::{Epoch, Snapshot};
 
@@ -32,12 +32,12 @@ pub(super) struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    pub(super) fn all(&self, kind: &Kind) -> Vec<Value> {
-        self.snapshot.range(kind.key_prefix().as_bytes(), None).map(|entry| decoded(entry).clone()).collect()
+    pub(super) fn all<V: View>(&self, kind: &Kind) -> Vec<V> {
+        self.snapshot.range(kind.key_prefix().as_bytes(), None).map(|entry| V::of(decoded(entry)).clone()).collect()
     }
 
     /// Carries out a request for an object.
-    pub(super) async fn call(&self, kind: &Kind, object: &Value, verb: Verb) -> Result<(), Status> {
+    pub(super) async fn call(&self, kind: &Kind, object: &ObjectMeta, verb: Verb) -> Result<(), Status> {
         let caller = Caller {
             identity: Identity::new("system:apiserver", vec!["system:masters".to_owned()]),
             manager: "kube-apiserver".to_owned(),
@@ -45,23 +45,19 @@ impl Pass<'_> {
             deadline: Instant::now() + self.api.config.request_timeout,
             trusted: false,
         };
-        let [namespace, name] = ["namespace", "name"].map(|field| text(&object["metadata"], field).to_owned());
+        let [namespace, name] = [object.namespace(), object.name()].map(str::to_owned);
         Box::pin(self.api.call(&caller, &Address { group: kind.group, plural: kind.plural, namespace, name }, verb))
             .await
             .map(drop)
     }
 
-    /// Merges fields into the status of an object, unless the object has changed.
-    pub(super) async fn set_status(&self, kind: &Kind, object: &Value, status: Value) -> Result<(), Status> {
-        self.call(
-            kind,
-            object,
-            Verb::Merge { subresource: "status", patch: json!({"status": status}), at: revision(object) },
-        )
-        .await
+    /// Merges a patch into the status of an object, unless the object has changed.
+    pub(super) async fn patch_status(&self, kind: &Kind, object: &ObjectMeta, patch: impl View) -> Result<(), Status> {
+        self.call(kind, object, Verb::Merge { subresource: "status", patch: patch.into_json(), at: revision(object) })
+            .await
     }
 }
 
-pub(super) fn revision(object: &Value) -> Option<u64> {
-    text(&object["metadata"], "resourceVersion").parse().ok()
+pub(super) fn revision(object: &ObjectMeta) -> Option<u64> {
+    object.resource_version().parse().ok()
 }

@@ -1,8 +1,8 @@
 //! Type-checks each generation of a ValidatingAdmissionPolicy, and puts the warnings into its status.
 
-use api_json::json;
 use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY;
-use api_kinds::path::integer;
+use api_types::admissionregistration::{ExpressionWarning, ValidatingAdmissionPolicy};
+use api_types::typed;
 use panic_boundary::{Part, contain};
 
 use super::pass::{Controller, Pass, Reconciled};
@@ -16,14 +16,18 @@ pub(super) const CONTROLLER: Controller = Controller {
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
     let mut result = Ok(());
-    for policy in pass.all(&VALIDATING_ADMISSION_POLICY) {
-        let generation = integer(&policy["metadata"], "generation");
-        if integer(&policy["status"], "observedGeneration") < generation {
+    for policy in pass.all::<ValidatingAdmissionPolicy>(&VALIDATING_ADMISSION_POLICY) {
+        let generation = policy.metadata().generation().unwrap_or(0);
+        if policy.status().observed_generation().unwrap_or(0) < generation {
             // The status records the generation, so a policy that panics is not checked again until it changes.
-            let warnings = contain(Part::Controller, || json!(expression_warnings(&pass.snapshot, &policy)))
-                .unwrap_or_else(|panic| json!([{"fieldRef": "spec", "warning": format!("not checked: {panic}")}]));
-            let status = json!({"observedGeneration": generation, "typeChecking": {"expressionWarnings": warnings}});
-            result = result.and(pass.set_status(&VALIDATING_ADMISSION_POLICY, &policy, status).await);
+            let expression_warnings = contain(Part::Controller, || expression_warnings(&pass.snapshot, &policy))
+                .unwrap_or_else(|panic| {
+                    vec![typed!(ExpressionWarning { field_ref: "spec", warning: format!("not checked: {panic}") })]
+                });
+            let patch = typed!(ValidatingAdmissionPolicy {
+                status: { observed_generation: generation, type_checking: { expression_warnings } },
+            });
+            result = result.and(pass.patch_status(&VALIDATING_ADMISSION_POLICY, policy.metadata(), patch).await);
         }
     }
     result.map(|()| None)

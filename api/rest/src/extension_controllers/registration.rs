@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Value, json};
 use api_kinds::api_registration::API_SERVICE;
-use api_kinds::path::{has, text};
+use api_types::apiregistration::APIService;
+use api_types::{View, typed};
 use futures::future::join_all;
 use raft_state::Snapshot;
 
@@ -21,31 +21,32 @@ pub(super) const CONTROLLER: Controller = Controller {
 };
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
-    let (stored, mut missing, mut calls) = (pass.all(&API_SERVICE), wanted(&pass.snapshot), Vec::new());
+    let (stored, mut missing, mut calls) = (pass.all::<APIService>(&API_SERVICE), wanted(&pass.snapshot), Vec::new());
     for object in &stored {
-        let is_wanted = missing.remove(text(&object["metadata"], "name")).is_some();
-        if !is_wanted && has(&object["metadata"]["labels"], LABEL) && !has(&object["spec"], "service") {
+        let is_wanted = missing.remove(object.metadata().name()).is_some();
+        if !is_wanted && object.metadata().labels().contains_key(LABEL) && !object.spec().service().is_present() {
             calls.push(pass.call(
                 &API_SERVICE,
-                object,
-                Verb::Delete { uid: None, at: revision(object), grace_period_s: None, propagation: None },
+                object.metadata(),
+                Verb::Delete { uid: None, at: revision(object.metadata()), grace_period_s: None, propagation: None },
             ));
         }
     }
-    calls.extend(missing.values().map(|object| pass.call(&API_SERVICE, object, Verb::Create(object.clone()))));
+    calls.extend(
+        missing.values().map(|object| pass.call(&API_SERVICE, object.metadata(), Verb::Create(object.json().clone()))),
+    );
     join_all(calls).await.into_iter().collect::<Result<(), _>>().map(|()| None)
 }
 
 /// By name.
-fn wanted(snapshot: &Snapshot) -> BTreeMap<String, Value> {
+fn wanted(snapshot: &Snapshot) -> BTreeMap<String, APIService> {
     let mut wanted = BTreeMap::new();
     for (kind, group_priority, version_priority) in discovery::local_versions(snapshot) {
         let name = format!("{}.{}", kind.version, kind.group);
-        let mut object = json!({"metadata": {"name": name}, "spec": {
-            "group": kind.group, "version": kind.version,
-            "groupPriorityMinimum": group_priority, "versionPriority": version_priority,
-        }});
-        object["metadata"]["labels"][LABEL] = if kind.is_custom() { "true" } else { "onstart" }.into();
+        let object = typed!(APIService {
+            metadata: { name, labels: { LABEL => if kind.is_custom() { "true" } else { "onstart" } } },
+            spec: { group: kind.group, version: kind.version, group_priority_minimum: group_priority, version_priority },
+        });
         wanted.insert(name, object);
     }
     wanted

@@ -48,7 +48,7 @@ impl<'a> ObjectType<'a> {
     ) -> Result<Vec<String>, DecodeError> {
         let Some(version) = self.custom else {
             return check(
-                self.schema().map_err(|status| DecodeError::Type(status.message))?,
+                self.schema().map_err(|status| DecodeError::Type(status.message.into()))?,
                 object,
                 duplicates,
                 validation,
@@ -60,7 +60,11 @@ impl<'a> ObjectType<'a> {
         // Rules and conversions read these.
         set(object, "kind", self.kind.kind.into());
         set(object, "apiVersion", self.kind.api_version().into());
-        report_strays(&version.schema().prune(object).map_err(DecodeError::Type)?, duplicates, validation)
+        report_strays(
+            &version.schema().prune(object).map_err(|why| DecodeError::Type(why.into()))?,
+            duplicates,
+            validation,
+        )
     }
 
     /// Fills in defaults.

@@ -112,9 +112,10 @@ pub fn typed(schema: Schema<'_>, config: &Value) -> Result<Value, ApplyError> {
         return Err(ApplyError::Untyped(finding));
     }
     if schema.is_builtin() {
-        shape(schema, &mut config, EmptyValues::Kept).map_err(ApplyError::Inconvertible)?;
+        shape(schema, &mut config, EmptyValues::Kept).map_err(|error| ApplyError::Inconvertible(error.to_string()))?;
     } else if let Some(metadata) = config.get_mut("metadata") {
-        shape(Schema::object_meta(), metadata, EmptyValues::Kept).map_err(ApplyError::Inconvertible)?;
+        shape(Schema::object_meta(), metadata, EmptyValues::Kept)
+            .map_err(|error| ApplyError::Inconvertible(error.to_string()))?;
     }
     if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");

@@ -5,9 +5,13 @@ use api_crd::CustomVersion;
 use api_json::{Text, Value};
 use api_kinds::admission_registration::mutating_policy::MUTATING_ADMISSION_POLICY;
 use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY;
-use api_kinds::path::text;
 use api_kinds::selector::Selector;
 use api_kinds::{Kind, registry};
+use api_types::View;
+use api_types::admissionregistration::{
+    ParamKind, ValidatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBindingSpec,
+};
+use api_types::meta::PartialObjectMetadata;
 use raft_state::Snapshot;
 
 use super::attempt::{Attempt, Phase};
@@ -20,7 +24,8 @@ use crate::{Status, StatusReason, custom};
 
 pub(super) struct Binding {
     pub(super) name: Text,
-    pub(super) spec: Value,
+    /// The binding of a mutating policy has the same fields, but no actions.
+    pub(super) spec: ValidatingAdmissionPolicyBindingSpec,
     matcher: Matcher,
 }
 
@@ -36,13 +41,16 @@ pub(super) struct BoundPolicy<'a> {
 /// The policies and bindings whose rules match, by their names. A binding without its policy is ignored.
 pub(super) fn matching<'a>(attempt: &'a Attempt<'a>) -> Vec<BoundPolicy<'a>> {
     let kind = if attempt.phase == Phase::Mutating { &MUTATING_ADMISSION_POLICY } else { &VALIDATING_ADMISSION_POLICY };
-    let bindings = attempt.compiled(attempt.phase.bindings(), |object| Binding {
-        name: text(&object["metadata"], "name").into(),
-        spec: object["spec"].clone(),
-        matcher: Matcher::of_resources(&object["spec"]["matchResources"]),
+    let bindings = attempt.compiled(attempt.phase.bindings(), |object| {
+        let binding = ValidatingAdmissionPolicyBinding::of(object);
+        Binding {
+            name: binding.metadata().name().into(),
+            spec: binding.spec().clone(),
+            matcher: Matcher::of_resources(binding.spec().match_resources()),
+        }
     });
     let bound = bindings.filter(|binding| binding.matcher.version(attempt.request).is_some()).filter_map(|binding| {
-        let entry = attempt.snapshot.get(kind.key("", text(&binding.spec, "policyName")).as_bytes())?;
+        let entry = attempt.snapshot.get(kind.key("", binding.spec.policy_name()).as_bytes())?;
         let policy = derived(entry, || Policy::compile(decoded(entry), Type::Dyn, &mut Compiler::new(Type::Dyn)))?;
         Some(BoundPolicy { attempt, policy, binding, version: policy.matcher.version(attempt.request)? })
     });
@@ -52,8 +60,8 @@ pub(super) fn matching<'a>(attempt: &'a Attempt<'a>) -> Vec<BoundPolicy<'a>> {
 }
 
 /// The kind that a `paramKind` names.
-pub(super) fn find_kind(snapshot: &Snapshot, named: &Value) -> Option<(&'static Kind, Option<CustomVersion>)> {
-    let (api_version, name) = (text(named, "apiVersion"), text(named, "kind"));
+pub(super) fn find_kind(snapshot: &Snapshot, named: &ParamKind) -> Option<(&'static Kind, Option<CustomVersion>)> {
+    let (api_version, name) = (named.api_version(), named.kind());
     if let Some(kind) = registry::by_kind(api_version, name) {
         return Some((kind, None));
     }
@@ -78,26 +86,27 @@ impl<'a> BoundPolicy<'a> {
 
     async fn params(self) -> Result<Vec<Value>, String> {
         let (named, reference, snapshot) =
-            (&self.policy.param_kind, &self.binding.spec["paramRef"], &self.attempt.snapshot);
-        if named.is_null() || reference.is_null() {
+            (&self.policy.param_kind, self.binding.spec.param_ref(), &self.attempt.snapshot);
+        if !named.is_present() || !reference.is_present() {
             return Ok(vec![Value::Null]);
         }
         let (kind, custom) = find_kind(snapshot, named).ok_or_else(|| {
-            format!(
-                "failed to find resource referenced by paramKind: '{}, Kind={}'",
-                text(named, "apiVersion"),
-                text(named, "kind")
-            )
+            format!("failed to find resource referenced by paramKind: '{}, Kind={}'", named.api_version(), named.kind())
         })?;
-        let key = kind.key(self.param_namespace(kind, text(reference, "namespace"))?, text(reference, "name"));
-        let mut params: Vec<Value> = match reference.get("selector").map(Selector::from_object) {
-            Some(selector) => {
-                let all = snapshot.range(key.as_bytes(), None).map(|entry| decoded(entry));
-                all.filter(|param| selector.matches_json(&param["metadata"]["labels"])).cloned().collect()
-            }
-            None => snapshot.get(key.as_bytes()).map(|entry| decoded(entry).clone()).into_iter().collect(),
-        };
-        if params.is_empty() && reference["parameterNotFoundAction"] != "Allow" {
+        let key = kind.key(self.param_namespace(kind, reference.namespace())?, reference.name());
+        let mut params: Vec<Value> =
+            match reference.selector().present().map(|selector| Selector::from_object(selector.json())) {
+                Some(selector) => {
+                    let all = snapshot.range(key.as_bytes(), None).map(|entry| decoded(entry));
+                    all.filter(|param| {
+                        selector.matches_json(PartialObjectMetadata::of(param).metadata().labels().json())
+                    })
+                    .cloned()
+                    .collect()
+                }
+                None => snapshot.get(key.as_bytes()).map(|entry| decoded(entry).clone()).into_iter().collect(),
+            };
+        if params.is_empty() && reference.parameter_not_found_action() != "Allow" {
             return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
         }
         if let Some(version) = custom {

@@ -1,21 +1,42 @@
 //! Compiles the expressions of one configuration, and collects their faults.
 
 use api_cel::{Env, Program, Type};
-use api_json::{Text, Value};
-use api_kinds::path::{Path, items, text};
+use api_json::Text;
+use api_kinds::path::Path;
+use api_types::admissionregistration::MatchCondition;
+use api_types::{Field, ListOf, View};
 
 /// An expression with its source, which messages quote.
 pub(super) struct Expression {
     pub(super) source: Text,
     /// What is stored did compile, but perhaps in another release.
-    pub(super) program: Result<Program, String>,
+    pub(super) program: Result<Program, CompileError>,
 }
 
 /// An expression that does not compile.
 pub(super) struct Fault {
     pub(super) field: String,
     pub(super) source: Text,
-    pub(super) message: String,
+    pub(super) error: CompileError,
+}
+
+/// Why an expression has no program.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum CompileError {
+    /// CEL's parser or type checker refuses it.
+    #[error("compilation failed: {0}")]
+    Invalid(String),
+    /// Its result is of a type that its field does not take.
+    #[error("{0}")]
+    ResultType(String),
+}
+
+impl CompileError {
+    /// The message without a preamble, as warnings of type checking quote it.
+    pub(super) fn detail(&self) -> &str {
+        let (Self::Invalid(detail) | Self::ResultType(detail)) = self;
+        detail
+    }
 }
 
 pub(super) struct Compiler {
@@ -41,41 +62,57 @@ impl Compiler {
     }
 
     /// Compiles a field of the object at a path. Its result must be of one of these types.
-    pub(super) fn field(&mut self, parent: &Value, at: Path<'_>, field: &str, types: &[Type]) -> Expression {
-        let source = Text::from(text(parent, field).trim());
+    pub(super) fn field<S: View>(
+        &mut self,
+        parent: &S,
+        at: Path<'_>,
+        field: Field<S, String>,
+        types: &[Type],
+    ) -> Expression {
+        let source = Text::from(parent.get(field).trim());
         let program = match self.env.compile(&source) {
             Ok(program) if types.iter().any(|ty| ty.is_compatible(program.result_type())) => Ok(program),
-            Ok(program) => Err(format!("must evaluate to {} but got {}", types[0], program.result_type())),
-            Err(error) => Err(format!("compilation failed: {error}")),
+            Ok(program) => Err(CompileError::ResultType(format!(
+                "must evaluate to {} but got {}",
+                types[0],
+                program.result_type()
+            ))),
+            Err(error) => Err(CompileError::Invalid(error.to_string())),
         };
-        if let Err(message) = &program {
+        if let Err(error) = &program {
             self.faults.push(Fault {
-                field: at.field(field).to_string(),
+                field: at.field(field.name()).to_string(),
                 source: source.clone(),
-                message: message.clone(),
+                error: error.clone(),
             });
         }
         Expression { source, program }
     }
 
     /// Compiles each item of a list.
-    pub(super) fn list<T>(
+    pub(super) fn list<S: View, I: View, T>(
         &mut self,
-        parent: &Value,
+        parent: &S,
         at: Path<'_>,
-        field: &str,
-        mut compile: impl FnMut(&mut Self, &Value, Path<'_>) -> T,
+        field: Field<S, ListOf<I>>,
+        mut compile: impl FnMut(&mut Self, &I, Path<'_>) -> T,
     ) -> Vec<T> {
-        items(parent, field)
+        parent
+            .get(field)
             .iter()
             .enumerate()
-            .map(|(index, item)| compile(self, item, at.field(field).index(index)))
+            .map(|(index, item)| compile(self, item, at.field(field.name()).index(index)))
             .collect()
     }
 
-    pub(super) fn match_conditions(&mut self, parent: &Value, at: Path<'_>) -> Vec<Expression> {
-        self.list(parent, at, "matchConditions", |compiler, condition, at| {
-            compiler.field(condition, at, "expression", &[Type::Bool])
+    pub(super) fn match_conditions<S: View>(
+        &mut self,
+        parent: &S,
+        field: Field<S, ListOf<MatchCondition>>,
+        at: Path<'_>,
+    ) -> Vec<Expression> {
+        self.list(parent, at, field, |compiler, condition, at| {
+            compiler.field(condition, at, MatchCondition::EXPRESSION, &[Type::Bool])
         })
     }
 }

@@ -2,6 +2,9 @@
 
 use api_cel::{AccessCheck, Activation, Authorizer, Budget, Decision, EvalError, Program, Val};
 use api_json::{Text, Value};
+use api_kinds::core::secret::SECRET;
+use api_types::View;
+use api_types::meta::PartialObjectMetadata;
 
 use super::attempt::Attempt;
 use super::compiler::Expression;
@@ -36,13 +39,13 @@ impl<'a> Variables<'a> {
         let values = [
             ("object", Val::json(&review.object)),
             ("oldObject", Val::json(&review.old)),
-            ("request", Val::json(&review.attributes)),
+            ("request", Val::json(review.request_variable())),
             ("params", Val::json(params)),
             ("namespaceObject", Val::json(attempt.namespace())),
             ("authorizer", Val::authorizer(attempt)),
             ("authorizer.requestResource", Val::resource_check(attempt, resource)),
         ];
-        Self { values, has_secret: request.context.kind.sealed || params["kind"] == "Secret" }
+        Self { values, has_secret: has_secret(review, params) }
     }
 
     pub(super) fn evaluation<'v>(&'v self, composed: &'v [(Text, Program)]) -> Evaluation<'v, 'a> {
@@ -65,6 +68,11 @@ impl<'a> Variables<'a> {
         }
         verdict
     }
+}
+
+/// Whether the object or the parameter is a Secret.
+pub(super) fn has_secret(review: &Review<'_>, params: &Value) -> bool {
+    review.attempt.request.context.kind.sealed || PartialObjectMetadata::of(params).kind() == SECRET.kind
 }
 
 /// Runs that share a budget and composed variables.

@@ -3,37 +3,45 @@
 use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::core::namespace::NAMESPACE;
-use api_kinds::path::{items, text};
 use api_kinds::registry::KINDS;
 use api_kinds::selector::Selector;
+use api_types::admissionregistration::{
+    MatchPolicyType, MatchResources, MutatingWebhook, NamedRuleWithOperations, OperationType, ScopeType,
+};
+use api_types::meta::{LabelSelector, PartialObjectMetadata};
+use api_types::{ListOf, View};
 
+use super::admission_review::operation_type;
 use super::attempt::Attempt;
-use super::review::operation_name;
 use crate::admission::request::Request;
 
 pub(super) struct Matcher {
     /// `None` matches all resources.
-    rules: Option<Vec<Value>>,
-    excluded: Vec<Value>,
+    rules: Option<ListOf<NamedRuleWithOperations>>,
+    excluded: ListOf<NamedRuleWithOperations>,
     is_exact: bool,
     namespaces: Selector,
     objects: Selector,
 }
 
 impl Matcher {
-    pub(super) fn of_webhook(webhook: &Value) -> Self {
-        Self { rules: Some(items(webhook, "rules").to_vec()), ..Self::of_resources(webhook) }
+    /// A webhook has the selectors and the match policy of `MatchResources`, and rules without names.
+    pub(super) fn of_webhook(webhook: &MutatingWebhook) -> Self {
+        let rules = ListOf::from_json(webhook.rules().json().clone());
+        Self { rules: Some(rules), ..Self::of_resources(MatchResources::of(webhook.json())) }
     }
 
     /// Of a policy's `matchConstraints`, or a binding's `matchResources`.
-    pub(super) fn of_resources(spec: &Value) -> Self {
-        let selector = |name: &str| spec.get(name).map_or(Selector(Vec::new()), Selector::from_object);
+    pub(super) fn of_resources(spec: &MatchResources) -> Self {
+        let selector = |selector: &LabelSelector| {
+            selector.present().map_or(Selector(Vec::new()), |selector| Selector::from_object(selector.json()))
+        };
         Self {
-            rules: Some(items(spec, "resourceRules").to_vec()).filter(|rules| !rules.is_empty()),
-            excluded: items(spec, "excludeResourceRules").to_vec(),
-            is_exact: spec["matchPolicy"] == "Exact",
-            namespaces: selector("namespaceSelector"),
-            objects: selector("objectSelector"),
+            rules: Some(spec.resource_rules().clone()).filter(|rules| !rules.is_empty()),
+            excluded: spec.exclude_resource_rules().clone(),
+            is_exact: spec.match_policy() == Some(MatchPolicyType::Exact),
+            namespaces: selector(spec.namespace_selector()),
+            objects: selector(spec.object_selector()),
         }
     }
 
@@ -43,11 +51,11 @@ impl Matcher {
         version.filter(|_| self.find(&self.excluded, request).is_none())
     }
 
-    fn find(&self, rules: &[Value], request: &Request<'_>) -> Option<&'static Kind> {
+    fn find(&self, rules: &[NamedRuleWithOperations], request: &Request<'_>) -> Option<&'static Kind> {
         let own = request.context.kind;
         let rules: Vec<_> = rules.iter().filter(|rule| covers(rule, request)).collect();
         let is_named = |kind: &&Kind| {
-            rules.iter().any(|rule| lists(rule, "apiGroups", kind.group) && lists(rule, "apiVersions", kind.version))
+            rules.iter().any(|rule| lists(rule.api_groups(), kind.group) && lists(rule.api_versions(), kind.version))
         };
         match request.context.custom() {
             _ if is_named(&own) => Some(own),
@@ -61,7 +69,8 @@ impl Matcher {
     pub(super) fn selects(&self, attempt: &Attempt<'_>, object: &Value) -> bool {
         let (context, old) = (attempt.request.context, attempt.request.old.unwrap_or_default());
         let matches = |selector: &Selector, object: &Value| {
-            object.get("metadata").is_some_and(|metadata| selector.matches_json(&metadata["labels"]))
+            let metadata = PartialObjectMetadata::of(object).metadata();
+            metadata.is_present() && selector.matches_json(metadata.labels().json())
         };
         let is_in_namespace = if context.kind.is(&NAMESPACE) {
             matches(&self.namespaces, if object.is_null() { old } else { object })
@@ -73,18 +82,19 @@ impl Matcher {
 }
 
 /// Whether a rule matches in all but group and version.
-fn covers(rule: &Value, request: &Request<'_>) -> bool {
-    let (kind, names) = (request.context.kind, items(rule, "resourceNames"));
+fn covers(rule: &NamedRuleWithOperations, request: &Request<'_>) -> bool {
+    let (kind, names) = (request.context.kind, rule.resource_names());
     let is_resource = |pattern: &str| {
         let (plural, subresource) = pattern.split_once('/').unwrap_or((pattern, ""));
         ["*", kind.plural].contains(&plural) && ["*", request.subresource].contains(&subresource)
     };
-    items(rule, "resources").iter().filter_map(Value::as_str).any(is_resource)
-        && lists(rule, "operations", operation_name(request.operation))
-        && text(rule, "scope") != if kind.namespaced() { "Cluster" } else { "Namespaced" }
-        && (names.is_empty() || names.iter().any(|name| name == request.name))
+    let operations = [Some(OperationType::All), Some(operation_type(request.operation))];
+    rule.resources().iter().any(is_resource)
+        && rule.operations().iter().any(|listed| operations.contains(&listed))
+        && rule.scope() != Some(if kind.namespaced() { ScopeType::Cluster } else { ScopeType::Namespaced })
+        && (names.is_empty() || names.contains(request.name))
 }
 
-fn lists(rule: &Value, field: &str, wanted: &str) -> bool {
-    items(rule, field).iter().any(|listed| listed == "*" || listed == wanted)
+fn lists(list: &ListOf<String>, wanted: &str) -> bool {
+    list.iter().any(|listed| listed == "*" || listed == wanted)
 }

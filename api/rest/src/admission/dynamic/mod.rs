@@ -3,6 +3,7 @@
 //! What is compiled from a configuration is kept beside its stored bytes, so there is no cache to keep up to date. Without
 //! configurations a request pays two look-ups in each phase; with them, the comparison of their rules.
 
+mod admission_review;
 mod attempt;
 mod binding;
 mod compilation;

@@ -4,8 +4,9 @@
 //! policy and webhook with `reinvocationPolicy: IfNeeded` that has not seen the latest object.
 
 use api_json::Value;
-use api_kinds::path::remove;
 use api_schema::apply::has_valid_managers;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{ListOf, View};
 
 use super::attempt::Attempt;
 use super::binding::{self, BoundPolicy};
@@ -57,15 +58,18 @@ pub(super) async fn run(
     if mutators.is_empty() {
         return Ok(());
     }
+    let object = PartialObjectMetadata::of_mut(object);
     if let Some(json) = managers.take() {
-        object["metadata"]["managedFields"] = api_json::from_slice(&json).map_err(Status::internal)?;
+        let list = ListOf::from_json(api_json::from_slice(&json).map_err(Status::internal)?);
+        *object.metadata_mut().managed_fields_mut() = list;
     }
-    let before = object["metadata"]["managedFields"].clone();
-    run_rounds(attempt, mutators, object).await?;
-    if object["metadata"]["managedFields"] != before && !has_valid_managers(object) {
-        match before {
-            Value::Null => drop(remove(&mut object["metadata"], "managedFields")),
-            list => object["metadata"]["managedFields"] = list,
+    let before = object.metadata().managed_fields().clone();
+    run_rounds(attempt, mutators, object.json_mut()).await?;
+    if *object.metadata().managed_fields() != before && !has_valid_managers(object.json()) {
+        if before.is_present() {
+            object.metadata_mut().set_managed_fields(before);
+        } else {
+            object.metadata_mut().remove(ObjectMeta::MANAGED_FIELDS);
         }
         attempt.warn(".metadata.managedFields was in an invalid state after admission, and is restored".to_owned());
     }

@@ -4,7 +4,7 @@ use api_json::Value;
 use api_schema::patch::{PatchError, json};
 
 use super::binding::BoundPolicy;
-use super::evaluation::Variables;
+use super::evaluation::{Variables, has_secret};
 use super::policy::{Mutation, Policy};
 use super::review::Review;
 use crate::Status;
@@ -35,8 +35,7 @@ pub(super) async fn mutate(bound: BoundPolicy<'_>, object: &mut Value) -> Result
 /// Each mutation sees the object as the one before left it, in its variables too.
 fn mutated(policy: &Policy, mutation: &Mutation, review: &Review<'_>, params: &Value) -> Result<Value, String> {
     let run = |expression| Variables::new(review, params).evaluation(&policy.variables).run(expression);
-    let has_secret = review.attempt.request.context.kind.sealed || params["kind"] == "Secret";
-    let quote = |why: String| if has_secret { REDACTED.to_owned() } else { why };
+    let quote = |why: String| if has_secret(review, params) { REDACTED.to_owned() } else { why };
     match mutation {
         Mutation::JsonPatch(expression) => patched(&review.object, &run(expression)?).map_err(quote),
         Mutation::ApplyConfiguration(expression) => {

@@ -1,8 +1,11 @@
 //! A policy can quote its parameters in messages, so its author and the author of a binding must be allowed to read them.
 
 use api_json::Value;
-use api_kinds::path::{has, text};
 use api_kinds::registry;
+use api_types::View;
+use api_types::admissionregistration::{
+    ParamKind, ParamRef, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
+};
 
 use super::binding::find_kind;
 use crate::admission::request::Request;
@@ -12,17 +15,21 @@ use crate::{Api, Status};
 
 /// For requests in the group of policies. What cannot be resolved yet takes the right to read everything.
 pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
-    let (context, spec, old) = (request.context, &object["spec"], &request.old.unwrap_or_default()["spec"]);
-    let is_unchanged = ["paramKind", "paramRef", "policyName"].into_iter().all(|field| spec[field] == old[field]);
-    if is_unchanged || !(has(spec, "paramKind") || has(spec, "paramRef")) {
+    let (context, old) = (request.context, request.old.unwrap_or_default());
+    let [binding, old_binding] = [object, old].map(|object| ValidatingAdmissionPolicyBinding::of(object).spec());
+    let is_unchanged = param_kind(object) == param_kind(old)
+        && binding.param_ref() == old_binding.param_ref()
+        && binding.policy_name() == old_binding.policy_name();
+    if is_unchanged || !(param_kind(object).is_present() || binding.param_ref().is_present()) {
         return Ok(());
     }
     let snapshot = api.store.snapshot();
     let policies = registry::by_kind(&context.kind.api_version(), context.kind.kind.trim_end_matches("Binding"));
-    let bound = policies.and_then(|kind| snapshot.get(kind.key("", text(spec, "policyName")).as_bytes()));
-    let kind = find_kind(&snapshot, &bound.map_or(object, |entry| decoded(entry))["spec"]["paramKind"]);
+    let bound = policies.and_then(|kind| snapshot.get(kind.key("", binding.policy_name()).as_bytes()));
+    let kind = find_kind(&snapshot, param_kind(bound.map_or(object, |entry| decoded(entry))));
     let (group, plural) = kind.map_or(("*", "*"), |(kind, _)| (kind.group, kind.plural));
-    let [namespace, name] = ["namespace", "name"].map(|field| spec["paramRef"][field].as_str().unwrap_or("*"));
+    let [namespace, name] =
+        [ParamRef::NAMESPACE, ParamRef::NAME].map(|field| binding.param_ref().text(field).unwrap_or("*"));
     let attributes = Attributes { verb: "get", group, version: "*", plural, namespace, name, ..Attributes::default() };
     if chain::authorize(api, &context.identity, attributes, context.deadline).await.allowed {
         return Ok(());
@@ -32,4 +39,9 @@ pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> R
         context.identity.user
     );
     Err(Status::forbidden(context.kind, request.name, &why))
+}
+
+/// The `paramKind` of a policy, validating or mutating; absent in the other kinds of the group.
+fn param_kind(policy: &Value) -> &ParamKind {
+    ValidatingAdmissionPolicy::of(policy).spec().param_kind()
 }

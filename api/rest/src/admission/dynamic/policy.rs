@@ -2,7 +2,13 @@
 
 use api_cel::{Env, Program, Type};
 use api_json::{Text, Value};
-use api_kinds::path::{Path, has, text};
+use api_kinds::path::Path;
+use api_types::View;
+use api_types::admissionregistration::{
+    self as api, ApplyConfiguration, AuditAnnotation, FailurePolicyType, JSONPatch, MutatingAdmissionPolicy,
+    MutatingAdmissionPolicySpec, ParamKind, PatchType, ReinvocationPolicyType, ValidatingAdmissionPolicy,
+    ValidatingAdmissionPolicySpec as Spec, Variable,
+};
 
 use super::compiler::{Compiler, Expression};
 use super::matcher::Matcher;
@@ -10,8 +16,8 @@ use super::matcher::Matcher;
 pub(super) struct Policy {
     pub(super) name: Text,
     pub(super) matcher: Matcher,
-    /// Null without parameters.
-    pub(super) param_kind: Value,
+    /// Absent without parameters.
+    pub(super) param_kind: ParamKind,
     pub(super) conditions: Vec<Expression>,
     pub(super) variables: Vec<(Text, Program)>,
     pub(super) validations: Vec<Validation>,
@@ -35,41 +41,43 @@ pub(super) enum Mutation {
 }
 
 impl Policy {
+    /// Compiles a policy of either kind. The fields that both kinds have are read as those of a validating one.
     pub(super) fn compile(policy: &Value, params: Type, compiler: &mut Compiler) -> Self {
-        let (spec, at) = (&policy["spec"], Path::root("spec"));
-        if has(spec, "paramKind") {
+        let (mutating, policy) = (MutatingAdmissionPolicy::of(policy).spec(), ValidatingAdmissionPolicy::of(policy));
+        let (spec, at) = (policy.spec(), Path::root("spec"));
+        if spec.param_kind().is_present() {
             compiler.extend(|env| env.variable("params", params));
         }
-        if has(spec, "mutations") {
+        if mutating.mutations().is_present() {
             compiler.extend(Env::with_constructors);
         }
         Self {
-            name: text(&policy["metadata"], "name").into(),
-            matcher: Matcher::of_resources(&spec["matchConstraints"]),
-            param_kind: spec["paramKind"].clone(),
+            name: policy.metadata().name().into(),
+            matcher: Matcher::of_resources(spec.match_constraints()),
+            param_kind: spec.param_kind().clone(),
             // Before the variables, which conditions may not use.
-            conditions: compiler.match_conditions(spec, at),
+            conditions: compiler.match_conditions(spec, Spec::MATCH_CONDITIONS, at),
             variables: variables(compiler, spec, at),
-            validations: compiler.list(spec, at, "validations", validation),
-            annotations: compiler.list(spec, at, "auditAnnotations", |compiler, annotation, at| {
+            validations: compiler.list(spec, at, Spec::VALIDATIONS, validation),
+            annotations: compiler.list(spec, at, Spec::AUDIT_ANNOTATIONS, |compiler, annotation, at| {
                 (
-                    text(annotation, "key").into(),
-                    compiler.field(annotation, at, "valueExpression", &[Type::String, Type::Null]),
+                    annotation.key().into(),
+                    compiler.field(annotation, at, AuditAnnotation::VALUE_EXPRESSION, &[Type::String, Type::Null]),
                 )
             }),
-            mutations: compiler.list(spec, at, "mutations", mutation),
-            ignores_failure: spec["failurePolicy"] == "Ignore",
-            is_reinvoked: spec["reinvocationPolicy"] == "IfNeeded",
+            mutations: compiler.list(mutating, at, MutatingAdmissionPolicySpec::MUTATIONS, mutation),
+            ignores_failure: spec.failure_policy() == Some(FailurePolicyType::Ignore),
+            is_reinvoked: mutating.reinvocation_policy() == Some(ReinvocationPolicyType::IfNeeded),
         }
     }
 }
 
 /// Each variable is declared for the expressions after it.
-fn variables(compiler: &mut Compiler, spec: &Value, at: Path<'_>) -> Vec<(Text, Program)> {
+fn variables(compiler: &mut Compiler, spec: &Spec, at: Path<'_>) -> Vec<(Text, Program)> {
     let mut variables = Vec::new();
-    compiler.list(spec, at, "variables", |compiler, variable, at| {
+    compiler.list(spec, at, Spec::VARIABLES, |compiler, variable, at| {
         let (name, program) =
-            (text(variable, "name"), compiler.field(variable, at, "expression", &[Type::Dyn]).program.ok());
+            (variable.name(), compiler.field(variable, at, Variable::EXPRESSION, &[Type::Dyn]).program.ok());
         // A broken one has no position: its uses compile, and fail when they run.
         let (position, ty) = program
             .as_ref()
@@ -80,21 +88,28 @@ fn variables(compiler: &mut Compiler, spec: &Value, at: Path<'_>) -> Vec<(Text, 
     variables
 }
 
-fn validation(compiler: &mut Compiler, validation: &Value, at: Path<'_>) -> Validation {
+fn validation(compiler: &mut Compiler, validation: &api::Validation, at: Path<'_>) -> Validation {
     Validation {
-        test: compiler.field(validation, at, "expression", &[Type::Bool]),
-        computed_message: has(validation, "messageExpression")
-            .then(|| compiler.field(validation, at, "messageExpression", &[Type::String])),
-        message: text(validation, "message").trim().into(),
-        reason: text(validation, "reason").into(),
+        test: compiler.field(validation, at, api::Validation::EXPRESSION, &[Type::Bool]),
+        computed_message: validation
+            .has(api::Validation::MESSAGE_EXPRESSION)
+            .then(|| compiler.field(validation, at, api::Validation::MESSAGE_EXPRESSION, &[Type::String])),
+        message: validation.message().trim().into(),
+        reason: validation.reason().into(),
     }
 }
 
-fn mutation(compiler: &mut Compiler, mutation: &Value, at: Path<'_>) -> Mutation {
-    let mut compile = |field: &str, ty| compiler.field(&mutation[field], at.field(field), "expression", &[ty]);
-    if mutation["patchType"] == "JSONPatch" {
-        Mutation::JsonPatch(compile("jsonPatch", Type::list(Type::Opaque("JSONPatch".into()))))
+fn mutation(compiler: &mut Compiler, mutation: &api::Mutation, at: Path<'_>) -> Mutation {
+    if mutation.patch_type() == Some(PatchType::JSONPatch) {
+        let (at, result) = (at.field("jsonPatch"), Type::list(Type::Opaque("JSONPatch".into())));
+        Mutation::JsonPatch(compiler.field(mutation.json_patch(), at, JSONPatch::EXPRESSION, &[result]))
     } else {
-        Mutation::ApplyConfiguration(compile("applyConfiguration", Type::Opaque("Object".into())))
+        let (at, result) = (at.field("applyConfiguration"), Type::Opaque("Object".into()));
+        Mutation::ApplyConfiguration(compiler.field(
+            mutation.apply_configuration(),
+            at,
+            ApplyConfiguration::EXPRESSION,
+            &[result],
+        ))
     }
 }

@@ -1,21 +1,35 @@
 //! A request as one webhook or policy sees it: in the version that its rules name, and for `/scale` as a Scale.
 
+use std::sync::OnceLock;
+
 use api_admission::Operation;
 use api_crd::CustomVersion;
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::Kind;
-use api_kinds::core::namespace::NAMESPACE;
-use api_kinds::path::{remove, set, text};
 use api_schema::{FieldValidation, Schema, fill_zero_values};
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{Field, View};
 
+use super::admission_review::{GroupVersionKind, RequestAttributes, value_of};
 use super::attempt::{Attempt, Phase};
 use crate::admission::request::Request;
 use crate::request::ObjectType;
 use crate::{Status, custom};
 
 /// Metadata that the server sets. Mutations of them have no effect.
-const SERVER_FIELDS: [&str; 6] =
-    ["uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"];
+const SERVER_FIELDS: [MetadataField; 6] = [
+    ObjectMeta::UID.untyped(),
+    ObjectMeta::RESOURCE_VERSION.untyped(),
+    ObjectMeta::GENERATION.untyped(),
+    ObjectMeta::CREATION_TIMESTAMP.untyped(),
+    ObjectMeta::DELETION_TIMESTAMP.untyped(),
+    ObjectMeta::DELETION_GRACE_PERIOD_SECONDS.untyped(),
+];
+/// What a new object does not have yet when kube-apiserver shows it to mutators; the name only if it is generated.
+const UNSET_AT_CREATION: &[MetadataField] =
+    &[ObjectMeta::UID.untyped(), ObjectMeta::CREATION_TIMESTAMP.untyped(), ObjectMeta::NAME.untyped()];
+
+type MetadataField = Field<ObjectMeta, Value>;
 
 pub(super) struct Review<'a> {
     pub(super) attempt: &'a Attempt<'a>,
@@ -23,8 +37,8 @@ pub(super) struct Review<'a> {
     custom: Option<CustomVersion>,
     pub(super) object: Value,
     pub(super) old: Value,
-    /// The AdmissionRequest, without its uid and its objects.
-    pub(super) attributes: Value,
+    /// The attributes as a value, which only expressions need.
+    request_variable: OnceLock<Value>,
 }
 
 impl<'a> Review<'a> {
@@ -32,25 +46,28 @@ impl<'a> Review<'a> {
         let request = attempt.request;
         let custom =
             request.context.custom().and_then(|own| own.resource().versions().find(|other| other.kind().is(version)));
-        let mut review = Self {
-            attempt,
-            version,
-            custom,
-            object: Value::Null,
-            old: Value::Null,
-            attributes: attributes(request, version),
-        };
+        let mut review =
+            Self { attempt, version, custom, object: Value::Null, old: Value::Null, request_variable: OnceLock::new() };
         review.object = review.present(object.clone()).await?;
         for field in hidden_fields(attempt, object) {
-            remove(&mut review.object["metadata"], field);
+            metadata_mut(&mut review.object).remove(*field);
         }
         review.old = review.present(request.old.cloned().unwrap_or_default()).await?;
         Ok(review)
     }
 
+    pub(super) fn attributes(&self) -> RequestAttributes<'a> {
+        RequestAttributes::new(self.attempt.request, self.version)
+    }
+
+    /// The variable `request` of expressions.
+    pub(super) fn request_variable(&self) -> &Value {
+        self.request_variable.get_or_init(|| value_of(&self.attributes()))
+    }
+
     /// The type of the object; `None` when a subresource has one of its own.
     fn object_type(&self) -> Option<ObjectType<'_>> {
-        (self.attributes["kind"]["kind"] == self.version.kind)
+        (GroupVersionKind::of(self.version, self.attempt.request.subresource).kind == self.version.kind)
             .then(|| self.custom.as_ref().map_or(self.version.into(), Into::into))
     }
 
@@ -59,7 +76,8 @@ impl<'a> Review<'a> {
         if let Some(ty) = self.object_type() {
             return ty.schema().ok();
         }
-        let [group, version, kind] = object_kind(self.version, self.attempt.request.subresource);
+        let GroupVersionKind { group, version, kind } =
+            GroupVersionKind::of(self.version, self.attempt.request.subresource);
         Schema::named(&format!(
             "io.k8s.api.{}.{version}.{kind}",
             if group.is_empty() { "core" } else { group.trim_end_matches(".k8s.io") }
@@ -95,9 +113,10 @@ impl<'a> Review<'a> {
                 to.stored_as.iter().for_each(|conversion| (conversion.from_storage)(object));
             }
         }
-        let [group, version, kind] = object_kind(to, self.attempt.request.subresource);
-        set(object, "apiVersion", if group.is_empty() { version.into() } else { format!("{group}/{version}").into() });
-        set(object, "kind", kind.into());
+        let GroupVersionKind { group, version, kind } = GroupVersionKind::of(to, self.attempt.request.subresource);
+        let object = PartialObjectMetadata::of_mut(object);
+        object.set_api_version(if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") });
+        object.set_kind(kind);
         Ok(())
     }
 
@@ -110,25 +129,22 @@ impl<'a> Review<'a> {
         };
         checked.map_err(|error| error.to_string())?;
         fill_zero_values(schema, &mut mutated);
-        self.keep_identity(&mut mutated["metadata"])?;
+        self.keep_identity(metadata_mut(&mut mutated))?;
         Ok(std::mem::replace(&mut self.object, mutated) != self.object)
     }
 
-    fn keep_identity(&self, metadata: &mut Value) -> Result<(), String> {
-        let before = &self.object["metadata"];
+    fn keep_identity(&self, metadata: &mut ObjectMeta) -> Result<(), String> {
+        let before = metadata_of(&self.object);
         let is_new = self.old.is_null() && self.attempt.request.subresource.is_empty();
-        if let Some(field) = ["namespace"]
+        if let Some(field) = [ObjectMeta::NAMESPACE]
             .into_iter()
-            .chain((!is_new).then_some("name"))
-            .find(|field| metadata[*field] != before[*field])
+            .chain((!is_new).then_some(ObjectMeta::NAME))
+            .find(|field| metadata.json_at(*field) != before.json_at(*field))
         {
             return Err(format!("metadata.{field} may not be changed by admission"));
         }
         for field in SERVER_FIELDS {
-            match before.get(field) {
-                Some(value) => set(metadata, field, value.clone()),
-                None => drop(remove(metadata, field)),
-            }
+            metadata.copy_from(before, field);
         }
         Ok(())
     }
@@ -141,74 +157,30 @@ impl<'a> Review<'a> {
         }
         let before = std::mem::replace(object, self.object.clone());
         for field in hidden_fields(self.attempt, &before) {
-            if text(&object["metadata"], field).is_empty() {
-                object["metadata"][*field] = before["metadata"][*field].clone();
+            if metadata_of(object).text(*field).is_none_or(str::is_empty) {
+                metadata_mut(object).set(*field, metadata_of(&before).json_at(*field));
             }
         }
         self.convert(object, self.version, context.kind, context.custom()).await
     }
 }
 
-/// What a new object does not have yet when kube-apiserver shows it to mutators. Webhooks tell a creation by it.
-fn hidden_fields(attempt: &Attempt<'_>, object: &Value) -> &'static [&'static str] {
+/// The metadata that mutators do not see. Webhooks tell a creation by it.
+fn hidden_fields(attempt: &Attempt<'_>, object: &Value) -> &'static [MetadataField] {
     let request = attempt.request;
     if attempt.phase != Phase::Mutating || request.operation != Operation::Create || !request.subresource.is_empty() {
         &[]
-    } else if request.is_name_generated && object["metadata"]["name"] == request.name {
-        &["uid", "creationTimestamp", "name"]
+    } else if request.is_name_generated && metadata_of(object).name() == request.name {
+        UNSET_AT_CREATION
     } else {
-        &["uid", "creationTimestamp"]
+        &UNSET_AT_CREATION[..2]
     }
 }
 
-pub(super) fn operation_name(operation: Operation) -> &'static str {
-    match operation {
-        Operation::Create => "CREATE",
-        Operation::Update => "UPDATE",
-        Operation::Delete => "DELETE",
-        Operation::Connect => "CONNECT",
-    }
+fn metadata_of(object: &Value) -> &ObjectMeta {
+    PartialObjectMetadata::of(object).metadata()
 }
 
-/// Group, version and kind of what is sent to a subresource.
-fn object_kind(resource: &Kind, subresource: &str) -> [&'static str; 3] {
-    let found = resource.subresources.iter().find(|known| known.name == subresource);
-    let (group, version) = found.and_then(|found| found.group_version).unwrap_or((resource.group, resource.version));
-    [group, version, found.map_or(resource.kind, |found| found.kind)]
-}
-
-fn attributes(request: &Request<'_>, version: &Kind) -> Value {
-    let Request { context, subresource, .. } = *request;
-    let name = if request.is_name_generated { "" } else { request.name };
-    let kind = |of| ["group", "version", "kind"].into_iter().zip(object_kind(of, subresource)).collect::<Value>();
-    let resource = |of: &Kind| json!({"group": of.group, "version": of.version, "resource": of.plural});
-    let mut attributes = json!({
-        "kind": kind(version), "resource": resource(version), "requestKind": kind(context.kind),
-        "requestResource": resource(context.kind), "operation": operation_name(request.operation),
-        "userInfo": context.identity.user_info(), "dryRun": context.dry_run, "options": options(request),
-    });
-    let namespace = if context.kind.is(&NAMESPACE) { name } else { &context.namespace };
-    for (field, text) in
-        [("name", name), ("namespace", namespace), ("subResource", subresource), ("requestSubResource", subresource)]
-    {
-        if !text.is_empty() {
-            attributes[field] = text.into();
-        }
-    }
-    attributes
-}
-
-fn options(request: &Request<'_>) -> Value {
-    let mut options = request.options.cloned().unwrap_or_else(|| json!({"fieldManager": request.context.manager}));
-    options["apiVersion"] = "meta.k8s.io/v1".into();
-    options["kind"] = match request.operation {
-        Operation::Create => "CreateOptions".into(),
-        Operation::Update => "UpdateOptions".into(),
-        Operation::Delete => "DeleteOptions".into(),
-        Operation::Connect => return Value::Null,
-    };
-    if request.context.dry_run {
-        options["dryRun"] = json!(["All"]);
-    }
-    options
+fn metadata_mut(object: &mut Value) -> &mut ObjectMeta {
+    PartialObjectMetadata::of_mut(object).metadata_mut()
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_cel::Type;
-use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
-use api_kinds::path::items;
 use api_kinds::registry::KINDS;
 use api_schema::{Definition, Definitions, Schema};
+use api_types::admissionregistration::{ExpressionWarning, NamedRuleWithOperations, ValidatingAdmissionPolicy};
+use api_types::apiextensions::CustomResourceDefinition;
+use api_types::{View, typed};
 use raft_state::Snapshot;
 
 use super::binding::find_kind;
@@ -22,32 +23,36 @@ use crate::storage::codec;
 const KINDS_MAX: usize = 10;
 
 /// `status.typeChecking.expressionWarnings` of a ValidatingAdmissionPolicy.
-pub(crate) fn expression_warnings(snapshot: &Snapshot, policy: &Value) -> Vec<Value> {
-    let params = find_kind(snapshot, &policy["spec"]["paramKind"])
+pub(crate) fn expression_warnings(snapshot: &Snapshot, policy: &ValidatingAdmissionPolicy) -> Vec<ExpressionWarning> {
+    let params = find_kind(snapshot, policy.spec().param_kind())
         .and_then(|(kind, _)| type_of(snapshot, kind))
         .unwrap_or(Type::Dyn);
     let mut by_field = BTreeMap::<String, Vec<String>>::new();
-    for kind in named_kinds(snapshot, items(&policy["spec"]["matchConstraints"], "resourceRules")) {
+    for kind in named_kinds(snapshot, policy.spec().match_constraints().resource_rules()) {
         let mut compiler = Compiler::new(type_of(snapshot, kind).unwrap_or(Type::Dyn));
-        Policy::compile(policy, params.clone(), &mut compiler);
+        Policy::compile(policy.json(), params.clone(), &mut compiler);
         for fault in compiler.faults {
-            let message = fault.message.trim_start_matches("compilation failed: ");
+            let message = fault.error.detail();
             by_field
                 .entry(fault.field)
                 .or_default()
                 .push(format!("{}/{}, Kind={}: {message}\n", kind.group, kind.version, kind.kind));
         }
     }
-    by_field.into_iter().map(|(field, warnings)| json!({"fieldRef": field, "warning": warnings.join("\n")})).collect()
+    by_field
+        .into_iter()
+        .map(|(field, warnings)| typed!(ExpressionWarning { field_ref: field, warning: warnings.join("\n") }))
+        .collect()
 }
 
 /// Wildcards name none.
-fn named_kinds(snapshot: &Snapshot, rules: &[Value]) -> Vec<&'static Kind> {
+fn named_kinds(snapshot: &Snapshot, rules: &[NamedRuleWithOperations]) -> Vec<&'static Kind> {
     let is_named = |kind: &&Kind| {
-        let names = [("apiGroups", kind.group), ("apiVersions", kind.version), ("resources", kind.plural)];
-        rules
-            .iter()
-            .any(|rule| names.iter().all(|(field, name)| items(rule, field).iter().any(|listed| listed == *name)))
+        rules.iter().any(|rule| {
+            rule.api_groups().contains(kind.group)
+                && rule.api_versions().contains(kind.version)
+                && rule.resources().contains(kind.plural)
+        })
     };
     let resources = custom::all(snapshot);
     let custom = resources.iter().flat_map(|resource| resource.served()).map(|version| version.kind());
@@ -61,9 +66,9 @@ fn type_of(snapshot: &Snapshot, kind: &Kind) -> Option<Type> {
     }
     let entry =
         snapshot.get(CUSTOM_RESOURCE_DEFINITION.key("", &format!("{}.{}", kind.plural, kind.group)).as_bytes())?;
-    let definition = codec::decode(&CUSTOM_RESOURCE_DEFINITION, entry).ok()?;
-    let version = items(&definition["spec"], "versions").iter().find(|version| version["name"] == kind.version)?;
-    let mut ty = Type::from_schema(&version["schema"]["openAPIV3Schema"], true);
+    let definition = CustomResourceDefinition::from_json(codec::decode(&CUSTOM_RESOURCE_DEFINITION, entry).ok()?);
+    let version = definition.spec().versions().iter().find(|version| version.name() == kind.version)?;
+    let mut ty = Type::from_schema(version.schema().open_apiv3_schema().json(), true);
     if let Type::Object(_, fields) = &mut ty {
         Arc::make_mut(fields).insert("metadata".into(), builtin.structure(Schema::object_meta().root));
     }

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::{Value, json};
-use api_kinds::path::items;
+use api_json::Value;
+use api_types::View;
+use api_types::admissionregistration::ValidationAction;
+use serde::Serialize;
 
 use super::attempt::Attempt;
 use super::binding::{self, BoundPolicy};
@@ -32,22 +34,34 @@ pub(super) async fn run(attempt: &Attempt<'_>, object: &Value) -> Result<(), Sta
         annotate(&key, &Vec::from_iter(values).join(", "));
     }
     if !results.audited.is_empty() {
-        annotate("validation.policy.admission.k8s.io/validation_failure", &Value::Array(results.audited).to_string());
+        let failures = api_json::to_string(&results.audited).map_err(Status::internal)?;
+        annotate("validation.policy.admission.k8s.io/validation_failure", &failures);
     }
     results.denial.map_or(Ok(()), Err)
 }
 
+/// An item of the audit annotation for failed validations.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ValidationFailure<'a> {
+    message: String,
+    policy: &'a str,
+    binding: &'a str,
+    expression_index: usize,
+    validation_actions: &'a Value,
+}
+
 #[derive(Default)]
-struct Results {
+struct Results<'a> {
     /// The first one.
     denial: Option<Status>,
     /// The failures of bindings with the action `Audit`.
-    audited: Vec<Value>,
+    audited: Vec<ValidationFailure<'a>>,
     annotations: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl Results {
-    fn evaluate(&mut self, bound: BoundPolicy<'_>, variables: &Variables<'_>) {
+impl<'a> Results<'a> {
+    fn evaluate(&mut self, bound: BoundPolicy<'a>, variables: &Variables<'_>) {
         let policy = bound.policy;
         match variables.meet(&policy.conditions) {
             Ok(true) => {}
@@ -75,20 +89,23 @@ impl Results {
     }
 
     /// Takes the binding's actions for the validation at an index.
-    fn fail(&mut self, bound: BoundPolicy<'_>, index: usize, reason: &str, message: &str) {
+    fn fail(&mut self, bound: BoundPolicy<'a>, index: usize, reason: &str, message: &str) {
         let (policy, binding, actions) =
-            (&bound.policy.name, &bound.binding.name, items(&bound.binding.spec, "validationActions"));
-        for action in actions.iter().filter_map(Value::as_str) {
-            bound.attempt.api.metrics.admission.policy_failed(policy, binding, action);
+            (&bound.policy.name, &bound.binding.name, bound.binding.spec.validation_actions());
+        for action in actions.iter().flatten() {
+            bound.attempt.api.metrics.admission.policy_failed(policy, binding, action.as_str());
             match action {
-                "Warn" => bound.attempt.warn(format!(
+                ValidationAction::Warn => bound.attempt.warn(format!(
                     "Validation failed for ValidatingAdmissionPolicy '{policy}' with binding '{binding}': {message}"
                 )),
-                "Audit" => self.audited.push(json!({
-                    "message": message, "policy": policy, "binding": binding, "expressionIndex": index,
-                    "validationActions": actions,
-                })),
-                _ => self.deny(bound.denial(reason, message)),
+                ValidationAction::Audit => self.audited.push(ValidationFailure {
+                    message: message.to_owned(),
+                    policy,
+                    binding,
+                    expression_index: index,
+                    validation_actions: actions.json(),
+                }),
+                ValidationAction::Deny => self.deny(bound.denial(reason, message)),
             }
         }
     }

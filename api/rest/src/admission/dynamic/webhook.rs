@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use api_cel::Type;
 use api_json::{Text, Value};
-use api_kinds::path::{Path, items, text};
+use api_kinds::path::Path;
+use api_types::View;
+use api_types::admissionregistration::{
+    FailurePolicyType, MutatingWebhook, MutatingWebhookConfiguration, ReinvocationPolicyType,
+};
 
 use super::attempt::Attempt;
 use super::compiler::{Compiler, Expression};
@@ -31,25 +35,28 @@ pub(super) fn matching<'a>(attempt: &'a Attempt<'_>) -> Vec<&'a Webhook> {
     configurations.flatten().filter(|webhook| webhook.matcher.version(attempt.request).is_some()).collect()
 }
 
+/// Compiles a configuration of either kind: a validating webhook has the fields of a mutating one, but for `reinvocationPolicy`.
 pub(super) fn compile(configuration: &Value, compiler: &mut Compiler) -> Vec<Webhook> {
-    let compile = |(index, webhook): (usize, &Value)| {
-        let seconds = webhook["timeoutSeconds"].as_u64().unwrap_or_default();
-        let version = items(webhook, "admissionReviewVersions")
-            .iter()
-            .filter_map(Value::as_str)
-            .find(|version| matches!(*version, "v1" | "v1beta1"));
+    let configuration = MutatingWebhookConfiguration::of(configuration);
+    let compile = |(index, webhook): (usize, &MutatingWebhook)| {
+        let seconds = webhook.timeout_seconds().and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or_default();
+        let version = webhook.admission_review_versions().iter().find(|version| matches!(*version, "v1" | "v1beta1"));
         Webhook {
-            configuration: text(&configuration["metadata"], "name").into(),
-            name: text(webhook, "name").into(),
+            configuration: configuration.metadata().name().into(),
+            name: webhook.name().into(),
             matcher: Matcher::of_webhook(webhook),
-            conditions: compiler.match_conditions(webhook, Path::root("webhooks").index(index)),
-            endpoint: Endpoint::from_client_config(&webhook["clientConfig"])
+            conditions: compiler.match_conditions(
+                webhook,
+                MutatingWebhook::MATCH_CONDITIONS,
+                Path::root("webhooks").index(index),
+            ),
+            endpoint: Endpoint::from_client_config(webhook.client_config().json())
                 .map(|endpoint| endpoint.with_query(&format!("timeout={seconds}s"))),
             timeout: Duration::from_secs(seconds),
             is_beta: version == Some("v1beta1"),
-            ignores_failure: webhook["failurePolicy"] == "Ignore",
-            is_reinvoked: webhook["reinvocationPolicy"] == "IfNeeded",
+            ignores_failure: webhook.failure_policy() == Some(FailurePolicyType::Ignore),
+            is_reinvoked: webhook.reinvocation_policy() == Some(ReinvocationPolicyType::IfNeeded),
         }
     };
-    items(configuration, "webhooks").iter().enumerate().map(compile).collect()
+    configuration.webhooks().iter().enumerate().map(compile).collect()
 }

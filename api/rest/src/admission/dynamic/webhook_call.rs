@@ -2,20 +2,29 @@
 
 use std::time::Instant;
 
-use api_json::{Value, json};
-use api_kinds::path::{entries, has, is_true, items, text};
+use api_json::Value;
+use api_types::{View, meta};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
 
+use super::admission_review::{
+    AdmissionRequest, AdmissionResponse, KIND, ReturnedReview, SentReview, V1, V1_BETA, operation_type,
+};
 use super::attempt::{Attempt, Phase};
 use super::evaluation::Variables;
-use super::review::{Review, operation_name};
+use super::review::Review;
 use super::webhook::Webhook;
 use crate::Status;
 use crate::audit::annotate;
 
-const V1: &str = "admission.k8s.io/v1";
-const V1_BETA: &str = "admission.k8s.io/v1beta1";
+/// The value of the audit annotation for a call of a mutating webhook.
+#[derive(Serialize)]
+struct MutationAnnotation<'a> {
+    configuration: &'a str,
+    webhook: &'a str,
+    mutated: bool,
+}
 
 pub(super) async fn validate(attempt: &Attempt<'_>, webhook: &Webhook, object: &Value) -> Result<(), Status> {
     let Some(review) = review_for(attempt, webhook, object).await? else { return Ok(()) };
@@ -33,8 +42,12 @@ pub(super) async fn mutate(
     let patch = call(webhook, &review).await?;
     let is_changed = apply(&patch, &mut review)
         .map_err(|why| Status::internal(format!("admission webhook {:?} {why}", webhook.name)))?;
-    let outcome = json!({"configuration": webhook.configuration, "webhook": webhook.name, "mutated": is_changed});
-    annotate(&format!("mutation.webhook.admission.k8s.io/{turn}"), &outcome.to_string());
+    let outcome =
+        MutationAnnotation { configuration: &webhook.configuration, webhook: &webhook.name, mutated: is_changed };
+    annotate(
+        &format!("mutation.webhook.admission.k8s.io/{turn}"),
+        &api_json::to_string(&outcome).map_err(Status::internal)?,
+    );
     if is_changed {
         review.write_back(object).await?;
     }
@@ -67,6 +80,9 @@ async fn review_for<'a>(
         return Ok(None);
     };
     let review = Review::new(attempt, version, object).await?;
+    if webhook.conditions.is_empty() {
+        return Ok(Some(review));
+    }
     let verdict = Variables::new(&review, &Value::Null).meet(&webhook.conditions);
     match verdict {
         Ok(is_met) => Ok(is_met.then_some(review)),
@@ -83,7 +99,7 @@ async fn call(webhook: &Webhook, review: &Review<'_>) -> Result<Value, Status> {
     api.metrics.admission.webhook_called(
         &webhook.name,
         phase,
-        operation_name(request.operation),
+        operation_type(request.operation).as_str(),
         verdict.is_err(),
         began.elapsed(),
     );
@@ -107,62 +123,63 @@ async fn decide(webhook: &Webhook, review: &Review<'_>) -> Result<Value, Status>
         }
         Err(why) => return Err(Status::internal(format!("failed calling webhook {name:?}: {why}"))),
     };
-    for (key, value) in entries(&response, "auditAnnotations") {
-        annotate(&format!("{name}/{key}"), value.as_str().unwrap_or_default());
+    for (key, value) in &response.audit_annotations {
+        annotate(&format!("{name}/{key}"), value);
     }
-    items(&response, "warnings").iter().filter_map(Value::as_str).for_each(|warning| attempt.warn(warning.to_owned()));
-    if is_true(&response, "allowed") { Ok(patch) } else { Err(denial(name, &response["status"])) }
+    response.warnings.iter().filter_map(Value::as_str).for_each(|warning| attempt.warn(warning.to_owned()));
+    if response.allowed { Ok(patch) } else { Err(denial(name, meta::Status::of(&response.status))) }
 }
 
-/// The AdmissionResponse.
-async fn exchange(webhook: &Webhook, review: &Review<'_>) -> Result<Value, String> {
+async fn exchange(webhook: &Webhook, review: &Review<'_>) -> Result<AdmissionResponse, String> {
     let Attempt { api, request, phase, .. } = *review.attempt;
     let endpoint = webhook.endpoint.as_ref().map_err(|error| format!("could not get REST client: {error}"))?;
-    let (uid, mut asked) = (api.config.uid(), review.attributes.clone());
-    asked["uid"] = uid.as_str().into();
-    asked["object"] = review.object.clone();
-    asked["oldObject"] = review.old.clone();
-    let version = if webhook.is_beta { V1_BETA } else { V1 };
-    let body = json!({"kind": "AdmissionReview", "apiVersion": version, "request": asked}).to_string();
+    let uid = api.config.uid();
+    let sent = SentReview {
+        kind: KIND,
+        api_version: if webhook.is_beta { V1_BETA } else { V1 },
+        request: AdmissionRequest {
+            attributes: review.attributes(),
+            uid: &uid,
+            object: &review.object,
+            old_object: &review.old,
+        },
+    };
+    let body = api_json::to_vec(&sent).map_err(|error| format!("could not encode the review: {error}"))?;
     let timeout = webhook.timeout.min(request.context.deadline.saturating_duration_since(Instant::now()));
     let answer = endpoint
-        .post_json(api, body.into(), timeout)
+        .post_json(api, body, timeout)
         .await
         .map_err(|error| format!("failed to call webhook: Post \"{endpoint}\": {error}"))?;
     let answer: Value =
         api_json::from_slice(&answer).map_err(|error| format!("failed to call webhook: json parse error: {error}"))?;
-    match fault(&answer, &uid, phase, webhook.is_beta) {
-        Some(fault) => Err(format!("received invalid webhook response: {fault}")),
-        None => Ok(answer["response"].clone()),
-    }
+    checked(api_schema::lenient::read(&answer), &uid, phase, webhook.is_beta)
+        .map_err(|fault| format!("received invalid webhook response: {fault}"))
 }
 
-fn fault(answer: &Value, uid: &str, phase: Phase, is_beta: bool) -> Option<String> {
-    let (response, version, kind) = (&answer["response"], text(answer, "apiVersion"), text(answer, "kind"));
-    Some(match (!text(response, "patch").is_empty(), has(response, "patchType")) {
-        _ if !response.is_object() => "webhook response was absent".to_owned(),
-        _ if is_beta => return None,
-        _ if response["uid"] != uid => format!("expected response.uid={uid:?}, got {:?}", text(response, "uid")),
-        _ if (version, kind) != (V1, "AdmissionReview") => {
-            format!("expected webhook response of {V1}, Kind=AdmissionReview, got {version}, Kind={kind}")
+/// The response in an answer, unless the answer breaks the protocol.
+fn checked(answer: ReturnedReview, uid: &str, phase: Phase, is_beta: bool) -> Result<AdmissionResponse, String> {
+    let ReturnedReview { kind, api_version, response } = answer;
+    let response = response.ok_or("webhook response was absent")?;
+    Err(match (!response.patch.is_empty(), !response.patch_type.is_null()) {
+        _ if is_beta => return Ok(response),
+        _ if response.uid != uid => format!("expected response.uid={uid:?}, got {:?}", response.uid),
+        _ if api_version != V1 || kind != KIND => {
+            format!("expected webhook response of {V1}, Kind={KIND}, got {api_version}, Kind={kind}")
         }
         (true, _) if phase == Phase::Validating => "validating webhook may not return response.patch".to_owned(),
         (true, false) => "webhook returned response.patch but not response.patchType".to_owned(),
         (false, true) => "webhook returned response.patchType but not response.patch".to_owned(),
-        (true, true) if response["patchType"] != "JSONPatch" => {
-            format!("unsupported patch type {}", response["patchType"])
-        }
-        _ => return None,
+        (true, true) if response.patch_type != "JSONPatch" => format!("unsupported patch type {}", response.patch_type),
+        _ => return Ok(response),
     })
 }
 
-fn decode_patch(response: &Value) -> Result<Value, String> {
-    let encoded = text(response, "patch");
-    if encoded.is_empty() || !is_true(response, "allowed") {
+fn decode_patch(response: &AdmissionResponse) -> Result<Value, String> {
+    if response.patch.is_empty() || !response.allowed {
         return Ok(Value::Null);
     }
     let patch = STANDARD
-        .decode(encoded.replace(['\r', '\n'], ""))
+        .decode(response.patch.replace(['\r', '\n'], ""))
         .ok()
         .and_then(|json| api_json::from_slice::<Value>(&json).ok());
     patch
@@ -170,8 +187,8 @@ fn decode_patch(response: &Value) -> Result<Value, String> {
         .ok_or_else(|| "received undecodable patch in webhook response".to_owned())
 }
 
-fn denial(webhook: &str, status: &Value) -> Status {
-    let why = [text(status, "message"), text(status, "reason")].into_iter().find(|why| !why.is_empty());
+fn denial(webhook: &str, status: &meta::Status) -> Status {
+    let why = [status.message(), status.reason()].into_iter().find(|why| !why.is_empty());
     let why = why.map_or_else(|| " without explanation".to_owned(), |why| format!(": {why}"));
     Status::relayed(status, format!("admission webhook {webhook:?} denied the request{why}"))
 }

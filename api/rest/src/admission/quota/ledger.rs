@@ -6,6 +6,8 @@ use api_admission::Refusal;
 use api_admission::quota::{Write, charge};
 use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
+use api_types::core::ResourceQuota;
+use api_types::{MapOf, View};
 use planted_bugs::planted;
 use raft_state::{Action, Entry, Expect, ObjectCommand, Snapshot};
 
@@ -45,10 +47,10 @@ impl Ledger {
     /// Charges a write to all quotas, or to none when one refuses it.
     pub(super) fn add(&mut self, write: &Write<'_>, now_us: i64) -> Result<(), Refusal> {
         let usages: Vec<_> =
-            self.0.iter().map(|(own, _)| charge(&own.quota, write, now_us)).collect::<Result<_, _>>()?;
+            self.0.iter().map(|(own, _)| charge(own.quota.json(), write, now_us)).collect::<Result<_, _>>()?;
         for ((own, has_changed), used) in self.0.iter_mut().zip(usages) {
             if let Some(used) = used {
-                own.quota["status"]["used"] = used.to_json();
+                own.quota.status_mut().set_used(MapOf::from_json(used.to_json()));
                 *has_changed = true;
             }
         }
@@ -64,17 +66,17 @@ impl Ledger {
 /// A changed quota, to be written over the version that it was made from.
 pub(super) struct Charge {
     pub(super) over: Arc<Entry>,
-    pub(super) quota: Value,
+    pub(super) quota: ResourceQuota,
 }
 
 impl Charge {
     pub(super) fn over(entry: &Arc<Entry>) -> Self {
-        Self { over: entry.clone(), quota: cached_forms::decoded(entry).clone() }
+        Self { over: entry.clone(), quota: ResourceQuota::of(cached_forms::decoded(entry)).clone() }
     }
 
     pub(super) fn command(&self, api: &Api, request: &Request<'_>) -> Result<ObjectCommand, WriteError> {
         let key = self.over.key.clone();
-        let encoded = codec::encode(&RESOURCE_QUOTA, &self.quota).map_err(WriteError::OnSnapshot)?;
+        let encoded = codec::encode(&RESOURCE_QUOTA, self.quota.json()).map_err(WriteError::OnSnapshot)?;
         let action = Action::Put(encoded.payload(&RESOURCE_QUOTA, &key, &*api.config.keyring));
         let expect = if planted!(QuotaChargedBlindly) { Expect::Any } else { Expect::At(self.over.mod_revision) };
         Ok(ObjectCommand { key, epoch: request.context.epoch, expect, action })

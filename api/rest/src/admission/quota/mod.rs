@@ -1,9 +1,9 @@
 //! ResourceQuota: objects and the usage of their quotas are written by one command, over the revisions of the quotas that had
 //! room for them. So no two writes take the same room, through whichever masters, and a write that fails takes none.
 
-mod apart;
+mod batched;
 mod ledger;
-mod together;
+mod two_step;
 
 use api_admission::Operation;
 use api_json::Value;
@@ -31,9 +31,9 @@ pub(crate) async fn put(
     let action = Action::Put(encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring));
     let command = ObjectCommand { key: key.into(), epoch: context.epoch, expect, action };
     if (api.config.all_know_atomic_writes)() {
-        Box::pin(together::put(api, request, object, command, encoded.json.len())).await
+        Box::pin(batched::put(api, request, object, command, encoded.json.len())).await
     } else {
-        Box::pin(apart::put(api, request, object, command)).await
+        Box::pin(two_step::put(api, request, object, command)).await
     }
 }
 

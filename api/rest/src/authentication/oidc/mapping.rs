@@ -1,7 +1,8 @@
 //! From the claims of a token to a user, and the rules for both.
 
-use api_json::{Value, json};
-use api_kinds::path::default;
+use api_json::Value;
+use api_types::View;
+use api_types::authentication::UserInfo;
 use serde::Deserialize;
 
 use super::expression::Expression;
@@ -132,8 +133,8 @@ impl ClaimRule {
 impl UserRule {
     pub(super) fn check(&self, identity: &Identity) -> Result<(), String> {
         let mut user = Identity { has_all_groups: true, ..identity.clone() }.user_info();
-        default(&mut user, "uid", || json!(""));
-        default(&mut user, "extra", || json!({}));
-        self.expression.check(&user, &self.message)
+        user.set_default(UserInfo::UID, "");
+        user.extra_mut();
+        self.expression.check(user.json(), &self.message)
     }
 }

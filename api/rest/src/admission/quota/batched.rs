@@ -1,4 +1,4 @@
-//! One command for all writes that wait for the same quotas: whose turn it is takes the others along.
+//! Batched quota charging. The request that holds the namespace's lock also commits the writes queued behind it, in one command.
 
 use std::sync::Arc;
 use std::time::Duration;

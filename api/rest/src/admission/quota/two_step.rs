@@ -1,14 +1,16 @@
-//! While a master of an earlier build may be a member, quotas are charged before the object is written, and their charges are
-//! pending in between.
+//! Quota charging in two steps, while a master of an earlier build may be a member: quotas are charged before the object is
+//! written, and their charges are pending in between.
 
 use api_admission::quota::PENDING_CHARGES;
 use api_json::Value;
+use api_types::View;
+use api_types::meta::ObjectMeta;
 use raft_state::{Command, ObjectCommand, Revision};
 
 use super::ledger::{Charge, Ledger};
 use crate::Api;
 use crate::admission::request::Request;
-use crate::storage::write::{self, WriteError, commit};
+use crate::storage::write::{WriteError, commit};
 
 /// Tries until the quotas refuse the object or stand still. The deadline of the request bounds that.
 pub(super) async fn put(
@@ -67,14 +69,15 @@ async fn settle(api: &Api, request: &Request<'_>, key: &[u8]) {
 
 /// Writes a quota alone, with a change to its number of pending charges. Returns false when it has changed.
 async fn write_quota(api: &Api, request: &Request<'_>, mut charge: Charge, change: i64) -> Result<bool, WriteError> {
-    let metadata = write::metadata(&mut charge.quota);
-    let mut annotations = metadata.remove("annotations").and_then(|all| all.as_object().cloned()).unwrap_or_default();
+    let metadata = charge.quota.metadata_mut();
+    let mut annotations = metadata.annotations().clone();
+    metadata.remove(ObjectMeta::ANNOTATIONS);
     let before = annotations.remove(PENDING_CHARGES).and_then(|count| count.as_str()?.parse::<i64>().ok());
     if let pending @ 1.. = before.unwrap_or(0).saturating_add(change) {
-        annotations.insert(PENDING_CHARGES, pending.to_string().into());
+        annotations.insert(PENDING_CHARGES, pending.to_string());
     }
     if !annotations.is_empty() {
-        metadata.insert("annotations", annotations.into());
+        metadata.set_annotations(annotations);
     }
     match commit(&*api.store, Command::Object(charge.command(api, request)?), request.context.deadline).await {
         Err(WriteError::Refused(_)) if charge.is_outdated(api) => Ok(false),
