@@ -26,7 +26,6 @@ const PENDING: &[&str] = &[
     //
     "api/kinds",
     //
-    "api/rest",
     //
     "server/cloud",
     //
