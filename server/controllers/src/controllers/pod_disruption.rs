@@ -2,10 +2,11 @@
 //!
 //! The pod failure policy of a Job tells by it that a pod did not fail by its own fault.
 
-use api_json::{Value, json};
 use api_kinds::pod::POD;
+use api_types::core::{self, PodCondition, PodStatus};
+use api_types::{ConditionStatus, typed};
 
-use crate::objects::{Pod, conditions};
+use crate::objects::Pod;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static STALE: Controller = Controller::new("stale-pod-disruption-controller", wakes, withdraw).of(&POD);
@@ -14,23 +15,30 @@ const TYPE: &str = "DisruptionTarget";
 /// How long the condition may stand without a deletion (`stalePodDisruptionTimeout`).
 const STALE_AFTER_US: i64 = 120_000_000;
 
-/// The conditions of a pod with one of them set.
-pub(super) fn conditions_with(view: &View, pod: &Pod, mut condition: Value, now: &Now) -> Vec<Value> {
-    condition["observedGeneration"] = pod.meta.generation.into();
-    conditions::with(&view.read_object(&POD, &pod.meta.key()).unwrap_or_default(), condition, now.wall_us)
+/// The status patch that sets one condition of a pod.
+pub(super) fn status_with(view: &View, pod: &Pod, mut condition: PodCondition, now: &Now) -> PodStatus {
+    condition.set_observed_generation(pod.meta.generation);
+    let stored = view.read::<core::Pod>(&pod.meta.key()).unwrap_or_default();
+    let mut status = typed!(PodStatus { conditions: stored.status().conditions() });
+    status.conditions_mut().set_condition(condition, now.wall_us);
+    status
+}
+
+/// The write of one condition of a pod.
+pub(super) fn set_condition(view: &View, pod: &Pod, condition: PodCondition, now: &Now) -> Intent {
+    Intent::merge_status::<core::Pod>(&pod.meta, status_with(view, pod, condition, now))
 }
 
 /// The condition of a pod that is about to be deleted.
-pub(super) fn target(reason: &str, message: &str) -> Value {
-    json!({"type": TYPE, "status": "True", "reason": reason, "message": message})
+pub(super) fn target(reason: &str, message: &str) -> PodCondition {
+    typed!(PodCondition { type: TYPE, status: ConditionStatus::True, reason, message })
 }
 
 /// Sets the condition, then deletes the pod with its grace period.
-pub(super) fn evict(view: &View, pod: &Pod, condition: Value, now: &Now) -> Intent {
-    let patch = json!({"status": {"conditions": conditions_with(view, pod, condition, now)}});
+pub(super) fn evict(view: &View, pod: &Pod, condition: PodCondition, now: &Now) -> Intent {
     let deletion = Deletion { uid: Some(pod.meta.uid.clone()), ..Deletion::default() };
     let target = Target::of(&POD, &pod.meta.namespace, &pod.meta.name);
-    Intent::InOrder(vec![Intent::patch_status(&POD, &pod.meta, patch), Intent::Delete { target, deletion }])
+    Intent::InOrder(vec![set_condition(view, pod, condition, now), Intent::Delete { target, deletion }])
 }
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
@@ -45,11 +53,15 @@ fn withdraw(view: &View, key: &Key, now: &Now) -> Plan {
     let again_at_us = now.until(&observation, STALE_AFTER_US);
     let mut plan = Plan { again_at_us, observation: Some(observation), ..Plan::default() };
     // The kubelet ends a pod without deleting it, and may take longer.
-    let is_by_kubelet =
-        |stored: Value| conditions::find(&stored, TYPE).is_some_and(|c| c["reason"] == "TerminationByKubelet");
-    if again_at_us.is_none() && !view.read_object(&POD, key).is_some_and(is_by_kubelet) {
-        let all = conditions_with(view, pod, json!({"type": TYPE, "status": "False"}), now);
-        plan.push(Intent::patch_status(&POD, &pod.meta, json!({"status": {"conditions": all}})));
+    let is_by_kubelet = |stored: core::Pod| {
+        stored
+            .status()
+            .conditions()
+            .condition(TYPE)
+            .is_some_and(|condition| condition.reason() == "TerminationByKubelet")
+    };
+    if again_at_us.is_none() && !view.read(key).is_some_and(is_by_kubelet) {
+        plan.push(set_condition(view, pod, typed!(PodCondition { type: TYPE, status: ConditionStatus::False }), now));
     }
     plan
 }

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_admission::quota::{PENDING_CHARGES, Resources, abandoned_at_us, counts, depends_on_content, usage};
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
-use api_kinds::path::{entries, text};
 use api_kinds::quantity::Quantity;
+use api_types::core::{ResourceQuota, ResourceQuotaStatus};
+use api_types::{MapOf, View as _, typed};
 use raft_state::{Entry, Revision};
 
 use crate::intent::merge_patch;
@@ -33,18 +34,18 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return Vec::new();
     }
     let is_affected = |name: &str| if defines_kind { name.starts_with("count/") } else { counts(change.kind, name) };
-    let quotas = view.list(&RESOURCE_QUOTA, &change.key.namespace);
-    let affected = quotas.filter(|(_, quota)| entries(&quota["spec"], "hard").any(|(name, _)| is_affected(name)));
+    let quotas = view.all::<ResourceQuota>(&change.key.namespace);
+    let affected = quotas.filter(|(_, quota)| quota.spec().hard().keys().any(is_affected));
     affected.map(|(key, _)| key.clone()).chain(change.key_if(&RESOURCE_QUOTA)).collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     // From the state and not from the cache: the quota and the objects must be of one revision.
-    let Some(quota) = view.read_object(&RESOURCE_QUOTA, key) else { return Plan::default() };
-    if quota["metadata"]["annotations"][PENDING_CHARGES].is_string() {
+    let Some(quota) = view.read::<ResourceQuota>(key) else { return Plan::default() };
+    if quota.metadata().annotations().contains_key(PENDING_CHARGES) {
         return await_charges(key, &quota, now);
     }
-    let last = now.recall::<Count>().filter(|last| last.quota["spec"] == quota["spec"]);
+    let last = now.recall::<Count>().filter(|last| last.quota.spec() == quota.spec());
     if let Some(pause_us) = last.map(|last| last.pause_until_us - now.steady_us).filter(|left| *left > 0) {
         return Plan { again_at_us: Some(now.wall_us + pause_us), memory: now.memory.clone(), ..Plan::default() };
     }
@@ -61,8 +62,8 @@ struct Pending {
 }
 
 /// Counts nothing while charged objects are on their way.
-fn await_charges(key: &Key, quota: &Value, now: &Now) -> Plan {
-    let at: Option<Revision> = text(&quota["metadata"], "resourceVersion").parse().ok();
+fn await_charges(key: &Key, quota: &ResourceQuota, now: &Now) -> Plan {
+    let at: Option<Revision> = quota.metadata().resource_version().parse().ok();
     let since_us = now.recall::<Pending>().filter(|last| last.at == at).map_or(now.steady_us, |last| last.since_us);
     let mut plan = Plan::default();
     match since_us + PENDING_LIMIT_US - now.steady_us {
@@ -70,7 +71,7 @@ fn await_charges(key: &Key, quota: &Value, now: &Now) -> Plan {
         _ => plan.push(Intent::Patch {
             target: Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name),
             at,
-            patch: json!({"metadata": {"annotations": {PENDING_CHARGES: null}}}),
+            patch: typed!(ResourceQuota { metadata: { annotations: { PENDING_CHARGES => null } } }).into_json(),
         }),
     }
     plan.remember(Pending { at, since_us });
@@ -80,7 +81,7 @@ fn await_charges(key: &Key, quota: &Value, now: &Now) -> Plan {
 /// One count of a namespace for a quota.
 #[derive(Default)]
 struct Count {
-    quota: Value,
+    quota: ResourceQuota,
     hard: Resources,
     used: Resources,
     /// The usage of each object by its revision, so that the next count parses only what has changed.
@@ -92,9 +93,8 @@ struct Count {
 }
 
 impl Count {
-    fn of(view: &View, quota: Value, last: Option<&Self>, now: &Now) -> Self {
-        let (namespace, hard) =
-            (text(&quota["metadata"], "namespace").to_owned(), Resources::of(&quota["spec"]["hard"]));
+    fn of(view: &View, quota: ResourceQuota, last: Option<&Self>, now: &Now) -> Self {
+        let (namespace, hard) = (quota.metadata().namespace().to_owned(), Resources::of(quota.spec().hard().json()));
         let mut count = Self { quota, hard, pause_until_us: now.steady_us, ..Self::default() };
         for kind in view.kinds() {
             let counted = count.hard.iter().filter(|(name, _)| counts(kind, name));
@@ -110,13 +110,13 @@ impl Count {
     fn add(&mut self, kind: &Kind, entry: &Entry, last: Option<&Self>, now: &Now) {
         self.pause_until_us += PAUSE_PER_OBJECT_US;
         if !depends_on_content(kind) {
-            return self.used.add(&usage(&self.quota, &self.hard, kind, &Value::Null, now.wall_us));
+            return self.used.add(&usage(self.quota.json(), &self.hard, kind, &Value::Null, now.wall_us));
         }
         let mut ends_at_us = None;
         let own = last.and_then(|last| last.known.get(&entry.mod_revision).cloned()).unwrap_or_else(|| {
             let object: Value = api_json::from_slice(&entry.value).unwrap_or_default();
             ends_at_us = abandoned_at_us(&object).filter(|at| *at > now.wall_us);
-            Arc::new(usage(&self.quota, &self.hard, kind, &object, now.wall_us))
+            Arc::new(usage(self.quota.json(), &self.hard, kind, &object, now.wall_us))
         });
         self.used.add(&own);
         match ends_at_us {
@@ -126,16 +126,18 @@ impl Count {
     }
 
     fn status_update(&self, key: &Key) -> Option<Intent> {
-        let status = &self.quota["status"];
-        if Resources::of(&status["hard"]) == self.hard && Resources::of(&status["used"]) == self.used {
+        let status = self.quota.status();
+        if Resources::of(status.hard().json()) == self.hard && Resources::of(status.used().json()) == self.used {
             return None;
         }
-        let patch = merge_patch(status, &json!({"hard": self.hard.to_json(), "used": self.used.to_json()}))?;
-        let at = text(&self.quota["metadata"], "resourceVersion").parse().ok();
+        let [hard, used] = [&self.hard, &self.used].map(|resources| MapOf::from_json(resources.to_json()));
+        let wanted = typed!(ResourceQuotaStatus { hard, used });
+        let status = ResourceQuotaStatus::from_json(merge_patch(status.json(), wanted.json())?);
+        let at = self.quota.metadata().resource_version().parse().ok();
         Some(Intent::PatchStatus {
             target: Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name),
             at,
-            patch: json!({"status": patch}),
+            patch: typed!(ResourceQuota { status }).into_json(),
         })
     }
 }

@@ -1,12 +1,13 @@
 //! The bootstrap signer: signs the kubeconfig in `kube-public/cluster-info` with each bootstrap token, so that a joining node
 //! can trust it.
 
-use api_json::{Value, json};
 use api_kinds::core::config_map::CONFIG_MAP;
-use api_kinds::path::entries;
+use api_types::core::ConfigMap;
+use api_types::{MapOf, View as _, typed};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
+use serde::Serialize;
 
 use super::bootstrap_token::{BootstrapToken, PREFIX};
 use crate::intent::merge_patch;
@@ -36,28 +37,32 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 fn intent(view: &View, key: &Key, now: &Now) -> Option<Intent> {
-    let map = view.read_object(&CONFIG_MAP, key)?;
-    let kubeconfig = map["data"]["kubeconfig"].as_str()?;
+    let map = view.read::<ConfigMap>(key)?;
+    let kubeconfig = map.data().get("kubeconfig")?;
     let sign = |key: &Key| {
         let token = BootstrapToken::read(view, key)?;
-        let (id, secret) = (token.get("token-id")?, token.get("token-secret")?);
+        let (id, secret) = (token.value("token-id")?, token.value("token-secret")?);
         let signs = key.name.strip_prefix(PREFIX)? == id
-            && token.get("usage-bootstrap-signing")? == "true"
+            && token.value("usage-bootstrap-signing")? == "true"
             && token.expires_at_us().is_none_or(|at_us| at_us > now.wall_us);
         signs.then(|| (format!("{SIGNATURE}{id}"), detached_signature(&id, &secret, kubeconfig)))
     };
-    let wanted: Value = BootstrapToken::keys(view).iter().filter_map(sign).collect();
-    let held: Value = entries(&map, "data")
-        .filter(|(name, _)| name.starts_with(SIGNATURE))
-        .map(|(name, value)| (name, value.clone()))
-        .collect();
-    let data = merge_patch(&held, &wanted)?;
-    Some(Intent::patch(&CONFIG_MAP, &*view.look_up(id_of(&CONFIG_MAP), key)?, json!({"data": data})))
+    let wanted: MapOf<String> = BootstrapToken::keys(view).iter().filter_map(sign).collect();
+    let held: MapOf<String> = map.data().iter().filter(|(name, _)| name.starts_with(SIGNATURE)).collect();
+    let data = MapOf::from_json(merge_patch(held.json(), wanted.json())?);
+    Some(Intent::merge(&*view.look_up(id_of(&CONFIG_MAP), key)?, typed!(ConfigMap { data })))
+}
+
+/// The header of a JSON Web Signature.
+#[derive(Serialize)]
+struct Header<'a> {
+    alg: &'static str,
+    kid: &'a str,
 }
 
 /// A JSON Web Signature without its payload (RFC 7515, appendix F).
 fn detached_signature(id: &str, secret: &str, payload: &str) -> String {
-    let header = URL_SAFE_NO_PAD.encode(json!({"alg": "HS256", "kid": id}).to_string());
+    let header = URL_SAFE_NO_PAD.encode(api_json::to_vec(&Header { alg: "HS256", kid: id }).unwrap_or_default());
     let message = format!("{header}.{}", URL_SAFE_NO_PAD.encode(payload));
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), message.as_bytes());
     format!("{header}..{}", URL_SAFE_NO_PAD.encode(tag))

@@ -1,8 +1,7 @@
 //! The Secrets that hold bootstrap tokens.
 
-use api_json::Value;
 use api_kinds::core::secret::SECRET;
-use api_kinds::path::text;
+use api_types::core::Secret;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -12,7 +11,7 @@ const NAMESPACE: &str = "kube-system";
 /// The token's id follows it in the name of its Secret.
 pub(super) const PREFIX: &str = "bootstrap-token-";
 
-pub(super) struct BootstrapToken(Value);
+pub(super) struct BootstrapToken(Secret);
 
 impl BootstrapToken {
     pub(super) fn keys(view: &View) -> Vec<Key> {
@@ -24,17 +23,17 @@ impl BootstrapToken {
     }
 
     pub(super) fn read(view: &View, key: &Key) -> Option<Self> {
-        view.read_object(&SECRET, key).filter(|secret| secret["type"] == "bootstrap.kubernetes.io/token").map(Self)
+        view.read::<Secret>(key).filter(|secret| secret.type_() == "bootstrap.kubernetes.io/token").map(Self)
     }
 
     /// A value of its data, unless that is empty.
-    pub(super) fn get(&self, field: &str) -> Option<String> {
-        let bytes = STANDARD.decode(text(&self.0["data"], field)).ok().filter(|bytes| !bytes.is_empty())?;
+    pub(super) fn value(&self, key: &str) -> Option<String> {
+        let bytes = STANDARD.decode(self.0.data().at(key)).ok().filter(|bytes| !bytes.is_empty())?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// A time that cannot be read has passed.
     pub(super) fn expires_at_us(&self) -> Option<i64> {
-        Some(api_kinds::time::parse(&self.get("expiration")?).unwrap_or(0))
+        Some(api_types::time::parse(&self.value("expiration")?).unwrap_or(0))
     }
 }

@@ -1,11 +1,10 @@
 //! The condition `Dangling` of a FlowSchema: whether its priority level is missing.
 
-use api_json::json;
 use api_kinds::flow_control::flow_schema::FLOW_SCHEMA;
 use api_kinds::flow_control::priority_level::PRIORITY_LEVEL_CONFIGURATION;
-use api_kinds::path::text;
+use api_types::flowcontrol::{FlowSchema, FlowSchemaCondition, FlowSchemaStatus};
+use api_types::{ConditionStatus, typed};
 
-use crate::objects::conditions;
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
@@ -23,17 +22,17 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some((schema, meta)) = view.read_object(&FLOW_SCHEMA, key).zip(view.look_up(id_of(&FLOW_SCHEMA), key)) else {
+    let Some((schema, meta)) = view.read::<FlowSchema>(key).zip(view.look_up(id_of(&FLOW_SCHEMA), key)) else {
         return Plan::default();
     };
-    let level = text(&schema["spec"]["priorityLevelConfiguration"], "name");
+    let level = schema.spec().priority_level_configuration().name();
     let (status, reason, finding) = match view.look_up(id_of(&PRIORITY_LEVEL_CONFIGURATION), &Key::new("", level)) {
-        Some(_) => ("False", "Found", "and it exists"),
-        None => ("True", "NotFound", "but there is no such object"),
+        Some(_) => (ConditionStatus::False, "Found", "and it exists"),
+        None => (ConditionStatus::True, "NotFound", "but there is no such object"),
     };
     let message = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?} {finding}");
-    let condition = json!({"type": "Dangling", "status": status, "reason": reason, "message": message});
-    let wanted = conditions::with(&schema, condition, now.wall_us);
-    let patch = || Intent::patch_status(&FLOW_SCHEMA, &meta, json!({"status": {"conditions": wanted}}));
-    Plan::of((wanted != conditions::of(&schema)).then(patch))
+    let mut conditions = schema.status().conditions().clone();
+    conditions.set_condition(typed!(FlowSchemaCondition { type: "Dangling", status, reason, message }), now.wall_us);
+    let patch = || Intent::merge_status::<FlowSchema>(&meta, typed!(FlowSchemaStatus { conditions }));
+    Plan::of((conditions != *schema.status().conditions()).then(patch))
 }

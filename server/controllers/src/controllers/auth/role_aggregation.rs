@@ -2,10 +2,10 @@
 //!
 //! All roles share one key and are not cached: they change rarely, and in bursts.
 
-use api_json::{Value, json};
-use api_kinds::path::items;
 use api_kinds::rbac::CLUSTER_ROLE;
 use api_kinds::selector::aggregated_rules;
+use api_types::rbac::{ClusterRole, PolicyRule};
+use api_types::{ListOf, View as _, typed};
 
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
@@ -20,13 +20,14 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, _: &Key, _: &Now) -> Plan {
-    let (keys, roles): (Vec<Key>, Vec<Value>) = view.read_list(&CLUSTER_ROLE, "").unzip();
+    let (keys, roles): (Vec<Key>, Vec<ClusterRole>) = view.read_all("").unzip();
     Plan::of(keys.iter().zip(&roles).filter_map(|(key, role)| {
-        let (wanted, held) = (aggregated_rules(role, roles.iter())?, items(role, "rules"));
+        let wanted = aggregated_rules(role.json(), roles.iter().map(ClusterRole::json))?;
+        let (wanted, held) = (ListOf::<PolicyRule>::from_json(wanted.into()), role.rules());
         // Without regard to order, or roles that select each other might never come to rest.
-        if wanted.len() == held.len() && wanted.iter().all(|rule| held.contains(rule)) {
+        if wanted.len() == held.len() && wanted.iter().all(|rule| held.as_slice().contains(rule)) {
             return None;
         }
-        Some(Intent::patch(&CLUSTER_ROLE, &*view.look_up(id_of(&CLUSTER_ROLE), key)?, json!({"rules": wanted})))
+        Some(Intent::merge(&*view.look_up(id_of(&CLUSTER_ROLE), key)?, typed!(ClusterRole { rules: wanted })))
     }))
 }

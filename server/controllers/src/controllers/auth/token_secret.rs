@@ -1,9 +1,9 @@
 //! Token Secrets: one of the type `kubernetes.io/service-account-token` gets a token of its account, and ends with that.
 
-use api_json::json;
 use api_kinds::core::secret::SECRET;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
-use api_kinds::path::text;
+use api_types::core::Secret;
+use api_types::{View as _, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use memchr::memmem::Finder;
@@ -39,26 +39,27 @@ fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
 }
 
 fn intent(view: &View, key: &Key) -> Option<Intent> {
-    let secret = view.read_object(&SECRET, key).filter(|secret| secret["type"] == TYPE)?;
+    let secret = view.read::<Secret>(key).filter(|secret| secret.type_() == TYPE)?;
     let meta = view.look_up(id_of(&SECRET), key).filter(|meta| !meta.deleting)?;
-    let [name, uid] =
-        [ACCOUNT_NAME, ACCOUNT_UID].map(|annotation| text(&secret["metadata"]["annotations"], annotation));
+    let [name, uid] = [ACCOUNT_NAME, ACCOUNT_UID].map(|annotation| secret.metadata().annotations().at(annotation));
     let account = view.look_up(id_of(&SERVICE_ACCOUNT), &Key::new(&key.namespace, name));
     let Some(account) = account.filter(|account| uid.is_empty() || account.uid == uid) else {
         return Some(Intent::delete(&SECRET, &meta));
     };
-    let data = json!({"ca.crt": STANDARD.encode(&view.ca_pem), "namespace": STANDARD.encode(&key.namespace)});
-    let patch = json!({"metadata": {"annotations": {ACCOUNT_UID: account.uid}}, "data": data});
-    if text(&secret["data"], "token").is_empty() {
+    let patch = typed!(Secret {
+        metadata: { annotations: { ACCOUNT_UID => account.uid } },
+        data: { "ca.crt" => STANDARD.encode(&view.ca_pem), "namespace" => STANDARD.encode(&key.namespace) },
+    });
+    if secret.data().at("token").is_empty() {
         let target = Target::of(&SECRET, &key.namespace, &key.name);
         return Some(Intent::IssueToken {
             target,
             at: meta.revision,
-            patch,
+            patch: patch.into_json(),
             account: name.to_owned(),
             uid: account.uid.clone(),
         });
     }
-    let is_outdated = ["ca.crt", "namespace"].into_iter().any(|field| secret["data"][field] != data[field]);
-    is_outdated.then(|| Intent::patch(&SECRET, &meta, patch))
+    let is_outdated = patch.data().iter().any(|(name, value)| secret.data().get(name) != Some(value));
+    is_outdated.then(|| Intent::merge(&meta, patch))
 }

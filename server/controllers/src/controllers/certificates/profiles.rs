@@ -1,18 +1,18 @@
 //! What each of the cluster's signers accepts.
 
-use api_json::Value;
 use api_kinds::certificates::signer::{CLIENT, KUBELET_SERVING};
 use api_kinds::certificates::x509::{AlternativeName, CertificateRequest};
-use api_kinds::path::{items, text};
+use api_types::certificates::{CertificateSigningRequest, KeyUsage};
+use api_types::{ListOf, View};
 
 /// Masters trust the same authority on their peer port, and know each other by names with these beginnings.
 const RESERVED: [&str; 2] = ["trireme:", "trireme-peer"];
 
 /// The PKCS#10 request of an object, or why its signer refuses it.
-pub(super) fn accepted(object: &Value) -> Result<CertificateRequest, String> {
-    let request = CertificateRequest::of(object).map_err(|error| error.to_string())?;
-    let signer = text(&object["spec"], "signerName");
-    check_usages(items(&object["spec"], "usages"), if signer == KUBELET_SERVING { "server" } else { "client" })?;
+pub(super) fn accepted(object: &CertificateSigningRequest) -> Result<CertificateRequest, String> {
+    let request = CertificateRequest::of(object.json()).map_err(|error| error.to_string())?;
+    let signer = object.spec().signer_name();
+    check_usages(object.spec().usages(), signer == KUBELET_SERVING)?;
     check_reserved_names(&request)?;
     if signer != CLIENT {
         check_kubelet(&request, signer == KUBELET_SERVING)?;
@@ -20,11 +20,14 @@ pub(super) fn accepted(object: &Value) -> Result<CertificateRequest, String> {
     Ok(request)
 }
 
-fn check_usages(usages: &[Value], side: &str) -> Result<(), String> {
-    let (usages, purpose) = (usages.iter().filter_map(Value::as_str), format!("{side} auth"));
-    match usages.clone().find(|usage| !["digital signature", "key encipherment", &purpose].contains(usage)) {
-        Some(other) => Err(format!("invalid usage for {side} certificate: {other}")),
-        None if usages.clone().any(|usage| usage == purpose) => Ok(()),
+fn check_usages(usages: &ListOf<KeyUsage>, is_serving: bool) -> Result<(), String> {
+    let (side, purpose) = if is_serving { ("server", KeyUsage::ServerAuth) } else { ("client", KeyUsage::ClientAuth) };
+    let allowed = [KeyUsage::DigitalSignature, KeyUsage::KeyEncipherment, purpose].map(Some);
+    match usages.iter().find(|usage| !allowed.contains(usage)) {
+        Some(other) => {
+            Err(format!("invalid usage for {side} certificate: {}", other.map_or("unknown", KeyUsage::as_str)))
+        }
+        None if usages.iter().any(|usage| usage == Some(purpose)) => Ok(()),
         None => Err(format!("missing required usage for {side} certificate: {purpose}")),
     }
 }

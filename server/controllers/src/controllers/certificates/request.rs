@@ -1,29 +1,40 @@
 //! What approver and signer share about a CertificateSigningRequest.
 
-use api_json::{Value, json};
 use api_kinds::certificates::signing_request::{CERTIFICATE_SIGNING_REQUEST, is};
-use api_kinds::path::{items, text};
+use api_types::certificates::{CertificateSigningRequest, CertificateSigningRequestStatus};
+use api_types::{ConditionStatus, View as _, fill, typed};
 
 use crate::objects::Object;
 use crate::{Change, Key, View};
+
+pub(super) type Request<'a> = Object<'a, CertificateSigningRequest>;
 
 pub(super) fn wakes(_: &View, change: &Change) -> Vec<Key> {
     change.key_if(&CERTIFICATE_SIGNING_REQUEST)
 }
 
-pub(super) fn is_issued(request: Object<'_>) -> bool {
-    !text(request.status(), "certificate").is_empty()
+pub(super) fn is_issued(request: Request<'_>) -> bool {
+    !request.status().certificate().is_empty()
+}
+
+pub(super) fn has_condition(request: Request<'_>, type_: &str) -> bool {
+    is(request.json(), type_)
 }
 
 /// The request of a key, if it may still get a certificate.
-pub(super) fn open<'a>(view: &'a View, key: &Key) -> Option<Object<'a>> {
-    let request = view.object(&CERTIFICATE_SIGNING_REQUEST, key)?;
-    (!is_issued(request) && !is(request.json, "Denied") && !is(request.json, "Failed")).then_some(request)
+pub(super) fn open<'a>(view: &'a View, key: &Key) -> Option<Request<'a>> {
+    let request = view.find(key)?;
+    (!is_issued(request) && !has_condition(request, "Denied") && !has_condition(request, "Failed")).then_some(request)
 }
 
 /// The fields of a status with one more condition. The API sets its times.
-pub(super) fn with_condition(request: Object<'_>, kind: &str, reason: &str, message: &str) -> Value {
-    let mut conditions = items(request.status(), "conditions").to_vec();
-    conditions.push(json!({"type": kind, "status": "True", "reason": reason, "message": message}));
-    json!({"conditions": conditions})
+pub(super) fn with_condition(
+    request: Request<'_>,
+    type_: &str,
+    reason: &str,
+    message: &str,
+) -> CertificateSigningRequestStatus {
+    let mut status = typed!(CertificateSigningRequestStatus { conditions: request.status().conditions() });
+    fill!(status, conditions: [{ type: type_, status: ConditionStatus::True, reason, message }]);
+    status
 }

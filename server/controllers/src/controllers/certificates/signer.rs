@@ -2,8 +2,7 @@
 
 use api_kinds::certificates::signer::{CLIENT, KUBELET_CLIENT, KUBELET_SERVING};
 use api_kinds::certificates::signing_request::CERTIFICATE_SIGNING_REQUEST;
-use api_kinds::certificates::signing_request::is;
-use api_kinds::path::text;
+use api_types::View as _;
 
 use super::{profiles, request};
 use crate::{Controller, Intent, Key, Now, Plan, Target, View};
@@ -22,17 +21,16 @@ const BACKDATE_S: i64 = 5 * 60;
 const SHORT_S: i64 = 8 * 3600;
 
 fn signing(view: &View, key: &Key, now: &Now) -> Option<Intent> {
-    let object = request::open(view, key).filter(|one| is(one.json, "Approved"))?;
-    if !matches!(text(object.spec(), "signerName"), CLIENT | KUBELET_CLIENT | KUBELET_SERVING) {
+    let object = request::open(view, key).filter(|one| request::has_condition(*one, "Approved"))?;
+    if !matches!(object.spec().signer_name(), CLIENT | KUBELET_CLIENT | KUBELET_SERVING) {
         return None;
     }
-    if let Err(why) = profiles::accepted(object.json) {
-        return Some(object.set_status(request::with_condition(object, "Failed", "SignerValidationFailure", &why)));
+    if let Err(why) = profiles::accepted(&object) {
+        return Some(object.patch_status(request::with_condition(object, "Failed", "SignerValidationFailure", &why)));
     }
-    let duration_s =
-        object.spec()["expirationSeconds"].as_i64().map_or(DURATION_MAX_S, |asked| asked.min(DURATION_MAX_S));
+    let duration_s = object.spec().expiration_seconds().map_or(DURATION_MAX_S, |asked| asked.min(DURATION_MAX_S));
     let start_s = now.wall_us / 1_000_000 - BACKDATE_S;
     let validity_s = start_s..start_s + duration_s + if duration_s < SHORT_S { BACKDATE_S } else { 0 };
     let target = Target::of(object.kind, "", &key.name);
-    Some(Intent::IssueCertificate { target, at: object.meta.revision, request: object.json.clone(), validity_s })
+    Some(Intent::IssueCertificate { target, at: object.meta.revision, request: object.json().clone(), validity_s })
 }

@@ -1,8 +1,9 @@
 //! Publishes the cluster's authority as the ClusterTrustBundle of the signer `kubernetes.io/kube-apiserver-serving`.
 
-use api_json::json;
 use api_kinds::certificates::trust_bundle::CLUSTER_TRUST_BUNDLE;
 use api_kinds::certificates::x509;
+use api_types::certificates::ClusterTrustBundle;
+use api_types::{View as _, typed};
 
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
@@ -24,10 +25,14 @@ fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
     if !x509::certificates(view.ca_pem.as_bytes()).iter().flatten().any(|certificate| certificate.is_ca) {
         return Plan::default();
     }
-    let object = json!({"metadata": {"name": NAME}, "spec": {"signerName": SIGNER, "trustBundle": view.ca_pem}});
-    let target = Target::of(&CLUSTER_TRUST_BUNDLE, "", NAME);
-    Plan::of(match view.read_object(&CLUSTER_TRUST_BUNDLE, key) {
-        None => Some(Intent::Create { target, object }),
-        Some(stored) => (stored["spec"] != object["spec"]).then_some(Intent::Patch { target, at: None, patch: object }),
+    let bundle = typed!(ClusterTrustBundle { metadata: { name: NAME }, spec: { signer_name: SIGNER, trust_bundle: view.ca_pem } });
+    Plan::of(match view.read::<ClusterTrustBundle>(key) {
+        None => Some(Intent::create("", NAME, bundle)),
+        Some(stored) if stored.spec() == bundle.spec() => None,
+        Some(_) => Some(Intent::Patch {
+            target: Target::of(&CLUSTER_TRUST_BUNDLE, "", NAME),
+            at: None,
+            patch: bundle.into_json(),
+        }),
     })
 }

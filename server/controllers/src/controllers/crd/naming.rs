@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use api_json::to_value;
 use api_kinds::apiextensions::{Approval, CUSTOM_RESOURCE_DEFINITION, Crd, Names};
+use api_types::View as _;
+use api_types::apiextensions::CustomResourceDefinitionNames;
 
 use super::status::StatusPatch;
 use crate::{Change, Controller, Key, Now, Plan, View};
@@ -52,7 +54,7 @@ fn status<'a>(crd: &'a Crd, holders: &mut Holders<'a>, now: &Now) -> StatusPatch
     }
     let (names, conflict) = holders.claim(crd);
     if names != crd.status.accepted_names {
-        patch.set_field("acceptedNames", to_value(names).unwrap_or_default());
+        patch.fields.set_accepted_names(CustomResourceDefinitionNames::from_json(to_value(names).unwrap_or_default()));
     }
     match &conflict {
         None => patch.set_condition("NamesAccepted", true, "NoConflicts", "no conflicts found"),

@@ -1,8 +1,11 @@
 //! A change to the status of a definition.
 
-use api_json::{Map, Value, json, to_value};
-use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Condition, Crd};
-use api_kinds::time;
+use api_json::to_value;
+use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
+use api_types::apiextensions::{
+    CustomResourceDefinition, CustomResourceDefinitionCondition, CustomResourceDefinitionStatus,
+};
+use api_types::{ConditionStatus, ListOf, View as _, typed};
 
 use crate::{Intent, Key, Now, View};
 
@@ -11,55 +14,43 @@ pub(super) struct StatusPatch<'a> {
     crd: &'a Crd,
     now_us: i64,
     /// Those that differ from the definition's.
-    conditions: Vec<Condition>,
-    fields: Map,
+    conditions: Vec<CustomResourceDefinitionCondition>,
+    /// The fields to write, beside the conditions.
+    pub(super) fields: CustomResourceDefinitionStatus,
 }
 
 impl<'a> StatusPatch<'a> {
     pub(super) fn new(crd: &'a Crd, now: &Now) -> Self {
-        Self { crd, now_us: now.wall_us, conditions: Vec::new(), fields: Map::new() }
-    }
-
-    pub(super) fn set_field(&mut self, name: &str, value: Value) {
-        self.fields.insert(name, value);
+        Self { crd, now_us: now.wall_us, conditions: Vec::new(), fields: Default::default() }
     }
 
     /// Sets a condition for the current generation.
     pub(super) fn set_condition(&mut self, ty: &str, holds: bool, reason: &str, message: &str) {
-        let (status, observed_generation) = (if holds { "True" } else { "False" }, self.crd.metadata.generation);
-        let same_status = self.crd.conditions().iter().find(|old| old.ty == ty && old.status == status);
-        if same_status.is_some_and(|old| {
-            (&*old.reason, &*old.message, old.observed_generation) == (reason, message, observed_generation)
+        let (status, observed_generation) = (ConditionStatus::from(holds), self.crd.metadata.generation);
+        let same_status = self.crd.conditions().iter().find(|old| old.ty == ty && old.status == status.as_str());
+        if same_status.is_none_or(|old| {
+            (&*old.reason, &*old.message, old.observed_generation) != (reason, message, observed_generation)
         }) {
-            return;
+            self.conditions.push(typed!(CustomResourceDefinitionCondition {
+                type: ty,
+                status,
+                last_transition_time: null,
+                reason,
+                message,
+                observed_generation,
+            }));
         }
-        let since =
-            same_status.and_then(|old| old.last_transition_time.clone()).unwrap_or_else(|| time::rfc3339(self.now_us));
-        let [ty, status, reason, message] = [ty, status, reason, message].map(str::to_owned);
-        self.conditions.push(Condition {
-            ty,
-            status,
-            last_transition_time: Some(since),
-            reason,
-            message,
-            observed_generation,
-        });
     }
 
     /// The request; `None` when nothing changes.
     pub(super) fn intent(mut self, view: &View) -> Option<Intent> {
-        if self.conditions.is_empty() && self.fields.is_empty() {
+        if self.conditions.is_empty() && self.fields == CustomResourceDefinitionStatus::default() {
             return None;
         }
-        let mut all = self.crd.conditions().to_vec();
-        for condition in self.conditions {
-            match all.iter_mut().find(|old| old.ty == condition.ty) {
-                Some(old) => *old = condition,
-                None => all.push(condition),
-            }
-        }
-        self.fields.insert("conditions", to_value(all).ok()?);
+        let all = self.fields.conditions_mut();
+        *all = ListOf::from_json(to_value(self.crd.conditions()).ok()?);
+        self.conditions.into_iter().for_each(|condition| all.set_condition(condition, self.now_us));
         let meta = view.meta(&CUSTOM_RESOURCE_DEFINITION, &Key::new("", self.crd.name()))?;
-        Some(Intent::patch_status(&CUSTOM_RESOURCE_DEFINITION, meta, json!({"status": self.fields})))
+        Some(Intent::merge_status::<CustomResourceDefinition>(meta, self.fields))
     }
 }

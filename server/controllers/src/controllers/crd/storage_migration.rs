@@ -5,14 +5,17 @@
 
 use api_json::json;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd, STORAGE_MIGRATOR};
-use api_kinds::path::text;
 use api_kinds::storage::version_migration::STORAGE_VERSION_MIGRATION;
-use api_kinds::{Kind, registry, time};
+use api_kinds::{Kind, registry};
+use api_types::ConditionStatus::{False, True};
+use api_types::meta::Condition;
+use api_types::storagemigration::{StorageVersionMigration, StorageVersionMigrationStatus};
+use api_types::typed;
 use raft_state::{Entry, Revision};
 use serde::Deserialize;
 
 use super::status::StatusPatch;
-use crate::objects::{Object, conditions};
+use crate::objects::Object;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller =
@@ -44,7 +47,7 @@ struct Progress {
 struct Migration<'a> {
     view: &'a View,
     now: &'a Now,
-    object: Object<'a>,
+    object: Object<'a, StorageVersionMigration>,
     crd: Option<&'a Crd>,
 }
 
@@ -52,22 +55,22 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if !change.is(&CUSTOM_RESOURCE_DEFINITION) {
         return change.key_if(&STORAGE_VERSION_MIGRATION);
     }
-    let waiting =
-        view.list(&STORAGE_VERSION_MIGRATION, "").filter(|(_, migration)| conditions::of(migration).is_empty());
+    let waiting = view.all::<StorageVersionMigration>("").filter(|(_, one)| one.status().conditions().is_empty());
     waiting.map(|(key, _)| key.clone()).collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let has_ended =
-        |object: &Object<'_>| ["Succeeded", "Failed"].iter().any(|ty| conditions::is(object.json, ty, "True"));
-    let Some(object) = view.object(&STORAGE_VERSION_MIGRATION, key).filter(|object| !has_ended(object)) else {
+    let has_ended = |object: &Object<'_, StorageVersionMigration>| {
+        ["Succeeded", "Failed"].iter().any(|ty| object.status().conditions().is_true(ty))
+    };
+    let Some(object) = view.find(key).filter(|object| !has_ended(object)) else {
         return Plan::default();
     };
-    let [group, plural] = ["group", "resource"].map(|field| text(&object.json["spec"]["resource"], field));
+    let (group, plural) = (object.spec().resource().group(), object.spec().resource().resource());
     let crd = view.definitions.get(&format!("{plural}.{group}")).map(|crd| &**crd);
     let migration = Migration { view, now, object, crd };
     let kind = registry::by_plural(group, plural).map(Kind::stored).or_else(|| crd?.storage_kind());
-    match (kind, text(object.status(), "resourceVersion").parse()) {
+    match (kind, object.status().resource_version().parse()) {
         (None, _) => migration.wait_for_resource(),
         (Some(kind), Ok(started_at)) => migration.advance(kind, started_at),
         (Some(_), Err(_)) => migration.start(),
@@ -76,7 +79,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 
 impl Migration<'_> {
     fn wait_for_resource(&self) -> Plan {
-        let created_us = time::parse(text(&self.object.json["metadata"], "creationTimestamp")).unwrap_or(0);
+        let created_us = self.object.meta.created_us;
         match created_us + RESOURCE_PATIENCE_US {
             end_us if self.now.wall_us < end_us => Plan { again_at_us: Some(end_us), ..Plan::default() },
             _ => self.end(Err("resource does not exist in discovery")),
@@ -85,11 +88,11 @@ impl Migration<'_> {
 
     fn start(&self) -> Plan {
         let message = "The migration is running";
-        let running = json!({"type": "Running", "status": "True", "reason": "MigrationRunning", "message": message});
-        let conditions = conditions::with(self.object.json, running, self.now.wall_us);
-        let started = self
-            .object
-            .set_status(json!({"resourceVersion": self.view.revision().to_string(), "conditions": conditions}));
+        let running = typed!(Condition { type: "Running", status: True, reason: "MigrationRunning", message });
+        let mut conditions = self.object.status().conditions().clone();
+        conditions.set_condition(running, self.now.wall_us);
+        let resource_version = self.view.revision().to_string();
+        let started = self.object.patch_status(typed!(StorageVersionMigrationStatus { resource_version, conditions }));
         self.with_definition(started, |status| {
             status.set_condition("StorageMigrating", true, "MigrationRunning", message)
         })
@@ -127,14 +130,15 @@ impl Migration<'_> {
     fn end(&self, result: Result<&Kind, &str>) -> Plan {
         let (outcome, message) =
             result.map_or_else(|why| ("Failed", why), |_| ("Succeeded", "All objects are migrated"));
-        let running = json!({"type": "Running", "status": "False", "reason": "MigrationCompleted", "message": message});
-        let ended = json!({"type": outcome, "status": "True", "reason": format!("StorageVersionMigration{outcome}"), "message": message});
-        let mut all = conditions::with(self.object.json, running, self.now.wall_us);
-        conditions::set(&mut all, ended, self.now.wall_us);
-        self.with_definition(self.object.set_status(json!({"conditions": all})), |status| {
+        let running = typed!(Condition { type: "Running", status: False, reason: "MigrationCompleted", message });
+        let reason = format!("StorageVersionMigration{outcome}");
+        let mut conditions = self.object.status().conditions().clone();
+        conditions.set_condition(running, self.now.wall_us);
+        conditions.set_condition(typed!(Condition { type: outcome, status: True, reason, message }), self.now.wall_us);
+        self.with_definition(self.object.patch_status(typed!(StorageVersionMigrationStatus { conditions })), |status| {
             status.set_condition("StorageMigrating", false, &format!("Migration{outcome}"), message);
             if let Ok(kind) = result {
-                status.set_field("storedVersions", json!([kind.version]));
+                status.fields.set_stored_versions([kind.version]);
             }
         })
     }
@@ -150,11 +154,25 @@ impl Migration<'_> {
     }
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TypeMeta {
+    api_version: String,
+}
+
 fn is_stored_as(kind: &Kind, entry: &Entry) -> bool {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct TypeMeta {
-        api_version: String,
-    }
     api_json::from_slice(&entry.value).is_ok_and(|found: TypeMeta| found.api_version == kind.api_version())
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::View;
+
+    use super::*;
+
+    #[test]
+    fn stored_version_is_read_by_the_api_field_name() {
+        let object = typed!(StorageVersionMigration { api_version: "a/v2" });
+        assert_eq!(TypeMeta::deserialize(object.json()).unwrap().api_version, "a/v2");
+    }
 }

@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::json;
-use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
 use api_kinds::resource::claim::{RESOURCE_CLAIM, RESOURCE_CLAIM_TEMPLATE};
+use api_types::core::{self, PodResourceClaimStatus, PodStatus};
+use api_types::resource::{ResourceClaim, ResourceClaimStatus, ResourceClaimTemplate};
+use api_types::{View as _, fill, typed};
 
-use crate::controllers::ownership::from_template;
+use crate::controllers::ownership::metadata_from_template;
 use crate::objects::{Object, Pod};
 use crate::size::PLAN_BYTES_MAX;
-use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("resource_claim", wakes, reconcile).of(&POD);
 
@@ -42,7 +43,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     match view.pods.get(key).filter(|pod| pod.active()) {
         Some(pod) if lacks_claims(pod) => generate(view, pod, now),
         Some(pod) if !pod.node.is_empty() => {
-            Plan::of(pod.resource_claims().filter_map(|claim| reserve(view.object(&RESOURCE_CLAIM, &claim)?, pod)))
+            Plan::of(pod.resource_claims().filter_map(|claim| reserve(view.find::<ResourceClaim>(&claim)?, pod)))
         }
         _ => Plan::default(),
     }
@@ -50,23 +51,23 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 
 /// Creates the missing claims, and records those that exist: found by their owner, so that none is created twice.
 fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
-    let Some(stored) = view.read_object(&POD, &pod.meta.key()) else { return Plan::default() };
-    let recorded = items(&stored["status"], "resourceClaimStatuses");
+    let Some(stored) = view.read::<core::Pod>(&pod.meta.key()) else { return Plan::default() };
+    let recorded = stored.status().resource_claim_statuses().as_slice();
     let (mut statuses, mut creations, mut warnings) = (recorded.to_vec(), Vec::new(), Vec::new());
-    let recorded_names: BTreeSet<&str> = recorded.iter().map(|status| text(status, "name")).collect();
-    let owned = view.dependents(&pod.meta.uid).filter_map(|(_, key)| view.object(&RESOURCE_CLAIM, key));
+    let recorded_names: BTreeSet<&str> = recorded.iter().map(PodResourceClaimStatus::name).collect();
+    let owned = view.dependents(&pod.meta.uid).filter_map(|(_, key)| view.find::<ResourceClaim>(key));
     let mut by_name = BTreeMap::new();
     for claim in owned.filter(|claim| claim.meta.is_controlled_by(&pod.meta.uid)) {
         by_name.entry(claim.annotation(POD_CLAIM_NAME)).or_insert(claim);
     }
     let mut bytes = 0;
-    for wanted in items(&stored["spec"], "resourceClaims") {
-        let (name, template) = (text(wanted, "name"), text(wanted, "resourceClaimTemplateName"));
+    for wanted in stored.spec().resource_claims() {
+        let (name, template) = (wanted.name(), wanted.resource_claim_template_name());
         if template.is_empty() || recorded_names.contains(name) {
             continue;
         }
         if let Some(claim) = by_name.get(&Some(name)) {
-            statuses.push(json!({"name": name, "resourceClaimName": claim.meta.name}));
+            statuses.push(typed!(PodResourceClaimStatus { name, resource_claim_name: claim.meta.name }));
             continue;
         }
         if bytes >= PLAN_BYTES_MAX {
@@ -86,28 +87,32 @@ fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
     let mut plan = Plan::report_once(now, warnings);
     plan.intents.extend(creations);
     if statuses.len() > recorded.len() {
-        plan.push(Intent::patch_status(&POD, &pod.meta, json!({"status": {"resourceClaimStatuses": statuses}})));
+        plan.push(Intent::merge_status::<core::Pod>(
+            &pod.meta,
+            typed!(PodStatus { resource_claim_statuses: statuses }),
+        ));
     }
     plan
 }
 
 /// The creation of a claim; `None` when the template does not exist.
 fn create(view: &View, pod: &Pod, name: &str, template: &str) -> Option<Intent> {
-    let template = view.read_object(&RESOURCE_CLAIM_TEMPLATE, &Key::new(&pod.meta.namespace, template))?;
-    let mut object = from_template(&template["spec"], &POD, &pod.meta);
+    let template = view.read::<ResourceClaimTemplate>(&Key::new(&pod.meta.namespace, template))?;
+    let mut metadata = metadata_from_template(template.spec().metadata(), &POD, &pod.meta);
     // With the random suffix the name fits a label's 63 characters, and still shows both parts.
     let shortened = format!("{:.36}", pod.meta.name);
-    object["metadata"]["generateName"] = format!("{}-{name:.20}-", shortened.trim_end_matches('.')).into();
-    object["metadata"]["annotations"][POD_CLAIM_NAME] = name.into();
-    Some(Intent::Create { target: Target::of(&RESOURCE_CLAIM, &pod.meta.namespace, ""), object })
+    metadata.set_generate_name(format!("{}-{name:.20}-", shortened.trim_end_matches('.')));
+    metadata.annotations_mut().insert(POD_CLAIM_NAME, name);
+    Some(Intent::create(&pod.meta.namespace, "", typed!(ResourceClaim { metadata, spec: template.spec().spec() })))
 }
 
-fn reserve(claim: Object<'_>, pod: &Pod) -> Option<Intent> {
-    let mut consumers = items(claim.status(), "reservedFor").to_vec();
-    let is_reserved = consumers.iter().any(|consumer| text(consumer, "uid") == pod.meta.uid);
-    if is_reserved || claim.meta.deleting || claim.status()["allocation"].is_null() {
+fn reserve(claim: Object<'_, ResourceClaim>, pod: &Pod) -> Option<Intent> {
+    let consumers = claim.status().reserved_for();
+    let is_reserved = consumers.iter().any(|consumer| consumer.uid() == pod.meta.uid);
+    if is_reserved || claim.meta.deleting || !claim.status().allocation().is_present() {
         return None;
     }
-    consumers.push(json!({"resource": "pods", "name": pod.meta.name, "uid": pod.meta.uid}));
-    Some(claim.set_status(json!({"reservedFor": consumers})))
+    let mut status = typed!(ResourceClaimStatus { reserved_for: consumers });
+    fill!(status, reserved_for: [{ resource: "pods", name: pod.meta.name, uid: pod.meta.uid }]);
+    Some(claim.patch_status(status))
 }

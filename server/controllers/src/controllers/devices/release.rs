@@ -1,8 +1,8 @@
 //! The release of ResourceClaims: pods that have ended lose their reservations, and a claim without any loses its devices.
 
-use api_json::{Value, json};
-use api_kinds::path::{items, text};
 use api_kinds::resource::claim::RESOURCE_CLAIM;
+use api_types::resource::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimStatus};
+use api_types::{View as _, typed};
 
 use super::pod_claims::POD_CLAIM_NAME;
 use crate::objects::{Object, Pod};
@@ -24,21 +24,25 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(claim) = view.object(&RESOURCE_CLAIM, key) else { return Plan::default() };
+    let Some(claim) = view.find::<ResourceClaim>(key) else { return Plan::default() };
     let pod = |name: &str, uid: &str| view.pods.get(&Key::new(&key.namespace, name)).filter(|pod| pod.meta.uid == uid);
-    let stays = |consumer: &&Value| {
-        let is_pod = consumer["resource"] == "pods" && text(consumer, "apiGroup").is_empty();
-        !is_pod || pod(text(consumer, "name"), text(consumer, "uid")).is_some_and(|pod| !is_done(pod))
+    let stays = |consumer: &&ResourceClaimConsumerReference| {
+        let is_pod = consumer.resource() == "pods" && consumer.api_group().is_empty();
+        !is_pod || pod(consumer.name(), consumer.uid()).is_some_and(|pod| !is_done(pod))
     };
-    let reserved = items(claim.status(), "reservedFor");
-    let remaining: Vec<Value> = reserved.iter().filter(stays).cloned().collect();
-    let (is_allocated, is_ours) = (claim.status()["allocation"].is_object(), claim.meta.has_finalizer(FINALIZER));
+    let reserved = claim.status().reserved_for();
+    let remaining: Vec<_> = reserved.iter().filter(stays).collect();
+    let (is_allocated, is_ours) = (claim.status().allocation().is_present(), claim.meta.has_finalizer(FINALIZER));
     let mut plan = Plan::default();
     if is_allocated && is_ours && remaining.is_empty() && (claim.meta.deleting || !reserved.is_empty()) {
-        plan.push(claim.set_status(json!({"reservedFor": null, "allocation": null, "devices": null})));
+        plan.push(claim.patch_status(typed!(ResourceClaimStatus {
+            reserved_for: null,
+            allocation: null,
+            devices: null
+        })));
         plan.remember(Deallocated);
     } else if remaining.len() < reserved.len() {
-        plan.push(claim.set_status(json!({"reservedFor": remaining})));
+        plan.push(claim.patch_status(typed!(ResourceClaimStatus { reserved_for: remaining })));
     } else if is_ours && !is_allocated && (claim.meta.deleting || now.recall::<Deallocated>().is_some()) {
         plan.push(Intent::remove_finalizer(claim.kind, claim.meta, FINALIZER));
     } else if reserved.is_empty() && !claim.meta.deleting && is_generated(claim) {
@@ -53,6 +57,6 @@ fn is_done(pod: &Pod) -> bool {
     pod.finished() || (pod.meta.deleting && pod.node.is_empty())
 }
 
-fn is_generated(claim: Object<'_>) -> bool {
+fn is_generated(claim: Object<'_, ResourceClaim>) -> bool {
     claim.annotation(POD_CLAIM_NAME).or(claim.annotation(EXTENDED)).is_some()
 }

@@ -1,12 +1,11 @@
 //! Device taint eviction: deletes the pods whose devices have a NoExecute taint that their claims do not tolerate.
 
-use api_json::Value;
-use api_kinds::path::text;
 use api_kinds::pod::POD;
 use api_kinds::resource::claim::RESOURCE_CLAIM;
-use api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE;
 use api_kinds::resource::slice::RESOURCE_SLICE;
-use api_kinds::time;
+use api_types::resource::{
+    DeviceRequestAllocationResult, DeviceTaint, DeviceTaintEffect, DeviceTaintRule, ResourceClaim, ResourceSlice,
+};
 
 use super::taints;
 use crate::controllers::pod_disruption;
@@ -18,10 +17,10 @@ pub(crate) static CONTROLLER: Controller =
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let claims: Vec<&Key> = if change.is(&RESOURCE_CLAIM) {
         vec![&change.key]
-    } else if change.is(&DEVICE_TAINT_RULE) && change.alters(|rule| &rule["spec"]) {
-        view.list(&RESOURCE_CLAIM, "").map(|(key, _)| key).collect()
+    } else if change.differs(DeviceTaintRule::spec) {
+        view.all::<ResourceClaim>("").map(|(key, _)| key).collect()
     } else if change.is(&RESOURCE_SLICE) {
-        let driver = change.both_objects().last().map(|slice| text(&slice["spec"], "driver").to_owned());
+        let driver = change.both_of::<ResourceSlice>().last().map(|slice| slice.spec().driver().to_owned());
         let tainted = driver.filter(|driver| view.count(&Index::TaintedSlices(driver.clone())) > 0);
         tainted.into_iter().flat_map(|driver| view.keys(Index::ClaimsOfDriver(driver))).collect()
     } else {
@@ -33,9 +32,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(pod) = view.pods.get(key).filter(|pod| taints::is_evictable(pod)) else { return Plan::default() };
-    let claims = pod.resource_claims().filter_map(|claim| view.get(&RESOURCE_CLAIM, &claim));
-    let due_us =
-        claims.flat_map(|claim| taints::allocated(claim)).filter_map(|device| eviction_time(view, device)).min();
+    let claims = pod.resource_claims().filter_map(|claim| view.body(&claim));
+    let due_us = claims.flat_map(taints::allocated).filter_map(|device| eviction_time(view, device)).min();
     if due_us.is_none_or(|due_us| due_us > now.wall_us) {
         return Plan { again_at_us: due_us, ..Plan::default() };
     }
@@ -47,8 +45,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 /// When the users of a device must leave. Unlike for nodes, tolerations count from the taint's `timeAdded`.
-fn eviction_time(view: &View, device: &Value) -> Option<i64> {
-    let evicting = taints::of(view, device).filter(|taint| taint["effect"] == "NoExecute");
-    let added_us = |taint: &Value| time::parse(text(taint, "timeAdded")).unwrap_or(0);
+fn eviction_time(view: &View, device: &DeviceRequestAllocationResult) -> Option<i64> {
+    let evicting = taints::of(view, device).filter(|taint| taint.effect() == Some(DeviceTaintEffect::NoExecute));
+    let added_us = |taint: &DeviceTaint| taint.time_added().us().unwrap_or(0);
     evicting.filter_map(|taint| Some(added_us(taint).saturating_add(taints::limit_us(device, taint)?))).min()
 }

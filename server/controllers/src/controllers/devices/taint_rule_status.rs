@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
-use api_kinds::path::{integer, items, text};
 use api_kinds::resource::claim::RESOURCE_CLAIM;
 use api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE;
-use api_kinds::resource::slice::RESOURCE_SLICE;
+use api_types::meta::Condition;
+use api_types::resource::{
+    DeviceRequestAllocationResult, DeviceTaintEffect, DeviceTaintRule, DeviceTaintRuleStatus, ResourceClaim,
+    ResourceSlice,
+};
+use api_types::{ConditionStatus, typed};
 
 use super::taints;
-use crate::objects::{Object, conditions};
 use crate::{Change, Controller, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
@@ -20,17 +22,17 @@ const PENDING: &str = "PodsPendingEviction";
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&RESOURCE_CLAIM) || change.both_pods().any(|pod| pod.resource_claims().next().is_some()) {
-        return view.list(&DEVICE_TAINT_RULE, "").map(|(key, _)| key.clone()).collect();
+        return view.all::<DeviceTaintRule>("").map(|(key, _)| key.clone()).collect();
     }
     change.key_if(&DEVICE_TAINT_RULE)
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(rule) = view.object(&DEVICE_TAINT_RULE, key) else { return Plan::default() };
-    let last =
-        conditions::find(rule.json, TYPE).filter(|last| integer(last, "observedGeneration") == rule.meta.generation);
-    let (reason, message) = match (text(&rule.spec()["taint"], "effect"), last.map(|last| text(last, "reason"))) {
-        ("NoExecute", last) => match affected_pods(view, rule) {
+    let Some(rule) = view.find::<DeviceTaintRule>(key) else { return Plan::default() };
+    let last = rule.status().conditions().condition(TYPE);
+    let last = last.filter(|last| last.observed_generation().unwrap_or(0) == rule.meta.generation);
+    let (reason, message) = match (rule.spec().taint().effect(), last.map(Condition::reason)) {
+        (Some(DeviceTaintEffect::NoExecute), last) => match affected_pods(view, &rule) {
             pods if !pods.is_empty() => (
                 PENDING,
                 format!("{} to be evicted in {}.", counted(pods.len(), "pod needs", "pods need"), namespaces(&pods)),
@@ -39,37 +41,40 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             _ => ("NotStarted", String::new()),
         },
         (_, Some(_)) => return Plan::default(),
-        ("None", None) => ("NoEffect", dry_run(view, rule)),
+        (Some(DeviceTaintEffect::None), None) => ("NoEffect", dry_run(view, &rule)),
         _ => ("OtherEffect", "Eviction only happens for the NoExecute effect.".to_owned()),
     };
-    if last.is_some_and(|last| last["reason"] == reason && text(last, "message") == message) {
+    if last.is_some_and(|last| last.reason() == reason && last.message() == message) {
         return Plan::default();
     }
-    let status = if reason == PENDING { "True" } else { "False" };
-    let condition = json!({"type": TYPE, "status": status, "reason": reason, "message": message, "observedGeneration": rule.meta.generation});
-    Plan::of([rule.set_status(json!({"conditions": conditions::with(rule.json, condition, now.wall_us)}))])
+    let (status, observed_generation) = (ConditionStatus::from(reason == PENDING), rule.meta.generation);
+    let mut conditions = rule.status().conditions().clone();
+    conditions
+        .set_condition(typed!(Condition { type: TYPE, status, reason, message, observed_generation }), now.wall_us);
+    Plan::of([rule.patch_status(typed!(DeviceTaintRuleStatus { conditions }))])
 }
 
 /// The allocated devices that a rule selects, with their claims.
-fn selected<'a>(view: &'a View, rule: Object<'a>) -> impl Iterator<Item = (&'a Key, &'a Value)> {
-    view.list(&RESOURCE_CLAIM, "")
+fn selected<'a>(
+    view: &'a View,
+    rule: &'a DeviceTaintRule,
+) -> impl Iterator<Item = (&'a Key, &'a DeviceRequestAllocationResult)> {
+    view.all::<ResourceClaim>("")
         .flat_map(|(key, claim)| taints::allocated(claim).iter().map(move |device| (key, device)))
-        .filter(move |(_, device)| taints::selects(rule.json, taints::id(device)))
+        .filter(move |(_, device)| taints::selects(rule, taints::id(device)))
 }
 
-fn affected_pods(view: &View, rule: Object<'_>) -> BTreeSet<Key> {
-    let intolerant =
-        selected(view, rule).filter(|(_, device)| taints::limit_us(device, &rule.spec()["taint"]).is_some());
+fn affected_pods(view: &View, rule: &DeviceTaintRule) -> BTreeSet<Key> {
+    let intolerant = selected(view, rule).filter(|(_, device)| taints::limit_us(device, rule.spec().taint()).is_some());
     intolerant.flat_map(|(claim, _)| taints::users(view, claim)).collect()
 }
 
-fn dry_run(view: &View, rule: Object<'_>) -> String {
-    let published = view.list(&RESOURCE_SLICE, "").map(|(_, slice)| &slice["spec"]).flat_map(|spec| {
-        items(spec, "devices")
-            .iter()
-            .map(|device| [text(spec, "driver"), text(&spec["pool"], "name"), text(device, "name")])
-    });
-    let published = published.filter(|device| taints::selects(rule.json, *device)).count();
+fn dry_run(view: &View, rule: &DeviceTaintRule) -> String {
+    let published = view
+        .all::<ResourceSlice>("")
+        .map(|(_, slice)| slice.spec())
+        .flat_map(|spec| spec.devices().iter().map(|device| [spec.driver(), spec.pool().name(), device.name()]));
+    let published = published.filter(|device| taints::selects(rule, *device)).count();
     let pods = affected_pods(view, rule);
     format!(
         "{} selected. {} selected. {} would be evicted in {} if the effect was NoExecute. This information will not be \

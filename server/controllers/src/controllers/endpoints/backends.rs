@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Value, json};
-use api_kinds::core::node::NODE;
-use api_kinds::path::{integer, items, remove, text};
+use api_types::core::{IPFamily, Node, ObjectReference, Protocol, Service, ServicePort};
+use api_types::discovery::{AddressType, EndpointPort};
+use api_types::{Field, MapOf, View as _, typed};
 
 use crate::objects::{Object, Pod, node};
 use crate::{Key, View};
 
 /// The backends of one address family.
 pub(super) struct Family<'a> {
-    /// `IPv4` or `IPv6`.
-    pub(super) name: &'a str,
+    pub(super) address_type: AddressType,
     pub(super) backends: Vec<Backend<'a>>,
 }
 
@@ -33,57 +32,72 @@ pub(super) struct Backend<'a> {
 
 impl Backend<'_> {
     /// Adds the fields that an EndpointSlice and Endpoints have in common.
-    pub(super) fn describe(&self, mut entry: Value) -> Value {
+    pub(super) fn describe<E: api_types::View>(
+        &self,
+        entry: &mut E,
+        hostname: Field<E, String>,
+        node_name: Field<E, String>,
+        target_ref: Field<E, ObjectReference>,
+    ) {
         let meta = &self.pod.meta;
-        if let Some(hostname) = self.hostname {
-            entry["hostname"] = hostname.into();
+        if self.hostname.is_some() {
+            entry.set(hostname, self.hostname);
         }
         if !self.pod.node.is_empty() {
-            entry["nodeName"] = (*self.pod.node).into();
+            entry.set(node_name, &*self.pod.node);
         }
-        entry["targetRef"] = json!({"kind": "Pod", "namespace": meta.namespace, "name": meta.name, "uid": meta.uid});
-        entry
+        entry.set(
+            target_ref,
+            typed!(ObjectReference { kind: "Pod", namespace: meta.namespace, name: meta.name, uid: meta.uid }),
+        );
     }
 }
 
 /// The backends for each of the Service's families, the primary one first.
-pub(super) fn by_family<'a>(view: &'a View, service: Object<'a>, pods: &[&'a Pod]) -> Vec<Family<'a>> {
-    let publishes_all = service.spec()["publishNotReadyAddresses"] == true;
-    let backend = |pod: &'a Pod, family: &str| {
+pub(super) fn by_family<'a>(view: &'a View, service: Object<'a, Service>, pods: &[&'a Pod]) -> Vec<Family<'a>> {
+    let publishes_all = service.spec().publish_not_ready_addresses() == Some(true);
+    let backend = |pod: &'a Pod, address_type: AddressType| {
         let mut addresses = [&*pod.ip, &*pod.second_ip].into_iter();
         Some(Backend {
             pod,
-            address: addresses.find(|ip| !ip.is_empty() && ip.contains(':') == (family == "IPv6"))?,
+            address: addresses.find(|ip| !ip.is_empty() && ip.contains(':') == (address_type == AddressType::IPv6))?,
             is_ready: publishes_all || pod.ready(),
             hostname: pod
                 .dns_name
                 .as_deref()
                 .filter(|(_, domain)| *domain == service.meta.name)
                 .map(|(host, _)| &**host),
-            zone: view.get(&NODE, &Key::new("", &*pod.node)).and_then(|node| node::label(node, node::ZONE)),
+            zone: view
+                .body::<Node>(&Key::new("", &*pod.node))
+                .and_then(|node| node.metadata().labels().get(node::ZONE)),
             for_zone: None,
             for_node: None,
         })
     };
-    let stated = items(service.spec(), "ipFamilies");
-    let names = stated.iter().filter_map(Value::as_str).chain(stated.is_empty().then_some("IPv4"));
-    names.map(|name| Family { name, backends: pods.iter().filter_map(|pod| backend(pod, name)).collect() }).collect()
+    let stated = service.spec().ip_families();
+    let types =
+        stated.iter().map(|family| if family == Some(IPFamily::IPv6) { AddressType::IPv6 } else { AddressType::IPv4 });
+    let family = |address_type| Family {
+        address_type,
+        backends: pods.iter().filter_map(|pod| backend(pod, address_type)).collect(),
+    };
+    types.chain(stated.is_empty().then_some(AddressType::IPv4)).map(family).collect()
 }
 
 /// Groups backends by their ports: a named target port may have another number on each pod, or be missing.
 pub(super) fn by_ports<'a, 'b>(
-    service: Object<'_>,
+    service: Object<'_, Service>,
     backends: impl IntoIterator<Item = &'a Backend<'b>>,
-) -> Vec<(Vec<Value>, Vec<&'a Backend<'b>>)> {
-    let ports = items(service.spec(), "ports");
+) -> Vec<(Vec<EndpointPort>, Vec<&'a Backend<'b>>)> {
+    let ports = service.spec().ports();
     let mut groups: BTreeMap<Vec<Option<i64>>, Vec<_>> = BTreeMap::new();
     for backend in backends {
         groups.entry(ports.iter().map(|port| target(port, backend.pod)).collect()).or_default().push(backend);
     }
-    let describe = |(port, number): (&Value, Option<i64>)| {
-        let mut found = json!({"name": text(port, "name"), "port": number?, "protocol": port["protocol"]});
-        if let Some(protocol) = port["appProtocol"].as_str() {
-            found["appProtocol"] = protocol.into();
+    let describe = |(port, number): (&ServicePort, Option<i64>)| {
+        let mut found = typed!(EndpointPort { name: port.name(), port: number?, protocol: port.protocol() });
+        if let Some(protocol) = port.text(ServicePort::APP_PROTOCOL) {
+            found.set_app_protocol(protocol);
         }
         Some(found)
     };
@@ -93,21 +107,21 @@ pub(super) fn by_ports<'a, 'b>(
         .collect()
 }
 
-fn target(port: &Value, pod: &Pod) -> Option<i64> {
-    let Some(name) = port["targetPort"].as_str() else {
-        return [integer(port, "targetPort"), integer(port, "port")].into_iter().find(|number| *number != 0);
+fn target(port: &ServicePort, pod: &Pod) -> Option<i64> {
+    let Some(name) = port.target_port().as_str() else {
+        return [port.target_port().as_int(), port.port()].into_iter().flatten().find(|number| *number != 0);
     };
-    let protocol = port["protocol"].as_str().unwrap_or("TCP");
+    let protocol = port.protocol().unwrap_or(Protocol::Tcp).as_str();
     pod.ports.iter().find(|own| *own.name == *name && *own.protocol == *protocol).map(|own| own.number)
 }
 
 /// The labels that slices and Endpoints take from their Service.
-pub(super) fn labels(service: Object<'_>) -> Value {
+pub(super) fn labels(service: Object<'_, Service>) -> MapOf<String> {
     const HEADLESS: &str = "service.kubernetes.io/headless";
-    let mut labels = service.json["metadata"].get("labels").cloned().unwrap_or_else(|| json!({}));
-    remove(&mut labels, HEADLESS);
-    if service.spec()["clusterIP"] == "None" {
-        labels[HEADLESS] = "".into();
+    let mut labels = service.metadata().labels().present().cloned().unwrap_or_default();
+    labels.remove(HEADLESS);
+    if service.spec().cluster_ip() == "None" {
+        labels.insert(HEADLESS, "");
     }
     labels
 }

@@ -5,30 +5,28 @@
 
 use std::collections::BTreeMap;
 
-use api_json::Value;
-use api_kinds::core::node::NODE;
-use api_kinds::path::text;
-use api_kinds::quantity::Quantity;
+use api_types::ConditionStatus;
+use api_types::core::{Node, Service};
 
 use super::backends::{Backend, Family};
-use crate::objects::{Object, node};
+use crate::objects::{NodeExt, Object, node};
 use crate::{Index, Intent, View};
 
 /// The load of an endpoint, relative to an even share, above which no hints are given. As in Kubernetes.
 const OVERLOAD_MAX: f64 = 1.2;
 
 /// Sets the hints of a family's backends. In the mode Auto, returns the event that says whether there are any.
-pub(super) fn assign<'a>(view: &'a View, service: Object<'_>, family: &mut Family<'a>) -> Option<Intent> {
+pub(super) fn assign<'a>(view: &'a View, service: Object<'_, Service>, family: &mut Family<'a>) -> Option<Intent> {
     let mut ready: Vec<&mut Backend<'a>> = family.backends.iter_mut().filter(|backend| backend.is_ready).collect();
     let key = service.meta.key();
     if view.keys(Index::TopologyAwareServices).any(|aware| *aware == key) {
-        let message = |what: &str| format!("{what}, addressType: {}", family.name);
+        let message = |what: &str| format!("{what}, addressType: {}", family.address_type);
         return Some(match balance(view, &mut ready) {
             Ok(()) => service.normal("TopologyAwareHintsEnabled", message("Topology Aware Hints has been enabled")),
             Err(why) => service.warning("TopologyAwareHintsDisabled", message(why)),
         });
     }
-    let distribution = text(service.spec(), "trafficDistribution");
+    let distribution = service.spec().traffic_distribution();
     if matches!(distribution, "PreferClose" | "PreferSameZone" | "PreferSameNode") {
         for backend in ready {
             backend.for_zone = backend.zone;
@@ -40,17 +38,18 @@ pub(super) fn assign<'a>(view: &'a View, service: Object<'_>, family: &mut Famil
 }
 
 /// The zone and the millicores of a node that runs clients; `None` for masters and nodes that are not ready.
-pub(super) fn weight(node: &Value) -> Option<(Option<&str>, i64)> {
+pub(super) fn weight(node: &Node) -> Option<(Option<&str>, i64)> {
     let roles = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
-    let counts = node::readiness(node) == Some("True") && roles.iter().all(|role| node::label(node, role).is_none());
-    let millicores = Quantity::of_json(&node["status"]["allocatable"]["cpu"]).unwrap_or_default().milli();
-    counts.then_some((node::label(node, node::ZONE), millicores))
+    let labels = node.metadata().labels();
+    let counts = node.readiness() == Some(ConditionStatus::True) && !roles.iter().any(|role| labels.contains_key(role));
+    let millicores = node.status().allocatable().at("cpu").quantity().unwrap_or_default().milli();
+    counts.then_some((labels.get(node::ZONE), millicores))
 }
 
 /// How many of so many endpoints each zone deserves.
 fn shares(view: &View, endpoints: usize) -> Result<BTreeMap<&str, f64>, &'static str> {
     let mut shares: BTreeMap<&str, f64> = BTreeMap::new();
-    for (zone, millicores) in view.list(&NODE, "").filter_map(|(_, node)| weight(node)) {
+    for (zone, millicores) in view.all("").filter_map(|(_, node)| weight(node)) {
         let unknown = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes";
         *shares.entry(zone.filter(|_| millicores > 0).ok_or(unknown)?).or_default() += millicores as f64;
     }

@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api_json::{Map, Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
+use api_types::core::{EndpointAddress, EndpointSubset, Endpoints, Service};
+use api_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
+use api_types::{ListOf, View as _, core, typed};
 
 use super::slices::{MANAGED_BY, SERVICE_NAME};
+use crate::controllers::ownership::managed_by;
+use crate::objects::Object;
 use crate::size::{PLAN_BYTES_MAX, bytes_of};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
@@ -46,76 +50,80 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let mut plan = Plan::default();
     // Slices of Endpoints that are gone are the garbage collector's.
-    let Some(endpoints) = view.get(&ENDPOINTS, key) else { return plan };
-    let uid = endpoints["metadata"]["uid"].as_str().unwrap_or_default();
-    let slices = view.dependents(uid).filter(|(id, _)| std::ptr::eq(id.kind(), &ENDPOINT_SLICE));
-    let slices = slices.filter_map(|(_, key)| Some((key.clone(), &**view.get(&ENDPOINT_SLICE, key)?)));
-    let mut existing: Vec<(Key, &Value)> =
-        slices.filter(|(_, slice)| slice["metadata"]["labels"][MANAGED_BY] == MIRRORING).collect();
-    let mirror = if is_mirrored(view, key, endpoints) { Mirror::of(endpoints) } else { Mirror::default() };
+    let Some(endpoints) = view.find::<Endpoints>(key) else { return plan };
+    let slices = view.dependents(&endpoints.meta.uid).filter(|(id, _)| std::ptr::eq(id.kind(), &ENDPOINT_SLICE));
+    let slices = slices.filter_map(|(_, key)| view.find::<EndpointSlice>(key));
+    let mut existing: Vec<_> = slices.filter(|slice| slice.meta.labels.get(MANAGED_BY) == Some(MIRRORING)).collect();
+    let mirror = if is_mirrored(view, key, &endpoints) { Mirror::of(&endpoints) } else { Mirror::default() };
     let mut wanted = Vec::new();
-    for ((family, _), Slice { ports, endpoints: there }) in mirror.slices {
-        let has_ports = |held: &Value| held["addressType"] == family && list(&held["ports"]) == list(&ports);
-        let held = take(&mut existing, has_ports);
-        wanted.push((held, family, ports, there));
+    for slice in mirror.slices.into_values() {
+        let has_ports = |held: &EndpointSlice| {
+            held.address_type() == Some(slice.address_type) && held.ports().as_slice() == slice.ports.as_slice()
+        };
+        wanted.push((take(&mut existing, has_ports), slice));
     }
     let mut bytes = 0;
-    for (held, family, ports, there) in wanted {
+    for (held, wanted) in wanted {
         // Each slice has all labels and annotations of the Endpoints.
         if bytes >= PLAN_BYTES_MAX {
             return plan;
         }
-        let mut object = slice(endpoints, family, &ports, there.into_values().take(ADDRESSES_MAX).collect());
+        let mut slice = wanted.into_object(endpoints);
         // One that would go serves as well as a new one. The family of a slice never changes.
-        let held = held.or_else(|| take(&mut existing, |held| held["addressType"] == object["addressType"]));
-        let Some((slice, held)) = held else {
-            bytes += bytes_of(&object);
-            plan.push(Intent::Create { target: Target::of(&ENDPOINT_SLICE, &key.namespace, ""), object });
+        let Some(held) = held.or_else(|| take(&mut existing, |held| held.address_type() == slice.address_type()))
+        else {
+            bytes += bytes_of(slice.json());
+            plan.push(Intent::create(&key.namespace, "", slice));
             continue;
         };
-        if !is_same(held, &object) {
-            bytes += bytes_of(&object);
-            object["metadata"]["name"] = slice.name.clone().into();
-            let target = Target::of(&ENDPOINT_SLICE, &slice.namespace, &slice.name);
-            let at = view.meta(&ENDPOINT_SLICE, &slice).map_or(0, |meta| meta.revision);
-            plan.push(Intent::Update { target, at, object });
+        if !is_same(&held, &slice) {
+            bytes += bytes_of(slice.json());
+            slice.metadata_mut().set_name(&held.meta.name);
+            plan.push(Intent::update(held.meta, slice));
         }
     }
-    for (slice, held) in existing {
-        let uid = held["metadata"]["uid"].as_str().map(str::to_owned);
-        let deletion = Deletion { uid, ..Deletion::default() };
-        plan.push(Intent::Delete { target: Target::of(&ENDPOINT_SLICE, &slice.namespace, &slice.name), deletion });
+    for held in existing {
+        let deletion = Deletion { uid: Some(held.meta.uid.clone()), ..Deletion::default() };
+        plan.push(Intent::Delete {
+            target: Target::of(&ENDPOINT_SLICE, &held.meta.namespace, &held.meta.name),
+            deletion,
+        });
     }
-    // Told with what was done, so that it is not told with every look.
+    // The warning goes with writes only, so that not every reconciliation repeats it.
     if !plan.intents.is_empty() && mirror.skipped > 0 {
-        plan.push(too_many(key, uid, mirror.skipped));
+        let message = format!(
+            "A max of {ADDRESSES_MAX} addresses can be mirrored to EndpointSlices per Endpoints subset. {} addresses were skipped",
+            mirror.skipped
+        );
+        plan.push(endpoints.warning("TooManyAddressesToMirror", message));
     }
     plan
 }
 
 /// Takes the first slice out that fits.
-fn take<'a>(slices: &mut Vec<(Key, &'a Value)>, fits: impl Fn(&Value) -> bool) -> Option<(Key, &'a Value)> {
-    let place = slices.iter().position(|(_, slice)| fits(slice))?;
+fn take<'a>(
+    slices: &mut Vec<Object<'a, EndpointSlice>>,
+    fits: impl Fn(&EndpointSlice) -> bool,
+) -> Option<Object<'a, EndpointSlice>> {
+    let place = slices.iter().position(|slice| fits(slice))?;
     Some(slices.remove(place))
 }
 
 /// Whether Endpoints are what slices are to show: of a Service without a selector, and neither a lock nor left alone on purpose.
-fn is_mirrored(view: &View, key: &Key, endpoints: &Value) -> bool {
-    let metadata = &endpoints["metadata"];
-    let selects =
-        |service: &Value| service["spec"]["selector"].as_object().is_some_and(|selector| !selector.is_empty());
-    view.get(&SERVICE, key).is_some_and(|service| !selects(service))
-        && metadata["labels"][SKIP] != "true"
-        && metadata["annotations"][LEADER].is_null()
-        && metadata["deletionTimestamp"].is_null()
+fn is_mirrored(view: &View, key: &Key, endpoints: &Endpoints) -> bool {
+    let metadata = endpoints.metadata();
+    view.body::<Service>(key).is_some_and(|service| service.spec().selector().is_empty())
+        && metadata.labels().at(SKIP) != "true"
+        && !metadata.annotations().contains_key(LEADER)
+        && !metadata.deletion_timestamp().is_present()
 }
 
 /// What one slice is to hold.
-#[derive(Default)]
 struct Slice {
-    ports: Value,
-    /// By what tells them apart.
-    endpoints: BTreeMap<String, Value>,
+    address_type: AddressType,
+    ports: ListOf<EndpointPort>,
+    /// By the JSON of the address that each mirrors.
+    endpoints: BTreeMap<String, Endpoint>,
 }
 
 /// What slices are to hold.
@@ -128,101 +136,84 @@ struct Mirror {
 }
 
 impl Mirror {
-    fn of(endpoints: &Value) -> Self {
+    fn of(endpoints: &Endpoints) -> Self {
         let mut mirror = Self::default();
-        for subset in endpoints["subsets"].as_array().into_iter().flatten() {
+        for subset in endpoints.subsets() {
             let ports = ports(subset);
-            let ports_text = Arc::<str>::from(ports.to_string());
-            let of = |field: &str, ready: bool| {
-                subset[field].as_array().into_iter().flatten().map(move |address| (address, ready))
-            };
-            let all = of("addresses", true).chain(of("notReadyAddresses", false));
+            let ports_text = Arc::<str>::from(ports.json().to_string());
+            let ready = subset.addresses().iter().map(|address| (address, true));
+            let all = ready.chain(subset.not_ready_addresses().iter().map(|address| (address, false)));
             for (index, (address, ready)) in all.enumerate() {
                 if index >= ADDRESSES_MAX {
                     mirror.skipped += 1;
                     continue;
                 }
-                let ip = address["ip"].as_str().and_then(|ip| ip.parse::<IpAddr>().ok());
-                let Some(ip) = ip.map(|ip| ip.to_canonical()) else { continue };
-                let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
-                let slice = mirror.slices.entry((family, ports_text.clone()));
-                let slice = slice.or_insert_with(|| Slice { ports: ports.clone(), ..Slice::default() });
-                slice.endpoints.insert(address.to_string(), endpoint(address, ip, ready));
+                let Ok(ip) = address.ip().parse::<IpAddr>().map(|ip| ip.to_canonical()) else { continue };
+                let address_type = if ip.is_ipv4() { AddressType::IPv4 } else { AddressType::IPv6 };
+                let slice = mirror.slices.entry((address_type.as_str(), ports_text.clone()));
+                let slice =
+                    slice.or_insert_with(|| Slice { address_type, ports: ports.clone(), endpoints: BTreeMap::new() });
+                slice.endpoints.insert(address.json().to_string(), endpoint(address, ip, ready));
             }
         }
         mirror
     }
 }
 
-fn ports(subset: &Value) -> Value {
-    let all = subset["ports"].as_array().into_iter().flatten().map(|port| {
-        let mut mirrored = json!({
-            "name": port["name"].as_str().unwrap_or_default(), "port": port["port"], "protocol": port["protocol"],
-        });
-        if !port["appProtocol"].is_null() {
-            mirrored["appProtocol"] = port["appProtocol"].clone();
+fn ports(subset: &EndpointSubset) -> ListOf<EndpointPort> {
+    let all = subset.ports().iter().map(|port| {
+        let mut mirrored = typed!(EndpointPort { name: port.name(), port: port.port(), protocol: port.protocol() });
+        if let Some(protocol) = port.text(core::EndpointPort::APP_PROTOCOL) {
+            mirrored.set_app_protocol(protocol);
         }
         mirrored
     });
     all.collect()
 }
 
-fn endpoint(address: &Value, ip: IpAddr, ready: bool) -> Value {
-    let mut endpoint = json!({"addresses": [ip.to_string()], "conditions": {"ready": ready}});
-    for field in ["hostname", "nodeName", "targetRef"] {
-        if !address[field].is_null() {
-            endpoint[field] = address[field].clone();
-        }
+fn endpoint(address: &EndpointAddress, ip: IpAddr, ready: bool) -> Endpoint {
+    let mut endpoint = typed!(Endpoint { addresses: [ip], conditions: { ready } });
+    if let Some(hostname) = address.text(EndpointAddress::HOSTNAME) {
+        endpoint.set_hostname(hostname);
+    }
+    if let Some(node) = address.text(EndpointAddress::NODE_NAME) {
+        endpoint.set_node_name(node);
+    }
+    if let Some(target) = address.target_ref().present() {
+        endpoint.set_target_ref(target);
     }
     endpoint
 }
 
-fn slice(endpoints: &Value, family: &str, ports: &Value, there: Vec<Value>) -> Value {
-    let metadata = &endpoints["metadata"];
-    let map = |field: &str| metadata[field].as_object().cloned().unwrap_or_default();
-    let mut labels = map("labels");
-    labels.insert(SERVICE_NAME.to_owned(), metadata["name"].clone());
-    labels.insert(MANAGED_BY.to_owned(), MIRRORING.into());
-    let annotations: Map =
-        map("annotations").into_iter().filter(|(name, _)| !OWN_ANNOTATIONS.contains(&name.as_str())).collect();
-    let name = metadata["name"].as_str().unwrap_or_default();
-    let mut slice = json!({
-        "metadata": {
-            "generateName": format!("{name}-"), "namespace": metadata["namespace"], "labels": labels,
-            "ownerReferences": [{
-                "apiVersion": "v1", "kind": "Endpoints", "name": name, "uid": metadata["uid"],
-                "controller": true, "blockOwnerDeletion": true,
-            }],
-        },
-        "addressType": family, "ports": ports, "endpoints": there,
-    });
-    if !annotations.is_empty() {
-        slice["metadata"]["annotations"] = annotations.into();
+impl Slice {
+    fn into_object(self, owner: Object<'_, Endpoints>) -> EndpointSlice {
+        let (meta, metadata) = (owner.meta, owner.metadata());
+        let mut labels = metadata.labels().clone();
+        labels.extend([(SERVICE_NAME, meta.name.as_str()), (MANAGED_BY, MIRRORING)]);
+        let mut slice = typed!(EndpointSlice {
+            metadata: {
+                generate_name: format!("{}-", meta.name),
+                namespace: meta.namespace,
+                labels,
+                owner_references: [managed_by(&ENDPOINTS, meta)],
+            },
+            address_type: self.address_type,
+            ports: self.ports,
+        });
+        slice.endpoints_mut().extend(self.endpoints.into_values().take(ADDRESSES_MAX));
+        let mut annotations = metadata.annotations().clone();
+        annotations.retain(|name, _| !OWN_ANNOTATIONS.contains(&name));
+        if !annotations.is_empty() {
+            slice.metadata_mut().set_annotations(annotations);
+        }
+        slice
     }
-    slice
 }
 
-/// Whether a slice is as it is wanted.
-fn is_same(held: &Value, wanted: &Value) -> bool {
-    ["labels", "annotations"].iter().all(|field| held["metadata"][*field] == wanted["metadata"][*field])
-        && ["ports", "endpoints"].iter().all(|field| list(&held[*field]) == list(&wanted[*field]))
-}
-
-/// A list; an empty one need not be there.
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn too_many(key: &Key, uid: &str, skipped: usize) -> Intent {
-    Intent::Event {
-        regarding: Target::of(&ENDPOINTS, &key.namespace, &key.name),
-        kind: "Endpoints",
-        api_version: "v1".into(),
-        uid: uid.to_owned(),
-        severity: "Warning",
-        reason: "TooManyAddressesToMirror",
-        message: format!(
-            "A max of {ADDRESSES_MAX} addresses can be mirrored to EndpointSlices per Endpoints subset. {skipped} addresses were skipped"
-        ),
-    }
+/// Whether a slice is as it is wanted. An empty list equals an absent one.
+fn is_same(held: &EndpointSlice, wanted: &EndpointSlice) -> bool {
+    held.metadata().labels() == wanted.metadata().labels()
+        && held.metadata().annotations() == wanted.metadata().annotations()
+        && held.ports().as_slice() == wanted.ports().as_slice()
+        && held.endpoints().as_slice() == wanted.endpoints().as_slice()
 }

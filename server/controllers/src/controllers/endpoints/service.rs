@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use api_kinds::core::endpoints::ENDPOINTS;
-use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use api_kinds::path::{entries, items};
+use api_types::View as _;
+use api_types::core::{Node, Service, ServiceType};
 
 use super::{backends, hints, slices, subsets};
 use crate::objects::service::{label, labels_of};
-use crate::objects::{Object, Pod, node};
+use crate::objects::{Pod, node};
 use crate::{Change, Controller, Index, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("endpointslice-controller", wakes, reconcile).of(&SERVICE);
@@ -30,10 +30,10 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
             .collect();
     }
     let mut keys: Vec<Key> = change.both_pods().flat_map(|pod| services_of(view, pod)).collect();
-    if change.is(&NODE) && change.alters(hints::weight) {
+    if change.differs(hints::weight) {
         keys.extend(view.keys(Index::TopologyAwareServices).cloned());
     }
-    if change.is(&NODE) && change.alters(|node| node::label(node, node::ZONE)) {
+    if change.differs(|node: &Node| node.metadata().labels().get(node::ZONE)) {
         keys.extend(view.pods.on_node(&change.key.name).flat_map(|pod| services_of(view, pod)));
     }
     keys
@@ -41,28 +41,28 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 
 /// The Services that have a pod as an endpoint.
 fn services_of(view: &View, pod: &Pod) -> impl Iterator<Item = Key> {
-    let candidates = labels_of(pod).flat_map(|label| view.objects(&SERVICE, Index::ServicesOfLabel(label)));
-    candidates.filter(|service| selects(&selector(*service), pod)).map(|service| service.meta.key())
+    let candidates = labels_of(pod).flat_map(|label| view.find_by::<Service>(Index::ServicesOfLabel(label)));
+    candidates.filter(|service| selects(&selector(service), pod)).map(|service| service.meta.key())
 }
 
-fn selector(service: Object<'_>) -> Vec<(&str, Option<&str>)> {
-    entries(service.spec(), "selector").map(|(name, value)| (name, value.as_str())).collect()
+fn selector(service: &Service) -> Vec<(&str, &str)> {
+    service.spec().selector().iter().collect()
 }
 
-fn selects(selector: &[(&str, Option<&str>)], pod: &Pod) -> bool {
-    selector.iter().all(|(name, value)| pod.meta.labels.get(name) == *value)
+fn selects(selector: &[(&str, &str)], pod: &Pod) -> bool {
+    selector.iter().all(|(name, value)| pod.meta.labels.get(name) == Some(value))
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(service) = view.object(&SERVICE, key) else { return Plan::of(subsets::delete_stale(view, key)) };
-    let Some(label) = label(&key.namespace, service.json) else { return Plan::default() };
-    if service.spec()["type"] == "ExternalName" || service.meta.deleting {
+    let Some(service) = view.find::<Service>(key) else { return Plan::of(subsets::delete_stale(view, key)) };
+    let Some(label) = label(&key.namespace, service.json()) else { return Plan::default() };
+    if service.spec().type_() == Some(ServiceType::ExternalName) || service.meta.deleting {
         return Plan::default();
     }
-    let selector = selector(service);
+    let selector = selector(&service);
     let pods = view.pods_by(Index::PodsOfLabel(label)).filter(|pod| !pod.finished() && selects(&selector, pod));
     let pods: Vec<&Pod> = pods.map(|pod| &**pod).collect();
-    if has_too_many_ports(service, &pods) {
+    if has_too_many_ports(&service, &pods) {
         let message = format!("The slices of the Service would have more than {SLICE_PORTS_MAX} ports in all");
         return Plan::report_once(now, [service.warning("FailedToUpdateEndpointSlices", message)]);
     }
@@ -79,11 +79,11 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-fn has_too_many_ports(service: Object<'_>, pods: &[&Pod]) -> bool {
-    let ports = items(service.spec(), "ports");
+fn has_too_many_ports(service: &Service, pods: &[&Pod]) -> bool {
+    let ports = service.spec().ports();
     // The view keeps one copy of equal lists.
     let lists = || pods.iter().map(|pod| pod.ports.as_ptr()).collect::<BTreeSet<_>>().len();
     ports.len() * pods.len() > SLICE_PORTS_MAX
-        && ports.iter().any(|port| port["targetPort"].is_string())
+        && ports.iter().any(|port| port.target_port().as_str().is_some())
         && ports.len() * lists() > SLICE_PORTS_MAX
 }

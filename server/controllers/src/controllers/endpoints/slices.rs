@@ -3,16 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Value, json};
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use api_kinds::path::{items, text};
+use api_types::core::Service;
+use api_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
+use api_types::{MapOf, View as _, fill, typed};
 
 use super::backends::{self, Backend, Family};
 use crate::controllers::ownership::managed_by;
 use crate::intent::merge_patch;
 use crate::objects::Object;
 use crate::view::id_of;
-use crate::{Intent, Plan, Target, View};
+use crate::{Intent, Plan, View};
 
 /// Endpoints of one slice (`--max-endpoints-per-slice`).
 const PER_SLICE: usize = 100;
@@ -25,54 +26,59 @@ const MANAGER: &str = "endpointslice-controller.k8s.io";
 /// A slice as it should be.
 #[derive(Default)]
 struct Slice<'a> {
-    stored: Option<Object<'a>>,
-    ports: Vec<Value>,
-    endpoints: Vec<Value>,
+    stored: Option<Object<'a, EndpointSlice>>,
+    ports: Vec<EndpointPort>,
+    endpoints: Vec<Endpoint>,
 }
 
 /// Plans the writes of a Service's slices.
-pub(super) fn reconcile(view: &View, service: Object<'_>, families: &[Family<'_>], plan: &mut Plan) {
-    let mut spare: Vec<Object<'_>> = view
+pub(super) fn reconcile(view: &View, service: Object<'_, Service>, families: &[Family<'_>], plan: &mut Plan) {
+    let mut spare: Vec<Object<'_, EndpointSlice>> = view
         .dependents(&service.meta.uid)
         .filter(|(id, _)| *id == id_of(&ENDPOINT_SLICE))
-        .filter_map(|(_, key)| view.object(&ENDPOINT_SLICE, key))
+        .filter_map(|(_, key)| view.find::<EndpointSlice>(key))
         .filter(|slice| slice.meta.labels.get(MANAGED_BY) == Some(MANAGER) && !slice.meta.deleting)
         .collect();
     for family in families {
         let groups = backends::by_ports(service, &family.backends).into_iter();
         let mut slices: Vec<_> =
-            groups.flat_map(|(ports, group)| pack(family.name, &ports, &group, &mut spare)).collect();
+            groups.flat_map(|(ports, group)| pack(family.address_type, &ports, &group, &mut spare)).collect();
         if slices.is_empty() {
             // A placeholder tells a Service without pods from one that was not reconciled yet.
             slices.push(Slice::default());
         }
         for mut slice in slices {
             // One update is cheaper than a deletion and a creation. The family of a slice is immutable.
-            let reusable = spare.iter().position(|stored| stored.json["addressType"] == family.name);
+            let reusable = spare.iter().position(|stored| stored.address_type() == Some(family.address_type));
             slice.stored = slice.stored.or_else(|| reusable.map(|at| spare.remove(at)));
-            plan.intents.extend(write(service, family.name, slice));
+            plan.intents.extend(write(service, family.address_type, slice));
         }
     }
     plan.intents.extend(spare.iter().map(|slice| Intent::delete(slice.kind, slice.meta)));
 }
 
 /// Distributes backends with equal ports over slices. Stored slices that keep an endpoint are taken from `spare`.
-fn pack<'a>(family: &str, ports: &[Value], group: &[&Backend<'_>], spare: &mut Vec<Object<'a>>) -> Vec<Slice<'a>> {
-    let mut unplaced: BTreeMap<&str, Value> = group.iter().map(|one| (&*one.pod.meta.name, endpoint(one))).collect();
+fn pack<'a>(
+    address_type: AddressType,
+    ports: &[EndpointPort],
+    group: &[&Backend<'_>],
+    spare: &mut Vec<Object<'a, EndpointSlice>>,
+) -> Vec<Slice<'a>> {
+    let mut unplaced: BTreeMap<&str, Endpoint> = group.iter().map(|one| (&*one.pod.meta.name, endpoint(one))).collect();
     let mut slices = Vec::new();
     spare.retain(|stored| {
-        if stored.json["addressType"] != family || items(stored.json, "ports") != ports {
+        if stored.address_type() != Some(address_type) || stored.ports().as_slice() != ports {
             return true;
         }
-        let held = items(stored.json, "endpoints").iter();
-        let endpoints: Vec<Value> = held.filter_map(|held| unplaced.remove(text(&held["targetRef"], "name"))).collect();
+        let held = stored.endpoints().iter();
+        let endpoints: Vec<Endpoint> = held.filter_map(|held| unplaced.remove(held.target_ref().name())).collect();
         let is_spare = endpoints.is_empty();
         slices.extend((!is_spare).then(|| Slice { stored: Some(*stored), ports: ports.to_vec(), endpoints }));
         is_spare
     });
     // Slices that are written anyway are filled first.
     slices.sort_by_cached_key(|slice| {
-        slice.stored.is_some_and(|stored| items(stored.json, "endpoints") == slice.endpoints)
+        slice.stored.is_some_and(|stored| stored.endpoints().as_slice() == slice.endpoints)
     });
     let mut new = unplaced.into_values();
     for slice in &mut slices {
@@ -84,41 +90,45 @@ fn pack<'a>(family: &str, ports: &[Value], group: &[&Backend<'_>], spare: &mut V
     slices
 }
 
-fn endpoint(backend: &Backend<'_>) -> Value {
+fn endpoint(backend: &Backend<'_>) -> Endpoint {
     let (serving, terminating) = (backend.pod.ready_since_us.is_some(), backend.pod.meta.deleting);
-    let mut endpoint = backend.describe(json!({
-        "addresses": [backend.address], "conditions": {"ready": backend.is_ready, "serving": serving, "terminating": terminating},
-    }));
+    let mut endpoint = typed!(Endpoint { addresses: [backend.address], conditions: { ready: backend.is_ready, serving, terminating } });
+    backend.describe(&mut endpoint, Endpoint::HOSTNAME, Endpoint::NODE_NAME, Endpoint::TARGET_REF);
     if let Some(zone) = backend.zone {
-        endpoint["zone"] = zone.into();
+        endpoint.set_zone(zone);
     }
-    for (field, hint) in [("forZones", backend.for_zone), ("forNodes", backend.for_node)] {
-        if let Some(name) = hint {
-            endpoint["hints"][field] = json!([{"name": name}]);
-        }
+    if let Some(name) = backend.for_zone {
+        fill!(endpoint, hints: { for_zones: [{ name }] });
+    }
+    if let Some(name) = backend.for_node {
+        fill!(endpoint, hints: { for_nodes: [{ name }] });
     }
     endpoint
 }
 
-fn write(service: Object<'_>, family: &str, Slice { stored, ports, endpoints }: Slice<'_>) -> Option<Intent> {
+fn write(
+    service: Object<'_, Service>,
+    address_type: AddressType,
+    Slice { stored, ports, endpoints }: Slice<'_>,
+) -> Option<Intent> {
     let mut labels = backends::labels(service);
-    labels[SERVICE_NAME] = service.meta.name.as_str().into();
-    labels[MANAGED_BY] = MANAGER.into();
+    labels.extend([(SERVICE_NAME, service.meta.name.as_str()), (MANAGED_BY, MANAGER)]);
     let Some(stored) = stored else {
-        let metadata = json!({
-            "generateName": format!("{}-", service.meta.name), "labels": labels,
-            "ownerReferences": [managed_by(service.kind, service.meta)],
+        let slice = typed!(EndpointSlice {
+            metadata: {
+                generate_name: format!("{}-", service.meta.name),
+                labels,
+                owner_references: [managed_by(service.kind, service.meta)],
+            },
+            address_type,
+            ports,
+            endpoints,
         });
-        let object = json!({"metadata": metadata, "addressType": family, "ports": ports, "endpoints": endpoints});
-        return Some(Intent::Create { target: Target::of(&ENDPOINT_SLICE, &service.meta.namespace, ""), object });
+        return Some(Intent::create(&service.meta.namespace, "", slice));
     };
-    let relabelled = merge_patch(&stored.json["metadata"]["labels"], &labels);
-    if relabelled.is_none() && items(stored.json, "endpoints") == endpoints && items(stored.json, "ports") == ports {
+    let relabelled = merge_patch(stored.metadata().labels().json(), labels.json()).map(MapOf::from_json);
+    if relabelled.is_none() && stored.endpoints().as_slice() == endpoints && stored.ports().as_slice() == ports {
         return None;
     }
-    Some(
-        stored.patch(
-            json!({"metadata": {"labels": relabelled.unwrap_or(labels)}, "endpoints": endpoints, "ports": ports}),
-        ),
-    )
+    Some(stored.patch(typed!(EndpointSlice { metadata: { labels: relabelled.unwrap_or(labels) }, endpoints, ports })))
 }

@@ -1,13 +1,13 @@
 //! The Endpoints object of a Service: the addresses of its primary family, for clients that read no EndpointSlices.
 
-use api_json::{Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
-use api_kinds::path::{items, remove};
+use api_types::core::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Service};
+use api_types::{MapOf, View as _, discovery, typed};
 
 use super::backends::{self, Backend};
 use crate::intent::merge_patch;
 use crate::objects::Object;
-use crate::{Intent, Key, Target, View};
+use crate::{Intent, Key, View};
 
 /// The most addresses in one object, as in Kubernetes.
 const ADDRESSES_MAX: usize = 1000;
@@ -24,46 +24,48 @@ pub(super) fn delete_stale(view: &View, key: &Key) -> Option<Intent> {
 }
 
 /// The write that the Endpoints of a Service need.
-pub(super) fn reconcile(view: &View, service: Object<'_>, backends: &[Backend<'_>]) -> Option<Intent> {
+pub(super) fn reconcile(view: &View, service: Object<'_, Service>, backends: &[Backend<'_>]) -> Option<Intent> {
     let mut listed: Vec<_> = backends.iter().filter(|backend| backend.is_ready || !backend.pod.meta.deleting).collect();
     listed.sort_by_key(|backend| (!backend.is_ready, backend.address));
     let over_capacity = (listed.len() > ADDRESSES_MAX).then_some("truncated");
     listed.truncate(ADDRESSES_MAX);
-    let has_ports = !items(service.spec(), "ports").is_empty();
+    let has_ports = !service.spec().ports().is_empty();
     let groups = backends::by_ports(service, listed).into_iter().filter(|(ports, _)| !has_ports || !ports.is_empty());
-    let subsets: Vec<Value> = groups.map(|(ports, group)| subset(ports, &group)).collect();
+    let subsets: Vec<_> = groups.map(|(ports, group)| subset(ports, &group)).collect();
     let mut labels = backends::labels(service);
-    labels[MANAGED_BY] = MANAGER.into();
+    labels.insert(MANAGED_BY, MANAGER);
     let key = service.meta.key();
-    let Some(stored) = view.object(&ENDPOINTS, &key) else {
-        let object = json!({"metadata": {"name": key.name, "labels": labels}, "subsets": subsets});
-        return Some(Intent::Create { target: Target::of(&ENDPOINTS, &key.namespace, &key.name), object });
+    let Some(stored) = view.find::<Endpoints>(&key) else {
+        let endpoints = typed!(Endpoints { metadata: { name: key.name, labels }, subsets });
+        return Some(Intent::create(&key.namespace, &key.name, endpoints));
     };
-    let relabelled = merge_patch(&stored.json["metadata"]["labels"], &labels);
+    let relabelled = merge_patch(stored.metadata().labels().json(), labels.json()).map(MapOf::from_json);
     let is_annotated = stored.annotation(OVER_CAPACITY) == over_capacity;
-    if relabelled.is_none() && is_annotated && items(stored.json, "subsets") == subsets {
+    if relabelled.is_none() && is_annotated && stored.subsets().as_slice() == subsets {
         return None;
     }
-    let mut metadata = json!({"labels": relabelled.unwrap_or(labels)});
+    let mut patch = typed!(Endpoints { metadata: { labels: relabelled.unwrap_or(labels) }, subsets });
     if !is_annotated {
-        metadata["annotations"] = json!({OVER_CAPACITY: over_capacity});
+        patch.metadata_mut().annotations_mut().insert(OVER_CAPACITY, over_capacity);
     }
-    Some(stored.patch(json!({"metadata": metadata, "subsets": subsets})))
+    Some(stored.patch(patch))
 }
 
-fn subset(mut ports: Vec<Value>, group: &[&Backend<'_>]) -> Value {
-    for port in ports.iter_mut().filter(|port| port["name"] == "") {
-        remove(port, "name");
-    }
-    let addresses = |is_ready: bool| {
-        let chosen = group.iter().filter(|backend| backend.is_ready == is_ready);
-        chosen.map(|backend| backend.describe(json!({"ip": backend.address}))).collect()
-    };
-    let mut subset = json!({});
-    for (field, list) in [("ports", ports), ("addresses", addresses(true)), ("notReadyAddresses", addresses(false))] {
-        if !list.is_empty() {
-            subset[field] = list.into();
+fn subset(ports: Vec<discovery::EndpointPort>, group: &[&Backend<'_>]) -> EndpointSubset {
+    let mut subset = EndpointSubset::default();
+    for port in ports {
+        // Both kinds of port have the same fields, but this one omits an empty name.
+        let mut port = EndpointPort::from_json(port.into_json());
+        if port.name().is_empty() {
+            port.remove(EndpointPort::NAME);
         }
+        subset.ports_mut().push(port);
+    }
+    for backend in group {
+        let list = if backend.is_ready { subset.addresses_mut() } else { subset.not_ready_addresses_mut() };
+        let address = list.push_default();
+        address.set_ip(backend.address);
+        backend.describe(address, EndpointAddress::HOSTNAME, EndpointAddress::NODE_NAME, EndpointAddress::TARGET_REF);
     }
     subset
 }

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use api_json::json;
 use api_kinds::Kind;
+use api_types::meta::ObjectMeta;
+use api_types::typed;
 use planted_bugs::planted;
 
 use crate::objects::{FOREGROUND, Meta, ORPHAN};
@@ -57,18 +58,17 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some((kind, key)) = decode(view, key) else { return plan };
     let Some(meta) = view.meta(kind, &key) else { return plan };
-    let target = Target::of(kind, &key.namespace, &key.name);
     if meta.deleting {
-        release(view, meta, target, &mut plan);
+        release(view, kind, meta, &mut plan);
     } else if !meta.owners.is_empty() {
-        collect(view, meta, target, now, &mut plan);
+        collect(view, kind, meta, now, &mut plan);
     }
     plan
 }
 
 /// Deletes an object of which no owner is left. One that has another living owner forgets those that are gone, and those that
 /// wait for their dependents: they would wait for ever.
-fn collect(view: &View, meta: &Meta, target: Target, now: &Now, plan: &mut Plan) {
+fn collect(view: &View, kind: &'static Kind, meta: &Meta, now: &Now, plan: &mut Plan) {
     let (mut lost, mut is_waited_for) = (Vec::new(), false);
     for owner in &*meta.owners {
         match view.owner(&meta.namespace, owner) {
@@ -84,19 +84,17 @@ fn collect(view: &View, meta: &Meta, target: Target, now: &Now, plan: &mut Plan)
     if lost.len() < meta.owners.len() && !planted!(LivingOwnerForgotten) {
         if !lost.is_empty() {
             let left = meta.references_except(|owner| lost.contains(&owner));
-            let patch = json!({"metadata": {"uid": meta.uid, "ownerReferences": left}});
-            plan.push(Intent::Patch { target, at: Some(meta.revision), patch });
+            plan.push(Intent::merge_metadata(kind, meta, typed!(ObjectMeta { uid: meta.uid, owner_references: left })));
         }
         return;
     }
-    let has = |name: &str| meta.finalizers.iter().any(|f| f == name);
     let has_dependents = || view.dependents(&meta.uid).next().is_some();
     let propagation = if is_waited_for && has_dependents() {
         "Foreground"
-    } else if has(ORPHAN) {
+    } else if meta.has_finalizer(ORPHAN) {
         // What was asked for in advance holds.
         "Orphan"
-    } else if has(FOREGROUND) {
+    } else if meta.has_finalizer(FOREGROUND) {
         "Foreground"
     } else {
         "Background"
@@ -108,34 +106,26 @@ fn collect(view: &View, meta: &Meta, target: Target, now: &Now, plan: &mut Plan)
         propagation: Some(propagation),
         grace_period_s: None,
     };
-    plan.push(Intent::Delete { target, deletion });
+    plan.push(Intent::Delete { target: Target::of(kind, &meta.namespace, &meta.name), deletion });
 }
 
 /// Takes a finalizer of the garbage collector off an object that is being deleted, once what it stands for is done.
-fn release(view: &View, meta: &Meta, target: Target, plan: &mut Plan) {
-    let has = |name: &str| meta.finalizers.iter().any(|f| f == name);
-    let done = if has(ORPHAN) {
+fn release(view: &View, kind: &'static Kind, meta: &Meta, plan: &mut Plan) {
+    let done = if meta.has_finalizer(ORPHAN) {
         for (id, key) in view.dependents(&meta.uid) {
             let Some(dependent) = view.meta(id.kind(), key) else { continue };
             let left = dependent.references_except(|owner| owner.uid == meta.uid);
-            plan.push(Intent::Patch {
-                target: Target::of(id.kind(), &key.namespace, &key.name),
-                at: Some(dependent.revision),
-                patch: json!({"metadata": {"uid": dependent.uid, "ownerReferences": left}}),
-            });
+            let patch = typed!(ObjectMeta { uid: dependent.uid, owner_references: left });
+            plan.push(Intent::merge_metadata(id.kind(), dependent, patch));
         }
         plan.intents.is_empty().then_some(ORPHAN)
     } else {
         let is_held = || view.dependents(&meta.uid).any(|dependent| holds(view, dependent, &meta.uid));
-        (has(FOREGROUND) && !is_held()).then_some(FOREGROUND)
+        (meta.has_finalizer(FOREGROUND) && !is_held()).then_some(FOREGROUND)
     };
     if let Some(done) = done {
         let left: Vec<&String> = meta.finalizers.iter().filter(|name| *name != done).collect();
-        plan.push(Intent::Patch {
-            target,
-            at: Some(meta.revision),
-            patch: json!({"metadata": {"uid": meta.uid, "finalizers": left}}),
-        });
+        plan.push(Intent::merge_metadata(kind, meta, typed!(ObjectMeta { uid: meta.uid, finalizers: left })));
     }
 }
 

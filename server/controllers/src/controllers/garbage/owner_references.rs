@@ -27,7 +27,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     };
     let Some(owner) = meta.owners.iter().find(is_elsewhere) else { return plan };
     let observation = now.observe(owner.uid.clone());
-    // Told once.
+    // The warning is sent once.
     if now.last.as_ref() != Some(&observation) {
         let Owner { api_version, kind: owner_kind, name, uid, .. } = owner;
         let namespace = &key.namespace;

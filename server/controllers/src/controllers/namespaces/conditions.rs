@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Value, json};
-use api_kinds::{Kind, time};
+use api_kinds::Kind;
+use api_types::core::{Namespace, NamespaceCondition};
+use api_types::{ConditionStatus, ListOf, time, typed};
 use serde::Deserialize;
 
 use crate::View;
-use crate::objects::conditions::set;
 use crate::view::KindId;
 
 /// What is read of an object that is left.
@@ -33,7 +33,7 @@ struct Remainder {
 }
 
 /// The conditions that a namespace is to have: all that it has of other types, and the five of its deletion.
-pub(super) fn conditions(view: &View, name: &str, namespace: &Value, now_us: i64) -> Value {
+pub(super) fn conditions(view: &View, name: &str, namespace: &Namespace, now_us: i64) -> ListOf<NamespaceCondition> {
     let mut kinds: BTreeMap<KindId, Remainder> = BTreeMap::new();
     let mut finalizers: BTreeMap<String, usize> = BTreeMap::new();
     for ((id, _), entry) in view.in_namespace(name) {
@@ -62,7 +62,7 @@ pub(super) fn conditions(view: &View, name: &str, namespace: &Value, now_us: i64
     let failed = format!("Failed to delete all resource types, {} remaining: {}", failures.len(), failures.join(", "));
     let remaining = format!("Some resources are remaining: {}", resources.join(", "));
     let held = format!("Some content in the namespace has finalizers remaining: {}", holding.join(", "));
-    let mut all = namespace["status"]["conditions"].as_array().cloned().unwrap_or_default();
+    let mut all = namespace.status().conditions().clone();
     for (kind, trouble, (reason, message)) in [
         ("NamespaceDeletionDiscoveryFailure", None, ("ResourcesDiscovered", "All resources successfully discovered")),
         (
@@ -86,15 +86,31 @@ pub(super) fn conditions(view: &View, name: &str, namespace: &Value, now_us: i64
             ("ContentRemoved", "All content successfully removed"),
         ),
     ] {
-        let status = if trouble.is_some() { "True" } else { "False" };
+        let status = ConditionStatus::from(trouble.is_some());
         let (reason, message) = trouble.unwrap_or((reason, message));
-        set(&mut all, json!({"type": kind, "status": status, "reason": reason, "message": message}), now_us);
+        all.set_condition(typed!(NamespaceCondition { type: kind, status, reason, message }), now_us);
     }
-    all.into()
+    all
 }
 
 fn sorted(texts: impl Iterator<Item = String>) -> Vec<String> {
     let mut all: Vec<String> = texts.collect();
     all.sort_unstable();
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::View;
+
+    use super::*;
+
+    #[test]
+    fn remaining_object_is_read_by_the_api_field_names() {
+        let object =
+            typed!(Namespace { metadata: { finalizers: ["a/b"], deletion_timestamp: "2026-01-01T00:00:00Z" } });
+        let Left { metadata } = Left::deserialize(object.json()).unwrap();
+        assert_eq!(metadata.finalizers, ["a/b"]);
+        assert_eq!(metadata.deletion_timestamp.as_deref(), Some("2026-01-01T00:00:00Z"));
+    }
 }

@@ -1,9 +1,10 @@
 //! A namespace that is being deleted loses its content, then itself. While it waits, its conditions say what for.
 
-use api_json::{Value, json};
 use api_kinds::core::event::EVENT;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::pod::POD;
+use api_types::core::Namespace;
+use api_types::{View as _, typed};
 
 use super::conditions::conditions;
 use crate::objects::Meta;
@@ -14,7 +15,7 @@ pub(crate) static CONTROLLER: Controller = Controller::new("namespace-controller
 /// Deletes planned at a time.
 const DELETES_MAX: usize = 500;
 
-/// Between two looks at all that is left, once all of it has been told to go: whatever goes wakes the namespace, and there may
+/// Between two looks at all that is left, once all of it is being deleted: whatever goes wakes the namespace, and there may
 /// be very much.
 const LOOK_EVERY_US: i64 = 1_000_000;
 
@@ -30,15 +31,15 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let Some(namespace) = view.get(&NAMESPACE, key).filter(|_| view.is_terminating(&key.name)) else { return plan };
+    let Some(namespace) = view.body::<Namespace>(key).filter(|_| view.is_terminating(&key.name)) else { return plan };
     if view.is_empty_namespace(&key.name) {
         finish(view, key, namespace, now, &mut plan);
         return plan;
     }
     // Pods go first: until they have ended they may need the rest, policies and secrets above all.
     let has_pods = view.pods.in_namespace(&key.name).next().is_some();
-    let told = if has_pods { "pods were told to go" } else { "all was told to go" };
-    let waiting = now.last.as_ref().filter(|last| last.what == told);
+    let stage = if has_pods { "pods are deleted" } else { "everything is deleted" };
+    let waiting = now.last.as_ref().filter(|last| last.what == stage);
     if let Some((last, look_at)) = waiting.and_then(|last| Some((last, now.until(last, LOOK_EVERY_US)?))) {
         // Nothing new can come but Events, which tell how the end comes about.
         let events = view.events.range(Key::new(&key.name, "")..).take_while(|(event, _)| event.namespace == key.name);
@@ -64,7 +65,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             break;
         }
     }
-    let mut observation = now.observe(if plan.intents.is_empty() { told } else { "being told to go" }.to_owned());
+    let mut observation = now.observe(if plan.intents.is_empty() { stage } else { "deleting" }.to_owned());
     if now.until(&observation, LOOK_EVERY_US).is_none() {
         report(view, key, namespace, now, &mut plan);
         observation.since_us = now.steady_us;
@@ -79,14 +80,9 @@ fn delete(target: Target, uid: Option<String>) -> Intent {
 }
 
 /// Nothing is left: the namespace goes, unless others still hold it.
-fn finish(view: &View, key: &Key, namespace: &Value, now: &Now, plan: &mut Plan) {
-    let finalizers: Vec<String> = namespace["spec"]["finalizers"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|name| name.as_str().map(str::to_owned))
-        .collect();
-    let others: Vec<String> = finalizers.iter().filter(|name| *name != FINALIZER).cloned().collect();
+fn finish(view: &View, key: &Key, namespace: &Namespace, now: &Now, plan: &mut Plan) {
+    let finalizers = namespace.spec().finalizers();
+    let others: Vec<String> = finalizers.iter().filter(|name| *name != FINALIZER).map(str::to_owned).collect();
     let is_held = !others.is_empty() || view.meta(&NAMESPACE, key).is_some_and(|meta| !meta.finalizers.is_empty());
     if is_held {
         report(view, key, namespace, now, plan);
@@ -97,13 +93,14 @@ fn finish(view: &View, key: &Key, namespace: &Value, now: &Now, plan: &mut Plan)
 }
 
 /// Says in the namespace's status what it waits for, if that is new.
-fn report(view: &View, key: &Key, namespace: &Value, now: &Now, plan: &mut Plan) {
+fn report(view: &View, key: &Key, namespace: &Namespace, now: &Now, plan: &mut Plan) {
     let all = conditions(view, &key.name, namespace, now.wall_us);
-    if namespace["status"]["conditions"] != all {
+    if *namespace.status().conditions() != all {
         plan.push(Intent::PatchStatus {
             target: Target::of(&NAMESPACE, "", &key.name),
             at: None,
-            patch: json!({"metadata": {"uid": namespace["metadata"]["uid"]}, "status": {"conditions": all}}),
+            patch: typed!(Namespace { metadata: { uid: namespace.metadata().uid() }, status: { conditions: all } })
+                .into_json(),
         });
     }
 }

@@ -1,11 +1,12 @@
 //! A ServiceAccount `default` in every namespace.
 
-use api_json::json;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
+use api_types::core::ServiceAccount;
+use api_types::typed;
 
 use crate::view::id_of;
-use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
     Controller::new("service-account-controller", wakes, reconcile).of(&NAMESPACE);
@@ -25,10 +26,11 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let namespace = &key.name;
     let lives = view.meta(&NAMESPACE, key).is_some_and(|meta| !meta.deleting);
     if lives && view.look_up(id_of(&SERVICE_ACCOUNT), &Key::new(namespace, "default")).is_none() {
-        plan.push(Intent::Create {
-            target: Target::of(&SERVICE_ACCOUNT, namespace, "default"),
-            object: json!({"metadata": {"name": "default", "namespace": namespace}}),
-        });
+        plan.push(Intent::create(
+            namespace,
+            "default",
+            typed!(ServiceAccount { metadata: { name: "default", namespace } }),
+        ));
     }
     plan
 }

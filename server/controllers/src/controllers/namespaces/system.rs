@@ -1,10 +1,11 @@
 //! Namespaces that every cluster has come back when they were deleted (`kube-node-lease` can be).
 
-use api_json::json;
 use api_kinds::core::namespace::{NAMESPACE, OF_EVERY_CLUSTER};
+use api_types::core::Namespace;
+use api_types::typed;
 
 use crate::view::id_of;
-use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
     Controller::new("system-namespaces-controller", wakes, reconcile).of(&NAMESPACE);
@@ -17,10 +18,7 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let mut plan = Plan::default();
     if view.look_up(id_of(&NAMESPACE), key).is_none() {
-        plan.push(Intent::Create {
-            target: Target::of(&NAMESPACE, "", &key.name),
-            object: json!({"metadata": {"name": key.name}}),
-        });
+        plan.push(Intent::create("", &key.name, typed!(Namespace { metadata: { name: key.name } })));
     }
     plan
 }
@@ -29,7 +27,10 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
 mod tests {
     use std::sync::Arc;
 
+    use api_json::json;
+
     use super::*;
+    use crate::Target;
 
     #[test]
     fn only_what_every_cluster_has_comes_back() {

@@ -1,13 +1,15 @@
 //! The Service `kube-dns`, from the first node on that runs containers. It has no endpoints: each node answers its own pods.
 
-use api_json::json;
-use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
-use api_kinds::networking::cidr::{nth, parse_all};
+use api_kinds::networking::cidr::nth;
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
+use api_types::core::{Node, Protocol, Service};
+use api_types::networking::ServiceCIDR;
+use api_types::typed;
 
 use super::node_ipam::runs_containers;
-use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+use super::service_cidr::ranges_of;
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("cluster-dns-controller", wakes, reconcile).of(&SERVICE);
 
@@ -17,22 +19,31 @@ const NAME: &str = "kube-dns";
 const OFFSET: u128 = 10;
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    let of_node = change.is(&NODE) && change.alters(runs_containers) && change.both_objects().any(runs_containers);
+    let of_node = change.differs(runs_containers) && change.both_of().any(runs_containers);
     let matters = of_node || change.is(&SERVICE_CIDR) || (change.is(&SERVICE) && change.key.name == NAME);
     Vec::from_iter(matters.then(|| Key::new(NAMESPACE, NAME)))
 }
 
 fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
-    let is_missing = view.get(&SERVICE, key).is_none() && view.list(&NODE, "").any(|(_, node)| runs_containers(node));
-    let Some(ranges) = view.named(&SERVICE_CIDR, "kubernetes").filter(|_| is_missing) else { return Plan::default() };
-    let usual = parse_all(ranges.spec(), "cidrs").first().map(|range| nth(*range, OFFSET).to_string());
-    let address = usual.filter(|usual| view.list(&SERVICE, "").all(|(_, other)| other["spec"]["clusterIP"] != **usual));
-    let labels = json!({"k8s-app": NAME, "kubernetes.io/cluster-service": "true", "kubernetes.io/name": "KubeDNS"});
-    let ports =
-        json!([{"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp", "port": 53, "protocol": "TCP"}]);
-    let object = json!({
-        "metadata": {"namespace": NAMESPACE, "name": NAME, "labels": labels},
-        "spec": {"clusterIP": address.unwrap_or_default(), "ports": ports},
+    let is_missing = view.body::<Service>(key).is_none() && view.all::<Node>("").any(|(_, node)| runs_containers(node));
+    let Some(ranges) = view.find_named::<ServiceCIDR>("kubernetes").filter(|_| is_missing) else {
+        return Plan::default();
+    };
+    let usual = ranges_of(&ranges).first().map(|range| nth(*range, OFFSET).to_string());
+    let address = usual.filter(|usual| view.all::<Service>("").all(|(_, other)| other.spec().cluster_ip() != usual));
+    let service = typed!(Service {
+        metadata: {
+            namespace: NAMESPACE,
+            name: NAME,
+            labels: { "k8s-app" => NAME, "kubernetes.io/cluster-service" => "true", "kubernetes.io/name" => "KubeDNS" },
+        },
+        spec: {
+            cluster_ip: address.unwrap_or_default(),
+            ports: [
+                { name: "dns", port: 53, protocol: Protocol::Udp },
+                { name: "dns-tcp", port: 53, protocol: Protocol::Tcp },
+            ],
+        },
     });
-    Plan::of([Intent::Create { target: Target::of(&SERVICE, NAMESPACE, NAME), object }])
+    Plan::of([Intent::create(NAMESPACE, NAME, service)])
 }

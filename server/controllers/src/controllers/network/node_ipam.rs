@@ -4,15 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
-use api_kinds::core::node::NODE;
 use api_kinds::networking::cidr::{
     DEFAULT_POD_RANGE, IpNet, POD_RANGES_ANNOTATION, node_prefix_len, nth, overlap, parse_all,
 };
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
-use api_kinds::path::{items, text};
+use api_types::core::{Node, NodeSpec};
+use api_types::networking::ServiceCIDR;
+use api_types::{View as _, typed};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::service_cidr::ranges_of;
 use crate::{Change, Controller, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("cidrAllocator", wakes, reconcile);
@@ -21,32 +22,30 @@ pub(crate) static CONTROLLER: Controller = Controller::new("cidrAllocator", wake
 const CANDIDATES_MAX: u128 = 1 << 16;
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    let of_node = || change.both_objects().any(runs_containers) && change.alters(lacks_subnets);
-    Vec::from_iter((change.is(&SERVICE_CIDR) || (change.is(&NODE) && of_node())).then(|| Key::new("", "nodes")))
+    let of_node = || change.both_of().any(runs_containers) && change.differs(lacks_subnets);
+    Vec::from_iter((change.is(&SERVICE_CIDR) || of_node()).then(|| Key::new("", "nodes")))
 }
 
 /// Simulated nodes make up their pods' addresses.
-pub(super) fn runs_containers(node: &Value) -> bool {
-    let runtime = text(&node["status"]["nodeInfo"], "containerRuntimeVersion");
+pub(super) fn runs_containers(node: &Node) -> bool {
+    let runtime = node.status().node_info().container_runtime_version();
     runtime.split_once("://").is_some_and(|(name, _)| name != "simulated")
 }
 
-fn lacks_subnets(node: &Value) -> bool {
-    runs_containers(node) && items(&node["spec"], "podCIDRs").is_empty()
+fn lacks_subnets(node: &Node) -> bool {
+    runs_containers(node) && node.spec().pod_cidrs().is_empty()
 }
 
 fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
-    let Some(settings) = view.named(&SERVICE_CIDR, "kubernetes") else { return Plan::default() };
+    let Some(settings) = view.find_named::<ServiceCIDR>("kubernetes") else { return Plan::default() };
     let ranges = match settings.annotation(POD_RANGES_ANNOTATION) {
         Some(ranges) => ranges.split(',').filter_map(|range| range.parse().ok()).collect(),
         None => vec![DEFAULT_POD_RANGE],
     };
-    let held = |kind, list| view.list(kind, "").flat_map(move |(_, object)| parse_all(&object["spec"], list));
-    let mut taken: BTreeSet<IpNet> = held(&NODE, "podCIDRs").chain(held(&SERVICE_CIDR, "cidrs")).collect();
+    let of_nodes = view.all::<Node>("").flat_map(|(_, node)| parse_all(node.spec().json(), NodeSpec::POD_CIDRS.name()));
+    let mut taken: BTreeSet<IpNet> = of_nodes.chain(view.all("").flat_map(|(_, range)| ranges_of(range))).collect();
     let (mut patches, mut warnings) = (Vec::new(), Vec::new());
-    for node in
-        view.list(&NODE, "").filter(|(_, node)| lacks_subnets(node)).filter_map(|(key, _)| view.object(&NODE, key))
-    {
+    for node in view.all("").filter(|(_, node)| lacks_subnets(node)).filter_map(|(key, _)| view.find::<Node>(key)) {
         let subnets: Option<Vec<_>> = ranges.iter().map(|range| free_subnet(*range, &node.meta.name, &taken)).collect();
         let Some(subnets) = subnets.filter(|subnets| !subnets.is_empty()) else {
             warnings
@@ -54,7 +53,7 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
             continue;
         };
         let texts: Vec<_> = subnets.iter().map(IpNet::to_string).collect();
-        patches.push(node.patch(json!({"spec": {"podCIDR": texts[0], "podCIDRs": texts}})));
+        patches.push(node.patch(typed!(Node { spec: { pod_cidr: texts[0], pod_cidrs: texts } })));
         taken.extend(subnets);
     }
     let mut plan = Plan::report_once(now, warnings);

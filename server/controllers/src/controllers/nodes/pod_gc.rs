@@ -1,11 +1,12 @@
 //! The pod garbage collector: deletes pods whose end no kubelet will report, and finished pods when there are too many.
 
-use api_json::json;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
+use api_types::ConditionStatus;
+use api_types::core::{self, Node, PodPhase, PodStatus};
 
 use crate::controllers::pod_disruption;
-use crate::objects::{Pod, node};
+use crate::objects::{NodeExt, Pod};
 use crate::{Change, Controller, Deletion, Index, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("pod-garbage-collector", wakes, reconcile).of(&POD);
@@ -37,15 +38,15 @@ fn abandoned(view: &View, pod: &Pod) -> Option<Abandoned> {
         return pod.meta.deleting.then_some(Abandoned::NeverBound);
     }
     let key = Key::new("", &*pod.node);
-    let Some(node) = view.get(&NODE, &key) else {
+    let Some(node) = view.body::<Node>(&key) else {
         return view.decoding_panic(&NODE, &key).is_none().then_some(Abandoned::NodeGone);
     };
-    let is_stuck = pod.meta.deleting && node::is_out_of_service(node) && node::readiness(node) != Some("True");
+    let is_stuck = pod.meta.deleting && node.is_out_of_service() && node.readiness() != Some(ConditionStatus::True);
     is_stuck.then_some(Abandoned::NodeOutOfService)
 }
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    if change.is(&NODE) && (change.new.is_none() || change.both_objects().any(node::is_out_of_service)) {
+    if change.is(&NODE) && (change.new.is_none() || change.both_of().any(Node::is_out_of_service)) {
         return view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect();
     }
     change.new_pod().and_then(|pod| abandoned(view, pod)).map(|_| change.key.clone()).into_iter().collect()
@@ -61,12 +62,13 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let is_held = !pod.meta.finalizers.is_empty();
     if is_held && !pod.finished() {
         // The controllers that hold it wait for its end.
-        let mut status = json!({"phase": "Failed"});
+        let mut status = PodStatus::default();
         if why == Abandoned::NodeGone {
             let condition = pod_disruption::target("DeletionByPodGC", "PodGC: node no longer exists");
-            status["conditions"] = pod_disruption::conditions_with(view, pod, condition, now).into();
+            status = pod_disruption::status_with(view, pod, condition, now);
         }
-        return Plan::of([Intent::patch_status(&POD, &pod.meta, json!({"status": status}))]);
+        status.set_phase(PodPhase::Failed);
+        return Plan::of([Intent::merge_status::<core::Pod>(&pod.meta, status)]);
     }
     if is_held && pod.meta.deleting { Plan::default() } else { Plan::of([force_delete(pod)]) }
 }

@@ -1,26 +1,26 @@
 //! Taint eviction: pods leave a node whose NoExecute taints they do not tolerate, or have tolerated long enough.
 
-use api_json::Value;
-use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
+use api_types::View as _;
+use api_types::core::{Node, Taint, TaintEffect};
 
 use crate::controllers::pod_disruption;
-use crate::objects::{Toleration, node};
+use crate::objects::Toleration;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("taint-eviction-controller", wakes, reconcile).of(&POD);
 
-fn evicting(node: &Value) -> impl Iterator<Item = &Value> {
-    node::taints(node).iter().filter(|taint| taint["effect"] == "NoExecute")
+fn evicting(node: &Node) -> impl Iterator<Item = &Taint> {
+    node.spec().taints().iter().filter(|taint| taint.effect() == Some(TaintEffect::NoExecute))
 }
 
-fn evicting_on<'a>(view: &'a View, node: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-    view.get(&NODE, &Key::new("", node)).into_iter().flat_map(|node| evicting(node))
+fn evicting_on<'a>(view: &'a View, node: &str) -> impl Iterator<Item = &'a Taint> + use<'a> {
+    view.body(&Key::new("", node)).into_iter().flat_map(evicting)
 }
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     // Also when the last taint is gone: then no pod has to leave, and the next taint counts anew.
-    if change.is(&NODE) && change.both_objects().flat_map(evicting).next().is_some() {
+    if change.both_of().flat_map(evicting).next().is_some() {
         return view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect();
     }
     let pod = change.both_pods().last().filter(|pod| evicting_on(view, &pod.node).next().is_some());
@@ -32,7 +32,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let event = |what: &str| {
         Intent::normal(&POD, &pod.meta, "TaintManagerEviction", format!("{what} Pod {}/{}", key.namespace, key.name))
     };
-    let limits = evicting_on(view, &pod.node).filter_map(|taint| Toleration::limit_us(&pod.tolerations, taint));
+    let limits = evicting_on(view, &pod.node).filter_map(|taint| Toleration::limit_us(&pod.tolerations, taint.json()));
     let Some(limit_us) = limits.min() else {
         return Plan::of(
             now.last.iter().filter(|last| last.what == pod.meta.uid).map(|_| event("Cancelling deletion of")),

@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use api_json::json;
 use api_kinds::core::node::NODE;
+use api_types::core::Node;
+use api_types::typed;
 
 use crate::{Change, Controller, Key, Now, Plan, View};
 
@@ -20,11 +21,11 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
-    let Some(node) = view.object(&NODE, key) else { return Plan::default() };
+    let Some(node) = view.find::<Node>(key) else { return Plan::default() };
     let fitting =
         || STEPS.into_iter().filter(|(sizes, _)| sizes.contains(&view.nodes.len())).map(|(_, seconds)| seconds);
     if fitting().any(|seconds| node.annotation(TTL) == Some(seconds)) {
         return Plan::default();
     }
-    Plan::of(fitting().next().map(|seconds| node.patch(json!({"metadata": {"annotations": {TTL: seconds}}}))))
+    Plan::of(fitting().next().map(|seconds| node.patch(typed!(Node { metadata: { annotations: { TTL => seconds } } }))))
 }

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Value, json};
-use api_kinds::core::node::NODE;
+use api_types::core::{Node, Taint};
+use api_types::{ConditionStatus, typed};
 
 use super::taints;
-use crate::objects::{Object, node};
+use crate::objects::{NodeExt, Object};
 use crate::{Change, Controller, Index, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("node-zones-controller", wakes, reconcile);
@@ -45,36 +45,34 @@ impl Health {
 /// One key stands for the whole cluster.
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     let matters =
-        change.is(&NODE) && change.alters(|n| (node::readiness(n), node::taints(n), &n["metadata"]["labels"]));
+        change.differs(|node: &Node| (node.readiness(), node.spec().taints().as_slice(), node.metadata().labels()));
     if matters { vec![Key::default()] } else { Vec::new() }
 }
 
 fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let unready: Vec<Object<'_>> = view.objects(&NODE, Index::UnreadyNodes).collect();
+    let unready: Vec<Object<'_, Node>> = view.find_by(Index::UnreadyNodes).collect();
     if unready.is_empty() {
         return plan;
     }
     let zones = health(view);
-    let is_tainted = |node: &Object<'_>| node::taints(node.json).iter().any(taints::is_eviction);
+    let is_tainted = |node: &Object<'_, Node>| node.spec().taints().iter().any(taints::is_eviction);
     let (tainted, waiting): (Vec<_>, Vec<_>) = unready.into_iter().partition(is_tainted);
-    let set_taints = |node: Object<'_>, all: Vec<Value>| node.patch(json!({"spec": {"taints": all}}));
+    let set_taints = |node: Object<'_, Node>, taints: Vec<Taint>| node.patch(typed!(Node { spec: { taints } }));
     if !zones.is_empty() && zones.values().all(|zone| zone.ready == 0) {
         // The masters are cut off, and pods would have nowhere to go.
-        return Plan::of(
-            tainted.into_iter().map(|node| set_taints(node, taints::wanted(node.json, false, now.wall_us))),
-        );
+        return Plan::of(tainted.into_iter().map(|node| set_taints(node, taints::wanted(&node, false, now.wall_us))));
     }
     let mut last = now.recall::<LastTainted>().cloned().unwrap_or_default();
     for node in waiting {
-        let zone = node::failure_domain(node.json);
+        let zone = node.failure_domain();
         let Some(interval_us) = zones.get(&zone).copied().unwrap_or_default().interval_us() else { continue };
         let wait_us = last.get(&zone).map_or(0, |last_us| last_us + interval_us - now.steady_us);
         if wait_us > 0 {
             plan.again_at(now.wall_us + wait_us);
-        } else if taints::wanted(node.json, false, now.wall_us) == node::taints(node.json) {
+        } else if taints::wanted(&node, false, now.wall_us) == node.spec().taints().as_slice() {
             // Only after its other taints are written: a conflict with that write would waste the zone's turn.
-            plan.push(set_taints(node, taints::wanted(node.json, true, now.wall_us)));
+            plan.push(set_taints(node, taints::wanted(&node, true, now.wall_us)));
             last.insert(zone, now.steady_us);
         }
     }
@@ -84,10 +82,10 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
 
 fn health(view: &View) -> BTreeMap<String, Health> {
     let mut zones: BTreeMap<String, Health> = BTreeMap::new();
-    for (_, node) in view.list(&NODE, "").filter(|(_, node)| node::label(node, EXCLUDED).is_none()) {
-        let zone = zones.entry(node::failure_domain(node)).or_default();
-        match node::readiness(node) {
-            Some("True") => zone.ready += 1,
+    for (_, node) in view.all::<Node>("").filter(|(_, node)| !node.metadata().labels().contains_key(EXCLUDED)) {
+        let zone = zones.entry(node.failure_domain()).or_default();
+        match node.readiness() {
+            Some(ConditionStatus::True) => zone.ready += 1,
             _ => zone.unready += 1,
         }
     }

@@ -6,20 +6,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::{Value, json};
 use api_kinds::core::node::NODE;
-use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::csi_driver::CSI_DRIVER;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
 use api_kinds::storage::volume_attachment::VOLUME_ATTACHMENT;
+use api_types::core::PersistentVolumeAccessMode::{ReadOnlyMany, ReadWriteMany};
+use api_types::core::{AttachedVolume, Node, NodeStatus, PersistentVolume};
+use api_types::storage::{CSIDriver, VolumeAttachment, VolumeError};
+use api_types::{View as _, typed};
 use sha2::{Digest, Sha256};
 
 use super::matching::is_reserved_for;
-use crate::objects::storage::claim_of;
-use crate::objects::{Object, Pod, conditions, node};
-use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
+use super::{Claim, Volume};
+use crate::objects::storage::claim_key;
+use crate::objects::{NodeExt, Object, Pod};
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 /// Creates and deletes the attachments of a volume.
 pub(crate) static CONTROLLER: Controller =
@@ -37,19 +40,21 @@ const UNMOUNT_TIMEOUT_US: i64 = 360_000_000;
 /// Since when, by the steady clock, each node has had a volume that none of its pods uses.
 type UnusedSince = BTreeMap<String, i64>;
 
+type Attachment<'a> = Object<'a, VolumeAttachment>;
+
 /// A PersistentVolume of a CSI driver.
 #[derive(Clone, Copy)]
 struct CsiVolume<'a> {
-    object: Object<'a>,
+    object: Volume<'a>,
     driver: &'a str,
     handle: &'a str,
 }
 
 impl<'a> CsiVolume<'a> {
     fn find(view: &'a View, name: &str) -> Option<Self> {
-        let object = view.named(&PERSISTENT_VOLUME, name)?;
-        let csi = object.spec().get("csi")?;
-        Some(Self { object, driver: text(csi, "driver"), handle: text(csi, "volumeHandle") })
+        let object = view.find_named::<PersistentVolume>(name)?;
+        let csi = object.body.spec().csi().present()?;
+        Some(Self { object, driver: csi.driver(), handle: csi.volume_handle() })
     }
 
     /// Its name in the status of a Node.
@@ -62,42 +67,43 @@ impl<'a> CsiVolume<'a> {
         format!("csi-{:x}", Sha256::digest([self.handle, self.driver, node].concat()))
     }
 
-    fn is_mounted_on(self, node: Object<'_>) -> bool {
-        items(node.status(), "volumesInUse").contains(&self.unique_name().into())
+    fn is_mounted_on(self, node: Object<'_, Node>) -> bool {
+        node.status().volumes_in_use().contains(&self.unique_name())
     }
 
-    fn is_reported_on(self, node: Object<'_>) -> bool {
-        items(node.status(), "volumesAttached").iter().any(|attached| text(attached, "name") == self.unique_name())
+    fn is_reported_on(self, node: Object<'_, Node>) -> bool {
+        node.status().volumes_attached().iter().any(|attached| attached.name() == self.unique_name())
     }
 
     fn is_shareable(self) -> bool {
-        items(self.object.spec(), "accessModes").iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
+        self.object.spec().access_modes().iter().any(|mode| matches!(mode, Some(ReadWriteMany | ReadOnlyMany)))
     }
 
     /// The pods that need it attached.
     fn users(self, view: &'a View) -> Vec<&'a Pod> {
-        let is_attachable =
-            view.named(&CSI_DRIVER, self.driver).is_none_or(|driver| driver.spec()["attachRequired"] != false);
-        let claim = claim_of(self.object.json).and_then(|claim| view.object(&PERSISTENT_VOLUME_CLAIM, &claim));
-        let is_bound = |claim: &Object<'_>| {
-            is_reserved_for(self.object, *claim) && text(claim.spec(), "volumeName") == self.object.meta.name
+        let is_attachable = view
+            .find_named::<CSIDriver>(self.driver)
+            .is_none_or(|driver| driver.spec().attach_required() != Some(false));
+        let claim = claim_key(&self.object).and_then(|claim| view.find(&claim));
+        let is_bound = |claim: &Claim<'_>| {
+            is_reserved_for(self.object, *claim) && claim.spec().volume_name() == self.object.meta.name
         };
         let Some(claim) = claim.filter(|claim| is_attachable && is_bound(claim)) else { return Vec::new() };
         let pods = view.pods_by(Index::PodsOfVolumeClaim(claim.meta.key())).map(|pod| &**pod);
-        pods.filter(|pod| !pod.finished() && view.named(&NODE, &pod.node).is_some_and(is_managed)).collect()
+        pods.filter(|pod| !pod.finished() && view.find_named::<Node>(&pod.node).is_some_and(is_managed)).collect()
     }
 }
 
-fn is_managed(node: Object<'_>) -> bool {
+fn is_managed(node: Object<'_, Node>) -> bool {
     node.annotation(MANAGED).is_some()
 }
 
-fn node_of(attachment: &Value) -> &str {
-    text(&attachment["spec"], "nodeName")
+fn node_of(attachment: &VolumeAttachment) -> &str {
+    attachment.spec().node_name()
 }
 
-fn volume_of(attachment: &Value) -> &str {
-    text(&attachment["spec"]["source"], "persistentVolumeName")
+fn volume_of(attachment: &VolumeAttachment) -> &str {
+    attachment.spec().source().persistent_volume_name()
 }
 
 fn volumes_of(view: &View, change: &Change) -> Vec<Key> {
@@ -107,13 +113,13 @@ fn volumes_of(view: &View, change: &Change) -> Vec<Key> {
     } else if change.is(&PERSISTENT_VOLUME_CLAIM) {
         of_claim(change.key.clone()).collect()
     } else if change.is(&VOLUME_ATTACHMENT) {
-        change.both_objects().map(|attachment| Key::new("", volume_of(attachment))).collect()
+        change.both_of().map(|attachment| Key::new("", volume_of(attachment))).collect()
     } else if change.is(&CSI_DRIVER) {
-        view.list(&PERSISTENT_VOLUME, "").map(|(key, _)| key.clone()).collect()
+        view.all::<PersistentVolume>("").map(|(key, _)| key.clone()).collect()
     } else if change.is(&NODE) {
-        let attachments = view.objects(&VOLUME_ATTACHMENT, Index::AttachmentsOfNode(change.key.name.clone()));
-        let mut keys: Vec<Key> = attachments.map(|attachment| Key::new("", volume_of(attachment.json))).collect();
-        if change.alters(|node| &node["metadata"]["annotations"][MANAGED]) {
+        let attachments = view.find_by::<VolumeAttachment>(Index::AttachmentsOfNode(change.key.name.clone()));
+        let mut keys: Vec<Key> = attachments.map(|attachment| Key::new("", volume_of(attachment.body))).collect();
+        if change.differs(|node: &Node| node.metadata().annotations().get(MANAGED)) {
             keys.extend(view.pods.on_node(&change.key.name).flat_map(|pod| pod.volume_claims()).flat_map(of_claim));
         }
         keys
@@ -125,19 +131,20 @@ fn volumes_of(view: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(volume) = CsiVolume::find(view, &key.name) else { return Plan::default() };
     let users = volume.users(view);
-    let attachments = view.objects(&VOLUME_ATTACHMENT, Index::AttachmentsOfVolume(key.name.clone()));
-    let attachments: BTreeMap<&str, Object<'_>> = attachments.map(|one| (node_of(one.json), one)).collect();
+    let attachments = view.find_by::<VolumeAttachment>(Index::AttachmentsOfVolume(key.name.clone()));
+    let attachments: BTreeMap<&str, Attachment<'_>> = attachments.map(|one| (node_of(one.body), one)).collect();
     let mut plan = Plan::report_once(now, users.iter().filter_map(|pod| obstacle(volume, pod, &users, &attachments)));
     let wanted: BTreeSet<&str> = users.iter().map(|pod| &*pod.node).collect();
     let room = if volume.is_shareable() { usize::MAX } else { usize::from(attachments.is_empty()) };
     for node in wanted.iter().filter(|node| !attachments.contains_key(*node)).take(room) {
         let name = volume.attachment_name(node);
         // Two PersistentVolumes with one handle share the attachment.
-        if view.named(&VOLUME_ATTACHMENT, &name).is_none() {
-            let spec =
-                json!({"attacher": volume.driver, "nodeName": node, "source": {"persistentVolumeName": key.name}});
-            let object = json!({"metadata": {"name": name}, "spec": spec});
-            plan.push(Intent::Create { target: Target::of(&VOLUME_ATTACHMENT, "", &name), object });
+        if view.find_named::<VolumeAttachment>(&name).is_none() {
+            let attachment = typed!(VolumeAttachment {
+                metadata: { name },
+                spec: { attacher: volume.driver, node_name: node, source: { persistent_volume_name: key.name } },
+            });
+            plan.push(Intent::create("", &name, attachment));
         }
     }
     let unused = attachments.iter().filter(|(node, attachment)| !wanted.contains(*node) && !attachment.meta.deleting);
@@ -148,19 +155,19 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 fn detach<'a>(
     view: &View,
     volume: CsiVolume<'_>,
-    unused: impl Iterator<Item = Object<'a>>,
+    unused: impl Iterator<Item = Attachment<'a>>,
     now: &Now,
     plan: &mut Plan,
 ) {
     let mut waiting = UnusedSince::new();
     for attachment in unused {
-        let name = node_of(attachment.json);
+        let name = node_of(attachment.body);
         let since_us = now.recall::<UnusedSince>().and_then(|all| all.get(name)).copied().unwrap_or(now.steady_us);
         let left_us = since_us + UNMOUNT_TIMEOUT_US - now.steady_us;
-        let is_due = view.named(&NODE, name).is_none_or(|node| {
+        let is_due = view.find_named::<Node>(name).is_none_or(|node| {
             let is_unmounted = !volume.is_mounted_on(node) && !volume.is_reported_on(node);
-            let is_given_up = left_us <= 0 && !conditions::is(node.json, "Ready", "True");
-            is_managed(node) && (is_unmounted || is_given_up || node::is_out_of_service(node.json))
+            let is_given_up = left_us <= 0 && !node.status().conditions().is_true("Ready");
+            is_managed(node) && (is_unmounted || is_given_up || node.is_out_of_service())
         });
         waiting.insert(name.to_owned(), since_us);
         if is_due {
@@ -179,14 +186,14 @@ fn obstacle(
     volume: CsiVolume<'_>,
     pod: &Pod,
     users: &[&Pod],
-    attachments: &BTreeMap<&str, Object<'_>>,
+    attachments: &BTreeMap<&str, Attachment<'_>>,
 ) -> Option<Intent> {
     let name = &volume.object.meta.name;
     let message = match attachments.get(&*pod.node) {
         Some(own) => {
             format!(
                 "AttachVolume.Attach failed for volume {name:?} : {}",
-                own.status()["attachError"]["message"].as_str()?
+                own.status().attach_error().text(VolumeError::MESSAGE)?
             )
         }
         None if volume.is_shareable() || attachments.is_empty() => return None,
@@ -204,18 +211,18 @@ fn obstacle(
 
 fn nodes_of(_: &View, change: &Change) -> Vec<Key> {
     if change.is(&VOLUME_ATTACHMENT) {
-        return change.both_objects().map(|attachment| Key::new("", node_of(attachment))).collect();
+        return change.both_of().map(|attachment| Key::new("", node_of(attachment))).collect();
     }
     let pods = change.both_pods().filter(|pod| pod.claims.is_some());
     pods.map(|pod| Key::new("", &*pod.node)).chain(change.key_if(&NODE)).collect()
 }
 
 fn report(view: &View, key: &Key, _now: &Now) -> Plan {
-    let Some(node) = view.object(&NODE, key).filter(|node| is_managed(*node)) else { return Plan::default() };
+    let Some(node) = view.find::<Node>(key).filter(|node| is_managed(*node)) else { return Plan::default() };
     let volumes = view
-        .objects(&VOLUME_ATTACHMENT, Index::AttachmentsOfNode(key.name.clone()))
-        .filter(|attachment| attachment.status()["attached"] == true && !attachment.meta.deleting)
-        .filter_map(|attachment| CsiVolume::find(view, volume_of(attachment.json)));
+        .find_by::<VolumeAttachment>(Index::AttachmentsOfNode(key.name.clone()))
+        .filter(|attachment| attachment.status().attached() == Some(true) && !attachment.meta.deleting)
+        .filter_map(|attachment| CsiVolume::find(view, volume_of(attachment.body)));
     let (mut attached, mut events) = (BTreeSet::new(), Vec::new());
     for volume in volumes {
         let mut users = volume.users(view);
@@ -228,9 +235,9 @@ fn report(view: &View, key: &Key, _now: &Now) -> Plan {
             events.extend(users.iter().map(|pod| Intent::normal(&POD, &pod.meta, "SuccessfulAttachVolume", &message)));
         }
     }
-    if attached.iter().eq(items(node.status(), "volumesAttached").iter().map(|volume| text(volume, "name"))) {
+    if attached.iter().eq(node.status().volumes_attached().iter().map(AttachedVolume::name)) {
         return Plan::default();
     }
-    let list: Vec<Value> = attached.iter().map(|name| json!({"name": name, "devicePath": ""})).collect();
-    Plan::of([node.set_status(json!({"volumesAttached": list}))].into_iter().chain(events))
+    let list: Vec<_> = attached.iter().map(|name| typed!(AttachedVolume { name, device_path: "" })).collect();
+    Plan::of([node.patch_status(typed!(NodeStatus { volumes_attached: list }))].into_iter().chain(events))
 }

@@ -3,19 +3,23 @@
 //! The volume's `claimRef` is written first, at the revision that was read, so that no two claims get one volume. Each later
 //! write follows from what is stored: a new leader completes a binding that the last one began.
 
-use api_json::json;
 use api_kinds::equality::same;
-use api_kinds::path::text;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::storage_class::STORAGE_CLASS;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
+use api_types::core::{
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeClaimStatus,
+    PersistentVolumePhase, PersistentVolumeSpec,
+};
+use api_types::storage::{StorageClass, VolumeBindingMode};
+use api_types::{View as _, fill, typed};
 
 use super::annotations::{
     BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, PROVISIONER, SELECTED_NODE,
 };
-use super::{default_class, local_path, matching};
-use crate::objects::Object;
-use crate::objects::storage::{claim_of, class_name, stated_class};
+use super::{Claim, Volume, default_class, local_path, matching};
+use crate::objects::VolumeOrClaim;
+use crate::objects::storage::claim_key;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
@@ -28,9 +32,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     }
     if change.is(&PERSISTENT_VOLUME) {
         let mut keys: Vec<Key> = view.keys(Index::ClaimsOfVolume(change.key.name.clone())).cloned().collect();
-        keys.extend(change.both_objects().filter_map(claim_of));
-        if let Some(volume) = view.get(&PERSISTENT_VOLUME, &change.key).filter(|volume| claim_of(volume).is_none()) {
-            keys.extend(unbound(class_name(volume)));
+        keys.extend(change.both_of().filter_map(claim_key));
+        if let Some(volume) = view.body::<PersistentVolume>(&change.key).filter(|volume| claim_key(volume).is_none()) {
+            keys.extend(unbound(volume.class_name()));
         }
         return keys;
     }
@@ -41,11 +45,11 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(claim) = view.object(&PERSISTENT_VOLUME_CLAIM, key) else { return Plan::default() };
-    let name = text(claim.spec(), "volumeName");
-    let volume = view.named(&PERSISTENT_VOLUME, name);
+    let Some(claim) = view.find::<PersistentVolumeClaim>(key) else { return Plan::default() };
+    let name = claim.spec().volume_name();
+    let volume = view.find_named::<PersistentVolume>(name);
     match (claim.annotation(BIND_COMPLETED), volume) {
-        (Some(_), Some(volume)) if claim_of(volume.json).is_none() || matching::is_reserved_for(volume, claim) => {
+        (Some(_), Some(volume)) if claim_key(&volume).is_none() || matching::is_reserved_for(volume, claim) => {
             bind(volume, claim)
         }
         (Some(_), Some(_)) => {
@@ -66,11 +70,11 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 /// Binds a claim to the volume that it names, if that is free and fits.
-fn bind_requested(volume: Object<'_>, claim: Object<'_>, now: &Now) -> Plan {
+fn bind_requested(volume: Volume<'_>, claim: Claim<'_>, now: &Now) -> Plan {
     let name = &volume.meta.name;
     let obstacle = if matching::is_reserved_for(volume, claim) {
         None
-    } else if claim_of(volume.json).is_some() {
+    } else if claim_key(&volume).is_some() {
         Some(claim.warning("FailedBinding", format!("volume {name:?} already bound to a different claim.")))
     } else {
         let why = matching::mismatch(volume, claim);
@@ -79,21 +83,22 @@ fn bind_requested(volume: Object<'_>, claim: Object<'_>, now: &Now) -> Plan {
     obstacle.map_or_else(|| bind(volume, claim), |event| Plan::report_once(now, [event]))
 }
 
-fn find_volume(view: &View, claim: Object<'_>, now: &Now) -> Plan {
-    let name = class_name(claim.json);
-    let class = view.named(&STORAGE_CLASS, name);
+fn find_volume(view: &View, claim: Claim<'_>, now: &Now) -> Plan {
+    let name = claim.class_name();
+    let class = view.find_named::<StorageClass>(name);
     // With delayed binding the scheduler chooses the volume, together with the node.
-    let is_delayed = class.is_some_and(|class| class.json["volumeBindingMode"] == "WaitForFirstConsumer");
+    let is_delayed =
+        class.is_some_and(|class| class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer));
     let unclaimed = || if is_delayed { None } else { matching::best_unclaimed(view, claim) };
     if let Some(volume) = matching::reserved(view, claim).or_else(unclaimed) {
         return bind(volume, claim);
     }
-    if let (None, Some(default)) = (stated_class(claim.json), default_class::find(view)) {
-        return Plan::of([claim.patch(json!({"spec": {"storageClassName": default}}))]);
+    if let (None, Some(default)) = (claim.stated_class(), default_class::find(view)) {
+        return Plan::of([claim.patch(typed!(PersistentVolumeClaim { spec: { storage_class_name: default } }))]);
     }
     let event = match class {
         Some(_) if is_delayed && claim.annotation(SELECTED_NODE).is_none() => awaiting_consumer(view, claim),
-        Some(class) => return provision(claim, text(class.json, "provisioner"), now),
+        Some(class) => return provision(claim, class.provisioner(), now),
         None if name.is_empty() => {
             claim.normal("FailedBinding", "no persistent volumes available for this claim and no storage class is set")
         }
@@ -102,7 +107,7 @@ fn find_volume(view: &View, claim: Object<'_>, now: &Now) -> Plan {
     Plan::report_once(now, [event])
 }
 
-fn awaiting_consumer(view: &View, claim: Object<'_>) -> Intent {
+fn awaiting_consumer(view: &View, claim: Claim<'_>) -> Intent {
     let pods = view.pods_by(Index::PodsOfVolumeClaim(claim.meta.key())).filter(|pod| pod.node.is_empty());
     match &pods.map(|pod| &*pod.meta.name).collect::<Vec<_>>()[..] {
         [] => claim.normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding"),
@@ -112,7 +117,7 @@ fn awaiting_consumer(view: &View, claim: Object<'_>) -> Intent {
 }
 
 /// Hands a claim to the provisioner of its class.
-fn provision(claim: Object<'_>, provisioner: &str, now: &Now) -> Plan {
+fn provision(claim: Claim<'_>, provisioner: &str, now: &Now) -> Plan {
     if provisioner.starts_with("kubernetes.io/") {
         let message = format!("no volume plugin matched name: {provisioner}");
         return Plan::report_once(now, [claim.warning("ProvisioningFailed", message)]);
@@ -120,8 +125,10 @@ fn provision(claim: Object<'_>, provisioner: &str, now: &Now) -> Plan {
     if claim.annotation(PROVISIONER) == Some(provisioner) {
         return Plan::default();
     }
-    let annotations = json!({PROVISIONER: provisioner, BETA_PROVISIONER: provisioner});
-    let mut plan = Plan::of([claim.patch(json!({"metadata": {"annotations": annotations}}))]);
+    let patch = typed!(PersistentVolumeClaim {
+        metadata: { annotations: { PROVISIONER => provisioner, BETA_PROVISIONER => provisioner } },
+    });
+    let mut plan = Plan::of([claim.patch(patch)]);
     if provisioner != local_path::NAME {
         let message = format!(
             "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the \
@@ -134,44 +141,53 @@ fn provision(claim: Object<'_>, provisioner: &str, now: &Now) -> Plan {
 }
 
 /// The next write of a binding; none when it is complete.
-fn bind(volume: Object<'_>, claim: Object<'_>) -> Plan {
-    if text(&volume.spec()["claimRef"], "uid") != claim.meta.uid {
-        let mut patch = json!({"spec": {"claimRef": matching::reference(claim)}});
-        if claim_of(volume.json).is_none() {
-            patch["metadata"] = json!({"annotations": {BOUND_BY_CONTROLLER: "yes"}});
+fn bind(volume: Volume<'_>, claim: Claim<'_>) -> Plan {
+    if volume.spec().claim_ref().uid() != claim.meta.uid {
+        let mut patch = typed!(PersistentVolume { spec: { claim_ref: matching::reference(claim) } });
+        if claim_key(&volume).is_none() {
+            fill!(patch, metadata: { annotations: { BOUND_BY_CONTROLLER => "yes" } });
         }
         return Plan::of([volume.patch(patch)]);
     }
     if claim.annotation(BIND_COMPLETED).is_none() {
-        let mut annotations = json!({BIND_COMPLETED: "yes"});
-        if text(claim.spec(), "volumeName").is_empty() {
-            annotations[BOUND_BY_CONTROLLER] = "yes".into();
+        let mut patch = typed!(PersistentVolumeClaim {
+            metadata: { annotations: { BIND_COMPLETED => "yes" } },
+            spec: { volume_name: volume.meta.name },
+        });
+        if claim.spec().volume_name().is_empty() {
+            fill!(patch, metadata: { annotations: { BOUND_BY_CONTROLLER => "yes" } });
         }
-        let patch = json!({"metadata": {"annotations": annotations}, "spec": {"volumeName": volume.meta.name}});
         return Plan::of([claim.patch(patch)]);
     }
     // A client that sees the claim Bound finds the volume Bound too.
-    Plan::of(bound_status(volume, claim).filter(|_| volume.status()["phase"] == "Bound"))
+    Plan::of(bound_status(volume, claim).filter(|_| volume.status().phase() == Some(PersistentVolumePhase::Bound)))
 }
 
 /// Capacity and attributes are copied only when the claim becomes Bound: after that they are the resizer's to report.
-fn bound_status(volume: Object<'_>, claim: Object<'_>) -> Option<Intent> {
+fn bound_status(volume: Volume<'_>, claim: Claim<'_>) -> Option<Intent> {
     let (spec, status) = (volume.spec(), claim.status());
-    let mut fields = json!({"phase": "Bound", "accessModes": spec["accessModes"]});
-    if status["phase"] == "Bound" {
-        return (!same(&status["accessModes"], &spec["accessModes"])).then(|| claim.set_status(fields));
+    let phase = PersistentVolumeClaimPhase::Bound;
+    let mut fields = typed!(PersistentVolumeClaimStatus { phase, access_modes: spec.access_modes() });
+    if status.phase() == Some(phase) {
+        return (!same(status.access_modes().json(), spec.access_modes().json())).then(|| claim.patch_status(fields));
     }
-    let before_resize = volume.annotation(PRE_RESIZE_CAPACITY).map(|size| json!({"storage": size}));
-    fields["capacity"] = before_resize.unwrap_or_else(|| spec["capacity"].clone());
-    fields["currentVolumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
-    Some(claim.set_status(fields))
+    match volume.annotation(PRE_RESIZE_CAPACITY) {
+        Some(size) => fields.capacity_mut().insert(matching::STORAGE, size),
+        None => fields.set_capacity(spec.capacity()),
+    }
+    fields.set_current_volume_attributes_class_name(spec.text(PersistentVolumeSpec::VOLUME_ATTRIBUTES_CLASS_NAME));
+    Some(claim.patch_status(fields))
 }
 
-fn lose(claim: Object<'_>, reason: &'static str, message: &str) -> Plan {
-    if claim.status()["phase"] == "Lost" {
+fn lose(claim: Claim<'_>, reason: &'static str, message: &str) -> Plan {
+    if claim.status().phase() == Some(PersistentVolumeClaimPhase::Lost) {
         return Plan::default();
     }
-    let status =
-        json!({"phase": "Lost", "accessModes": null, "capacity": null, "currentVolumeAttributesClassName": null});
-    Plan::of([claim.set_status(status), claim.warning(reason, message)])
+    let status = typed!(PersistentVolumeClaimStatus {
+        phase: PersistentVolumeClaimPhase::Lost,
+        access_modes: null,
+        capacity: null,
+        current_volume_attributes_class_name: null,
+    });
+    Plan::of([claim.patch_status(status), claim.warning(reason, message)])
 }

@@ -1,12 +1,13 @@
 //! Generic ephemeral volumes: a PersistentVolumeClaim for each, owned by the pod.
 
-use api_kinds::path::{has, items, text};
 use api_kinds::pod::POD;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+use api_types::core::{self, PersistentVolumeClaim};
+use api_types::{View as _, typed};
 
-use crate::controllers::ownership::from_template;
+use crate::controllers::ownership::metadata_from_template;
 use crate::objects::Pod;
-use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("ephemeral_volume", wakes, reconcile).of(&POD);
 
@@ -26,10 +27,10 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(pod) = view.pods.get(key).filter(|pod| has_ephemeral(pod) && !pod.meta.deleting) else {
         return Plan::default();
     };
-    let Some(stored) = view.read_object(&POD, key) else { return Plan::default() };
+    let Some(stored) = view.read::<core::Pod>(key) else { return Plan::default() };
     let (mut creations, mut warnings) = (Vec::new(), Vec::new());
-    for volume in items(&stored["spec"], "volumes").iter().filter(|volume| has(volume, "ephemeral")) {
-        let (namespace, name) = (&key.namespace, format!("{}-{}", key.name, text(volume, "name")));
+    for volume in stored.spec().volumes().iter().filter(|volume| volume.ephemeral().is_present()) {
+        let (namespace, name) = (&key.namespace, format!("{}-{}", key.name, volume.name()));
         let failure = match view.meta(&PERSISTENT_VOLUME_CLAIM, &Key::new(namespace, &name)) {
             Some(claim) if claim.is_controlled_by(&pod.meta.uid) => None,
             Some(_) => Some(format!(
@@ -37,14 +38,15 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
                 key.name
             )),
             None => {
-                let mut object = from_template(&volume["ephemeral"]["volumeClaimTemplate"], &POD, &pod.meta);
-                object["metadata"]["name"] = name.as_str().into();
-                creations
-                    .push(Intent::Create { target: Target::of(&PERSISTENT_VOLUME_CLAIM, namespace, &name), object });
+                let template = volume.ephemeral().volume_claim_template();
+                let mut metadata = metadata_from_template(template.metadata(), &POD, &pod.meta);
+                metadata.set_name(&name);
+                let claim = typed!(PersistentVolumeClaim { metadata, spec: template.spec() });
+                creations.push(Intent::create(namespace, &name, claim));
                 now.refused("create").map(|why| format!("create PVC {name}: {why}"))
             }
         };
-        let message = failure.map(|why| format!("ephemeral volume {}: {why}", text(volume, "name")));
+        let message = failure.map(|why| format!("ephemeral volume {}: {why}", volume.name()));
         warnings.extend(message.map(|message| Intent::warning(&POD, &pod.meta, "FailedBinding", message)));
     }
     let mut plan = Plan::report_once(now, warnings);

@@ -3,17 +3,20 @@
 //! It does no I/O. The volume is a `hostPath` that the kubelet creates at the first mount, and an annotation on the Node
 //! tells the agent to remove the folder of a deleted volume.
 
-use api_json::{Value, json};
 use api_kinds::core::node::NODE;
-use api_kinds::path::{has, items, text};
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::storage_class::STORAGE_CLASS;
-use api_kinds::storage::volume::PERSISTENT_VOLUME;
+use api_types::core::{
+    HostPathType, Node, NodeSelectorOperator, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim,
+    PersistentVolumeMode, PersistentVolumeReclaimPolicy, TaintEffect, TopologySelectorTerm,
+};
+use api_types::storage::{StorageClass, VolumeBindingMode};
+use api_types::{View as _, typed};
 
 use super::annotations::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
-use super::matching;
-use crate::objects::storage::class_name;
-use crate::objects::{Object, conditions};
+use super::matching::{self, STORAGE};
+use super::{Claim, Volume};
+use crate::objects::{Object, VolumeOrClaim};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller =
@@ -50,24 +53,21 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     }
     let selected = claim.annotation(SELECTED_NODE);
     let node = match selected {
-        Some(name) => view.named(&NODE, name),
-        None if class.json["volumeBindingMode"] == "WaitForFirstConsumer" => return Plan::default(),
+        Some(name) => view.find_named::<Node>(name),
+        None if class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer) => return Plan::default(),
         None => choose_node(view, claim, class),
     };
     match (node, selected) {
         (Some(node), _) => {
             let name = volume_name(claim);
             let mut plan = Plan::of(now.refused("create").map(failure));
-            plan.push(Intent::Create {
-                target: Target::of(&PERSISTENT_VOLUME, "", &name),
-                object: volume(claim, class, node),
-            });
+            plan.push(Intent::create("", &name, volume(claim, class, node)));
             plan.push(claim.normal("ProvisioningSucceeded", format!("Successfully provisioned volume {name}")));
             plan
         }
         // Without the annotation the scheduler chooses again.
         (None, Some(name)) => Plan::of([
-            claim.patch(json!({"metadata": {"annotations": {SELECTED_NODE: null}}})),
+            claim.patch(typed!(PersistentVolumeClaim { metadata: { annotations: { SELECTED_NODE => null } } })),
             failure(&format!("node {name:?} not found")),
         ]),
         (None, None) => {
@@ -78,93 +78,99 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 /// A claim and its class, if the claim waits for this provisioner.
-fn order<'a>(view: &'a View, key: &Key) -> Option<(Object<'a>, Object<'a>)> {
-    let claim = view.object(&PERSISTENT_VOLUME_CLAIM, key)?;
+fn order<'a>(view: &'a View, key: &Key) -> Option<(Claim<'a>, Object<'a, StorageClass>)> {
+    let claim = view.find::<PersistentVolumeClaim>(key)?;
     let waits = claim.annotation(PROVISIONER) == Some(NAME)
         && !claim.meta.deleting
-        && text(claim.spec(), "volumeName").is_empty()
-        && view.named(&PERSISTENT_VOLUME, &volume_name(claim)).is_none();
-    Some((claim, view.named(&STORAGE_CLASS, class_name(claim.json)).filter(|_| waits)?))
+        && claim.spec().volume_name().is_empty()
+        && view.find_named::<PersistentVolume>(&volume_name(claim)).is_none();
+    Some((claim, view.find_named(claim.class_name()).filter(|_| waits)?))
 }
 
-fn volume_name(claim: Object<'_>) -> String {
+fn volume_name(claim: Claim<'_>) -> String {
     format!("pvc-{}", claim.meta.uid)
 }
 
 /// What a claim asks for that a new folder cannot be.
-fn unsupported(claim: Object<'_>) -> Option<&'static str> {
+fn unsupported(claim: Claim<'_>) -> Option<&'static str> {
     let spec = claim.spec();
     let checks = [
-        (matching::is_block(claim), "a folder is not a block device"),
-        (has(spec, "selector"), "a claim with a selector binds to existing volumes only"),
-        (has(spec, "dataSource") || has(spec, "dataSourceRef"), "data sources are not supported"),
-        (!text(spec, "volumeAttributesClassName").is_empty(), "VolumeAttributesClasses are not supported"),
+        (spec.volume_mode() == Some(PersistentVolumeMode::Block), "a folder is not a block device"),
+        (spec.selector().is_present(), "a claim with a selector binds to existing volumes only"),
+        (spec.data_source().is_present() || spec.data_source_ref().is_present(), "data sources are not supported"),
+        (!spec.volume_attributes_class_name().is_empty(), "VolumeAttributesClasses are not supported"),
     ];
     checks.into_iter().find_map(|(applies, why)| applies.then_some(why))
 }
 
 /// A node for a claim with immediate binding.
-fn choose_node<'a>(view: &'a View, claim: Object<'_>, class: Object<'_>) -> Option<Object<'a>> {
-    let topologies = items(class.json, "allowedTopologies");
-    let is_in = |node: &Value, topology: &Value| {
-        let mut terms = items(topology, "matchLabelExpressions").iter();
-        terms.all(|term| items(term, "values").contains(&node["metadata"]["labels"][text(term, "key")]))
+fn choose_node<'a>(view: &'a View, claim: Claim<'_>, class: Object<'_, StorageClass>) -> Option<Object<'a, Node>> {
+    let topologies = class.allowed_topologies();
+    let is_in = |node: &Node, topology: &TopologySelectorTerm| {
+        let (labels, mut terms) = (node.metadata().labels(), topology.match_label_expressions().iter());
+        terms.all(|term| labels.get(term.key()).is_some_and(|value| term.values().contains(value)))
     };
-    let usable = view.list(&NODE, "").filter(|(_, node)| {
-        conditions::is(node, "Ready", "True")
-            && items(&node["spec"], "taints").iter().all(|taint| taint["effect"] == "PreferNoSchedule")
+    let usable = view.all::<Node>("").filter(|(_, node)| {
+        node.status().conditions().is_true("Ready")
+            && node.spec().taints().iter().all(|taint| taint.effect() == Some(TaintEffect::PreferNoSchedule))
             && (topologies.is_empty() || topologies.iter().any(|topology| is_in(node, topology)))
     });
-    view.object(&NODE, matching::spread(claim, &usable.map(|(key, _)| key).collect::<Vec<_>>())?)
+    view.find(matching::spread(claim, &usable.map(|(key, _)| key).collect::<Vec<_>>())?)
 }
 
-fn volume(claim: Object<'_>, class: Object<'_>, node: Object<'_>) -> Value {
+fn volume(claim: Claim<'_>, class: Object<'_, StorageClass>, node: Object<'_, Node>) -> PersistentVolume {
     const HOSTNAME: &str = "kubernetes.io/hostname";
     let name = volume_name(claim);
     let folder = node.annotation(NODE_FOLDER).unwrap_or(DEFAULT_FOLDER).trim_end_matches('/');
+    let operator = NodeSelectorOperator::In;
     let term = match node.meta.labels.get(HOSTNAME) {
-        Some(host) => json!({"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": [host]}]}),
-        None => json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node.meta.name]}]}),
+        Some(host) => typed!(NodeSelectorTerm { match_expressions: [{ key: HOSTNAME, operator, values: [host] }] }),
+        None => {
+            typed!(NodeSelectorTerm { match_fields: [{ key: "metadata.name", operator, values: [node.meta.name] }] })
+        }
     };
-    json!({
-        "metadata": {
-            "name": name, "finalizers": [FINALIZER], "annotations": {PROVISIONED_BY: NAME, SELECTED_NODE: node.meta.name},
+    typed!(PersistentVolume {
+        metadata: {
+            name,
+            finalizers: [FINALIZER],
+            annotations: { PROVISIONED_BY => NAME, SELECTED_NODE => node.meta.name },
         },
-        "spec": {
-            "capacity": {"storage": claim.spec()["resources"]["requests"]["storage"]},
-            "accessModes": claim.spec()["accessModes"],
-            "claimRef": matching::reference(claim),
-            "storageClassName": class.meta.name,
-            "persistentVolumeReclaimPolicy": class.json["reclaimPolicy"].as_str().unwrap_or("Delete"),
-            "hostPath": {"path": format!("{folder}/{name}"), "type": "DirectoryOrCreate"},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+        spec: {
+            capacity: { STORAGE => claim.spec().resources().requests().at(STORAGE) },
+            access_modes: claim.spec().access_modes(),
+            claim_ref: matching::reference(claim),
+            storage_class_name: class.meta.name,
+            persistent_volume_reclaim_policy: class.reclaim_policy().unwrap_or(PersistentVolumeReclaimPolicy::Delete),
+            host_path: { path: format!("{folder}/{name}"), type: HostPathType::DirectoryOrCreate },
+            node_affinity: { required: { node_selector_terms: [term] } },
         },
     })
 }
 
 /// Deletes a released volume, then its folder. The deletion comes first: it fails if a user has changed the policy meanwhile.
-pub(super) fn delete(view: &View, volume: Object<'_>) -> Plan {
+pub(super) fn delete(view: &View, volume: Volume<'_>) -> Plan {
     if !volume.meta.deleting {
         return Plan::of([Intent::delete(volume.kind, volume.meta)]);
     }
     if !volume.meta.has_finalizer(FINALIZER) {
         return Plan::default();
     }
-    let node = volume.annotation(SELECTED_NODE).and_then(|name| view.named(&NODE, name));
+    let node = volume.annotation(SELECTED_NODE).and_then(|name| view.find_named::<Node>(name));
     let notice = node.filter(|node| node.annotation(NODE_FOLDER).is_some()).map(|node| Intent::Patch {
         target: Target::of(&NODE, "", &node.meta.name),
         at: None,
-        patch: json!({"metadata": {"annotations": {(format!("{RELEASED}{}", volume.meta.name)): ""}}}),
+        patch: typed!(Node { metadata: { annotations: { format!("{RELEASED}{}", volume.meta.name) => "" } } })
+            .into_json(),
     });
     let release = Intent::remove_finalizer(volume.kind, volume.meta, FINALIZER);
     Plan::of([Intent::InOrder(notice.into_iter().chain([release]).collect())])
 }
 
 /// Lets a deleted volume go whose folder stays: it is retained, or was not released by a claim.
-pub(super) fn abandon(volume: Object<'_>) -> Option<Intent> {
-    let is_reclaimed = volume.spec()["persistentVolumeReclaimPolicy"] == "Delete"
+pub(super) fn abandon(volume: Volume<'_>) -> Option<Intent> {
+    let is_reclaimed = volume.spec().persistent_volume_reclaim_policy() == Some(PersistentVolumeReclaimPolicy::Delete)
         && volume.annotation(PROVISIONED_BY) == Some(NAME)
-        && !text(&volume.spec()["claimRef"], "uid").is_empty();
+        && !volume.spec().claim_ref().uid().is_empty();
     let is_held = volume.meta.deleting && volume.meta.has_finalizer(FINALIZER);
     (is_held && !is_reclaimed).then(|| Intent::remove_finalizer(volume.kind, volume.meta, FINALIZER))
 }

@@ -10,3 +10,10 @@ pub(super) mod local_path;
 mod matching;
 pub(super) mod protection;
 pub(super) mod volume_phase;
+
+use api_types::core::{PersistentVolume, PersistentVolumeClaim};
+
+use crate::objects::Object;
+
+type Claim<'a> = Object<'a, PersistentVolumeClaim>;
+type Volume<'a> = Object<'a, PersistentVolume>;

@@ -2,16 +2,16 @@
 //!
 //! The view holds volumes and claims at one revision: a claim that a volume names by UID and that the view lacks is deleted.
 
-use api_json::json;
-use api_kinds::path::text;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
-use api_kinds::time;
+use api_types::core::PersistentVolumePhase::{self, Available, Bound, Failed, Released};
+use api_types::core::PersistentVolumeReclaimPolicy::{Delete, Recycle};
+use api_types::core::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus};
+use api_types::{Time, View as _, typed};
 
 use super::annotations::{BOUND_BY_CONTROLLER, PROVISIONED_BY};
-use super::{local_path, matching};
-use crate::objects::Object;
-use crate::objects::storage::claim_of;
+use super::{Claim, Volume, local_path, matching};
+use crate::objects::storage::claim_key;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
@@ -25,37 +25,35 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(volume) = view.object(&PERSISTENT_VOLUME, key) else { return Plan::default() };
+    let Some(volume) = view.find::<PersistentVolume>(key) else { return Plan::default() };
     if let Some(release) = local_path::abandon(volume) {
         return Plan::of([release]);
     }
-    let uid = text(&volume.spec()["claimRef"], "uid");
+    let uid = volume.spec().claim_ref().uid();
     if uid.is_empty() {
-        return enter(volume, "Available", None, now);
+        return enter(volume, Available, None, now);
     }
-    let claim = claim_of(volume.json).and_then(|claim| view.object(&PERSISTENT_VOLUME_CLAIM, &claim));
+    let claim = claim_key(&volume).and_then(|claim| view.find::<PersistentVolumeClaim>(&claim));
     let Some(claim) = claim.filter(|claim| claim.meta.uid == uid) else { return reclaim(view, volume, now) };
-    match text(claim.spec(), "volumeName") {
-        "" if matching::is_block(volume) != matching::is_block(claim) => {
-            Plan::report_once(now, other_mode(volume, claim))
-        }
+    let is_deletable = volume.spec().persistent_volume_reclaim_policy() == Some(Delete);
+    match claim.spec().volume_name() {
+        "" if !matching::is_same_mode(volume, claim) => Plan::report_once(now, other_mode(volume, claim)),
         "" => Plan::default(),
-        name if name == key.name => enter(volume, "Bound", None, now),
+        name if name == key.name => enter(volume, Bound, None, now),
         // The claim got another volume first.
-        _ if volume.annotation(PROVISIONED_BY).is_some() && policy(volume) == "Delete" => reclaim(view, volume, now),
+        _ if volume.annotation(PROVISIONED_BY).is_some() && is_deletable => reclaim(view, volume, now),
         _ if volume.annotation(BOUND_BY_CONTROLLER).is_some() => {
-            let patch = json!({"metadata": {"annotations": {BOUND_BY_CONTROLLER: null}}, "spec": {"claimRef": null}});
+            let patch = typed!(PersistentVolume {
+                metadata: { annotations: { BOUND_BY_CONTROLLER => null } },
+                spec: { claim_ref: null },
+            });
             Plan::of([volume.patch(patch)])
         }
-        _ => Plan::of([volume.patch(json!({"spec": {"claimRef": {"uid": null}}}))]),
+        _ => Plan::of([volume.patch(typed!(PersistentVolume { spec: { claim_ref: { uid: null } } }))]),
     }
 }
 
-fn policy(volume: Object<'_>) -> &str {
-    text(volume.spec(), "persistentVolumeReclaimPolicy")
-}
-
-fn other_mode(volume: Object<'_>, claim: Object<'_>) -> [Intent; 2] {
+fn other_mode(volume: Volume<'_>, claim: Claim<'_>) -> [Intent; 2] {
     let message = |volume: &str, claim: &str| {
         format!(
             "Cannot bind PersistentVolume{volume} to requested PersistentVolumeClaim{claim} due to incompatible volumeMode."
@@ -67,20 +65,20 @@ fn other_mode(volume: Object<'_>, claim: Object<'_>) -> [Intent; 2] {
     ]
 }
 
-fn reclaim(view: &View, volume: Object<'_>, now: &Now) -> Plan {
-    if !matches!(text(volume.status(), "phase"), "Released" | "Failed") {
-        return enter(volume, "Released", None, now);
+fn reclaim(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
+    if !matches!(volume.status().phase(), Some(Released | Failed)) {
+        return enter(volume, Released, None, now);
     }
-    match (policy(volume), volume.annotation(PROVISIONED_BY)) {
-        ("Delete", Some(local_path::NAME)) => local_path::delete(view, volume),
-        ("Delete", None) if volume.spec()["csi"].is_null() => {
+    match (volume.spec().persistent_volume_reclaim_policy(), volume.annotation(PROVISIONED_BY)) {
+        (Some(Delete), Some(local_path::NAME)) => local_path::delete(view, volume),
+        (Some(Delete), None) if !volume.spec().csi().is_present() => {
             let name = &volume.meta.name;
             let why =
                 format!("error getting deleter volume plugin for volume {name:?}: no deletable volume plugin matched");
-            enter(volume, "Failed", Some(("VolumeFailedDelete", &why)), now)
+            enter(volume, Failed, Some(("VolumeFailedDelete", &why)), now)
         }
-        ("Recycle", _) => {
-            enter(volume, "Failed", Some(("VolumeFailedRecycle", "No recycler plugin found for the volume!")), now)
+        (Some(Recycle), _) => {
+            enter(volume, Failed, Some(("VolumeFailedRecycle", "No recycler plugin found for the volume!")), now)
         }
         // It is retained, or an external provisioner deletes it.
         _ => Plan::default(),
@@ -88,13 +86,13 @@ fn reclaim(view: &View, volume: Object<'_>, now: &Now) -> Plan {
 }
 
 /// Moves a volume into a phase; `failure` is the reason and the message for the phase Failed.
-fn enter(volume: Object<'_>, phase: &str, failure: Option<(&'static str, &str)>, now: &Now) -> Plan {
-    if volume.status()["phase"] == phase {
+fn enter(volume: Volume<'_>, phase: PersistentVolumePhase, failure: Option<(&'static str, &str)>, now: &Now) -> Plan {
+    if volume.status().phase() == Some(phase) {
         return Plan::default();
     }
     let message = failure.map(|(_, message)| message);
-    let status = json!({"phase": phase, "message": message, "lastPhaseTransitionTime": time::rfc3339(now.wall_us)});
-    let mut plan = Plan::of([volume.set_status(status)]);
+    let status = typed!(PersistentVolumeStatus { phase, message, last_phase_transition_time: Time::at(now.wall_us) });
+    let mut plan = Plan::of([volume.patch_status(status)]);
     plan.intents.extend(failure.map(|(reason, message)| volume.warning(reason, message)));
     plan
 }
