@@ -1,7 +1,8 @@
 //! The node of the sweep: the real planners, over a runtime in which every action succeeds at once.
 
 use api_json::Value;
-use api_kinds::path::items;
+use api_types::View;
+use api_types::core::{Node, Pod};
 use server_pod_planner::policy::admission::Allocations;
 use server_pod_planner::spec::limits::{self, Limits};
 use server_pod_planner::spec::{containers, env};
@@ -13,9 +14,10 @@ const ROUNDS: usize = 6;
 
 /// Starts a pod, and returns the status that the node would report.
 pub(crate) fn run_pod(pod: &Value, node: &Value, now_us: i64) -> Value {
+    let (pod, node) = (Pod::of(pod), Node::of(node));
     drop(Allocations::default().admit(pod, node, &[]));
     drop(Limits::of_pod(pod));
-    for container in items(&pod["spec"], "containers").iter().take(ROUNDS) {
+    for container in pod.spec().containers().iter().take(ROUNDS) {
         drop((
             Limits::of_container(pod, container),
             limits::oom_score_adj(pod, container, 1 << 40),
@@ -47,13 +49,13 @@ pub(crate) fn run_pod(pod: &Value, node: &Value, now_us: i64) -> Value {
         }
     }
     let context = report::Context {
-        previous: &pod["status"],
+        previous: pod.status(),
         host_ip: "192.0.2.1",
         runtime: "sweep",
         resize_pending: None,
         now_us,
     };
-    report::merge(&pod["status"], &report::status(pod, &observed, context))
+    report::merge(pod.status(), &report::status(pod, &observed, context)).into_json()
 }
 
 /// Makes the rules of the node's network, from the objects at each path.

@@ -10,10 +10,22 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
     // What has routes. A node serves an API of its own, and the API's dialer passes axum's bodies on.
     (
         "axum",
-        &["api-rest", "server-kubelet", "trireme-api-port", "trireme-endpoints", "trireme-grpc", "trireme-master", "trireme-outbound", "trireme-ui"],
+        &[
+            "api-rest",
+            "server-kubelet",
+            "trireme-api-port",
+            "trireme-endpoints",
+            "trireme-grpc",
+            "trireme-master",
+            "trireme-outbound",
+            "trireme-ui",
+        ],
     ),
     // What makes keys or certificates: the CA, the signer of requests, the front proxy, joining masters and nodes, and pods.
-    ("rcgen", &["server-kubelet", "trireme-agent", "trireme-join", "trireme-master", "trireme-outbound", "trireme-pki"]),
+    (
+        "rcgen",
+        &["server-kubelet", "trireme-agent", "trireme-join", "trireme-master", "trireme-outbound", "trireme-pki"],
+    ),
     // A change to a controller or to the kubelet compiles one crate more, and the binary.
     ("server-manager", &["trireme-master"]),
     ("server-kubelet", &["trireme-agent"]),

@@ -19,7 +19,17 @@ const TYPED: &[&str] = &[
 ];
 
 /// Files in them whose JSON is no built-in kind, each with what it is.
-const OTHER_JSON: &[(&str, &str)] = &[];
+const OTHER_JSON: &[(&str, &str)] = &[
+    ("server/node/kubelet/src/containerd/pause.rs", "an OCI image's configuration"),
+    ("server/node/kubelet/src/cri.rs", "the verbose status of the runtime"),
+    ("server/node/kubelet/src/registry/providers.rs", "the configuration and protocol of credential providers"),
+    ("server/node/network/src/cni/call.rs", "CNI"),
+    ("server/node/network/src/cni/install.rs", "CNI"),
+    ("server/node/network/src/cni/plugin.rs", "CNI"),
+    ("server/node/network/src/cni/server.rs", "CNI"),
+    ("server/node/network/src/servers/health.rs", "the answer to a load balancer's health check"),
+    ("server/node/rule-planner/src/objects/pod.rs", "the reduced pods of /network/pods"),
+];
 
 const PENDING: &[&str] = &[
     "api/admission",
@@ -32,8 +42,6 @@ const PENDING: &[&str] = &[
     "server/controllers",
     //
     "server/manager",
-    //
-    "server/node",
     //
     "server/scheduler",
 ];

@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use std::sync::Weak;
 
 use anyhow::Result;
-use api_json::{Value, json};
 use api_kube::Client;
+use api_types::core::{Node, Pod};
+use api_types::meta::OwnerReference;
+use api_types::{Amount, MapOf, typed};
 use parking_lot::Mutex;
 use server_pod_planner::policy::admission::Allocations;
 use server_pod_planner::spec::dns::ClusterDns;
@@ -71,7 +73,7 @@ pub struct Context {
     pub pods: PodTable,
     pub allocations: Mutex<Allocations>,
     /// The Node as the API has it; before it is registered, as the agent will register it.
-    pub node: watch::Sender<Value>,
+    pub node: watch::Sender<Node>,
     pub node_state: watch::Sender<NodeState>,
     /// The registered CSI drivers, by name.
     pub csi_drivers: Mutex<BTreeMap<String, Connection>>,
@@ -117,32 +119,32 @@ impl Context {
         }
     }
 
-    pub fn dirs(&self, pod: &Value) -> PodDirs {
+    pub fn dirs(&self, pod: &Pod) -> PodDirs {
         PodDirs::new(&self.flags, pod)
     }
 
     /// Removes an instance that has ended, with its log and its files.
-    pub async fn remove_instance(&self, pod: &Value, instance: &Instance) -> Result<()> {
+    pub async fn remove_instance(&self, pod: &Pod, instance: &Instance) -> Result<()> {
         let (Instance { id, name, attempt, .. }, dirs) = (instance, self.dirs(pod));
         self.runtime.remove_container(id).await?;
         logs::remove(&self.flags, &dirs.log(name, *attempt))?;
         Ok(files::removed(std::fs::remove_dir_all(dirs.instance(name, *attempt)))?)
     }
 
-    pub fn node(&self) -> Value {
+    pub fn node(&self) -> Node {
         self.node.borrow().clone()
     }
 
     /// An owner reference to the Node.
-    pub fn node_reference(&self) -> Value {
-        json!({"apiVersion": "v1", "kind": "Node", "name": self.name, "uid": self.node()["metadata"]["uid"]})
+    pub fn node_reference(&self) -> OwnerReference {
+        typed!(OwnerReference { api_version: "v1", kind: "Node", name: self.name, uid: self.node().metadata().uid() })
     }
 
     pub fn node_path(&self) -> String {
         format!("/api/v1/nodes/{}", self.name)
     }
 
-    pub fn allocatable(&self) -> Value {
-        self.node.borrow()["status"]["allocatable"].clone()
+    pub fn allocatable(&self) -> MapOf<Amount> {
+        self.node.borrow().status().allocatable().clone()
     }
 }

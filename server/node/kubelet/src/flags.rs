@@ -5,8 +5,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use api_json::{Value, json};
-use api_kinds::quantity::Quantity;
+use api_types::core::{Taint, TaintEffect};
+use api_types::quantity::Quantity;
+use api_types::typed;
 use server_pod_planner::policy::eviction::Threshold;
 
 /// Sockets and state of the agent's own containerd. Short, as paths of sockets must be, and empty after a boot.
@@ -70,7 +71,7 @@ pub struct Flags {
     pub node_labels: Vec<(String, String)>,
     /// Taints of a new node: key=value:NoSchedule.
     #[arg(long, value_delimiter = ',', value_parser = taint)]
-    pub register_with_taints: Vec<Value>,
+    pub register_with_taints: Vec<Taint>,
     /// Sysctls that pods may set beside the safe ones: names, or prefixes with *.
     #[arg(long, value_delimiter = ',')]
     pub allowed_unsafe_sysctls: Vec<String>,
@@ -158,10 +159,11 @@ fn reservation(text: &str) -> Result<(String, Quantity), &'static str> {
     Ok((resource, quantity(&amount)?))
 }
 
-fn taint(text: &str) -> Result<Value, &'static str> {
-    let Some((rest, effect @ ("NoSchedule" | "PreferNoSchedule" | "NoExecute"))) = text.rsplit_once(':') else {
+fn taint(text: &str) -> Result<Taint, &'static str> {
+    let Some((rest, Some(effect))) = text.rsplit_once(':').map(|(rest, effect)| (rest, TaintEffect::parse(effect)))
+    else {
         return Err("expected key[=value]:NoSchedule, PreferNoSchedule or NoExecute");
     };
     let (key, value) = rest.split_once('=').unwrap_or((rest, ""));
-    Ok(json!({"key": key, "value": value, "effect": effect}))
+    Ok(typed!(Taint { key, value, effect }))
 }

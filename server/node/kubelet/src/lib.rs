@@ -18,6 +18,7 @@ mod pods;
 mod registry;
 mod server;
 mod stats;
+mod summary;
 mod volumes;
 
 use std::sync::Arc;

@@ -3,44 +3,57 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use api_json::Value;
-use api_kinds::path::text;
+use api_types::View;
+use api_types::core::{Pod, PodPhase, PodStatus};
 use parking_lot::Mutex;
 use server_pod_planner::sync::{Kill, Observed};
 use tokio::sync::{Notify, watch};
 
 use crate::host::clock::sleep_until;
+use crate::summary::VolumeStats;
 
 /// What a worker last found.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     pub observed: Observed,
-    /// The node's part of the status; null before the first observation.
-    pub status: Value,
+    /// The node's part of the status; `None` before the first observation.
+    pub status: Option<PodStatus>,
     /// When its grace period is over, once it has begun to end.
     pub grace_ends_us: Option<i64>,
+}
+
+impl Report {
+    /// The status; absent before the first observation.
+    pub fn status(&self) -> &PodStatus {
+        self.status.as_ref().unwrap_or(PodStatus::absent())
+    }
+}
+
+/// Whether the API shows a pod that has not finished.
+pub fn is_unfinished(stored: &Option<Pod>) -> bool {
+    stored.as_ref().is_some_and(|pod| matches!(pod.status().phase(), Some(PodPhase::Pending | PodPhase::Running)))
 }
 
 /// One pod.
 #[derive(Default)]
 pub struct PodHandle {
     /// The pod to run.
-    pub desired: watch::Sender<Value>,
-    /// The API's object that gets its status: the pod, or the mirror of a static pod. Null while there is none.
-    pub stored: watch::Sender<Value>,
+    pub desired: watch::Sender<Pod>,
+    /// The API's object that gets its status: the pod, or the mirror of a static pod. `None` while there is none.
+    pub stored: watch::Sender<Option<Pod>>,
     pub report: watch::Sender<Arc<Report>>,
     /// Set when its source no longer has it: the worker then leaves nothing behind.
     pub removed: OnceLock<()>,
     /// Set when the node ends it.
     pub kill: OnceLock<Kill>,
     /// What CSI drivers last said of its volumes' usage, by volume, as entries of the Summary.
-    pub volume_stats: Mutex<BTreeMap<String, Value>>,
+    pub volume_stats: Mutex<BTreeMap<String, VolumeStats>>,
     /// Has the worker look again.
     pub wake: Notify,
 }
 
 impl PodHandle {
-    pub fn pod(&self) -> Value {
+    pub fn pod(&self) -> Pod {
         self.desired.borrow().clone()
     }
 
@@ -117,8 +130,7 @@ impl PodTable {
 
     /// The pods of a name: the present one, and removed ones that are still ending.
     pub fn named(&self, namespace: &str, name: &str) -> Vec<Arc<PodHandle>> {
-        let matches =
-            |pod: &Value| ["namespace", "name"].map(|field| text(&pod["metadata"], field)) == [namespace, name];
+        let matches = |pod: &Pod| pod.metadata().namespace() == namespace && pod.metadata().name() == name;
         self.all().into_iter().filter(|handle| matches(&handle.desired.borrow())).collect()
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api_json::json;
 use api_kube::Client;
+use api_types::core::Event;
+use api_types::{Time, View, typed};
 use server_rule_planner::{Problem, Resource};
 use tokio::task::JoinSet;
 
@@ -39,15 +40,18 @@ impl Reporter {
         let (client, node) = (client.clone(), node.to_owned());
         self.writes.spawn(async move {
             let (api_version, kind) = type_of(resource);
-            let now = api_kinds::time::rfc3339(now_us());
-            let event = json!({
-                "metadata": {"generateName": format!("{}-", name.name)},
-                "involvedObject": {"apiVersion": api_version, "kind": kind, "namespace": name.namespace, "name": name.name},
-                "type": "Warning", "reason": reason, "message": message, "source": {"component": "node-network", "host": node},
-                "count": 1, "firstTimestamp": now, "lastTimestamp": now,
+            let now = Time::at(now_us());
+            let event = typed!(Event {
+                metadata: { generate_name: format!("{}-", name.name) },
+                involved_object: { api_version, kind, namespace: name.namespace, name: name.name },
+                type: "Warning", reason, message, source: { component: "node-network", host: node },
+                count: 1, first_timestamp: now, last_timestamp: now,
             });
-            let path = format!("/api/v1/namespaces/{}/events", if name.namespace.is_empty() { "default" } else { &name.namespace });
-            drop(tokio::time::timeout(WRITE_LIMIT, client.create(&path, &event)).await);
+            let path = format!(
+                "/api/v1/namespaces/{}/events",
+                if name.namespace.is_empty() { "default" } else { &name.namespace }
+            );
+            drop(tokio::time::timeout(WRITE_LIMIT, client.create(&path, event.json())).await);
         });
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use api_kinds::networking::cidr::IpNet;
 use api_kube::{Change, Reflector};
+use api_types::View;
 use panic_boundary::{Part, contain_future};
 use server_rule_planner::{LocalNode, Node, Resource};
 use tokio::sync::watch;
@@ -167,8 +168,8 @@ async fn own_subnets(options: &Options) -> Vec<IpNet> {
         Reflector::new(&options.client, format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", options.node));
     loop {
         let found = match node.next().await {
-            Change::Replaced(nodes) => nodes.first().and_then(Node::read),
-            Change::Applied(node) => Node::read(&node),
+            Change::Replaced(nodes) => nodes.first().map(View::of).and_then(Node::read),
+            Change::Applied(node) => Node::read(View::of(&node)),
             Change::Deleted(_) => None,
         };
         if let Some(node) = found {

@@ -1,12 +1,13 @@
 //! The Node object of a node, and its Lease.
 
-use api_json::{Value, json};
-use api_kinds::time::{rfc3339, rfc3339_micro};
+use api_types::coordination::Lease;
+use api_types::core::{Node, NodeCondition, NodeStatus};
+use api_types::{Amount, AnyCondition, ConditionStatus, MapOf, Time, typed};
 
 /// How often a node renews its Lease: a quarter of its duration, as the kubelet.
 pub const LEASE_RENEW_US: i64 = 10_000_000;
 /// The duration of a Lease in seconds: the kubelet's default.
-pub const LEASE_DURATION_S: i64 = 40;
+const LEASE_DURATION_S: i64 = 40;
 /// The namespace of node Leases.
 pub const LEASE_NAMESPACE: &str = "kube-node-lease";
 
@@ -29,73 +30,63 @@ pub struct Machine {
 
 impl Machine {
     /// The Node object, for the registration.
-    pub fn object(&self, now_us: i64) -> Value {
-        json!({
-            "apiVersion": "v1",
-            "kind": "Node",
-            "metadata": {
-                "name": self.name,
-                "labels": {
-                    "kubernetes.io/hostname": self.name,
-                    "kubernetes.io/os": "linux",
-                    "kubernetes.io/arch": "amd64",
-                    "beta.kubernetes.io/os": "linux",
-                    "beta.kubernetes.io/arch": "amd64",
+    pub fn object(&self, now_us: i64) -> Node {
+        typed!(Node {
+            api_version: "v1",
+            kind: "Node",
+            metadata: {
+                name: self.name,
+                labels: {
+                    "kubernetes.io/hostname" => self.name,
+                    "kubernetes.io/os" => "linux",
+                    "kubernetes.io/arch" => "amd64",
+                    "beta.kubernetes.io/os" => "linux",
+                    "beta.kubernetes.io/arch" => "amd64",
                 },
             },
-            "spec": {},
-            "status": self.status(now_us),
+            spec: {},
+            status: self.status(now_us),
         })
     }
 
     /// The status of a healthy node.
-    pub fn status(&self, now_us: i64) -> Value {
-        let resources = json!({
-            "cpu": self.cpu, "memory": self.memory, "pods": self.pods.to_string(), "ephemeral-storage": "100Gi",
+    pub fn status(&self, now_us: i64) -> NodeStatus {
+        let resources = typed!(MapOf<Amount> {
+            "cpu" => self.cpu, "memory" => self.memory, "pods" => self.pods.to_string(), "ephemeral-storage" => "100Gi",
         });
-        let condition = |kind: &str, status: &str, reason: &str, message: &str| {
-            json!({
-                "type": kind, "status": status, "reason": reason, "message": message,
-                "lastHeartbeatTime": rfc3339(now_us), "lastTransitionTime": rfc3339(now_us),
-            })
+        let condition = |kind: &str, holds: bool, reason: &str, message: &str| {
+            let mut condition = typed!(NodeCondition {
+                type: kind, status: ConditionStatus::from(holds), reason, message, last_heartbeat_time: Time::at(now_us),
+            });
+            condition.stamp_transition(None, now_us);
+            condition
         };
-        json!({
-            "capacity": resources,
-            "allocatable": resources,
-            "addresses": [
-                {"type": "InternalIP", "address": self.address},
-                {"type": "Hostname", "address": self.name},
+        typed!(NodeStatus {
+            capacity: resources,
+            allocatable: resources,
+            addresses: [{ type: "InternalIP", address: self.address }, { type: "Hostname", address: self.name }],
+            conditions: [
+                condition("MemoryPressure", false, "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
+                condition("DiskPressure", false, "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
+                condition("PIDPressure", false, "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
+                condition("Ready", true, "KubeletReady", "the node is ready to run pods"),
             ],
-            "conditions": [
-                condition("MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
-                condition("DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
-                condition("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
-                condition("Ready", "True", "KubeletReady", "the node is ready to run pods"),
-            ],
-            "nodeInfo": {
-                "architecture": "amd64", "operatingSystem": "linux", "osImage": "simulated", "kernelVersion": "simulated",
-                "containerRuntimeVersion": "simulated://1", "kubeletVersion": self.version, "kubeProxyVersion": "",
-                "machineID": self.name, "systemUUID": self.name, "bootID": self.name,
+            node_info: {
+                architecture: "amd64", operating_system: "linux", os_image: "simulated", kernel_version: "simulated",
+                container_runtime_version: "simulated://1", kubelet_version: self.version, kube_proxy_version: "",
+                machine_id: self.name, system_uuid: self.name, boot_id: self.name,
             },
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
+            daemon_endpoints: { kubelet_endpoint: { port: 10250 } },
         })
     }
+}
 
-    /// The node's Lease, renewed at `now_us`.
-    pub fn lease(&self, node_uid: &str, now_us: i64) -> Value {
-        json!({
-            "apiVersion": "coordination.k8s.io/v1",
-            "kind": "Lease",
-            "metadata": {
-                "name": self.name,
-                "namespace": LEASE_NAMESPACE,
-                "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": self.name, "uid": node_uid}],
-            },
-            "spec": {
-                "holderIdentity": self.name,
-                "leaseDurationSeconds": LEASE_DURATION_S,
-                "renewTime": rfc3339_micro(now_us),
-            },
-        })
-    }
+/// The Lease of a node, renewed at `now_us`.
+pub fn lease(name: &str, uid: &str, now_us: i64) -> Lease {
+    typed!(Lease {
+        api_version: "coordination.k8s.io/v1",
+        kind: "Lease",
+        metadata: { name, namespace: LEASE_NAMESPACE, owner_references: [{ api_version: "v1", kind: "Node", name, uid }] },
+        spec: { holder_identity: name, lease_duration_seconds: LEASE_DURATION_S, renew_time: Time::micro_at(now_us) },
+    })
 }

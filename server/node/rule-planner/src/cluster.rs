@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use api_json::Value;
-use api_kinds::networking::cidr::{IpNet, parse_all};
+use api_kinds::networking::cidr::IpNet;
+use api_types::View;
+use api_types::core::Namespace;
+use api_types::networking::ServiceCIDR;
 
-use crate::objects::{Endpoint, EndpointSlice, Name, NetworkPolicy, Node, Pod, Port, Service};
+use crate::objects::{Endpoint, EndpointSlice, Name, NetworkPolicy, Node, Pod, Port, Service, parse_all};
 
 /// A collection that the network depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,18 +60,20 @@ impl Cluster {
     /// Stores an object, or removes it.
     pub(crate) fn set(&mut self, resource: Resource, name: Name, object: Option<&Value>, outdated: &mut Outdated) {
         match resource {
-            Resource::Services => self.set_service(name, object.map(Service::read), outdated),
-            Resource::EndpointSlices => self.set_slice(name, object.map(EndpointSlice::read), outdated),
+            Resource::Services => self.set_service(name, object.map(View::of).map(Service::read), outdated),
+            Resource::EndpointSlices => self.set_slice(name, object.map(View::of).map(EndpointSlice::read), outdated),
             Resource::ServiceCidrs => {
-                let ranges = object.map(|object| parse_all(&object["spec"], "cidrs"));
+                let ranges = object.map(|object| parse_all(ServiceCIDR::of(object).spec().cidrs()));
                 outdated.topology |= store(&mut self.service_cidrs, name, ranges);
             }
-            Resource::Nodes => outdated.topology |= store(&mut self.nodes, name, object.and_then(Node::read)),
+            Resource::Nodes => {
+                outdated.topology |= store(&mut self.nodes, name, object.map(View::of).and_then(Node::read))
+            }
             Resource::NetworkPolicies => {
-                outdated.policies |= store(&mut self.policies, name, object.map(NetworkPolicy::read));
+                outdated.policies |= store(&mut self.policies, name, object.map(View::of).map(NetworkPolicy::read));
             }
             Resource::Namespaces => {
-                let labels = object.map(|object| object["metadata"]["labels"].clone());
+                let labels = object.map(|object| Namespace::of(object).metadata().labels().json().clone());
                 outdated.policies |= store(&mut self.namespace_labels, name, labels);
             }
             Resource::Pods => outdated.policies |= store(&mut self.pods, name, object.map(Pod::read)),

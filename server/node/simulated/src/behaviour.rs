@@ -1,8 +1,11 @@
 //! The behaviour of simulated pods: flags of the process, which a pod's annotations override.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api_types::MapOf;
+
+/// The prefix of the annotations that override the flags.
+pub(crate) const ANNOTATION_PREFIX: &str = "simulated.trireme.io/";
 /// The longest delay that an annotation can ask for, ten years: sums of such delays fit every clock.
 const DELAY_MAX_MS: u64 = 10 * 365 * 86_400_000;
 
@@ -54,12 +57,11 @@ pub(crate) struct PodScript {
 
 impl Behaviour {
     /// The script of a pod with these annotations. A number that cannot be read counts as absent.
-    pub(crate) fn script(&self, annotations: &BTreeMap<String, String>) -> PodScript {
-        let number = |name: &str| {
-            Some(annotations.get(&format!("simulated.trireme.io/{name}"))?.parse::<u64>().ok()?.min(DELAY_MAX_MS))
-        };
+    pub(crate) fn script(&self, annotations: &MapOf<String>) -> PodScript {
+        let annotation = |name: &str| annotations.get(&format!("{ANNOTATION_PREFIX}{name}"));
+        let number = |name: &str| Some(annotation(name)?.parse::<u64>().ok()?.min(DELAY_MAX_MS));
         let ms = |name: &str, default: u64| Duration::from_millis(number(name).unwrap_or(default));
-        let exit_code = annotations.get("simulated.trireme.io/exit-code").and_then(|v| v.parse::<i32>().ok());
+        let exit_code = annotation("exit-code").and_then(|v| v.parse::<i32>().ok());
         let run_for = number("run-for-ms");
         PodScript {
             start: ms("start-delay-ms", self.start_delay_ms),
@@ -78,14 +80,14 @@ mod tests {
     #[test]
     fn annotations_override_the_flags() {
         let behaviour = Behaviour { ready_delay_ms: 20, ..Behaviour::default() };
-        let annotations: BTreeMap<String, String> =
-            [("start-delay-ms", "5"), ("exit-code", "3"), ("ready-delay-ms", "soon")]
-                .map(|(k, v)| (format!("simulated.trireme.io/{k}"), v.to_owned()))
-                .into();
+        let annotations: MapOf<String> = [("start-delay-ms", "5"), ("exit-code", "3"), ("ready-delay-ms", "soon")]
+            .map(|(k, v)| (format!("simulated.trireme.io/{k}"), v.to_owned()))
+            .into_iter()
+            .collect();
         let script = behaviour.script(&annotations);
         assert_eq!(script.start, Duration::from_millis(5));
         assert_eq!(script.ready, Duration::from_millis(20));
         assert_eq!(script.exit, Some((Duration::ZERO, 3)));
-        assert_eq!(behaviour.script(&BTreeMap::new()).exit, None);
+        assert_eq!(behaviour.script(&MapOf::default()).exit, None);
     }
 }

@@ -1,4 +1,4 @@
-//! Simulated nodes: the agent's decisions, with containers that exist only as timers. Thousands fit in a process.
+//! Simulated nodes: the planner of real nodes, with containers that exist only as timers. Thousands fit in a process.
 
 mod addresses;
 mod behaviour;
@@ -6,6 +6,7 @@ mod manifest;
 mod metrics;
 mod node;
 mod pods;
+mod runtime;
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,37 +1,77 @@
-//! What a simulated node reads from a pod's spec beside its lifecycle: the deadline, and which containers cannot run.
+//! What a simulated node keeps of a pod, and what it reads from its containers: which end at once, and which cannot start.
 
-use api_json::Value;
-use api_kinds::path::{items, text};
-use serde::Deserialize;
-use server_pod_planner::Pod;
+use api_types::core::{Container, Pod, PodSpec, PodStatus};
+use api_types::meta::ObjectMeta;
+use api_types::{Field, View};
+
+use crate::behaviour::ANNOTATION_PREFIX;
 
 /// The tags that no simulated registry has, so that a stuck rollout can be tried out.
 const MISSING_TAGS: [&str; 3] = ["404", "nonexistent", "non-existent"];
 
-/// A pod as a simulated node gets it.
-#[derive(Clone)]
-pub(crate) struct Manifest {
-    pub(crate) pod: Pod,
-    /// `spec.activeDeadlineSeconds`
-    pub(crate) deadline_s: Option<i64>,
-    /// The containers whose whole command is `sh -c "exit N"`, each with its N.
-    pub(crate) exits: Vec<(String, i32)>,
-}
-
-impl Manifest {
-    pub(crate) fn read(object: &Value) -> Result<Self, String> {
-        let containers = items(&object["spec"], "containers").iter();
-        Ok(Self {
-            pod: Pod::deserialize(object).map_err(|error| error.to_string())?,
-            deadline_s: object["spec"]["activeDeadlineSeconds"].as_i64(),
-            exits: containers.filter_map(|one| Some((text(one, "name").to_owned(), exit_code(one)?))).collect(),
-        })
+/// A pod with only the fields that are simulated: a process holds up to 100,000 pods. The planner so sees no volumes, resources,
+/// probes, hooks and ephemeral containers, and reports nothing about them.
+pub(crate) fn reduced(pod: &Pod) -> Pod {
+    let metadata = [
+        ObjectMeta::NAMESPACE.untyped(),
+        ObjectMeta::NAME.untyped(),
+        ObjectMeta::UID.untyped(),
+        ObjectMeta::RESOURCE_VERSION.untyped(),
+        ObjectMeta::GENERATION.untyped(),
+        ObjectMeta::DELETION_TIMESTAMP.untyped(),
+        ObjectMeta::DELETION_GRACE_PERIOD_SECONDS.untyped(),
+        ObjectMeta::FINALIZERS.untyped(),
+    ];
+    let spec = [
+        PodSpec::RESTART_POLICY.untyped(),
+        PodSpec::HOST_NETWORK.untyped(),
+        PodSpec::READINESS_GATES.untyped(),
+        PodSpec::ACTIVE_DEADLINE_SECONDS.untyped(),
+        PodSpec::TERMINATION_GRACE_PERIOD_SECONDS.untyped(),
+    ];
+    let status = [
+        PodStatus::PHASE.untyped(),
+        PodStatus::CONDITIONS.untyped(),
+        PodStatus::START_TIME.untyped(),
+        PodStatus::QOS_CLASS.untyped(),
+    ];
+    let (mut metadata, mut spec) = (only(pod.metadata(), &metadata), only(pod.spec(), &spec));
+    for (key, value) in pod.metadata().annotations().iter().filter(|(key, _)| key.starts_with(ANNOTATION_PREFIX)) {
+        metadata.annotations_mut().insert(key, value);
     }
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS].into_iter().filter(|list| pod.spec().has(*list)) {
+        spec.set(list, pod.spec().get(list).iter().map(reduced_container).collect::<Vec<_>>());
+    }
+    api_types::typed!(Pod { metadata, spec, status: only(pod.status(), &status) })
 }
 
-fn exit_code(container: &Value) -> Option<i32> {
-    let words = items(container, "command").iter().chain(items(container, "args")).filter_map(Value::as_str);
-    let ["sh" | "/bin/sh", "-c", script] = words.collect::<Vec<_>>()[..] else { return None };
+fn reduced_container(container: &Container) -> Container {
+    let fields = [
+        Container::NAME.untyped(),
+        Container::IMAGE.untyped(),
+        Container::RESTART_POLICY.untyped(),
+        Container::RESTART_POLICY_RULES.untyped(),
+    ];
+    let mut reduced = only(container, &fields);
+    if exit_code(container).is_some() {
+        reduced.copy_from(container, Container::COMMAND);
+        reduced.copy_from(container, Container::ARGS);
+    }
+    reduced
+}
+
+fn only<V: View, T>(view: &V, fields: &[Field<V, T>]) -> V {
+    let mut copy = V::default();
+    fields.iter().for_each(|field| copy.copy_from(view, *field));
+    copy
+}
+
+/// The N of a container whose whole command is `sh -c "exit N"`.
+pub(crate) fn exit_code(container: &Container) -> Option<i32> {
+    let mut words = container.command().iter().chain(container.args());
+    let [Some("sh" | "/bin/sh"), Some("-c"), Some(script), None] = std::array::from_fn(|_| words.next()) else {
+        return None;
+    };
     script.trim().strip_prefix("exit ")?.parse().ok()
 }
 

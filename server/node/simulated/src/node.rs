@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::{Value, json};
-use api_kinds::path::entries;
+use api_json::Value;
 use api_kube::{Client, Error};
-use server_pod_planner::node::{LEASE_NAMESPACE, LEASE_RENEW_US, Machine};
+use api_types::coordination::Lease;
+use api_types::core::Node;
+use api_types::{Amount, MapOf, Null, View, fill, typed};
+use server_pod_planner::node::{LEASE_NAMESPACE, LEASE_RENEW_US, Machine, lease};
 
 use crate::addresses::{node_address, pod_address};
 use crate::behaviour::Behaviour;
@@ -45,14 +47,13 @@ async fn register(machine: &Machine, number: u32, client: &Client) -> String {
     let subnet = format!("{}/24", pod_address(number, 0));
     loop {
         let mut node = machine.object(now_us());
-        node["metadata"]["annotations"][VOLUMES] = VOLUMES_FOLDER.into();
-        node["spec"] = json!({"podCIDR": subnet, "podCIDRs": [subnet]});
-        let registered = match client.create("/api/v1/nodes", &node).await {
+        fill!(node, metadata: { annotations: { VOLUMES => VOLUMES_FOLDER } }, spec: { pod_cidr: subnet, pod_cidrs: [subnet] });
+        let registered = match client.create("/api/v1/nodes", node.json()).await {
             Err(error) if error.code() == 409 => report(machine, client).await,
             other => other,
         };
         match registered {
-            Ok(node) => return node["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
+            Ok(node) => return Node::of(&node).metadata().uid().to_owned(),
             Err(error) => {
                 tracing::warn!(node = machine.name, %error, "cannot register yet");
                 tokio::time::sleep(RETRY).await;
@@ -63,7 +64,7 @@ async fn register(machine: &Machine, number: u32, client: &Client) -> String {
 
 async fn report(machine: &Machine, client: &Client) -> Result<Value, Error> {
     let path = format!("/api/v1/nodes/{}/status", machine.name);
-    client.merge(&path, &json!({"status": machine.status(now_us())})).await
+    client.merge(&path, typed!(Node { status: machine.status(now_us()) }).json()).await
 }
 
 /// Renews the Lease, and reports a status anew that others have called unknown.
@@ -78,12 +79,12 @@ async fn heartbeat(machine: &Machine, number: u32, uid: &str, client: &Client, c
         if let Err(error) = renewed {
             tracing::warn!(node = machine.name, %error, "cannot renew the lease");
         }
-        match client.get(&format!("/api/v1/nodes/{}", machine.name)).await {
-            Ok(node) if is_ready(&node) => {
+        match client.get(&format!("/api/v1/nodes/{}", machine.name)).await.map(Node::from_json) {
+            Ok(node) if node.status().conditions().is_true("Ready") => {
                 tend_volumes(machine, &node, client).await;
                 if let Some(patch) = extended_resources(&node) {
                     // Repeated at the next heartbeat.
-                    drop(client.merge(&format!("/api/v1/nodes/{}/status", machine.name), &patch).await);
+                    drop(client.merge(&format!("/api/v1/nodes/{}/status", machine.name), patch.json()).await);
                 }
             }
             Ok(_) => drop(report(machine, client).await),
@@ -94,55 +95,48 @@ async fn heartbeat(machine: &Machine, number: u32, uid: &str, client: &Client, c
 }
 
 /// Confirms the removal of released volumes, and offers its folder if the Node does not yet.
-async fn tend_volumes(machine: &Machine, node: &Value, client: &Client) {
-    let annotations = || entries(&node["metadata"], "annotations").map(|(name, _)| name);
+async fn tend_volumes(machine: &Machine, node: &Node, client: &Client) {
+    let annotations = || node.metadata().annotations().keys();
     let released: Vec<&str> = annotations().filter(|name| name.starts_with(RELEASED)).collect();
     if released.is_empty() && annotations().any(|name| name == VOLUMES) {
         return;
     }
-    let mut changes = json!({VOLUMES: VOLUMES_FOLDER});
-    released.into_iter().for_each(|name| changes[name] = Value::Null);
-    let patch = json!({"metadata": {"annotations": changes}});
-    if let Err(error) = client.merge(&format!("/api/v1/nodes/{}", machine.name), &patch).await {
+    let mut patch = typed!(Node { metadata: { annotations: { VOLUMES => VOLUMES_FOLDER } } });
+    patch.metadata_mut().annotations_mut().extend(released.into_iter().map(|name| (name, Null)));
+    if let Err(error) = client.merge(&format!("/api/v1/nodes/{}", machine.name), patch.json()).await {
         tracing::warn!(node = machine.name, %error, "cannot annotate the node");
     }
 }
 
 /// The patch that makes allocatable what users have added to the capacity, and no longer what they have removed.
-fn extended_resources(node: &Value) -> Option<Value> {
-    let (status, mut changes) = (&node["status"], Value::Null);
-    for (name, _) in entries(status, "capacity").chain(entries(status, "allocatable")) {
-        if name.contains('/') && status["allocatable"][name] != status["capacity"][name] {
-            changes[name] = status["capacity"][name].clone();
-        }
-    }
-    (!changes.is_null()).then(|| json!({"status": {"allocatable": changes}}))
+fn extended_resources(node: &Node) -> Option<Node> {
+    let (capacity, allocatable) = (node.status().capacity(), node.status().allocatable());
+    let extended = capacity.keys().chain(allocatable.keys()).filter(|name| name.contains('/'));
+    let differing = extended.filter(|name| allocatable.get(name) != capacity.get(name));
+    let changes: MapOf<Amount> = differing.map(|name| (name, capacity.get(name))).collect();
+    (!changes.is_empty()).then(|| typed!(Node { status: { allocatable: changes } }))
 }
 
 async fn renew(machine: &Machine, uid: &str, client: &Client) -> Result<Value, Error> {
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases");
-    let lease = machine.lease(uid, now_us());
-    match client.merge(&format!("{leases}/{}", machine.name), &json!({"spec": lease["spec"]})).await {
-        Err(error) if error.code() == 404 => client.create(&leases, &lease).await,
+    let lease = lease(&machine.name, uid, now_us());
+    match client.merge(&format!("{leases}/{}", machine.name), typed!(Lease { spec: lease.spec() }).json()).await {
+        Err(error) if error.code() == 404 => client.create(&leases, lease.json()).await,
         other => other,
     }
 }
 
-fn is_ready(node: &Value) -> bool {
-    node["status"]["conditions"]
-        .as_array()
-        .is_some_and(|all| all.iter().any(|c| c["type"] == "Ready" && c["status"] == "True"))
-}
-
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]
     fn extended_resources_follow_the_capacity() {
         let status = json!({"capacity": {"cpu": "2", "a.io/new": "1"}, "allocatable": {"cpu": "1", "a.io/gone": "1"}});
-        let patch = extended_resources(&json!({"status": status})).unwrap();
+        let patch = extended_resources(Node::of(&json!({"status": status}))).unwrap().into_json();
         assert_eq!(patch["status"]["allocatable"], json!({"a.io/new": "1", "a.io/gone": null}));
-        assert_eq!(extended_resources(&json!({"status": {"capacity": {"cpu": "2"}}})), None);
+        assert_eq!(extended_resources(Node::of(&json!({"status": {"capacity": {"cpu": "2"}}}))), None);
     }
 }

@@ -7,6 +7,8 @@ use api_json::{Value, json};
 use api_kinds::path::text;
 use api_rest::StatusReason;
 use api_rest::loopback::{Address, Verb};
+use api_types::View;
+use api_types::core::Pod;
 use bytes::Bytes;
 use raft_state::{Revision, Snapshot};
 use server_pod_planner::node::Machine;
@@ -89,7 +91,7 @@ impl Node {
                 if conditions.any(|c| c["type"] == "Ready" && c["status"] == "True") {
                     return;
                 }
-                let patch = json!({"status": self.machine.status(wall_us())});
+                let patch = json!({"status": self.machine.status(wall_us()).json()});
                 Verb::Merge { subresource: "status", patch, at: None }
             }
         };
@@ -98,7 +100,7 @@ impl Node {
     }
 
     fn object(&self) -> Value {
-        let mut node = self.machine.object(wall_us());
+        let mut node = self.machine.object(wall_us()).into_json();
         if let Some(pool) = self.pool {
             node["metadata"]["labels"][POOL_LABEL] = pool.into();
             node["spec"]["taints"] = json!([{"key": POOL_LABEL, "effect": "NoSchedule"}]);
@@ -118,7 +120,7 @@ impl Node {
             let is_ours = value["spec"]["nodeName"] == self.machine.name.as_str();
             let uid = is_ours.then(|| text(&value["metadata"], "uid").to_owned());
             if let Some(uid) = &uid {
-                self.pods.entry(uid.clone()).or_default().pod = value;
+                self.pods.entry(uid.clone()).or_default().pod = Pod::from_json(value);
             }
             self.read.insert(entry.key.clone(), (entry.mod_revision, uid));
         }
@@ -133,14 +135,14 @@ impl Node {
         let Some(pod) = self.pods.get_mut(uid) else { return };
         pod.advance(now_us, &mut self.user.rng);
         let namespace = self.pool.unwrap_or(NAMESPACE).to_owned();
-        let target = Address { namespace, ..address("", "pods", text(&pod.pod["metadata"], "name")) };
+        let target = Address { namespace, ..address("", "pods", pod.pod.metadata().name()) };
         let status = pod.status(&self.machine.address);
         let verb = if pod.is_over() {
             Verb::Delete { uid: Some(uid.to_owned()), at: None, grace_period_s: Some(0), propagation: None }
         } else if status == pod.reported {
             return;
         } else {
-            let patch = json!({"metadata": {"uid": uid}, "status": status.clone()});
+            let patch = json!({"metadata": {"uid": uid}, "status": status.json()});
             Verb::Merge { subresource: "status", patch, at: None }
         };
         let answer = self.user.call(&target, verb).await;

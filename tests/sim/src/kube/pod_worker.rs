@@ -1,7 +1,7 @@
 //! A pod on its node: the decisions of the agent for real containers, over a runtime in which every action takes a while.
 
-use api_json::Value;
-use api_kinds::path::text;
+use api_types::View;
+use api_types::core::{Pod, PodStatus, RestartPolicy};
 use server_pod_planner::spec::containers;
 use server_pod_planner::sync::{Action, Health, Instance, Observed, Sandbox, State, report, step};
 
@@ -24,9 +24,9 @@ enum Outcome {
 #[derive(Default)]
 pub struct PodWorker {
     /// The pod as it was read last.
-    pub pod: Value,
+    pub pod: Pod,
     /// The status that was written last.
-    pub reported: Value,
+    pub reported: PodStatus,
     observed: Observed,
     pending: Vec<(u64, Outcome)>,
 }
@@ -51,11 +51,11 @@ impl PodWorker {
 
     /// Whether the pod is deleted, and nothing of it is left on the node.
     pub fn is_over(&self) -> bool {
-        self.observed.released && self.pod["metadata"]["deletionTimestamp"].is_string()
+        self.observed.released && self.pod.metadata().deletion_timestamp().is_present()
     }
 
     /// The node's part of the pod's status.
-    pub fn status(&self, host_ip: &str) -> Value {
+    pub fn status(&self, host_ip: &str) -> PodStatus {
         let (previous, now_us) = (&self.reported, wall_us());
         let context = report::Context { previous, host_ip, runtime: "simulated", resize_pending: None, now_us };
         report::status(&self.pod, &self.observed, context)
@@ -72,7 +72,7 @@ impl PodWorker {
             Action::Start { name, attempt, backoff_us } => {
                 let (id, ready_at_us) = (format!("{name}{attempt}"), now_us + rng.between(1_000, STEP_US));
                 self.pending.push((ready_at_us, Outcome::Ready(id.clone())));
-                if self.pod["spec"]["restartPolicy"] == "Never" {
+                if self.pod.spec().restart_policy() == Some(RestartPolicy::Never) {
                     let exited = Outcome::Exited(id.clone(), rng.permille(FAILURES_PERMILLE).into());
                     self.pending.push((ready_at_us + 2 * STEP_US, exited));
                 }
@@ -99,8 +99,8 @@ impl PodWorker {
             state: State::Running,
             created_us: wall_us(),
             started_us: wall_us(),
-            image: text(spec, "image").to_owned(),
-            resources: spec["resources"].clone(),
+            image: spec.image().to_owned(),
+            resources: spec.resources().present().cloned(),
             health: Health { started: true, ready: false, failed: None },
             name,
             ..Instance::default()

@@ -2,10 +2,9 @@
 
 use std::collections::HashMap;
 
-use api_json::{Value, json};
-use api_kinds::path::text;
-use api_kinds::time::rfc3339;
 use api_kube::Client;
+use api_types::core::{Event, ObjectReference, Pod};
+use api_types::{Time, View, fill, typed};
 use server_pod_planner::spec::containers::Container;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -20,13 +19,13 @@ const REPEAT_PERIOD_US: i64 = 300_000_000;
 /// Characters of a message: it may quote the output of a command.
 const MESSAGE_MAX: usize = 1024;
 
-pub struct Recorder(mpsc::Sender<Value>);
+pub struct Recorder(mpsc::Sender<Event>);
 
 /// The recorder of one container's events.
 #[derive(Clone, Copy)]
 pub struct ContainerEvents<'a> {
     recorder: &'a Recorder,
-    pod: &'a Value,
+    pod: &'a Pod,
     /// Without one, the events are the pod's.
     container: Option<Container<'a>>,
 }
@@ -44,15 +43,15 @@ impl Recorder {
         Self(sender)
     }
 
-    pub fn of<'a>(&'a self, pod: &'a Value, container: impl Into<Option<Container<'a>>>) -> ContainerEvents<'a> {
+    pub fn of<'a>(&'a self, pod: &'a Pod, container: impl Into<Option<Container<'a>>>) -> ContainerEvents<'a> {
         ContainerEvents { recorder: self, pod, container: container.into() }
     }
 
-    pub fn normal(&self, pod: &Value, reason: &str, message: &str) {
+    pub fn normal(&self, pod: &Pod, reason: &str, message: &str) {
         self.of(pod, None).normal(reason, message);
     }
 
-    pub fn warning(&self, pod: &Value, reason: &str, message: &str) {
+    pub fn warning(&self, pod: &Pod, reason: &str, message: &str) {
         self.of(pod, None).warning(reason, message);
     }
 }
@@ -67,41 +66,45 @@ impl ContainerEvents<'_> {
     }
 
     fn record(self, kind: &str, reason: &str, message: &str) {
-        let [namespace, name, uid] = ["namespace", "name", "uid"].map(|field| text(&self.pod["metadata"], field));
+        let metadata = self.pod.metadata();
+        let [namespace, name, uid] = [metadata.namespace(), metadata.name(), metadata.uid()];
         let message: String = message.chars().take(MESSAGE_MAX).collect();
         tracing::debug!(namespace, name, reason, "{message}");
-        let mut object = json!({"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": name, "uid": uid});
+        let mut object = typed!(ObjectReference { api_version: "v1", kind: "Pod", namespace, name, uid });
         if let Some(container) = self.container {
-            object["fieldPath"] = container.field_path().into();
+            object.set_field_path(container.field_path());
         }
-        let _ = self.recorder.0.try_send(json!({
-            "apiVersion": "v1", "kind": "Event", "type": kind, "reason": reason, "message": message, "involvedObject": object,
+        let _ = self.recorder.0.try_send(typed!(Event {
+            api_version: "v1", kind: "Event", type: kind, reason, message, involved_object: object,
         }));
     }
 }
 
-async fn write(client: Client, node: String, mut events: mpsc::Receiver<Value>) {
+async fn write(client: Client, node: String, mut events: mpsc::Receiver<Event>) {
     let mut known: HashMap<String, Series> = HashMap::new();
     while let Some(mut event) = events.recv().await {
         if known.len() >= CAPACITY {
             known.clear();
         }
         let now_us = now_us();
-        let series = known.entry(event.to_string()).or_insert(Series { first_us: now_us, written_us: 0, count: 0 });
+        let series =
+            known.entry(event.json().to_string()).or_insert(Series { first_us: now_us, written_us: 0, count: 0 });
         series.count += 1;
         if series.count > BURST && now_us < series.written_us + REPEAT_PERIOD_US {
             continue;
         }
         series.written_us = now_us;
-        let name = format!("{}.{:x}", text(&event["involvedObject"], "name"), series.first_us * 1000);
-        let path = format!("/api/v1/namespaces/{}/events", text(&event["involvedObject"], "namespace"));
-        event["metadata"] = json!({"name": name});
-        event["source"] = json!({"component": "kubelet", "host": node});
-        event["firstTimestamp"] = rfc3339(series.first_us).into();
-        event["lastTimestamp"] = rfc3339(now_us).into();
-        event["count"] = series.count.into();
-        if series.count == 1 || client.merge(&format!("{path}/{name}"), &event).await.is_err() {
-            let _ = client.create(&path, &event).await;
+        let name = format!("{}.{:x}", event.involved_object().name(), series.first_us * 1000);
+        let path = format!("/api/v1/namespaces/{}/events", event.involved_object().namespace());
+        fill!(event,
+            metadata: { name },
+            source: { component: "kubelet", host: node },
+            first_timestamp: Time::at(series.first_us),
+            last_timestamp: Time::at(now_us),
+            count: series.count,
+        );
+        if series.count == 1 || client.merge(&format!("{path}/{name}"), event.json()).await.is_err() {
+            let _ = client.create(&path, event.json()).await;
         }
     }
 }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Value, json};
-use api_kinds::path::text;
+use api_json::Value;
 use api_kube::{Change, Client, Reflector};
+use api_types::core::{Pod, Service};
+use api_types::{View, typed};
 use server_pod_planner::spec::limits::is_static;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// Services by namespace and name; `None` before the first list.
-type Known = Option<BTreeMap<(String, String), Value>>;
+type Known = Option<BTreeMap<(String, String), Service>>;
 
 pub struct Services(watch::Receiver<Known>);
 
@@ -32,12 +33,11 @@ impl Services {
     }
 
     /// The services that a pod gets variables for. Only a static pod does not wait for the first list.
-    pub async fn linked_to(&self, pod: &Value) -> Vec<Value> {
+    pub async fn linked_to(&self, pod: &Pod) -> Vec<Service> {
         let mut receiver = self.0.clone();
         let Ok(known) = receiver.wait_for(|known| known.is_some() || is_static(pod)).await else { return Vec::new() };
         let Some(known) = known.as_ref() else { return Vec::new() };
-        let (namespace, links) =
-            (text(&pod["metadata"], "namespace"), pod["spec"]["enableServiceLinks"].as_bool().unwrap_or(true));
+        let (namespace, links) = (pod.metadata().namespace(), pod.spec().enable_service_links().unwrap_or(true));
         let own =
             known.range((namespace.to_owned(), String::new())..).take_while(|(key, _)| links && key.0 == namespace);
         let api = known.get(&("default".to_owned(), "kubernetes".to_owned()));
@@ -45,9 +45,8 @@ impl Services {
     }
 }
 
-fn entry(service: &Value) -> ((String, String), Value) {
-    let ([namespace, name], spec) =
-        (["namespace", "name"].map(|field| text(&service["metadata"], field)), &service["spec"]);
-    let needed = json!({"metadata": {"name": name}, "spec": {"clusterIP": spec["clusterIP"], "ports": spec["ports"]}});
-    ((namespace.to_owned(), name.to_owned()), needed)
+fn entry(object: &Value) -> ((String, String), Service) {
+    let (metadata, spec) = (Service::of(object).metadata(), Service::of(object).spec());
+    let needed = typed!(Service { metadata: { name: metadata.name() }, spec: { cluster_ip: spec.cluster_ip(), ports: spec.ports() } });
+    ((metadata.namespace().to_owned(), metadata.name().to_owned()), needed)
 }

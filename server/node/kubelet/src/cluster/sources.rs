@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use api_json::Value;
 use api_kube::{Client, Reflector};
+use api_types::core::Pod;
 use parking_lot::Mutex;
 use server_pod_planner::spec::projection::{Reference, Sources};
 use tokio::sync::watch;
@@ -33,7 +34,7 @@ impl SourceCache {
     }
 
     /// Watches objects until the pod is released.
-    pub fn subscribe(&self, pod: &Value, references: impl IntoIterator<Item = Reference>) -> Subscription {
+    pub fn subscribe(&self, pod: &Pod, references: impl IntoIterator<Item = Reference>) -> Subscription {
         let mut entries = self.entries.lock();
         let watched = references.into_iter().map(|reference| {
             let name: String = url::form_urlencoded::byte_serialize(reference.name.as_bytes()).collect();

@@ -4,10 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use api_json::Value;
-use api_kinds::path::text;
-use api_kinds::pod::qos_class;
-use server_pod_planner::spec::limits::{CgroupVersion, Limits};
+use api_types::core::{Pod, PodQOSClass};
+use server_pod_planner::spec::limits::{CgroupVersion, Limits, qos_class};
 
 use super::files;
 
@@ -37,13 +35,13 @@ impl Cgroups {
     }
 
     /// The group of a pod.
-    pub fn of_pod(pod: &Value) -> String {
-        let class = match qos_class(&pod["spec"]) {
-            "Guaranteed" => "",
-            "Burstable" => BURSTABLE,
-            _ => BEST_EFFORT,
+    pub fn of_pod(pod: &Pod) -> String {
+        let class = match qos_class(pod) {
+            PodQOSClass::Guaranteed => "",
+            PodQOSClass::Burstable => BURSTABLE,
+            PodQOSClass::BestEffort => BEST_EFFORT,
         };
-        format!("{class}/pod{}", text(&pod["metadata"], "uid"))
+        format!("{class}/pod{}", pod.metadata().uid())
     }
 
     /// The mount point of a controller; `None` when the kernel does not offer it.
@@ -111,6 +109,7 @@ fn remove_group(folder: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use api_json::json;
+    use api_types::View;
 
     use super::*;
 
@@ -119,7 +118,7 @@ mod tests {
         let mount = tempfile::tempdir().unwrap();
         fs::write(mount.path().join("cgroup.controllers"), "cpu memory").unwrap();
         let resources = json!({"requests": {"cpu": "1"}, "limits": {"memory": "1Ki", "hugepages-2Mi": "2Mi"}});
-        let pod = json!({"metadata": {"uid": "U"}, "spec": {"containers": [{"resources": resources}]}});
+        let pod = Pod::from_json(json!({"metadata": {"uid": "U"}, "spec": {"containers": [{"resources": resources}]}}));
         Cgroups::at(mount.path().into(), "/pods").apply(&Cgroups::of_pod(&pod), &Limits::of_pod(&pod)).unwrap();
         let class = mount.path().join("pods/burstable");
         let shown = |file: &PathBuf| format!("{}={}", files::name(file), fs::read_to_string(file).unwrap());

@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use api_json::Value;
-use api_kinds::path::text;
+use api_types::core::Pod;
 
 use super::files;
 use crate::flags::Flags;
@@ -17,8 +16,8 @@ pub struct PodDirs {
 }
 
 impl PodDirs {
-    pub fn new(flags: &Flags, pod: &Value) -> Self {
-        let [namespace, name, uid] = ["namespace", "name", "uid"].map(|field| text(&pod["metadata"], field));
+    pub fn new(flags: &Flags, pod: &Pod) -> Self {
+        let [namespace, name, uid] = [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()];
         let mut prefix = format!("{namespace}_{name}");
         // A file name has at most 255 bytes.
         prefix.truncate(254_usize.saturating_sub(uid.len()));

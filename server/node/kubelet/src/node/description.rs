@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use api_json::{Value, json};
-use api_kinds::path::entries;
-use api_kinds::quantity::Quantity;
+use api_types::core::{ContainerImage, Node, NodeCondition, NodeStatus, Taint, TaintEffect};
+use api_types::quantity::Quantity;
+use api_types::{Amount, ConditionStatus, MapOf, View, fill, typed};
 
 use crate::context::Context;
 use crate::cri::Image;
@@ -23,84 +23,89 @@ const PRESSURES: [(&str, [&str; 2]); 3] = [
 ];
 
 /// The Node to register.
-pub fn node(context: &Context) -> Value {
+pub fn node(context: &Context) -> Node {
     let (flags, architecture) = (&context.flags, machine::architecture());
-    let mut labels = json!({
-        "kubernetes.io/hostname": context.name, "kubernetes.io/os": "linux", "kubernetes.io/arch": architecture,
-        "beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": architecture,
+    let mut labels = typed!(MapOf<String> {
+        "kubernetes.io/hostname" => context.name, "kubernetes.io/os" => "linux", "kubernetes.io/arch" => architecture,
+        "beta.kubernetes.io/os" => "linux", "beta.kubernetes.io/arch" => architecture,
     });
-    for (key, value) in &flags.node_labels {
-        labels[key] = json!(value);
-    }
-    let annotations = json!({
-        "trireme.io/local-volumes": files::shown(&flags.local_volumes_dir()),
-        "volumes.kubernetes.io/controller-managed-attach-detach": "true",
-    });
+    labels.extend(flags.node_labels.iter().cloned());
     let mut taints = flags.register_with_taints.clone();
     if flags.cloud_provider.is_some() {
-        taints.push(
-            json!({"key": "node.cloudprovider.kubernetes.io/uninitialized", "value": "true", "effect": "NoSchedule"}),
-        );
+        let key = "node.cloudprovider.kubernetes.io/uninitialized";
+        taints.push(typed!(Taint { key, value: "true", effect: TaintEffect::NoSchedule }));
     }
-    let metadata = json!({"name": context.name, "labels": labels, "annotations": annotations});
-    json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": {"taints": taints}, "status": machine_status(context, &Value::Null)})
+    typed!(Node {
+        api_version: "v1",
+        kind: "Node",
+        metadata: {
+            name: context.name,
+            labels,
+            annotations: {
+                "trireme.io/local-volumes" => files::shown(&flags.local_volumes_dir()),
+                "volumes.kubernetes.io/controller-managed-attach-detach" => "true",
+            },
+        },
+        spec: { taints },
+        status: machine_status(context, NodeStatus::absent()),
+    })
 }
 
 /// The agent's part of the status, without times, as a patch of the stored one.
-pub async fn status(context: &Context, stored: &Value) -> Value {
+pub async fn status(context: &Context, stored: &NodeStatus) -> NodeStatus {
     let (mut status, state) = (machine_status(context, stored), context.node_state.borrow().clone());
     let problem = match context.runtime.problem().await {
         _ if state.shutting_down => Some("node is shutting down".to_owned()),
         Ok(problem) => problem,
         Err(error) => Some(format!("container runtime is down: {error:#}")),
     };
-    let condition = |kind: &str, holds: bool, reasons: [&str; 2]| json!({"type": kind, "status": if holds { "True" } else { "False" }, "reason": reasons[usize::from(holds)], "message": null});
+    let condition = |kind: &str, holds: bool, reasons: [&str; 2]| {
+        let reason = reasons[usize::from(holds)];
+        typed!(NodeCondition { type: kind, status: ConditionStatus::from(holds), reason, message: null })
+    };
     let mut ready = condition("Ready", problem.is_none(), ["KubeletNotReady", "KubeletReady"]);
-    ready["message"] = problem.as_deref().unwrap_or("the node is ready to run pods").into();
-    status["conditions"] = PRESSURES
-        .into_iter()
-        .map(|(kind, reasons)| condition(kind, state.pressure.contains(kind), reasons))
-        .chain([ready])
-        .collect();
-    status["volumesInUse"] = json!(state.volumes_in_use);
+    ready.set_message(problem.as_deref().unwrap_or("the node is ready to run pods"));
+    let pressures = PRESSURES.map(|(kind, reasons)| condition(kind, state.pressure.contains(kind), reasons));
+    status.conditions_mut().extend(pressures.into_iter().chain([ready]));
+    status.set_volumes_in_use(state.volumes_in_use);
     if let Ok(mut images) = context.runtime.images().await {
         images.sort_by_key(|image| (Reverse(image.size), image.id.clone()));
-        let entry =
-            |image: Image| json!({"sizeBytes": image.size, "names": ([image.repo_digests, image.repo_tags].concat())});
-        status["images"] = images.into_iter().take(IMAGES_MAX).map(entry).collect();
+        let entry = |image: Image| {
+            typed!(ContainerImage { size_bytes: image.size, names: ([image.repo_digests, image.repo_tags].concat()) })
+        };
+        status.images_mut().extend(images.into_iter().take(IMAGES_MAX).map(entry));
     }
     status
 }
 
-fn machine_status(context: &Context, stored: &Value) -> Value {
+fn machine_status(context: &Context, stored: &NodeStatus) -> NodeStatus {
     let ((capacity, allocatable), runtime) = (resources(context, stored), &context.runtime.version);
-    let mut status = json!({
-        "capacity": capacity,
-        "allocatable": allocatable,
-        "daemonEndpoints": {"kubeletEndpoint": {"Port": context.flags.kubelet_port}},
-        "declaredFeatures": DECLARED_FEATURES,
-        "nodeInfo": {
-            "architecture": machine::architecture(), "operatingSystem": "linux", "osImage": machine::os_image(),
-            "kernelVersion": machine::read("/proc/sys/kernel/osrelease"), "kubeletVersion": context.version,
-            "containerRuntimeVersion": format!("{}://{}", runtime.runtime_name, runtime.runtime_version.trim_start_matches('v')),
-            "machineID": machine::read("/etc/machine-id"), "systemUUID": machine::read("/sys/class/dmi/id/product_uuid"),
-            "bootID": machine::read("/proc/sys/kernel/random/boot_id"),
+    let mut status = typed!(NodeStatus {
+        capacity,
+        allocatable,
+        daemon_endpoints: { kubelet_endpoint: { port: context.flags.kubelet_port } },
+        declared_features: DECLARED_FEATURES,
+        node_info: {
+            architecture: machine::architecture(), operating_system: "linux", os_image: machine::os_image(),
+            kernel_version: machine::read("/proc/sys/kernel/osrelease"), kubelet_version: context.version,
+            container_runtime_version: format!("{}://{}", runtime.runtime_name, runtime.runtime_version.trim_start_matches('v')),
+            machine_id: machine::read("/etc/machine-id"), system_uuid: machine::read("/sys/class/dmi/id/product_uuid"),
+            boot_id: machine::read("/proc/sys/kernel/random/boot_id"),
         },
     });
-    if context.flags.cloud_provider.is_none() || stored.is_null() {
-        status["addresses"] =
-            json!([{"type": "InternalIP", "address": context.address}, {"type": "Hostname", "address": context.name}]);
+    if context.flags.cloud_provider.is_none() || !stored.is_present() {
+        fill!(status, addresses: [{ type: "InternalIP", address: context.address }, { type: "Hostname", address: context.name }]);
     }
     status
 }
 
 /// Capacity and allocatable. Extended resources that others have put into the capacity are allocatable in full.
-fn resources(context: &Context, stored: &Value) -> (Value, Value) {
+fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Amount>) {
     let (flags, huge_pages) = (&context.flags, machine::huge_pages());
     let cores = std::thread::available_parallelism().map_or(1, usize::from) as i64;
-    let mut capacity = json!({"cpu": cores.to_string(), "pods": flags.max_pods.to_string()});
+    let mut capacity = typed!(MapOf<Amount> { "cpu" => cores.to_string(), "pods" => flags.max_pods.to_string() });
     let mut allocatable = capacity.clone();
-    allocatable["cpu"] = Quantity::from_milli((cores * 1000 - reserved(context, "cpu")).max(0)).to_string().into();
+    allocatable.insert("cpu", Quantity::from_milli((cores * 1000 - reserved(context, "cpu")).max(0)));
     let in_pages: i64 = huge_pages.iter().map(|(_, bytes)| bytes).sum();
     let sizes = [
         ("memory", machine::memory().capacity, in_pages),
@@ -111,13 +116,11 @@ fn resources(context: &Context, stored: &Value) -> (Value, Value) {
     {
         let kept_free: i64 =
             flags.eviction_hard.iter().filter(|t| t.signal.resource() == name).map(|t| t.reserve(bytes)).sum();
-        capacity[name] = format!("{}Ki", bytes / 1024).into();
-        allocatable[name] = format!("{}Ki", (bytes - taken - kept_free - reserved(context, name)).max(0) / 1024).into();
+        capacity.insert(name, format!("{}Ki", bytes / 1024));
+        allocatable.insert(name, format!("{}Ki", (bytes - taken - kept_free - reserved(context, name)).max(0) / 1024));
     }
-    for (name, _) in
-        entries(stored, "capacity").chain(entries(stored, "allocatable")).filter(|(name, _)| name.contains('/'))
-    {
-        allocatable[name] = stored["capacity"][name].clone();
+    for name in stored.capacity().keys().chain(stored.allocatable().keys()).filter(|name| name.contains('/')) {
+        allocatable.insert(name, stored.capacity().get(name));
     }
     (capacity, allocatable)
 }

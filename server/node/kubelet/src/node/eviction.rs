@@ -14,6 +14,7 @@ use crate::context::Context;
 use crate::host::cgroups::Cgroups;
 use crate::host::clock::seconds;
 use crate::host::machine::{self, Supply};
+use crate::pod_table::is_unfinished;
 use crate::stats;
 
 /// Between two measurements: half the kubelet's period, since a healthy node only reads three numbers.
@@ -64,7 +65,7 @@ async fn reclaim_disk(context: &Context, signal: Signal) -> Result<bool> {
     let mut removed = false;
     for handle in context.pods.all().iter().filter(|handle| handle.is_released() && !handle.is_removed()) {
         // A status that the API does not have yet would be lost with an agent that restarts.
-        if matches!(handle.stored.borrow()["status"]["phase"].as_str(), Some("Pending" | "Running")) {
+        if is_unfinished(&handle.stored.borrow()) {
             continue;
         }
         for instance in handle.report().observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {

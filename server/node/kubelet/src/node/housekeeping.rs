@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use api_json::json;
-use api_kinds::path::{entries, items};
+use api_types::core::{ImageVolumeSource, Node};
+use api_types::{View, typed};
 
 use crate::context::Context;
 use crate::host::clock::now_us;
@@ -57,7 +57,7 @@ pub async fn unused_images(context: &Context) -> Result<Vec<String>> {
     let mut used: BTreeSet<_> =
         context.runtime.containers(None).await?.into_iter().map(|container| container.image_ref).collect();
     for pod in context.pods.active().iter().map(|handle| handle.pod()) {
-        for name in items(&pod["spec"], "volumes").iter().filter_map(|volume| volume["image"]["reference"].as_str()) {
+        for name in pod.spec().volumes().iter().filter_map(|volume| volume.image().text(ImageVolumeSource::REFERENCE)) {
             used.extend(context.runtime.image(name).await?.map(|image| image.id));
         }
     }
@@ -87,14 +87,15 @@ async fn collect_images(context: &Context, unused: &mut Vec<String>) -> Result<(
 
 async fn remove_released_volumes(context: &Context) -> Result<()> {
     let node = context.node();
-    for (key, _) in entries(&node["metadata"], "annotations") {
+    for key in node.metadata().annotations().keys() {
         let Some(name) = key.strip_prefix(RELEASED) else { continue };
         if let Some(folder) =
             files::list(&context.flags.local_volumes_dir()).into_iter().find(|folder| files::name(folder) == name)
         {
             mounts::remove_tree(folder).await?;
         }
-        context.client.merge(&context.node_path(), &json!({"metadata": {"annotations": {key: null}}})).await?;
+        let patch = typed!(Node { metadata: { annotations: { key => null } } });
+        context.client.merge(&context.node_path(), patch.json()).await?;
     }
     Ok(())
 }

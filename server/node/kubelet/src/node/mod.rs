@@ -21,9 +21,9 @@ use crate::volumes::csi;
 /// Limits all pods together to what is not reserved, and starts the node's tasks.
 pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     let node = description::node(context);
-    let shares = Limits::new(&amounts(&node["status"], "allocatable"), &Amounts::new());
+    let shares = Limits::new(&amounts(node.status().allocatable()), &Amounts::new());
     let memory_bytes =
-        amounts(&node["status"], "capacity").get("memory").map(|all| all - description::reserved(context, "memory"));
+        amounts(node.status().capacity()).get("memory").map(|all| all - description::reserved(context, "memory"));
     context.cgroups.apply("", &Limits { memory_bytes, ..shares })?;
     context.cgroups.apply(BEST_EFFORT, &Limits::new(&Amounts::new(), &Amounts::new()))?;
     context.node.send_replace(node);

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::{Value, json};
-use api_kinds::path::{each_mut, text};
-use api_kinds::time::{rfc3339, rfc3339_micro};
+use api_json::Value;
 use api_kube::{Error, Reflector};
-use server_pod_planner::node::{LEASE_DURATION_S, LEASE_NAMESPACE, LEASE_RENEW_US};
-use server_pod_planner::sync::report::find;
+use api_types::core::{Node, NodeStatus};
+use api_types::{AnyCondition, Time, View, typed};
+use server_pod_planner::node::{LEASE_NAMESPACE, LEASE_RENEW_US, lease};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::description;
-use crate::cluster::{single, uid};
+use crate::cluster::single;
 use crate::context::Context;
 use crate::host::clock::now_us;
 
@@ -27,7 +26,7 @@ const RUNTIME_GRACE: Duration = Duration::from_secs(30);
 
 struct StatusWriter {
     /// The last status that this agent wrote, without times.
-    written: Value,
+    written: NodeStatus,
     written_at: Instant,
     runtime_seen_at: Instant,
 }
@@ -35,17 +34,18 @@ struct StatusWriter {
 pub async fn keep_node(context: Arc<Context>) {
     let mut versions =
         Reflector::new(&context.client, format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", context.name));
-    let (mut stored, mut state) = (single(versions.next().await), context.node_state.subscribe());
-    let mut writer = StatusWriter { written: Value::Null, written_at: Instant::now(), runtime_seen_at: Instant::now() };
+    let (mut stored, mut state) = (Node::from_json(single(versions.next().await)), context.node_state.subscribe());
+    let mut writer =
+        StatusWriter { written: NodeStatus::default(), written_at: Instant::now(), runtime_seen_at: Instant::now() };
     loop {
-        if !stored.is_null() {
+        if stored.is_present() {
             context.node.send_replace(stored.clone());
         }
         let outcome =
             writer.write(&context, &stored).await.inspect_err(|error| tracing::warn!(%error, "cannot write the Node"));
-        let ready = find(&stored["status"], "Ready").is_some_and(|ready| ready["status"] == "True");
+        let ready = stored.status().conditions().is_true("Ready");
         tokio::select! {
-            change = versions.next() => stored = single(change),
+            change = versions.next() => stored = Node::from_json(single(change)),
             _ = state.changed() => {}
             () = sleep(if ready && outcome.is_ok() { PERIOD } else { RETRY }) => {}
         }
@@ -53,9 +53,9 @@ pub async fn keep_node(context: Arc<Context>) {
 }
 
 impl StatusWriter {
-    async fn write(&mut self, context: &Context, stored: &Value) -> Result<(), Error> {
-        if stored.is_null() {
-            context.client.create("/api/v1/nodes", &description::node(context)).await?;
+    async fn write(&mut self, context: &Context, stored: &Node) -> Result<(), Error> {
+        if !stored.is_present() {
+            context.client.create("/api/v1/nodes", description::node(context).json()).await?;
             tracing::info!(node = context.name, "registered");
             return Ok(());
         }
@@ -64,12 +64,12 @@ impl StatusWriter {
         } else if self.runtime_seen_at.elapsed() < RUNTIME_GRACE {
             return Ok(());
         }
-        let status = description::status(context, &stored["status"]).await;
-        let (stamped, transition) = with_times(status.clone(), &stored["status"]);
+        let status = description::status(context, stored.status()).await;
+        let (stamped, transition) = with_times(status.clone(), stored.status());
         if transition || status != self.written || self.written_at.elapsed() > REPORT_PERIOD {
-            let annotations = &description::node(context)["metadata"]["annotations"];
-            let patch = json!({"metadata": {"annotations": annotations}, "status": stamped});
-            context.client.patch(&format!("{}/status", context.node_path()), &patch).await?;
+            let node = description::node(context);
+            let patch = typed!(Node { metadata: { annotations: node.metadata().annotations() }, status: stamped });
+            context.client.patch(&format!("{}/status", context.node_path()), patch.json()).await?;
             (self.written, self.written_at) = (status, Instant::now());
         }
         Ok(())
@@ -77,20 +77,19 @@ impl StatusWriter {
 }
 
 /// Gives conditions their times, and tells whether one differs from the stored one.
-fn with_times(mut status: Value, stored: &Value) -> (Value, bool) {
-    let (now, mut transition) = (json!(rfc3339(now_us())), false);
-    for condition in each_mut(&mut status, "conditions") {
-        condition["lastHeartbeatTime"] = now.clone();
-        if find(stored, text(condition, "type")).is_none_or(|before| before["status"] != condition["status"]) {
-            condition["lastTransitionTime"] = now.clone();
-            transition = true;
-        }
+fn with_times(mut status: NodeStatus, stored: &NodeStatus) -> (NodeStatus, bool) {
+    let (now_us, mut transition) = (now_us(), false);
+    for condition in status.conditions_mut() {
+        let before = stored.conditions().condition(condition.type_());
+        transition |= before.is_none_or(|before| before.status() != condition.status());
+        condition.set_last_heartbeat_time(Time::at(now_us));
+        condition.stamp_transition(before, now_us);
     }
     (status, transition)
 }
 
 pub async fn keep_lease(context: Arc<Context>) {
-    let _ = context.node.subscribe().wait_for(|node| !uid(node).is_empty()).await;
+    let _ = context.node.subscribe().wait_for(|node| !node.metadata().uid().is_empty()).await;
     loop {
         match timeout(PERIOD, renew_lease(&context)).await.unwrap_or_else(|late| Err(Error::Broken(late.to_string()))) {
             Ok(_) => sleep(PERIOD).await,
@@ -104,13 +103,9 @@ pub async fn keep_lease(context: Arc<Context>) {
 
 async fn renew_lease(context: &Context) -> Result<Value, Error> {
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases");
-    let lease = json!({
-        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-        "metadata": {"name": context.name, "ownerReferences": [context.node_reference()]},
-        "spec": {"holderIdentity": context.name, "leaseDurationSeconds": LEASE_DURATION_S, "renewTime": rfc3339_micro(now_us())},
-    });
-    match context.client.merge(&format!("{leases}/{}", context.name), &lease).await {
-        Err(error) if error.code() == 404 => context.client.create(&leases, &lease).await,
+    let lease = lease(&context.name, context.node().metadata().uid(), now_us());
+    match context.client.merge(&format!("{leases}/{}", context.name), lease.json()).await {
+        Err(error) if error.code() == 404 => context.client.create(&leases, lease.json()).await,
         outcome => outcome,
     }
 }

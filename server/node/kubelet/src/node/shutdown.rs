@@ -8,7 +8,7 @@ use server_pod_planner::sync::Kill;
 
 use crate::context::Context;
 use crate::host::clock::seconds;
-use crate::pod_table::PodHandle;
+use crate::pod_table::{PodHandle, is_unfinished};
 
 /// After the grace period: for killing what is left, and for writing the status.
 const MARGIN: Duration = Duration::from_secs(5);
@@ -28,9 +28,5 @@ async fn end(handle: &PodHandle, grace_s: i64) {
     let kill = Kill::new("Terminated", "Pod was terminated in response to imminent node shutdown.");
     handle.end(Kill { grace_max_s: Some(grace_s), disruption: true, ..kill });
     handle.released().await;
-    let _ = handle
-        .stored
-        .subscribe()
-        .wait_for(|pod| !matches!(pod["status"]["phase"].as_str(), Some("Pending" | "Running")))
-        .await;
+    let _ = handle.stored.subscribe().wait_for(|pod| !is_unfinished(pod)).await;
 }

@@ -4,8 +4,9 @@ use std::fs;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api_json::Value;
-use api_kinds::path::{is_true, text};
+use api_types::core::{Lifecycle, LifecycleHandler, Pod, PodStatus, ResourceRequirements};
+use api_types::node::RuntimeClass;
+use api_types::{Field, View};
 use server_pod_planner::spec::containers::{self, Container};
 use server_pod_planner::spec::redaction;
 use server_pod_planner::sync::{self, Action, Instance, Observed, Target, report};
@@ -31,7 +32,7 @@ pub enum Done {
     Plain,
     Mounted(Volumes),
     /// The id of an instance, and its new resources.
-    Resized(String, Value),
+    Resized(String, Option<ResourceRequirements>),
     /// The id of an instance whose pre-stop hook has run.
     PreStopped(String),
     Released,
@@ -45,7 +46,7 @@ pub struct Failed {
 
 impl Failed {
     /// Records the event of a failed action.
-    pub fn record(&self, context: &Context, pod: &Value, target: &Target) {
+    pub fn record(&self, context: &Context, pod: &Pod, target: &Target) {
         let Self { reason, message } = self;
         let Target::Container(name) = target else { return context.events.warning(pod, reason, message) };
         let events = context.events.of(pod, containers::named(pod, name));
@@ -61,16 +62,16 @@ impl Failed {
 }
 
 /// Records the events of the containers that have begun to back off between two statuses.
-pub fn record_backoffs(context: &Context, pod: &Value, before: &Value, after: &Value) {
+pub fn record_backoffs(context: &Context, pod: &Pod, before: &PodStatus, after: &PodStatus) {
     for container in report::newly_waiting(pod, "CrashLoopBackOff", before, after) {
-        let [name, namespace, uid] = ["name", "namespace", "uid"].map(|field| text(&pod["metadata"], field));
+        let [name, namespace, uid] = [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
         let message =
             format!("Back-off restarting failed container {} in pod {name}_{namespace}({uid})", container.name);
         context.events.of(pod, container).warning("BackOff", &message);
     }
     for container in report::newly_waiting(pod, "ImagePullBackOff", before, after) {
         let events = context.events.of(pod, container);
-        events.normal("BackOff", &format!("Back-off pulling image {}", container.spec["image"]));
+        events.normal("BackOff", &format!("Back-off pulling image {:?}", container.spec.image()));
         events.warning("Failed", "Error: ImagePullBackOff");
     }
 }
@@ -84,7 +85,7 @@ pub fn failed(reason: &'static str) -> impl Fn(anyhow::Error) -> Failed {
 pub struct Executor {
     pub context: Arc<Context>,
     pub handle: Arc<PodHandle>,
-    pub pod: Value,
+    pub pod: Pod,
     pub observed: Observed,
     pub volumes: Arc<Volumes>,
 }
@@ -122,24 +123,22 @@ impl Executor {
     }
 
     async fn run_sandbox(&self, attempt: u32) -> Result<()> {
-        let (context, spec) = (&self.context, &self.pod["spec"]);
+        let (context, spec) = (&self.context, self.pod.spec());
         self.stop_sandboxes().await?;
-        if !is_true(spec, "hostNetwork")
+        if spec.host_network() != Some(true)
             && let Some(problem) = context.runtime.problem().await?
         {
             bail!("network is not ready: {problem}");
         }
-        let class = match text(spec, "runtimeClassName") {
-            "" => Value::Null,
-            name => context.client.get(&format!("/apis/node.k8s.io/v1/runtimeclasses/{name}")).await?,
+        let class = match spec.runtime_class_name() {
+            "" => RuntimeClass::default(),
+            name => RuntimeClass::from_json(
+                context.client.get(&format!("/apis/node.k8s.io/v1/runtimeclasses/{name}")).await?,
+            ),
         };
         fs::create_dir_all(context.dirs(&self.pod).logs)?;
         let config = config::sandbox(context, &self.pod, attempt)?;
-        context
-            .runtime
-            .run_sandbox(config, text(&class, "handler").to_owned())
-            .await
-            .context("Failed to create pod sandbox")
+        context.runtime.run_sandbox(config, class.handler().to_owned()).await.context("Failed to create pod sandbox")
     }
 
     async fn start(&self, name: &str, attempt: u32, backoff_us: i64) -> Result<(), Failed> {
@@ -174,18 +173,18 @@ impl Executor {
         context.runtime.start_container(&id).await.map_err(refused("RunContainerError"))?;
         context.events.of(pod, container).normal("Started", "Container started");
         context.container_started.notify_one();
-        if is_true(container.spec, "stdinOnce") {
+        if container.spec.stdin_once() == Some(true) {
             sleep(seconds(ATTACH_DELAY_S)).await;
         }
-        if let Some(Err(error)) = handle.unless_ending(self.hook(container, &id, "postStart")).await {
+        if let Some(Err(error)) = handle.unless_ending(self.hook(container, &id, Lifecycle::POST_START)).await {
             context.runtime.stop_container(&id, sync::grace_s(pod, observed)).await.map_err(failed("FailedKillPod"))?;
             return Err(failed("FailedPostStartHook")(error));
         }
         Ok(())
     }
 
-    async fn hook(&self, container: Container<'_>, id: &str, name: &str) -> Result<()> {
-        let Some(handler) = container.spec["lifecycle"].get(name) else { return Ok(()) };
+    async fn hook(&self, container: Container<'_>, id: &str, name: Field<Lifecycle, LifecycleHandler>) -> Result<()> {
+        let Some(handler) = container.spec.lifecycle().get(name).present() else { return Ok(()) };
         let subject = Subject { runtime: &self.context.runtime, container, id, ip: self.observed.ip() };
         Box::pin(subject.run_hook(handler))
             .await
@@ -206,7 +205,7 @@ impl Executor {
 
     async fn pre_stop(&self, id: &str) {
         if let Some(container) = self.container(id)
-            && let Err(error) = self.hook(container, id, "preStop").await
+            && let Err(error) = self.hook(container, id, Lifecycle::PRE_STOP).await
         {
             self.context.events.of(&self.pod, container).warning("FailedPreStopHook", &format!("{error:#}"));
         }
@@ -232,8 +231,8 @@ impl Executor {
             "attempting to set container {name:?} memory limit ({limit}) below current usage ({used})"
         );
         self.context.runtime.resize_container(&id, resources).await?;
-        files::replace(&self.context.dirs(&self.pod).resources(name, *attempt), spec["resources"].to_string())?;
-        Ok(Done::Resized(id, spec["resources"].clone()))
+        files::replace(&self.context.dirs(&self.pod).resources(name, *attempt), spec.resources().json().to_string())?;
+        Ok(Done::Resized(id, spec.resources().present().cloned()))
     }
 
     async fn remove(&self, id: &str) -> Result<()> {

@@ -1,12 +1,12 @@
 //! The handlers of probes and lifecycle hooks: exec, HTTP, TCP, gRPC and sleep.
 
 use anyhow::{Context, Result, ensure};
-use api_json::Value;
-use api_kinds::path::{integer, items, text};
+use api_types::core::{ExecAction, GRPCAction, HTTPGetAction, LifecycleHandler, Probe};
+use api_types::{IntOrString, View};
 use http::header::{self, HeaderName};
 use http::{HeaderMap, Request, StatusCode};
 use rustls::pki_types::ServerName;
-use server_pod_planner::spec::containers::{Container, texts};
+use server_pod_planner::spec::containers::Container;
 use server_pod_planner::spec::env;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -43,33 +43,35 @@ pub struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    pub async fn run_hook(&self, hook: &Value) -> Result<()> {
-        if let Some(exec) = hook.get("exec") {
-            let ended = self.runtime.exec_sync(self.id, texts(exec, "command"), HOOK_LIMIT_S).await?;
+    pub async fn run_hook(&self, hook: &LifecycleHandler) -> Result<()> {
+        if let Some(exec) = hook.exec().present() {
+            let ended = self.runtime.exec_sync(self.id, exec.command().to_vec(), HOOK_LIMIT_S).await?;
             ensure!(ended.exit_code == 0, "exit code {}: {}", ended.exit_code, output(&ended));
             Ok(())
-        } else if let Some(action) = hook.get("httpGet") {
+        } else if let Some(action) = hook.http_get().present() {
             self.get(action, "kube-lifecycle/1.37").await.map(drop)
         } else {
-            sleep(seconds(integer(hook.get("sleep").context("the hook has no handler")?, "seconds"))).await;
+            sleep(seconds(hook.sleep().present().context("the hook has no handler")?.seconds().unwrap_or(0))).await;
             Ok(())
         }
     }
 
-    pub async fn probe(&self, probe: &Value) -> Outcome {
-        let limit_s = integer(probe, "timeoutSeconds").max(1);
-        if let Some(exec) = probe.get("exec") {
+    pub async fn probe(&self, probe: &Probe) -> Outcome {
+        let limit_s = probe.timeout_seconds().unwrap_or(0).max(1);
+        if let Some(exec) = probe.exec().present() {
             return self.exec(exec, limit_s).await;
         }
-        if let Some(Err(error)) = probe.get("httpGet").or(probe.get("tcpSocket")).map(|action| self.address(action)) {
+        let http = probe.http_get().present().map(|action| self.address(action.host(), action.port()));
+        let tcp = || probe.tcp_socket().present().map(|action| self.address(action.host(), action.port()));
+        if let Some(Err(error)) = http.or_else(tcp) {
             return Outcome::Unknown(error.to_string());
         }
         let outcome = timeout(seconds(limit_s), self.dial(probe)).await.context("no answer").flatten();
         outcome.unwrap_or_else(|error| Outcome::Failure(format!("{error:#}")))
     }
 
-    async fn exec(&self, exec: &Value, limit_s: i64) -> Outcome {
-        let command = match env::expand(exec, "command", &env::literals(self.container.spec)) {
+    async fn exec(&self, exec: &ExecAction, limit_s: i64) -> Outcome {
+        let command = match env::expand(exec.command(), &env::literals(self.container.spec)) {
             Ok(command) => command,
             Err(why) => return Outcome::Failure(why),
         };
@@ -78,14 +80,14 @@ impl Subject<'_> {
             Ok(ended) => Outcome::Failure(output(&ended)),
             Err(error) if grpc::code(&error) == Some(tonic::Code::DeadlineExceeded) => Outcome::Failure(format!(
                 "command timed out: {:?} timed out after {limit_s}s",
-                texts(exec, "command").join(" ")
+                exec.command().to_vec().join(" ")
             )),
             Err(error) => Outcome::Unknown(format!("{error:#}")),
         }
     }
 
-    async fn dial(&self, probe: &Value) -> Result<Outcome> {
-        if let Some(action) = probe.get("httpGet") {
+    async fn dial(&self, probe: &Probe) -> Result<Outcome> {
+        if let Some(action) = probe.http_get().present() {
             let status = self.get(action, "kube-probe/1.37").await?;
             ensure!(
                 status.is_success() || status.is_redirection(),
@@ -98,36 +100,38 @@ impl Subject<'_> {
                     status.as_u16()
                 )));
             }
-        } else if let Some(action) = probe.get("grpc") {
-            let request = HealthCheckRequest { service: text(action, "service").to_owned() };
-            let answer: HealthCheckResponse = Connection::tcp(&self.address(action)?)?
-                .call("grpc.health.v1.Health/Check", request, CALL_LIMIT)
-                .await?;
+        } else if let Some(action) = probe.grpc().present() {
+            let request = HealthCheckRequest { service: action.service().to_owned() };
+            let answer: HealthCheckResponse =
+                Connection::tcp(&self.address("", IntOrString::of(action.json_at(GRPCAction::PORT)))?)?
+                    .call("grpc.health.v1.Health/Check", request, CALL_LIMIT)
+                    .await?;
             ensure!(
                 answer.status() == ServingStatus::Serving,
                 "service unhealthy (responded with {:?})",
                 answer.status().as_str_name()
             );
         } else {
-            connect(&self.address(&probe["tcpSocket"])?).await?;
+            connect(&self.address(probe.tcp_socket().host(), probe.tcp_socket().port())?).await?;
         }
         Ok(Outcome::Success)
     }
 
-    fn address(&self, action: &Value) -> Result<String> {
-        let host = action["host"].as_str().filter(|host| !host.is_empty()).unwrap_or(self.ip);
-        let port =
-            self.container.port(&action["port"]).with_context(|| format!("port {} not found", action["port"]))?;
+    fn address(&self, host: &str, port: &IntOrString) -> Result<String> {
+        let host = if host.is_empty() { self.ip } else { host };
+        let port = self.container.port(port).with_context(|| format!("port {} not found", port.json()))?;
         Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
     }
 
-    async fn get(&self, action: &Value, user_agent: &str) -> Result<StatusCode> {
+    async fn get(&self, action: &HTTPGetAction, user_agent: &str) -> Result<StatusCode> {
         let (scheme, path) =
-            (action["scheme"].as_str().unwrap_or("http"), text(action, "path").trim_start_matches('/'));
-        let (mut url, mut headers) =
-            (Url::parse(&format!("{scheme}://{}/{path}", self.address(action)?))?, HeaderMap::new());
-        for given in items(action, "httpHeaders") {
-            headers.append(HeaderName::try_from(text(given, "name"))?, text(given, "value").parse()?);
+            (action.text(HTTPGetAction::SCHEME).unwrap_or("http"), action.path().trim_start_matches('/'));
+        let (mut url, mut headers) = (
+            Url::parse(&format!("{scheme}://{}/{path}", self.address(action.host(), action.port())?))?,
+            HeaderMap::new(),
+        );
+        for given in action.http_headers() {
+            headers.append(HeaderName::try_from(given.name())?, given.value().parse()?);
         }
         for (name, value) in [(header::USER_AGENT, user_agent), (header::ACCEPT, "*/*"), (header::CONNECTION, "close")]
         {

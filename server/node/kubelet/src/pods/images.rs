@@ -3,8 +3,9 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
-use api_json::{Value, json};
-use api_kinds::path::{has, items, text};
+use api_json::json;
+use api_types::View;
+use api_types::core::{Pod, PullPolicy, Secret};
 use server_pod_planner::policy::image_access::Proof;
 use server_pod_planner::spec::containers::Container;
 use server_pod_planner::spec::image;
@@ -22,17 +23,16 @@ use crate::host::files;
 use crate::registry;
 
 /// The image of a container, and those of the volumes that it mounts.
-pub async fn ensure_all(context: &Context, pod: &Value, container: Container<'_>) -> Result<Images, Failed> {
+pub async fn ensure_all(context: &Context, pod: &Pod, container: Container<'_>) -> Result<Images, Failed> {
     let puller = Puller { context, pod, events: context.events.of(pod, container) };
-    let root = puller.ensure(text(container.spec, "image"), text(container.spec, "imagePullPolicy")).await?;
+    let root = puller.ensure(container.spec.image(), container.spec.image_pull_policy()).await?;
     let mut images = Images { root, ..Images::default() };
-    for volume in items(&pod["spec"], "volumes") {
-        if has(volume, "image")
-            && items(container.spec, "volumeMounts").iter().any(|mount| mount["name"] == volume["name"])
+    for volume in pod.spec().volumes() {
+        if volume.image().is_present()
+            && container.spec.volume_mounts().iter().any(|mount| mount.name() == volume.name())
         {
-            let image =
-                puller.ensure(text(&volume["image"], "reference"), text(&volume["image"], "pullPolicy")).await?;
-            images.volumes.insert(text(volume, "name").to_owned(), image.id);
+            let image = puller.ensure(volume.image().reference(), volume.image().pull_policy()).await?;
+            images.volumes.insert(volume.name().to_owned(), image.id);
         }
     }
     Ok(images)
@@ -40,12 +40,12 @@ pub async fn ensure_all(context: &Context, pod: &Value, container: Container<'_>
 
 struct Puller<'a> {
     context: &'a Context,
-    pod: &'a Value,
+    pod: &'a Pod,
     events: ContainerEvents<'a>,
 }
 
 impl Puller<'_> {
-    async fn ensure(&self, name: &str, policy: &str) -> Result<Image, Failed> {
+    async fn ensure(&self, name: &str, policy: Option<PullPolicy>) -> Result<Image, Failed> {
         let repository = image::repository(name).map_err(|why| {
             self.refuse(
                 "InspectFailed",
@@ -56,14 +56,14 @@ impl Puller<'_> {
         let present = self.context.runtime.image(name).await.map_err(|error| {
             self.refuse("InspectFailed", "ImageInspectError", format!("Failed to inspect image {name:?}: {error:#}"))
         })?;
-        if let Some(image) = present.filter(|_| policy != "Always")
+        if let Some(image) = present.filter(|_| policy != Some(PullPolicy::Always))
             && Box::pin(self.may_use(name, &repository, &image)).await.map_err(failed("ImageInspectError"))?
         {
             let message = format!("Container image {name:?} already present on machine and can be accessed by the pod");
             self.events.normal("Pulled", &message);
             return Ok(image);
         }
-        if policy == "Never" {
+        if policy == Some(PullPolicy::Never) {
             let message = format!("Container image {name:?} is not present with pull policy of Never");
             return Err(self.refuse("ErrImageNeverPull", "ErrImageNeverPull", message));
         }
@@ -117,7 +117,7 @@ impl Puller<'_> {
     /// The logins for a repository: the pod's, the node's, and those of credential providers.
     async fn logins(&self, repository: &str) -> Result<Vec<Login>> {
         let Self { context, pod, .. } = *self;
-        let names = items(&pod["spec"], "imagePullSecrets").iter().map(|secret| text(secret, "name"));
+        let names = pod.spec().image_pull_secrets().iter().map(|secret| secret.name());
         let references: Vec<_> = names
             .filter(|name| !name.is_empty())
             .map(|name| Reference { kind: SourceKind::Secret, name: name.to_owned() })
@@ -126,7 +126,7 @@ impl Puller<'_> {
         let (mut keyring, mut missing) = (Keyring::default(), Vec::new());
         for reference in references {
             match secrets.get(&reference) {
-                Some(secret) => keyring.add_secret(secret),
+                Some(secret) => keyring.add_secret(Secret::of(secret)),
                 None => missing.push(reference.name),
             }
         }

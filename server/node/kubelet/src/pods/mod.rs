@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::{Value, json};
-use api_kinds::path::{default, has};
-use api_kinds::time::rfc3339;
 use api_kube::{Change, Reflector};
+use api_types::core::Pod;
+use api_types::meta::ObjectMeta;
+use api_types::{Time, View, typed};
 use server_pod_planner::spec::limits::is_static;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -42,7 +42,7 @@ struct Dispatcher {
     /// Whether the API has listed the node's pods. Before that, no container is an orphan.
     listed: bool,
     /// The pods that the runtime has sandboxes of.
-    in_runtime: watch::Receiver<Vec<Value>>,
+    in_runtime: watch::Receiver<Vec<Pod>>,
     manifests: Manifests,
     mirrors: watch::Sender<Mirrors>,
 }
@@ -72,7 +72,8 @@ impl Dispatcher {
     fn dispatch(&mut self, change: Change) {
         match change {
             Change::Replaced(all) => {
-                let (mirrors, pods): (Vec<_>, _) = all.into_iter().partition(static_pods::is_mirror);
+                let (mirrors, pods): (Vec<_>, _) =
+                    all.into_iter().map(Pod::from_json).partition(static_pods::is_mirror);
                 self.mirrors.send_replace(mirrors.into_iter().map(|pod| (uid(&pod).to_owned(), pod)).collect());
                 let workers = self.replace(pods, false);
                 self.listed = true;
@@ -80,22 +81,23 @@ impl Dispatcher {
                 self.sweep();
                 self.spawn(workers);
             }
-            Change::Applied(pod) if static_pods::is_mirror(&pod) => {
+            Change::Applied(pod) if static_pods::is_mirror(Pod::of(&pod)) => {
+                let pod = Pod::from_json(pod);
                 self.mirrors.send_modify(|mirrors| drop(mirrors.insert(uid(&pod).to_owned(), pod)));
             }
             Change::Applied(pod) => {
-                let worker = self.apply(pod);
+                let worker = self.apply(Pod::from_json(pod));
                 self.spawn(worker);
             }
-            Change::Deleted(pod) => match self.context.pods.get(uid(&pod)) {
+            Change::Deleted(pod) => match self.context.pods.get(uid(Pod::of(&pod))) {
                 Some(handle) => self.remove(&handle),
-                None => self.mirrors.send_modify(|mirrors| drop(mirrors.remove(uid(&pod)))),
+                None => self.mirrors.send_modify(|mirrors| drop(mirrors.remove(uid(Pod::of(&pod))))),
             },
         }
     }
 
     /// Takes all pods of one source, and returns workers for the new ones.
-    fn replace(&self, pods: Vec<Value>, from_files: bool) -> Vec<Worker> {
+    fn replace(&self, pods: Vec<Pod>, from_files: bool) -> Vec<Worker> {
         let present: BTreeSet<_> = pods.iter().map(uid).collect();
         for handle in self.context.pods.all() {
             let pod = handle.pod();
@@ -107,14 +109,14 @@ impl Dispatcher {
     }
 
     /// Takes a version of a pod, and returns a worker if the pod is new.
-    fn apply(&self, pod: Value) -> Option<Worker> {
+    fn apply(&self, pod: Pod) -> Option<Worker> {
         let known = self.context.pods.get(uid(&pod));
         if known.as_ref().is_some_and(|handle| handle.is_removed() || is_static(&pod)) {
             return None;
         }
         let handle = known.clone().unwrap_or_default();
-        if has(&pod["metadata"], "resourceVersion") {
-            handle.stored.send_replace(pod.clone());
+        if pod.metadata().has(ObjectMeta::RESOURCE_VERSION) {
+            handle.stored.send_replace(Some(pod.clone()));
         }
         handle.desired.send_replace(pod);
         known.is_none().then(|| Worker::register(self.context.clone(), handle))
@@ -126,11 +128,11 @@ impl Dispatcher {
             return;
         }
         self.context.allocations.lock().remove(uid(&handle.pod()));
-        handle.stored.send_replace(Value::Null);
+        handle.stored.send_replace(None);
         handle.desired.send_modify(|pod| {
-            default(&mut pod["metadata"], "deletionTimestamp", || rfc3339(now_us()).into());
+            pod.metadata_mut().set_default(ObjectMeta::DELETION_TIMESTAMP, Time::at(now_us()));
             if !is_static(pod) {
-                pod["metadata"]["deletionGracePeriodSeconds"] = 0.into();
+                pod.metadata_mut().set_deletion_grace_period_seconds(0);
             }
         });
     }
@@ -141,7 +143,7 @@ impl Dispatcher {
         let mut workers = self.replace(from_files, true);
         if self.listed {
             let folders = files::list(&self.context.flags.pods_dir());
-            let on_disk = folders.iter().map(|folder| json!({"metadata": {"uid": files::name(folder)}}));
+            let on_disk = folders.iter().map(|folder| typed!(Pod { metadata: { uid: files::name(folder) } }));
             let found: BTreeMap<_, _> =
                 on_disk.chain(self.in_runtime.borrow().clone()).map(|pod| (uid(&pod).to_owned(), pod)).collect();
             for (_, orphan) in found.into_iter().filter(|(uid, _)| self.context.pods.get(uid).is_none()) {

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 
 use anyhow::Result;
-use api_json::Value;
-use api_kinds::path::{is_true, text};
+use api_types::View;
+use api_types::core::{Pod, ResourceRequirements, TerminationMessagePolicy};
 use server_pod_planner::spec::{containers, redaction};
 use server_pod_planner::sync::{Health, Instance, Observed, Sandbox, State};
 
@@ -23,14 +23,14 @@ const LOG_MESSAGE_MAX_BYTES: usize = 2048;
 const LOG_MESSAGE_MAX_LINES: u64 = 80;
 
 /// Replaces the sandboxes and instances of `observed`.
-pub async fn refresh(context: &Context, pod: &Value, observed: &mut Observed) -> Result<()> {
+pub async fn refresh(context: &Context, pod: &Pod, observed: &mut Observed) -> Result<()> {
     let (mut sandboxes, mut instances) = (Vec::new(), Vec::new());
     for listed in context.runtime.sandboxes(Some(uid(pod))).await? {
         let ready = listed.state() == SandboxState::Ready;
         let ips = match observed.sandbox().filter(|known| known.id == listed.id) {
             Some(known) => known.ips.clone(),
             None if !ready => Vec::new(),
-            None if is_true(&pod["spec"], "hostNetwork") => vec![context.address.clone()],
+            None if pod.spec().host_network() == Some(true) => vec![context.address.clone()],
             None => context.runtime.sandbox_ips(&listed.id).await?,
         };
         sandboxes.push(Sandbox { id: listed.id, attempt: listed.metadata.unwrap_or_default().attempt, ready, ips });
@@ -57,7 +57,7 @@ fn state(state: ContainerState) -> State {
     }
 }
 
-async fn inspect(context: &Context, pod: &Value, listed: cri::Container, health: Health) -> Result<Instance> {
+async fn inspect(context: &Context, pod: &Pod, listed: cri::Container, health: Health) -> Result<Instance> {
     let (mut status, dirs) = (context.runtime.container_status(&listed.id).await?, context.dirs(pod));
     let cri::ContainerMetadata { name, attempt } = status.metadata.take().unwrap_or_default();
     // An agent was killed while it started this one, which is no failure of the container. CRI has no code for that.
@@ -79,13 +79,15 @@ async fn inspect(context: &Context, pod: &Value, listed: cri::Container, health:
         image_id: status.image_ref,
         backoff_us: status.annotations.get(BACKOFF_ANNOTATION).and_then(|us| us.parse().ok()).unwrap_or(0),
         resources: api_json::from_slice(&fs::read(dirs.resources(&name, attempt)).unwrap_or_default())
-            .unwrap_or_default(),
+            .ok()
+            .map(ResourceRequirements::from_json)
+            .filter(View::is_present),
         name,
         attempt,
         health,
     };
-    let (log, metadata) = (dirs.log(&instance.name, attempt), &pod["metadata"]);
-    let names = [text(metadata, "name"), text(metadata, "namespace"), &instance.name, &instance.id];
+    let (log, metadata) = (dirs.log(&instance.name, attempt), pod.metadata());
+    let names = [metadata.name(), metadata.namespace(), &instance.name, &instance.id];
     // Here, so that the containers of an earlier agent get their links too.
     if instance.started_us > 0
         && let Err(error) = logs::link(&context.flags, &log, names)
@@ -98,12 +100,12 @@ async fn inspect(context: &Context, pod: &Value, listed: cri::Container, health:
     Ok(instance)
 }
 
-fn termination_message(dirs: &PodDirs, pod: &Value, ended: &Instance) -> io::Result<Vec<u8>> {
+fn termination_message(dirs: &PodDirs, pod: &Pod, ended: &Instance) -> io::Result<Vec<u8>> {
     let (mut file, mut message) = (File::open(dirs.termination_message(&ended.name, ended.attempt))?, Vec::new());
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(MESSAGE_MAX_BYTES)))?;
     file.take(MESSAGE_MAX_BYTES).read_to_end(&mut message)?;
     let from_log = containers::named(pod, &ended.name)
-        .is_some_and(|c| c.spec["terminationMessagePolicy"] == "FallbackToLogsOnError");
+        .is_some_and(|c| c.spec.termination_message_policy() == Some(TerminationMessagePolicy::FallbackToLogsOnError));
     if message.is_empty() && from_log && ended.exit_code != 0 {
         let selection = Selection { tail_lines: Some(LOG_MESSAGE_MAX_LINES), ..Selection::default() };
         let mut log = Reader::open(dirs.log(&ended.name, ended.attempt), selection)?;

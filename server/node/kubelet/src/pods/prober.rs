@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::Value;
-use api_kinds::path::{has, integer};
+use api_types::View;
+use api_types::core::PodStatus;
 use panic_boundary::{Part, restarting};
 use server_pod_planner::spec::containers;
 use server_pod_planner::sync::probe::{Kind, Streak};
@@ -29,7 +29,13 @@ pub struct Probers(BTreeMap<String, (watch::Sender<Health>, JoinSet<()>)>);
 
 impl Probers {
     /// Starts and ends probes, and copies their verdicts into `observed`.
-    pub fn update(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, observed: &mut Observed, status: &Value) {
+    pub fn update(
+        &mut self,
+        context: &Arc<Context>,
+        handle: &Arc<PodHandle>,
+        observed: &mut Observed,
+        status: &PodStatus,
+    ) {
         let (pod, ip, mut known) = (handle.pod(), observed.ip().to_owned(), std::mem::take(&mut self.0));
         let past_hook = |instance: &&mut Instance| {
             instance.state == State::Running && observed.starting.as_ref() != Some(&instance.name)
@@ -48,7 +54,7 @@ impl Probers {
                 };
                 let tasks = Kind::ALL
                     .into_iter()
-                    .filter(|kind| has(container.spec, kind.field()))
+                    .filter(|kind| container.spec.has(kind.field()))
                     .map(|kind| prober(kind).keep_running())
                     .collect();
                 (health, tasks)
@@ -77,11 +83,11 @@ impl Prober {
         let (pod, kind) = (self.handle.pod(), self.kind);
         let Some(container) = containers::named(&pod, &self.instance.name) else { return };
         let subject = Subject { runtime: &self.context.runtime, container, id: &self.instance.id, ip: &self.ip };
-        let (probe, mut streak) = (&container.spec[kind.field()], Streak::default());
-        let period = seconds(integer(probe, "periodSeconds").max(1));
+        let (probe, mut streak) = (container.spec.get(kind.field()), Streak::default());
+        let period = seconds(probe.period_seconds().unwrap_or(0).max(1));
         let mut pause = if kind == Kind::Readiness && !self.health.borrow().ready { FIRST_RETRY } else { period };
         // A probe that can kill gives the container one period at least.
-        let delay = Some(seconds(integer(probe, "initialDelaySeconds")))
+        let delay = Some(seconds(probe.initial_delay_seconds().unwrap_or(0)))
             .filter(|delay| !delay.is_zero() || kind != Kind::Liveness);
         sleep(delay.unwrap_or(period).saturating_sub(seconds((now_us() - self.instance.started_us) / 1_000_000))).await;
         while self.health.subscribe().wait_for(|health| health.needs(kind)).await.is_ok() {

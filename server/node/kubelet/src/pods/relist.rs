@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use api_json::{Value, json};
+use api_types::core::Pod;
+use api_types::typed;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -20,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 type States = HashSet<(String, String, i32)>;
 
 /// Relists for ever. `found` gets the metadata of the pods that have a sandbox.
-pub async fn run(context: Arc<Context>, found: watch::Sender<Vec<Value>>) {
+pub async fn run(context: Arc<Context>, found: watch::Sender<Vec<Pod>>) {
     let (mut known, mut pause) = (States::new(), PAUSE_MIN);
     loop {
         if let Ok((states, pods)) = list(&context.runtime).await
@@ -28,7 +29,7 @@ pub async fn run(context: Arc<Context>, found: watch::Sender<Vec<Value>>) {
         {
             let changed = states.symmetric_difference(&known).filter_map(|(uid, ..)| context.pods.get(uid));
             changed.for_each(|handle| handle.wake.notify_one());
-            let metadata = |pod: &SandboxMetadata| json!({"metadata": {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid}});
+            let metadata = |pod: &SandboxMetadata| typed!(Pod { metadata: { namespace: pod.namespace, name: pod.name, uid: pod.uid } });
             found.send_replace(pods.values().map(metadata).collect());
             known = states;
         }

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::{Value, json};
-use api_kinds::path::{has, remove};
+use api_types::core::Pod;
+use api_types::meta::ObjectMeta;
+use api_types::{View, fill};
 use panic_boundary::{Part, contain};
 use server_pod_planner::spec::limits::is_static;
 use server_pod_planner::spec::manifest;
@@ -22,14 +23,14 @@ const MIRROR: &str = "kubernetes.io/config.mirror";
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// The node's mirror pods, by UID.
-pub type Mirrors = BTreeMap<String, Value>;
+pub type Mirrors = BTreeMap<String, Pod>;
 
 /// The digest of each manifest, and its last pod that was valid: a mistake in an edit stops nothing.
 #[derive(Default)]
-pub struct Manifests(BTreeMap<PathBuf, (String, Option<Value>)>);
+pub struct Manifests(BTreeMap<PathBuf, (String, Option<Pod>)>);
 
 impl Manifests {
-    pub fn read(&mut self, context: &Context) -> Vec<Value> {
+    pub fn read(&mut self, context: &Context) -> Vec<Pod> {
         let paths = context.flags.pod_manifest_path.as_deref().map(files::list).unwrap_or_default();
         self.0.retain(|path, _| paths.contains(path));
         for path in paths.iter().filter(|path| path.is_file() && !files::name(path).starts_with('.')) {
@@ -49,8 +50,8 @@ impl Manifests {
     }
 }
 
-pub fn is_mirror(pod: &Value) -> bool {
-    has(&pod["metadata"]["annotations"], MIRROR)
+pub fn is_mirror(pod: &Pod) -> bool {
+    pod.metadata().annotations().contains_key(MIRROR)
 }
 
 /// Keeps one mirror for each static pod, and no other.
@@ -62,10 +63,11 @@ pub async fn keep_mirrors(context: Arc<Context>, mut mirrors: watch::Receiver<Mi
         let mut unclaimed = mirrors.borrow().clone();
         for handle in context.pods.all().iter().filter(|handle| is_static(&handle.pod()) && !handle.is_removed()) {
             let pod = handle.pod();
-            let shows =
-                |metadata: &Value| metadata["annotations"][MIRROR] == uid(&pod) && !has(metadata, "deletionTimestamp");
-            let mirror = unclaimed.values().find(|mirror| shows(&mirror["metadata"])).cloned().unwrap_or_default();
-            if unclaimed.remove(uid(&mirror)).is_none()
+            let shows = |metadata: &ObjectMeta| {
+                metadata.annotations().at(MIRROR) == uid(&pod) && !metadata.deletion_timestamp().is_present()
+            };
+            let mirror = unclaimed.values().find(|mirror| shows(mirror.metadata())).cloned();
+            if mirror.as_ref().and_then(|mirror| unclaimed.remove(uid(mirror))).is_none()
                 && let Err(error) = create_mirror(&context, pod).await
             {
                 tracing::warn!(%error, "cannot create a mirror pod");
@@ -80,9 +82,11 @@ pub async fn keep_mirrors(context: Arc<Context>, mut mirrors: watch::Receiver<Mi
     }
 }
 
-async fn create_mirror(context: &Context, mut pod: Value) -> Result<Value, api_kube::Error> {
-    pod["metadata"]["annotations"][MIRROR] = remove(&mut pod["metadata"], "uid").unwrap_or_default();
-    pod["metadata"]["ownerReferences"] = json!([context.node_reference()]);
-    pod["metadata"]["ownerReferences"][0]["controller"] = true.into();
-    context.client.create(&path_beside(&pod, "pods"), &pod).await
+async fn create_mirror(context: &Context, mut pod: Pod) -> Result<(), api_kube::Error> {
+    let uid_of_static = uid(&pod).to_owned();
+    let (metadata, mut owner) = (pod.metadata_mut(), context.node_reference());
+    owner.set_controller(true);
+    fill!(metadata, annotations: { MIRROR => uid_of_static }, owner_references: vec![owner]);
+    metadata.remove(ObjectMeta::UID);
+    context.client.create(&path_beside(&pod, "pods"), pod.json()).await.map(drop)
 }

@@ -3,13 +3,14 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use api_json::Value;
-use api_kinds::path::{has, text};
 use api_kube::{Client, Error};
+use api_types::View;
+use api_types::core::Pod;
+use api_types::core::PodStatus;
 use server_pod_planner::sync::report;
 
 use crate::cluster::{delete_pod, pod_path, uid};
-use crate::pod_table::PodHandle;
+use crate::pod_table::{PodHandle, Report};
 
 /// After a failed write, unless the pod changes sooner. The client has tried all masters by then.
 const RETRY: Duration = Duration::from_secs(1);
@@ -17,9 +18,9 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct Writer {
     /// The node's part of the status, as last written.
-    written: Value,
+    written: PodStatus,
     /// The pod as the API answered then.
-    answer: Value,
+    answer: Pod,
     deleted: bool,
 }
 
@@ -28,7 +29,7 @@ pub async fn run(client: &Client, handle: &PodHandle) -> Infallible {
         (handle.report.subscribe(), handle.stored.subscribe(), Writer::default());
     loop {
         let (report, stored) = (reports.borrow_and_update().clone(), versions.borrow_and_update().clone());
-        let outcome = Box::pin(writer.write(client, stored, &report.status, report.observed.released)).await;
+        let outcome = Box::pin(writer.write(client, stored, &report)).await;
         // After a conflict the watch brings the newer version.
         if let Err(error) = &outcome
             && !matches!(error.code(), 404 | 409)
@@ -45,20 +46,18 @@ pub async fn run(client: &Client, handle: &PodHandle) -> Infallible {
 
 impl Writer {
     /// Writes the status if either side has changed, and completes the deletion of a released pod.
-    async fn write(&mut self, client: &Client, mut pod: Value, status: &Value, released: bool) -> Result<(), Error> {
-        if pod.is_null() || status.is_null() {
-            return Ok(());
-        }
-        let version = |pod: &Value| text(&pod["metadata"], "resourceVersion").parse::<u64>().ok();
+    async fn write(&mut self, client: &Client, stored: Option<Pod>, report: &Report) -> Result<(), Error> {
+        let (Some(mut pod), Some(status)) = (stored, &report.status) else { return Ok(()) };
+        let version = |pod: &Pod| pod.metadata().resource_version().parse::<u64>().ok();
         if uid(&pod) == uid(&self.answer) && version(&pod) < version(&self.answer) {
             pod = self.answer.clone();
         }
-        if *status != self.written || pod["status"] != self.answer["status"] {
-            pod["status"] = report::merge(&pod["status"], status);
-            self.answer = client.update(&format!("{}/status", pod_path(&pod)), &pod).await?;
+        if *status != self.written || pod.status() != self.answer.status() {
+            pod.set_status(report::merge(pod.status(), status));
+            self.answer = Pod::from_json(client.update(&format!("{}/status", pod_path(&pod)), pod.json()).await?);
             self.written = status.clone();
         }
-        if released && !self.deleted && has(&pod["metadata"], "deletionTimestamp") {
+        if report.observed.released && !self.deleted && pod.metadata().deletion_timestamp().is_present() {
             delete_pod(client, &pod).await?;
             self.deleted = true;
         }

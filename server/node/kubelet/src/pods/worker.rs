@@ -6,8 +6,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anyhow::Result;
-use api_json::{Value, json};
-use api_kinds::path::{copy, has, text};
+use api_types::View;
+use api_types::core::{Node, Pod, PodStatus};
+use api_types::meta::ObjectMeta;
 use panic_boundary::{Backoff, EVENT_REASON, Part, contain, contain_future, restarting};
 use server_pod_planner::spec::limits::{Amounts, Limits};
 use server_pod_planner::sync::{self, Action, Failure, Kill, Observed, Target, report, resize};
@@ -33,9 +34,9 @@ pub struct Worker {
     context: Arc<Context>,
     handle: Arc<PodHandle>,
     /// The pod, with the resources that the node has granted.
-    pod: Value,
+    pod: Pod,
     observed: Observed,
-    status: Value,
+    status: PodStatus,
     volumes: Arc<Volumes>,
     probers: Probers,
     tasks: JoinSet<(Target, Result<Done, Failed>)>,
@@ -48,10 +49,10 @@ impl Worker {
     /// Adds a pod to the node's table. One that an earlier agent admitted gets its resources before any new one.
     pub fn register(context: Arc<Context>, handle: Arc<PodHandle>) -> Self {
         let (desired, observed) = (handle.pod(), Observed::default());
-        let status = desired["status"].clone();
+        let status = desired.status().clone();
         let granted = contain(Part::Pod, || {
             let pod = resize::in_force(&desired, &status);
-            if has(&status, "startTime") && !sync::is_ending(&pod, &observed) {
+            if status.start_time().is_present() && !sync::is_ending(&pod, &observed) {
                 context.allocations.lock().insert(&pod);
             }
             pod
@@ -89,7 +90,7 @@ impl Worker {
                     Err(panic) => {
                         let message = format!("The node has set the pod aside and will retry: {panic}");
                         self.context.events.warning(&self.handle.pod(), EVENT_REASON, &message);
-                        let is_deleted = |pod: &Value| !is_stripped && has(&pod["metadata"], "deletionTimestamp");
+                        let is_deleted = |pod: &Pod| !is_stripped && pod.metadata().deletion_timestamp().is_present();
                         if timeout(backoff.next_pause(), desired.wait_for(is_deleted)).await.is_ok() {
                             (self.pod, is_stripped) = (stripped(&self.handle.pod()), true);
                         }
@@ -110,7 +111,7 @@ impl Worker {
     }
 
     /// Continues with the time at which the next round is due, until nothing is left of the pod.
-    async fn round(&mut self, pod: Value) -> Result<ControlFlow<(), Option<i64>>> {
+    async fn round(&mut self, pod: Pod) -> Result<ControlFlow<(), Option<i64>>> {
         let again_at_us = Box::pin(self.sync(pod)).await?;
         if self.observed.released && self.handle.is_removed() {
             return Box::pin(self.erase()).await.map(ControlFlow::Break);
@@ -120,11 +121,11 @@ impl Worker {
 
     /// Takes a new pod or rejects it, after earlier pods of the same name have ended.
     async fn admit(&self) {
-        if has(&self.status, "startTime") || sync::is_ending(&self.pod, &self.observed) {
+        if self.status.start_time().is_present() || sync::is_ending(&self.pod, &self.observed) {
             return;
         }
-        let (context, metadata) = (&self.context, &self.pod["metadata"]);
-        for earlier in context.pods.named(text(metadata, "namespace"), text(metadata, "name")) {
+        let (context, metadata) = (&self.context, self.pod.metadata());
+        for earlier in context.pods.named(metadata.namespace(), metadata.name()) {
             if earlier.is_removed() && !self.handle.is_removed() {
                 earlier.released().await;
             }
@@ -133,18 +134,18 @@ impl Worker {
             return self.handle.end(Kill::new("NodeShutdown", "Pod was rejected: the node is shutting down."));
         }
         let admit =
-            |node: &Value| context.allocations.lock().admit(&self.pod, node, &context.flags.allowed_unsafe_sysctls);
+            |node: &Node| context.allocations.lock().admit(&self.pod, node, &context.flags.allowed_unsafe_sysctls);
         let Err(rejection) = admit(&context.node()) else { return };
         // The scheduler may have seen a newer Node than the watch has brought.
         if let Err(rejection) =
-            context.client.get(&context.node_path()).await.map_or(Err(rejection), |node| admit(&node))
+            context.client.get(&context.node_path()).await.map_or(Err(rejection), |node| admit(Node::of(&node)))
         {
             self.handle.end(rejection);
         }
     }
 
     /// One round. Returns when the next is due, if nothing happens before.
-    async fn sync(&mut self, pod: Value) -> Result<Option<i64>> {
+    async fn sync(&mut self, pod: Pod) -> Result<Option<i64>> {
         self.accept(pod);
         observe::refresh(&self.context, &self.pod, &mut self.observed).await?;
         self.observed.recall(&self.pod, &self.status);
@@ -168,7 +169,7 @@ impl Worker {
     }
 
     /// Takes a version of the pod. A resize that the node has no room for is left out.
-    fn accept(&mut self, mut pod: Value) {
+    fn accept(&mut self, mut pod: Pod) {
         self.resize_pending = None;
         if resize::is_requested(&self.pod, &pod)
             && !sync::is_ending(&pod, &self.observed)
@@ -177,7 +178,7 @@ impl Worker {
             self.resize_pending = Some((if shortage.infeasible { "Infeasible" } else { "Deferred" }, shortage.message));
             pod = resize::undone(&pod, &self.pod);
         }
-        if pod["spec"] != self.pod["spec"] {
+        if pod.spec() != self.pod.spec() {
             self.observed.failures.clear();
         }
         // An ephemeral container may mount a volume that no other does.
@@ -189,8 +190,7 @@ impl Worker {
     fn notice_end(&mut self, now_us: i64) -> Option<i64> {
         let deadline_us = sync::active_deadline_us(&self.pod, &self.status);
         if deadline_us.is_some_and(|at_us| at_us <= now_us) {
-            self.handle
-                .end(Kill::new("DeadlineExceeded", "Pod was active on the node longer than the specified deadline"));
+            self.handle.end(Kill::deadline_exceeded());
         }
         if let Some(kill) = self.handle.kill.get().filter(|_| !sync::is_ending(&self.pod, &self.observed)) {
             self.context.events.warning(&self.pod, &kill.reason, &kill.message);
@@ -276,7 +276,11 @@ impl Worker {
             .observed
             .ending_since_us
             .map(|since_us| since_us + sync::grace_s(&self.pod, &self.observed) * 1_000_000);
-        self.handle.report.send_replace(Arc::new(Report { observed: self.observed.clone(), status, grace_ends_us }));
+        self.handle.report.send_replace(Arc::new(Report {
+            observed: self.observed.clone(),
+            status: Some(status),
+            grace_ends_us,
+        }));
     }
 
     /// Removes containers, logs and, last, the folder by which another agent would find the pod.
@@ -296,10 +300,16 @@ impl Worker {
 }
 
 /// A deleted pod without its spec, as an orphan is known: so a pod that the worker panics on can still be stopped and removed.
-fn stripped(pod: &Value) -> Value {
-    let mut metadata = json!({});
-    for field in ["namespace", "name", "uid", "deletionTimestamp", "deletionGracePeriodSeconds"] {
-        copy(&mut metadata, &pod["metadata"], field);
+fn stripped(pod: &Pod) -> Pod {
+    let mut stripped = Pod::default();
+    for field in [
+        ObjectMeta::NAMESPACE.untyped(),
+        ObjectMeta::NAME.untyped(),
+        ObjectMeta::UID.untyped(),
+        ObjectMeta::DELETION_TIMESTAMP.untyped(),
+        ObjectMeta::DELETION_GRACE_PERIOD_SECONDS.untyped(),
+    ] {
+        stripped.metadata_mut().copy_from(pod.metadata(), field);
     }
-    json!({"metadata": metadata})
+    stripped
 }

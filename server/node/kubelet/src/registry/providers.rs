@@ -9,14 +9,15 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api_json::{Value, json};
 use api_kinds::path::{is_true, items, text};
 use api_kube::Client;
+use api_types::View;
+use api_types::core::{Pod, ServiceAccount};
 use parking_lot::Mutex;
-use server_pod_planner::spec::containers::texts;
 use server_pod_planner::spec::registry::{self, Keyring, Login};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{account_path, request_token, uid};
+use crate::cluster::{account_path, request_token};
 use crate::flags::Flags;
 use crate::host::files;
 
@@ -64,7 +65,7 @@ impl Providers {
     }
 
     /// The logins of the providers that match a repository. One that fails gives none.
-    pub async fn logins(&self, client: &Client, pod: &Value, repository: &str) -> Vec<Login> {
+    pub async fn logins(&self, client: &Client, pod: &Pod, repository: &str) -> Vec<Login> {
         let mut logins = Vec::new();
         for provider in &self.0 {
             if texts(&provider.config, "matchImages").iter().any(|pattern| registry::matches(pattern, repository)) {
@@ -81,30 +82,31 @@ impl Providers {
 }
 
 impl Provider {
-    async fn provide(&self, client: &Client, pod: &Value, repository: &str) -> Result<Keyring> {
+    async fn provide(&self, client: &Client, pod: &Pod, repository: &str) -> Result<Keyring> {
         let mut request =
             json!({"apiVersion": self.config["apiVersion"], "kind": "CredentialProviderRequest", "image": repository});
         let attributes = &self.config["tokenAttributes"];
-        if attributes.is_null() || text(&pod["spec"], "serviceAccountName").is_empty() {
+        if attributes.is_null() || pod.spec().service_account_name().is_empty() {
             ensure!(!is_true(attributes, "requireServiceAccount"), "the pod has no ServiceAccount");
             return self.provide_for_node(&request, repository).await;
         }
         // These logins are the account's own, so they are not cached for others.
-        let (account, mut keyring) = (client.get(&account_path(pod)).await?, Keyring::default());
+        let (account, mut keyring) =
+            (ServiceAccount::from_json(client.get(&account_path(pod)).await?), Keyring::default());
         for (list, required) in
             [("requiredServiceAccountAnnotationKeys", true), ("optionalServiceAccountAnnotationKeys", false)]
         {
             for key in texts(attributes, list) {
-                match account["metadata"]["annotations"].get(&key) {
-                    Some(value) => request["serviceAccountAnnotations"][&key] = value.clone(),
+                match account.metadata().annotations().get(key) {
+                    Some(value) => request["serviceAccountAnnotations"][key] = value.into(),
                     None if required => return Ok(keyring),
                     None => {}
                 }
             }
         }
-        let token = request_token(client, pod, text(attributes, "serviceAccountTokenAudience"), &Value::Null).await?;
-        request["serviceAccountToken"] = token["status"]["token"].clone();
-        keyring.add(&self.run(&request).await?["auth"], Some(uid(&account)));
+        let token = request_token(client, pod, text(attributes, "serviceAccountTokenAudience"), None).await?;
+        request["serviceAccountToken"] = token.status().token().into();
+        keyring.add(&self.run(&request).await?["auth"], Some(account.metadata().uid()));
         Ok(keyring)
     }
 
@@ -152,6 +154,11 @@ impl Provider {
         );
         Ok(answer)
     }
+}
+
+/// The texts in a list of the configuration.
+fn texts<'a>(object: &'a Value, list: &str) -> Vec<&'a str> {
+    items(object, list).iter().filter_map(Value::as_str).collect()
 }
 
 /// A duration in Go's form, such as `1h30m`.

@@ -1,7 +1,8 @@
 //! Delegated authentication and authorization: the masters review tokens and decide. Nobody is served anonymously.
 
-use api_json::{Value, json};
-use api_kinds::path::{is_true, text};
+use api_types::authentication::TokenReview;
+use api_types::authorization::{SubjectAccessReview, SubjectAccessReviewSpec};
+use api_types::{View, fill, typed};
 use http::{HeaderMap, StatusCode, header};
 
 use super::Identity;
@@ -18,11 +19,11 @@ pub async fn check(
     headers: &HeaderMap,
     first: &str,
 ) -> Result<(), Refusal> {
-    let mut spec = match certificate {
+    let spec = match certificate {
         Some((_, groups)) if groups.iter().any(|group| TRUSTED_GROUPS.contains(&group.as_str())) => return Ok(()),
         Some((user, mut groups)) => {
             groups.push("system:authenticated".to_owned());
-            json!({"user": user, "groups": groups})
+            typed!(SubjectAccessReviewSpec { user, groups })
         }
         None => bearer(context, headers).await?,
     };
@@ -33,13 +34,16 @@ pub async fn check(
         "exec" | "attach" | "portForward" => ("create", &["proxy"]),
         _ => ("get", &["proxy"]),
     };
+    let mut review =
+        typed!(SubjectAccessReview { api_version: "authorization.k8s.io/v1", kind: "SubjectAccessReview", spec });
     for subresource in subresources {
-        spec["resourceAttributes"] = json!({"verb": verb, "version": "v1", "resource": "nodes", "subresource": subresource, "name": context.name});
-        if is_true(&review(context, "authorization.k8s.io/v1", "SubjectAccessReview", &spec).await?, "allowed") {
+        fill!(review, spec: { resource_attributes: { verb, version: "v1", resource: "nodes", subresource, name: context.name } });
+        let answer = context.client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review.json()).await?;
+        if SubjectAccessReview::of(&answer).status().allowed() == Some(true) {
             return Ok(());
         }
     }
-    let (user, subresources) = (text(&spec, "user"), subresources.join(" "));
+    let (user, subresources) = (spec.user(), subresources.join(" "));
     Err(Refusal(
         StatusCode::FORBIDDEN,
         format!("Forbidden (user={user}, verb={verb}, resource=nodes, subresource(s)=[{subresources}])"),
@@ -47,21 +51,20 @@ pub async fn check(
 }
 
 /// The user of a bearer token, in the fields of a SubjectAccessReview.
-async fn bearer(context: &Context, headers: &HeaderMap) -> Result<Value, Refusal> {
+async fn bearer(context: &Context, headers: &HeaderMap) -> Result<SubjectAccessReviewSpec, Refusal> {
     let unauthorized = || Refusal(StatusCode::UNAUTHORIZED, "Unauthorized".to_owned());
     let token = headers
         .get(header::AUTHORIZATION)
         .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "))
         .ok_or_else(unauthorized)?;
-    let status = review(context, "authentication.k8s.io/v1", "TokenReview", &json!({"token": token})).await?;
-    let user = is_true(&status, "authenticated").then_some(&status["user"]).ok_or_else(unauthorized)?;
-    Ok(json!({"user": user["username"], "uid": user["uid"], "groups": user["groups"], "extra": user["extra"]}))
-}
-
-async fn review(context: &Context, version: &str, kind: &str, spec: &Value) -> Result<Value, api_kube::Error> {
-    let (path, review) = (
-        format!("/apis/{version}/{}s", kind.to_lowercase()),
-        json!({"apiVersion": version, "kind": kind, "spec": spec}),
-    );
-    Ok(context.client.create(&path, &review).await?["status"].take())
+    let review = typed!(TokenReview { api_version: "authentication.k8s.io/v1", kind: "TokenReview", spec: { token } });
+    let answer = context.client.create("/apis/authentication.k8s.io/v1/tokenreviews", review.json()).await?;
+    let status = TokenReview::of(&answer).status();
+    let user = (status.authenticated() == Some(true)).then_some(status.user()).ok_or_else(unauthorized)?;
+    Ok(typed!(SubjectAccessReviewSpec {
+        user: user.username(),
+        uid: user.uid(),
+        groups: user.groups(),
+        extra: user.extra()
+    }))
 }

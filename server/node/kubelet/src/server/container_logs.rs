@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_kinds::path::{has, text};
+use api_types::View;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use server_pod_planner::spec::containers;
@@ -49,15 +49,15 @@ pub fn serve(context: &Context, handle: Arc<PodHandle>, container: &str, query: 
 
 fn instance(handle: &PodHandle, name: &str, previous: bool) -> Result<Instance, String> {
     let (pod, report) = (handle.pod(), handle.report());
-    let subject = format!("container {name:?} in pod {}", pod["metadata"]["name"]);
-    let status = containers::named(&pod, name).and_then(|container| container.status(&report.status));
-    let state = &status.ok_or_else(|| format!("{subject} is not available"))?["state"];
+    let subject = format!("container {name:?} in pod {:?}", pod.metadata().name());
+    let status = containers::named(&pod, name).and_then(|container| container.status(report.status()));
+    let state = status.ok_or_else(|| format!("{subject} is not available"))?.state();
     // While a container waits for its restart, its last instance is the previous one too.
-    match report.observed.history(name).nth(usize::from(previous && !has(state, "waiting"))) {
+    match report.observed.history(name).nth(usize::from(previous && !state.waiting().is_present())) {
         Some(instance) => Ok(instance.clone()),
         None if previous => Err(format!("previous terminated {subject} not found")),
-        None if has(state, "terminated") => Err(format!("{subject} is terminated")),
-        None => Err(format!("{subject} is waiting to start: {}", text(&state["waiting"], "reason"))),
+        None if state.terminated().is_present() => Err(format!("{subject} is terminated")),
+        None => Err(format!("{subject} is waiting to start: {}", state.waiting().reason())),
     }
 }
 

@@ -11,7 +11,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::PodList;
+use api_types::{View, typed};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
 use http::{Request, StatusCode};
@@ -136,10 +138,10 @@ impl Server {
         let mut pods = Vec::new();
         for handle in self.context.pods.all().iter().filter(|handle| !handle.is_removed()) {
             let mut pod = handle.pod();
-            pod["status"] = handle.report().status.clone();
+            pod.set_status(handle.report().status());
             pods.push(pod);
         }
-        json!({"apiVersion": "v1", "kind": "PodList", "metadata": {}, "items": pods})
+        typed!(PodList { api_version: "v1", kind: "PodList", metadata: {}, items: pods }).into_json()
     }
 }
 

@@ -3,15 +3,20 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api_json::{Value, json};
-use api_kinds::path::{integer, is_true, items, text};
 use api_kinds::selector::Selector;
-use api_kinds::time;
 use api_kube::Reflector;
+use api_types::certificates::{
+    ClusterTrustBundleList, PodCertificateRequest, PodCertificateRequestSpec, PodCertificateRequestStatus,
+};
+use api_types::core::{
+    ClusterTrustBundleProjection, Pod, PodCertificateProjection, ServiceAccount, ServiceAccountTokenProjection,
+    VolumeProjection,
+};
+use api_types::{View, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::cluster::{account_path, pod_reference, request_token, single, uid};
+use crate::cluster::{account_path, request_token, single, uid};
 use crate::context::Context;
 use crate::host::clock::now_us;
 
@@ -32,43 +37,44 @@ pub struct Credential {
     pub renew_at_us: i64,
 }
 
-pub async fn fetch(context: &Context, pod: &Value, source: &Value) -> Result<Credential> {
-    if let Some(source) = source.get("serviceAccountToken") {
+pub async fn fetch(context: &Context, pod: &Pod, source: &VolumeProjection) -> Result<Credential> {
+    if let Some(source) = source.service_account_token().present() {
         token(context, pod, source).await.context("failed to fetch token")
-    } else if let Some(source) = source.get("podCertificate") {
+    } else if let Some(source) = source.pod_certificate().present() {
         certificate(context, pod, source).await.context("credential bundle is not issued yet")
     } else {
-        trust_bundle(context, &source["clusterTrustBundle"]).await
+        trust_bundle(context, source.cluster_trust_bundle()).await
     }
 }
 
-async fn token(context: &Context, pod: &Value, source: &Value) -> Result<Credential> {
-    let answer = request_token(&context.client, pod, text(source, "audience"), &source["expirationSeconds"]).await?;
-    let renew_in_s = RENEW_MAX_S.min(integer(&answer["spec"], "expirationSeconds") * RENEW_AT_PERCENT / 100);
-    let files = vec![(text(source, "path").to_owned(), text(&answer["status"], "token").to_owned())];
+async fn token(context: &Context, pod: &Pod, source: &ServiceAccountTokenProjection) -> Result<Credential> {
+    let answer = request_token(&context.client, pod, source.audience(), source.expiration_seconds()).await?;
+    let renew_in_s = RENEW_MAX_S.min(answer.spec().expiration_seconds().unwrap_or(0) * RENEW_AT_PERCENT / 100);
+    let files = vec![(source.path().to_owned(), answer.status().token().to_owned())];
     Ok(Credential { files, renew_at_us: now_us() + renew_in_s * 1_000_000 })
 }
 
-async fn trust_bundle(context: &Context, source: &Value) -> Result<Credential> {
-    let list = context.client.get(&format!("{CERTIFICATES}/clustertrustbundles")).await?;
-    let selector = Selector::from_object(&source["labelSelector"]);
-    let chosen = items(&list, "items").iter().filter(|bundle| match source.get("name") {
-        Some(name) => bundle["metadata"]["name"] == *name,
+async fn trust_bundle(context: &Context, source: &ClusterTrustBundleProjection) -> Result<Credential> {
+    let list =
+        ClusterTrustBundleList::from_json(context.client.get(&format!("{CERTIFICATES}/clustertrustbundles")).await?);
+    let selector = Selector::from_object(source.label_selector().json());
+    let chosen = list.items().iter().filter(|bundle| match source.text(ClusterTrustBundleProjection::NAME) {
+        Some(name) => bundle.metadata().name() == name,
         None => {
-            bundle["spec"]["signerName"] == source["signerName"] && selector.matches_json(&bundle["metadata"]["labels"])
+            bundle.spec().signer_name() == source.signer_name()
+                && selector.matches_json(bundle.metadata().labels().json())
         }
     });
-    let blocks =
-        chosen.flat_map(|bundle| text(&bundle["spec"], "trustBundle").split_inclusive("-----END CERTIFICATE-----"));
+    let blocks = chosen.flat_map(|bundle| bundle.spec().trust_bundle().split_inclusive("-----END CERTIFICATE-----"));
     let anchors: std::collections::BTreeSet<_> =
         blocks.filter_map(|block| Some(format!("{}\n", &block[block.find("-----BEGIN")?..]))).collect();
-    ensure!(!anchors.is_empty() || is_true(source, "optional"), "no ClusterTrustBundle matches {source}");
-    let files = vec![(text(source, "path").to_owned(), anchors.into_iter().collect())];
+    ensure!(!anchors.is_empty() || source.optional() == Some(true), "no ClusterTrustBundle matches {}", source.json());
+    let files = vec![(source.path().to_owned(), anchors.into_iter().collect())];
     Ok(Credential { files, renew_at_us: now_us() + BUNDLE_REFRESH_US })
 }
 
-async fn certificate(context: &Context, pod: &Value, source: &Value) -> Result<Credential> {
-    let key = rcgen::KeyPair::generate_for(match text(source, "keyType") {
+async fn certificate(context: &Context, pod: &Pod, source: &PodCertificateProjection) -> Result<Credential> {
+    let key = rcgen::KeyPair::generate_for(match source.key_type() {
         "ECDSAP256" => &rcgen::PKCS_ECDSA_P256_SHA256,
         "ECDSAP384" => &rcgen::PKCS_ECDSA_P384_SHA384,
         "ED25519" => &rcgen::PKCS_ED25519,
@@ -76,34 +82,50 @@ async fn certificate(context: &Context, pod: &Value, source: &Value) -> Result<C
     })?;
     let mut stub = rcgen::CertificateParams::default();
     stub.distinguished_name = rcgen::DistinguishedName::new();
-    let (account, node) = (context.client.get(&account_path(pod)).await?, context.node());
-    let spec = json!({
-        "signerName": source["signerName"], "podName": pod["metadata"]["name"], "podUID": uid(pod),
-        "serviceAccountName": account["metadata"]["name"], "serviceAccountUID": uid(&account),
-        "nodeName": context.name, "nodeUID": uid(&node), "maxExpirationSeconds": source["maxExpirationSeconds"],
-        "stubPKCS10Request": STANDARD.encode(stub.serialize_request(&key)?.der()),
-        "unverifiedUserAnnotations": source["userAnnotations"],
+    let (account, node) = (ServiceAccount::from_json(context.client.get(&account_path(pod)).await?), context.node());
+    let spec = typed!(PodCertificateRequestSpec {
+        signer_name: source.signer_name(),
+        pod_name: pod.metadata().name(),
+        pod_uid: uid(pod),
+        service_account_name: account.metadata().name(),
+        service_account_uid: account.metadata().uid(),
+        node_name: context.name,
+        node_uid: node.metadata().uid(),
+        max_expiration_seconds: source.max_expiration_seconds(),
+        stub_pkcs10_request: STANDARD.encode(stub.serialize_request(&key)?.der()),
+        unverified_user_annotations: source.user_annotations(),
     });
     let status = tokio::time::timeout(SIGNING_LIMIT, signed(context, pod, spec)).await??;
-    let (key, chain) = (key.serialize_pem(), text(&status, "certificateChain").to_owned());
-    let parts = [("credentialBundlePath", format!("{key}{chain}")), ("keyPath", key), ("certificateChainPath", chain)];
+    let (key, chain) = (key.serialize_pem(), status.certificate_chain().to_owned());
+    let parts = [
+        (PodCertificateProjection::CREDENTIAL_BUNDLE_PATH, format!("{key}{chain}")),
+        (PodCertificateProjection::KEY_PATH, key),
+        (PodCertificateProjection::CERTIFICATE_CHAIN_PATH, chain),
+    ];
     let files =
-        parts.into_iter().filter_map(|(field, content)| Some((source[field].as_str()?.to_owned(), content))).collect();
-    Ok(Credential { files, renew_at_us: time::parse(text(&status, "beginRefreshAt")).unwrap_or(0) })
+        parts.into_iter().filter_map(|(field, content)| Some((source.text(field)?.to_owned(), content))).collect();
+    Ok(Credential { files, renew_at_us: status.begin_refresh_at().us().unwrap_or(0) })
 }
 
 /// Creates a PodCertificateRequest, and returns its status once it is issued.
-async fn signed(context: &Context, pod: &Value, spec: Value) -> Result<Value> {
-    let path = format!("{CERTIFICATES}/namespaces/{}/podcertificaterequests", text(&pod["metadata"], "namespace"));
-    let metadata = json!({"generateName": "req-", "ownerReferences": [pod_reference(pod)]});
-    let request = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest", "metadata": metadata, "spec": spec});
-    let created = context.client.create(&path, &request).await?;
-    let selector = format!("spec.nodeName%3D{},metadata.name%3D{}", context.name, text(&created["metadata"], "name"));
+async fn signed(context: &Context, pod: &Pod, spec: PodCertificateRequestSpec) -> Result<PodCertificateRequestStatus> {
+    let path = format!("{CERTIFICATES}/namespaces/{}/podcertificaterequests", pod.metadata().namespace());
+    let request = typed!(PodCertificateRequest {
+        api_version: "certificates.k8s.io/v1",
+        kind: "PodCertificateRequest",
+        metadata: {
+            generate_name: "req-",
+            owner_references: [{ api_version: "v1", kind: "Pod", name: pod.metadata().name(), uid: uid(pod) }],
+        },
+        spec,
+    });
+    let created = PodCertificateRequest::from_json(context.client.create(&path, request.json()).await?);
+    let selector = format!("spec.nodeName%3D{},metadata.name%3D{}", context.name, created.metadata().name());
     let mut versions = Reflector::new(&context.client, format!("{path}?fieldSelector={selector}"));
     loop {
-        let status = single(versions.next().await)["status"].clone();
-        if let Some(verdict) = items(&status, "conditions").first() {
-            ensure!(verdict["type"] == "Issued", "{}: {}", text(verdict, "reason"), text(verdict, "message"));
+        let status = PodCertificateRequest::of(&single(versions.next().await)).status().clone();
+        if let Some(verdict) = status.conditions().first() {
+            ensure!(verdict.type_() == "Issued", "{}: {}", verdict.reason(), verdict.message());
             return Ok(status);
         }
     }

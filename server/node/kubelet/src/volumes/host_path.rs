@@ -4,28 +4,29 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use api_json::Value;
-use api_kinds::path::text;
+use api_types::core::{HostPathType, HostPathVolumeSource};
 
 use crate::host::files;
 
 /// Makes the path where its type asks for that, and checks the type.
-pub fn prepare(source: &Value, local_volumes: &Path) -> Result<PathBuf> {
-    let (path, kind) = (Path::new(text(source, "path")), text(source, "type"));
+pub fn prepare(source: &HostPathVolumeSource, local_volumes: &Path) -> Result<PathBuf> {
+    let (path, kind) = (Path::new(source.path()), source.type_().unwrap_or(HostPathType::Unset));
     match kind {
-        "" => return Ok(path.to_owned()),
         _ if path.exists() => {}
         // A provisioned volume must be writable for whatever user the pod runs as.
-        "DirectoryOrCreate" => files::make_folder(path, if path.starts_with(local_volumes) { 0o777 } else { 0o755 })?,
-        "FileOrCreate" => files::write(path, "", 0o644)?,
+        HostPathType::DirectoryOrCreate => {
+            files::make_folder(path, if path.starts_with(local_volumes) { 0o777 } else { 0o755 })?
+        }
+        HostPathType::FileOrCreate => files::write(path, "", 0o644)?,
         _ => {}
     }
-    let (fits, noun): (fn(&std::fs::FileType) -> bool, _) = match kind.trim_end_matches("OrCreate") {
-        "Directory" => (std::fs::FileType::is_dir, "directory"),
-        "File" => (std::fs::FileType::is_file, "file"),
-        "Socket" => (FileTypeExt::is_socket, "socket file"),
-        "CharDevice" => (FileTypeExt::is_char_device, "character device"),
-        _ => (FileTypeExt::is_block_device, "block device"),
+    let (fits, noun): (fn(&std::fs::FileType) -> bool, _) = match kind {
+        HostPathType::Unset => return Ok(path.to_owned()),
+        HostPathType::Directory | HostPathType::DirectoryOrCreate => (std::fs::FileType::is_dir, "directory"),
+        HostPathType::File | HostPathType::FileOrCreate => (std::fs::FileType::is_file, "file"),
+        HostPathType::Socket => (FileTypeExt::is_socket, "socket file"),
+        HostPathType::CharDevice => (FileTypeExt::is_char_device, "character device"),
+        HostPathType::BlockDevice => (FileTypeExt::is_block_device, "block device"),
     };
     ensure!(
         path.metadata().is_ok_and(|found| fits(&found.file_type())),

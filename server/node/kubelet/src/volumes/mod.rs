@@ -14,13 +14,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api_json::Value;
-use api_kinds::path::{has, is_true, items, text};
+use api_types::View;
+use api_types::core::{
+    LocalVolumeSource, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeMode, Pod,
+    Volume as VolumeSpec,
+};
 use server_pod_planner::policy::eviction::size_limit;
-use server_pod_planner::spec::containers::texts;
-use server_pod_planner::spec::limits::{Limits, pod_amounts};
+use server_pod_planner::spec::limits::{Limits, pod_requests};
 use server_pod_planner::spec::projection::Projection;
-use server_pod_planner::spec::volumes::needed;
+use server_pod_planner::spec::volumes::{inline_source, needed};
 use tokio::task::JoinSet;
 
 use crate::cluster::{path_beside, uid};
@@ -47,59 +49,67 @@ pub struct Volumes {
 
 impl Volumes {
     /// Whether these are all that a pod needs.
-    pub fn suffice(&self, pod: &Value) -> bool {
-        needed(pod).all(|volume| self.by_name.contains_key(text(volume, "name")))
+    pub fn suffice(&self, pod: &Pod) -> bool {
+        needed(pod).all(|volume| self.by_name.contains_key(volume.name()))
     }
 
     async fn project(
         &mut self,
         context: &Arc<Context>,
         handle: &PodHandle,
-        source: &Value,
+        source: &VolumeSpec,
         projection: Projection,
     ) -> Result<Volume> {
-        let plugins = [("configMap", "configmap"), ("secret", "secret"), ("downwardAPI", "downward-api")];
+        let plugins = [
+            (VolumeSpec::CONFIG_MAP.untyped(), "configmap"),
+            (VolumeSpec::SECRET.untyped(), "secret"),
+            (VolumeSpec::DOWNWARD_API.untyped(), "downward-api"),
+        ];
         let plugin =
-            plugins.into_iter().find(|(field, _)| has(source, field)).map_or("projected", |(_, plugin)| plugin);
-        let path = context.dirs(&handle.pod()).own_volume(plugin, text(source, "name"));
+            plugins.into_iter().find(|(field, _)| source.has(*field)).map_or("projected", |(_, plugin)| plugin);
+        let path = context.dirs(&handle.pod()).own_volume(plugin, source.name());
         self.refreshers.spawn(projected::Writer::set_up(context, handle, projection, &path).await?.keep_fresh());
         Ok(Volume { path, read_only: true, relabel: true })
     }
 
     /// Sets up a volume that holds data.
-    async fn store(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, volume: &Value) -> Result<Volume> {
+    async fn store(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, volume: &VolumeSpec) -> Result<Volume> {
         let pod = &handle.pod();
-        let (persistent, dirs, name) =
-            (bound_volume(context, pod, volume).await?, context.dirs(pod), text(volume, "name"));
-        // A PersistentVolume's spec names its source by the same fields as a pod's volume.
-        let source = persistent.as_ref().map_or(volume, |persistent| &persistent["spec"]);
-        let folder_name = persistent.as_ref().map_or(name, |persistent| text(&persistent["metadata"], "name"));
+        let (persistent, dirs, name) = (bound_volume(context, pod, volume).await?, context.dirs(pod), volume.name());
+        let source = persistent.as_ref().map_or_else(|| inline_source(volume), |persistent| persistent.spec().clone());
+        let folder_name = persistent.as_ref().map_or(name, |persistent| persistent.metadata().name());
         let place = |plugin| dirs.adopted_volume(name).unwrap_or_else(|| dirs.volume(plugin, folder_name));
-        let read_only = [&volume["persistentVolumeClaim"], &source["nfs"], &source["csi"]]
-            .into_iter()
-            .any(|part| is_true(part, "readOnly"));
-        let options = |first: &str| [vec![first.to_owned()], texts(source, "mountOptions")].concat().join(",");
-        let (path, takes_fs_group, relabel) = if has(source, "emptyDir") {
-            empty_dir(pod, source, &place("empty-dir")).await?;
+        let read_only =
+            [volume.persistent_volume_claim().read_only(), source.nfs().read_only(), source.csi().read_only()]
+                .contains(&Some(true));
+        let options = |first: &str| [vec![first.to_owned()], source.mount_options().to_vec()].concat().join(",");
+        let (path, takes_fs_group, relabel) = if volume.empty_dir().is_present() {
+            empty_dir(pod, volume, &place("empty-dir")).await?;
             (place("empty-dir"), true, true)
-        } else if let Some(host_path) = source.get("hostPath") {
+        } else if let Some(host_path) = source.host_path().present() {
             (host_path::prepare(host_path, &context.flags.local_volumes_dir())?, false, false)
-        } else if let Some(local) = source.get("local") {
-            let (origin, mut path) = (Path::new(text(local, "path")), place("local-volume"));
+        } else if let Some(local) = source.local().present() {
+            let (origin, mut path) = (Path::new(local.path()), place("local-volume"));
             ensure!(origin.exists(), "path {origin:?} does not exist");
-            if text(source, "volumeMode") == "Block" {
+            if source.volume_mode() == Some(PersistentVolumeMode::Block) {
                 path = origin.to_owned();
             } else if origin.is_dir() {
                 mounts::mount("none", origin, &path, &options("bind")).await?;
             } else {
-                mounts::mount(local["fsType"].as_str().unwrap_or("auto"), origin, &path, &options("defaults")).await?;
+                mounts::mount(
+                    local.text(LocalVolumeSource::FS_TYPE).unwrap_or("auto"),
+                    origin,
+                    &path,
+                    &options("defaults"),
+                )
+                .await?;
             }
             (path, true, true)
-        } else if let Some(nfs) = source.get("nfs") {
-            let export = format!("{}:{}", text(nfs, "server"), text(nfs, "path"));
+        } else if let Some(nfs) = source.nfs().present() {
+            let export = format!("{}:{}", nfs.server(), nfs.path());
             mounts::mount("nfs", export, &place("nfs"), &options("defaults")).await?;
             (place("nfs"), false, false)
-        } else if has(source, "csi") {
+        } else if source.csi().is_present() {
             let published = Box::pin(csi::Published::set_up(context, handle, volume, persistent.as_ref())).await?;
             let (path, takes_fs_group) = (published.path().to_owned(), published.takes_fs_group());
             self.refreshers.spawn(published.keep_fresh());
@@ -119,7 +129,7 @@ pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>) -> Result<V
     let (pod, mut volumes) = (handle.pod(), Volumes::default());
     files::make_folder(&context.dirs(&pod).volumes(), 0o750)?;
     for source in needed(&pod).collect::<Vec<_>>() {
-        let name = text(source, "name");
+        let name = source.name();
         let volume = match Projection::of(source) {
             Some(projection) => volumes.project(context, handle, source, projection).await,
             None => Box::pin(volumes.store(context, handle, source)).await,
@@ -131,7 +141,7 @@ pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>) -> Result<V
     Ok(volumes)
 }
 
-pub async fn tear_down(context: &Context, pod: &Value) -> Result<()> {
+pub async fn tear_down(context: &Context, pod: &Pod) -> Result<()> {
     let dirs = context.dirs(pod);
     mounts::remove_tree(dirs.subpaths()).await?;
     image::unmount_all(&context.flags, &dirs).await?;
@@ -141,28 +151,29 @@ pub async fn tear_down(context: &Context, pod: &Value) -> Result<()> {
 }
 
 /// The PersistentVolume behind a volume that is a claim.
-async fn bound_volume(context: &Context, pod: &Value, volume: &Value) -> Result<Option<Value>> {
-    let ephemeral = has(volume, "ephemeral");
-    let name = match volume["persistentVolumeClaim"]["claimName"].as_str() {
-        Some(name) => name.to_owned(),
-        None if ephemeral => format!("{}-{}", text(&pod["metadata"], "name"), text(volume, "name")),
+async fn bound_volume(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Result<Option<PersistentVolume>> {
+    let ephemeral = volume.ephemeral().is_present();
+    let name = match volume.persistent_volume_claim().present() {
+        Some(claim) => claim.claim_name().to_owned(),
+        None if ephemeral => format!("{}-{}", pod.metadata().name(), volume.name()),
         None => return Ok(None),
     };
     let claim = context.client.get(&path_beside(pod, &format!("persistentvolumeclaims/{name}"))).await?;
-    let owned = items(&claim["metadata"], "ownerReferences").iter().any(|owner| text(owner, "uid") == uid(pod));
+    let claim = PersistentVolumeClaim::from_json(claim);
+    let owned = claim.metadata().owner_references().iter().any(|owner| owner.uid() == uid(pod));
     ensure!(owned || !ephemeral, "PVC {name} was not created for this pod");
-    ensure!(text(&claim["status"], "phase") == "Bound", "PVC {name} is not bound");
-    let persistent =
-        context.client.get(&format!("/api/v1/persistentvolumes/{}", text(&claim["spec"], "volumeName"))).await?;
+    ensure!(claim.status().phase() == Some(PersistentVolumeClaimPhase::Bound), "PVC {name} is not bound");
+    let persistent = context.client.get(&format!("/api/v1/persistentvolumes/{}", claim.spec().volume_name())).await?;
+    let persistent = PersistentVolume::from_json(persistent);
     ensure!(
-        text(&persistent["spec"]["claimRef"], "uid") == uid(&claim),
+        persistent.spec().claim_ref().uid() == claim.metadata().uid(),
         "the volume of PVC {name} is bound to another claim"
     );
     Ok(Some(persistent))
 }
 
-async fn empty_dir(pod: &Value, volume: &Value, path: &Path) -> Result<()> {
-    match text(&volume["emptyDir"], "medium") {
+async fn empty_dir(pod: &Pod, volume: &VolumeSpec, path: &Path) -> Result<()> {
+    match volume.empty_dir().medium() {
         "" => Ok(files::make_folder(path, 0o777)?),
         "Memory" => {
             let size = size_limit(volume).into_iter().chain(Limits::of_pod(pod).memory_bytes).min();
@@ -172,7 +183,7 @@ async fn empty_dir(pod: &Value, volume: &Value, path: &Path) -> Result<()> {
         medium => {
             let named =
                 medium.strip_prefix("HugePages").with_context(|| format!("unknown storage medium {medium:?}"))?;
-            let requests = pod_amounts(pod, "requests");
+            let requests = pod_requests(pod);
             let size =
                 named.strip_prefix('-').or_else(|| requests.keys().find_map(|name| name.strip_prefix("hugepages-")));
             let size = size.context("the pod requests no huge pages")?;

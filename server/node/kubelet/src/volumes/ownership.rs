@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use api_json::Value;
+use api_types::core::{Pod, PodFSGroupChangePolicy, PodPhase};
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, chownat};
 
 use crate::host::files;
@@ -18,16 +18,16 @@ const FILE_BITS: u32 = 0o660;
 /// A deeper tree would exhaust the stack, and the limit of open files.
 const DEPTH_MAX: usize = 256;
 
-pub fn fs_group(pod: &Value) -> Option<u32> {
-    pod["spec"]["securityContext"]["fsGroup"].as_i64()?.try_into().ok()
+pub fn fs_group(pod: &Pod) -> Option<u32> {
+    pod.spec().security_context().fs_group()?.try_into().ok()
 }
 
 /// Applies the pod's `fsGroup` to a volume, once: a restarted agent leaves the modes that running containers have set.
-pub async fn apply_fs_group(pod: &Value, path: &Path) -> Result<()> {
+pub async fn apply_fs_group(pod: &Pod, path: &Path) -> Result<()> {
     let Some(group) = fs_group(pod) else { return Ok(()) };
     let (root, path) = (path.metadata()?, path.canonicalize()?);
-    let lazy = pod["spec"]["securityContext"]["fsGroupChangePolicy"] == "OnRootMismatch"
-        || pod["status"]["phase"] == "Running";
+    let lazy = pod.spec().security_context().fs_group_change_policy() == Some(PodFSGroupChangePolicy::OnRootMismatch)
+        || pod.status().phase() == Some(PodPhase::Running);
     if lazy && root.gid() == group && root.mode() & FOLDER_BITS == FOLDER_BITS {
         return Ok(());
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
-use api_json::Value;
+use api_types::core::{Pod, VolumeProjection};
 use panic_boundary::{Part, contain_future};
 use server_pod_planner::spec::downward::Downward;
 use server_pod_planner::spec::projection::{Projection, SourceKind};
@@ -23,12 +23,12 @@ const RETRY_US: i64 = 10_000_000;
 
 pub struct Writer {
     context: Arc<Context>,
-    pod: watch::Receiver<Value>,
+    pod: watch::Receiver<Pod>,
     projection: Projection,
     sources: Subscription,
     path: PathBuf,
     /// Each source of credentials, with what it last gave.
-    credentials: Vec<(Value, Credential)>,
+    credentials: Vec<(VolumeProjection, Credential)>,
 }
 
 impl Writer {

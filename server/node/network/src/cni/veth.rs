@@ -46,7 +46,7 @@ impl Veth<'_> {
             connect(node, outer, router, address, pod_mac).await?;
         }
         if !attachment.host_ports.is_empty() {
-            sysctl::set(&format!("ipv4/conf/{}/route_localnet", self.outer), "1")?;
+            sysctl::write(&format!("ipv4/conf/{}/route_localnet", self.outer), "1")?;
         }
         Ok(())
     }
@@ -57,7 +57,7 @@ impl Veth<'_> {
         let pair = LinkVeth::new(self.outer, self.inner).set_info_data(peer).address(NODE_MAC.to_vec()).mtu(self.mtu);
         node.add_link(pair.up().build()).await.context("making a veth pair, which needs the kernel module veth")?;
         // A pod is no router. The setting is missing in a kernel without IPv6.
-        let _ = sysctl::set(&format!("ipv6/conf/{}/accept_ra", self.outer), "0");
+        let _ = sysctl::write(&format!("ipv6/conf/{}/accept_ra", self.outer), "0");
         Ok(())
     }
 }

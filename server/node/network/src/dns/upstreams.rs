@@ -7,6 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use api_json::Value;
 use api_kube::{Change, Reflector};
+use api_types::core::ConfigMap;
+use api_types::{MapOf, View};
 use hickory_proto::rr::Name;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -33,10 +35,10 @@ impl Upstreams {
     }
 
     /// Reads `stubDomains` and `upstreamNameservers`, which hold JSON.
-    fn from_config_map(data: &Value) -> Result<Self> {
-        let stubs = data["stubDomains"].as_str().unwrap_or("{}");
+    fn from_config_map(data: &MapOf<String>) -> Result<Self> {
+        let stubs = data.get("stubDomains").unwrap_or("{}");
         let mut domains: BTreeMap<String, Vec<String>> = api_json::from_str(stubs).context("stubDomains")?;
-        if let Some(servers) = data["upstreamNameservers"].as_str() {
+        if let Some(servers) = data.get("upstreamNameservers") {
             domains.insert(".".to_owned(), api_json::from_str(servers).context("upstreamNameservers")?);
         }
         let mut upstreams = Self::default();
@@ -75,7 +77,7 @@ pub fn watch(options: &Options, tasks: &mut JoinSet<()>) -> watch::Receiver<Upst
                 Ok(Change::Deleted(_)) => Value::Null,
                 Err(_) => continue,
             };
-            match Upstreams::from_config_map(&object["data"]) {
+            match Upstreams::from_config_map(ConfigMap::of(&object).data()) {
                 Ok(new) => configured = new,
                 Err(error) => tracing::warn!("a change of the ConfigMap kube-dns is ignored: {error:#}"),
             }

@@ -7,24 +7,24 @@ use anyhow::{Context, Result};
 use api_kinds::networking::cidr::Family;
 
 pub fn enable_forwarding(families: &BTreeSet<Family>, uplink: &str) -> Result<()> {
-    set("ipv4/ip_forward", "1")?;
+    write("ipv4/ip_forward", "1")?;
     if families.contains(&Family::V6) {
         // A router ignores advertisements unless it is told otherwise, and the machine would lose its default route.
         let advertisements = format!("ipv6/conf/{uplink}/accept_ra");
         if is(&advertisements, "1") {
-            set(&advertisements, "2")?;
+            write(&advertisements, "2")?;
         }
-        set("ipv6/conf/all/forwarding", "1")?;
+        write("ipv6/conf/all/forwarding", "1")?;
     }
     // A segment out of the window would pass untranslated, and the client would reset the connection.
-    if let Err(error) = set("netfilter/nf_conntrack_tcp_be_liberal", "1") {
+    if let Err(error) = write("netfilter/nf_conntrack_tcp_be_liberal", "1") {
         tracing::debug!("{error:#}");
     }
     Ok(())
 }
 
 /// Writes a setting unless it has the value: in a container it may be right, and read-only.
-pub fn set(name: &str, value: &str) -> Result<()> {
+pub fn write(name: &str, value: &str) -> Result<()> {
     if is(name, value) {
         return Ok(());
     }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use api_json::Value;
-use api_kinds::path::{entries, integer, is_true, items, text};
-use api_kinds::pod::qos_class;
+use api_types::ConditionStatus;
+use api_types::core::{ContainerPort, Node, Pod, PodQOSClass, PodSpec};
 
 use crate::spec::containers;
-use crate::spec::limits::{Amounts, add, amounts, is_critical, pod_amounts};
+use crate::spec::limits::{Amounts, add, amounts, is_critical, pod_requests, qos_class};
 use crate::sync::Kill;
 
 /// Sysctls that cannot affect other pods or the node.
@@ -33,7 +32,7 @@ pub struct Allocations(BTreeMap<String, Allocation>);
 #[derive(Debug)]
 struct Allocation {
     requests: Amounts,
-    host_ports: Vec<Value>,
+    host_ports: Vec<ContainerPort>,
     burstable: bool,
 }
 
@@ -48,19 +47,19 @@ pub struct Shortage {
 }
 
 impl Allocation {
-    fn of(pod: &Value) -> Self {
-        let mut requests = pod_amounts(pod, "requests");
+    fn of(pod: &Pod) -> Self {
+        let mut requests = pod_requests(pod);
         requests.insert("pods".to_owned(), 1);
-        let ports = containers::all(pod).flat_map(|container| items(container.spec, "ports"));
-        let host_ports = ports.filter(|port| integer(port, "hostPort") > 0).cloned().collect();
-        Self { requests, host_ports, burstable: qos_class(&pod["spec"]) == "Burstable" }
+        let ports = containers::all(pod).flat_map(|container| container.spec.ports());
+        let host_ports = ports.filter(|port| port.host_port().unwrap_or(0) > 0).cloned().collect();
+        Self { requests, host_ports, burstable: qos_class(pod) == PodQOSClass::Burstable }
     }
 }
 
 impl Allocations {
     /// Records what a pod requests, without a check.
-    pub fn insert(&mut self, pod: &Value) {
-        self.0.insert(text(&pod["metadata"], "uid").to_owned(), Allocation::of(pod));
+    pub fn insert(&mut self, pod: &Pod) {
+        self.0.insert(pod.metadata().uid().to_owned(), Allocation::of(pod));
     }
 
     /// Frees what a pod had.
@@ -79,8 +78,8 @@ impl Allocations {
     ///
     /// # Errors
     /// When they do not fit beside those of the other pods.
-    pub fn allocate(&mut self, pod: &Value, node: &Value) -> Result<(), Shortage> {
-        let (uid, allocatable) = (text(&pod["metadata"], "uid"), amounts(&node["status"], "allocatable"));
+    pub fn allocate(&mut self, pod: &Pod, node: &Node) -> Result<(), Shortage> {
+        let (uid, allocatable) = (pod.metadata().uid(), amounts(node.status().allocatable()));
         let mut in_use = Amounts::new();
         self.0.iter().filter(|(other, _)| *other != uid).for_each(|(_, other)| add(&mut in_use, &other.requests));
         for (resource, requested) in Allocation::of(pod).requests {
@@ -104,13 +103,13 @@ impl Allocations {
     ///
     /// # Errors
     /// Why the pod is rejected.
-    pub fn admit(&mut self, pod: &Value, node: &Value, unsafe_sysctls: &[String]) -> Result<(), Kill> {
+    pub fn admit(&mut self, pod: &Pod, node: &Node, unsafe_sysctls: &[String]) -> Result<(), Kill> {
         let reject = |reason: &str, message: &str| Err(Kill::new(reason, format!("Pod was rejected: {message}")));
-        let spec = &pod["spec"];
-        if !matches!(text(&spec["os"], "name"), "" | "linux") {
+        let spec = pod.spec();
+        if !matches!(spec.os().name(), "" | "linux") {
             return reject("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
         }
-        if entries(spec, "nodeSelector").any(|(key, value)| node["metadata"]["labels"][key] != *value) {
+        if spec.node_selector().iter().any(|(key, value)| node.metadata().labels().get(key) != Some(value)) {
             return reject("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
         }
         if let Some(name) = forbidden_sysctl(spec, unsafe_sysctls) {
@@ -136,32 +135,34 @@ pub fn sysctl_name(name: &str) -> String {
     name.split('/').map(|part| part.replace('.', "/")).collect::<Vec<_>>().join(".")
 }
 
-fn forbidden_sysctl(spec: &Value, allowed: &[String]) -> Option<String> {
-    items(&spec["securityContext"], "sysctls").iter().map(|sysctl| sysctl_name(text(sysctl, "name"))).find(|name| {
+fn forbidden_sysctl(spec: &PodSpec, allowed: &[String]) -> Option<String> {
+    spec.security_context().sysctls().iter().map(|sysctl| sysctl_name(sysctl.name())).find(|name| {
         let covers = |pattern: &String| pattern.strip_suffix('*').map_or(pattern == name, |p| name.starts_with(p));
-        let of_the_node = is_true(spec, if name.starts_with("net.") { "hostNetwork" } else { "hostIPC" });
+        let of_the_node = if name.starts_with("net.") { spec.host_network() } else { spec.host_ipc() } == Some(true);
         of_the_node || !(SAFE_SYSCTLS.contains(&name.as_str()) || allowed.iter().any(covers))
     })
 }
 
-fn pressure_against<'a>(pod: &Value, node: &'a Value) -> Option<&'a str> {
-    let holding = items(&node["status"], "conditions").iter().filter(|condition| text(condition, "status") == "True");
-    holding.map(|condition| text(condition, "type")).filter(|_| !is_critical(pod)).find(|kind| match *kind {
-        "MemoryPressure" => qos_class(&pod["spec"]) == "BestEffort",
+fn pressure_against<'a>(pod: &Pod, node: &'a Node) -> Option<&'a str> {
+    let holding =
+        node.status().conditions().iter().filter(|condition| condition.status() == Some(ConditionStatus::True));
+    holding.map(|condition| condition.type_()).filter(|_| !is_critical(pod)).find(|kind| match *kind {
+        "MemoryPressure" => qos_class(pod) == PodQOSClass::BestEffort,
         other => matches!(other, "DiskPressure" | "PIDPressure"),
     })
 }
 
-fn clash(a: &Value, b: &Value) -> bool {
-    let everywhere = |port| matches!(text(port, "hostIP"), "" | "0.0.0.0");
-    a["hostPort"] == b["hostPort"]
-        && a["protocol"] == b["protocol"]
-        && (everywhere(a) || everywhere(b) || a["hostIP"] == b["hostIP"])
+fn clash(a: &ContainerPort, b: &ContainerPort) -> bool {
+    let everywhere = |port: &ContainerPort| matches!(port.host_ip(), "" | "0.0.0.0");
+    a.host_port() == b.host_port()
+        && a.protocol() == b.protocol()
+        && (everywhere(a) || everywhere(b) || a.host_ip() == b.host_ip())
 }
 
 #[cfg(test)]
 mod tests {
     use api_json::json;
+    use api_types::View;
 
     use super::*;
 
@@ -185,7 +186,11 @@ mod tests {
         for (uid, (spec, expected)) in rows.into_iter().enumerate() {
             let pod = json!({"metadata": {"uid": uid.to_string()}, "spec": spec});
             assert_eq!(
-                allocations.admit(&pod, &node, &[]).err().map(|kill| kill.reason).unwrap_or_default(),
+                allocations
+                    .admit(Pod::of(&pod), Node::of(&node), &[])
+                    .err()
+                    .map(|kill| kill.reason)
+                    .unwrap_or_default(),
                 expected,
                 "{pod}"
             );

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use api_json::Value;
-use api_kinds::path::{integer, items, text};
-use api_kinds::quantity::Quantity;
+use api_types::View;
+use api_types::core::{Pod, Volume};
+use api_types::quantity::Quantity;
 
 use crate::spec::containers;
-use crate::spec::limits::{amounts, is_critical, pod_amounts};
+use crate::spec::limits::{amounts, is_critical, pod_limits, pod_requests};
 use crate::sync::Kill;
 
 /// Something that a node can run out of.
@@ -95,11 +95,11 @@ impl FromStr for Threshold {
 }
 
 /// The pod to evict, of pods with their usage: first those above their request, then by priority, then by the excess.
-pub fn victim(signal: Signal, pods: &[(Value, i64)]) -> Option<(&Value, Kill)> {
+pub fn victim(signal: Signal, pods: &[(Pod, i64)]) -> Option<(&Pod, Kill)> {
     let resource = signal.resource();
     let (pod, _) = pods.iter().filter(|(pod, _)| !is_critical(pod)).min_by_key(|(pod, usage)| {
-        let excess = usage.saturating_sub(pod_amounts(pod, "requests").get(resource).copied().unwrap_or(0));
-        (excess <= 0, integer(&pod["spec"], "priority"), Reverse(excess))
+        let excess = usage.saturating_sub(pod_requests(pod).get(resource).copied().unwrap_or(0));
+        (excess <= 0, pod.spec().priority().unwrap_or(0), Reverse(excess))
     })?;
     Some((pod, Kill { disruption: true, ..evicted(format!("The node was low on resource: {resource}.")) }))
 }
@@ -115,9 +115,9 @@ pub struct StorageUsage {
 
 impl StorageUsage {
     /// Whether a pod has a limit that makes it worth measuring.
-    pub fn is_limited(pod: &Value) -> bool {
-        pod_amounts(pod, "limits").contains_key(Signal::Disk.resource())
-            || items(&pod["spec"], "volumes").iter().any(|volume| size_limit(volume).is_some())
+    pub fn is_limited(pod: &Pod) -> bool {
+        pod_limits(pod).contains_key(Signal::Disk.resource())
+            || pod.spec().volumes().iter().any(|volume| size_limit(volume).is_some())
     }
 
     /// The sum.
@@ -126,18 +126,18 @@ impl StorageUsage {
     }
 
     /// The eviction of a pod that uses more than one of its limits.
-    pub fn violation(&self, pod: &Value) -> Option<Kill> {
+    pub fn violation(&self, pod: &Pod) -> Option<Kill> {
         let resource = Signal::Disk.resource();
-        let of_volume = items(&pod["spec"], "volumes").iter().find_map(|volume| {
-            let (name, limit) = (text(volume, "name"), &volume["emptyDir"]["sizeLimit"]);
+        let of_volume = pod.spec().volumes().iter().find_map(|volume| {
+            let (name, limit) = (volume.name(), volume.empty_dir().size_limit().json());
             (*self.volumes.get(name)? > size_limit(volume)?)
                 .then(|| format!("Usage of EmptyDir volume {name:?} exceeds the limit {limit}."))
         });
         let of_container = containers::all(pod).find_map(|container| {
-            (self.containers.get(container.name)? > amounts(&container.spec["resources"], "limits").get(resource)?)
+            (self.containers.get(container.name)? > amounts(container.spec.resources().limits()).get(resource)?)
                 .then(|| format!("Container {} exceeded its local ephemeral storage limit.", container.name))
         });
-        let of_pod = pod_amounts(pod, "limits")
+        let of_pod = pod_limits(pod)
             .get(resource)
             .filter(|limit| self.total() > **limit)
             .map(|limit| format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}."));
@@ -146,8 +146,8 @@ impl StorageUsage {
 }
 
 /// The `sizeLimit` of an emptyDir, in bytes.
-pub fn size_limit(volume: &Value) -> Option<i64> {
-    Quantity::of_json(&volume["emptyDir"]["sizeLimit"]).map(Quantity::value).filter(|bytes| *bytes > 0)
+pub fn size_limit(volume: &Volume) -> Option<i64> {
+    volume.empty_dir().size_limit().quantity().map(Quantity::value).filter(|bytes| *bytes > 0)
 }
 
 fn evicted(message: String) -> Kill {
@@ -171,7 +171,7 @@ mod tests {
     fn pods_above_their_request_go_first_and_critical_ones_never() {
         let pod = |(name, priority, usage): (&str, i64, i64)| {
             let containers = json!([{"resources": {"requests": {"memory": "10"}}}]);
-            (json!({"name": name, "spec": {"priority": priority, "containers": containers}}), usage)
+            (Pod::from_json(json!({"name": name, "spec": {"priority": priority, "containers": containers}})), usage)
         };
         let mut pods =
             [("critical", 2_000_000_000, 99), ("within", 0, 5), ("high", 9, 99), ("small", 1, 11), ("large", 1, 50)]

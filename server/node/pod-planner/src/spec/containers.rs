@@ -1,7 +1,12 @@
 //! The containers of a pod: their roles, and when they restart.
 
-use api_json::Value;
-use api_kinds::path::{items, text};
+use api_kinds::pod::requests::is_sidecar;
+use api_types::core::{
+    ContainerRestartRule, ContainerStatus, EphemeralContainer, Pod, PodSpec, PodStatus, RestartPolicy,
+};
+use api_types::{Field, IntOrString, ListOf, View};
+
+pub use api_types::core::Container as ContainerSpec;
 
 /// The role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,82 +29,82 @@ pub struct Container<'a> {
     /// Its role.
     pub role: Role,
     /// Its entry in the spec.
-    pub spec: &'a Value,
+    pub spec: &'a ContainerSpec,
 }
 
 /// All containers of a pod, in the order in which they start.
-pub fn all(pod: &Value) -> impl Iterator<Item = Container<'_>> {
-    let lists = [("initContainers", Role::Init), ("containers", Role::App), ("ephemeralContainers", Role::Ephemeral)];
-    lists.into_iter().flat_map(move |(list, role)| {
-        items(&pod["spec"], list).iter().map(move |spec| {
-            let sidecar = role == Role::Init && text(spec, "restartPolicy") == "Always";
-            Container { name: text(spec, "name"), role: if sidecar { Role::Sidecar } else { role }, spec }
-        })
-    })
+pub fn all(pod: &Pod) -> impl Iterator<Item = Container<'_>> {
+    let spec = pod.spec();
+    let init_role = |init| if is_sidecar(init) { Role::Sidecar } else { Role::Init };
+    let init = spec.init_containers().iter().map(move |spec| (spec, init_role(spec)));
+    let apps = spec.containers().iter().map(|spec| (spec, Role::App));
+    let ephemeral = spec.ephemeral_containers().iter().map(|spec| (spec.as_container(), Role::Ephemeral));
+    init.chain(apps).chain(ephemeral).map(|(spec, role)| Container { name: spec.name(), role, spec })
 }
 
 /// The container of a name.
-pub fn named<'a>(pod: &'a Value, name: &str) -> Option<Container<'a>> {
+pub fn named<'a>(pod: &'a Pod, name: &str) -> Option<Container<'a>> {
     all(pod).find(|container| container.name == name)
-}
-
-/// The texts in a list field.
-pub fn texts(object: &Value, field: &str) -> Vec<String> {
-    items(object, field).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 impl Role {
     /// The list of a pod's status that has containers of this role.
-    pub fn status_list(self) -> &'static str {
+    pub fn status_list(self) -> Field<PodStatus, ListOf<ContainerStatus>> {
         match self {
-            Self::Init | Self::Sidecar => "initContainerStatuses",
-            Self::App => "containerStatuses",
-            Self::Ephemeral => "ephemeralContainerStatuses",
+            Self::Init | Self::Sidecar => PodStatus::INIT_CONTAINER_STATUSES,
+            Self::App => PodStatus::CONTAINER_STATUSES,
+            Self::Ephemeral => PodStatus::EPHEMERAL_CONTAINER_STATUSES,
         }
     }
 }
 
 impl<'a> Container<'a> {
     /// Its entry in a pod's status.
-    pub fn status<'s>(&self, status: &'s Value) -> Option<&'s Value> {
-        items(status, self.role.status_list()).iter().find(|entry| text(entry, "name") == self.name)
+    pub fn status<'s>(&self, status: &'s PodStatus) -> Option<&'s ContainerStatus> {
+        status.get(self.role.status_list()).iter().find(|entry| entry.name() == self.name)
+    }
+
+    /// The container whose processes an ephemeral container sees.
+    pub fn target_name(&self) -> Option<&'a str> {
+        Some(EphemeralContainer::of(self.spec.json()).target_container_name()).filter(|name| !name.is_empty())
     }
 
     /// The `fieldPath` by which an event names it.
     pub fn field_path(&self) -> String {
         let list = match self.role {
-            Role::Init | Role::Sidecar => "initContainers",
-            Role::App => "containers",
-            Role::Ephemeral => "ephemeralContainers",
+            Role::Init | Role::Sidecar => PodSpec::INIT_CONTAINERS.name(),
+            Role::App => PodSpec::CONTAINERS.name(),
+            Role::Ephemeral => PodSpec::EPHEMERAL_CONTAINERS.name(),
         };
         format!("spec.{list}{{{}}}", self.name)
     }
 
     /// The action of the first of its `restartPolicyRules` that matches an exit code.
     pub fn rule_for(&self, exit_code: i32) -> Option<&'a str> {
-        let matches = |rule: &&Value| {
-            let listed = items(&rule["exitCodes"], "values").iter().any(|code| code.as_i64() == Some(exit_code.into()));
-            listed == (text(&rule["exitCodes"], "operator") == "In")
+        let matches = |rule: &&ContainerRestartRule| {
+            let listed = rule.exit_codes().values().iter().any(|code| code == Some(exit_code.into()));
+            listed == (rule.exit_codes().operator() == "In")
         };
-        items(self.spec, "restartPolicyRules").iter().find(matches).map(|rule| text(rule, "action"))
+        self.spec.restart_policy_rules().iter().find(matches).map(ContainerRestartRule::action)
     }
 
     /// Whether it starts again after it ended. `unhealthy`: a failed probe or hook ended it, whatever its exit code.
-    pub fn restarts(&self, pod: &Value, exit_code: i32, unhealthy: bool) -> bool {
-        let policy = self.spec["restartPolicy"].as_str().unwrap_or_else(|| text(&pod["spec"], "restartPolicy"));
+    pub fn restarts(&self, pod: &Pod, exit_code: i32, unhealthy: bool) -> bool {
+        let policy =
+            self.spec.text(ContainerSpec::RESTART_POLICY).map_or(pod.spec().restart_policy(), RestartPolicy::parse);
         match (self.role, policy) {
             (Role::Ephemeral, _) => false,
             (Role::Init, _) if exit_code == 0 => false,
             _ if self.rule_for(exit_code).is_some() => true,
-            (_, "Never") => false,
-            (_, "OnFailure") => exit_code != 0 || unhealthy,
+            (_, Some(RestartPolicy::Never)) => false,
+            (_, Some(RestartPolicy::OnFailure)) => exit_code != 0 || unhealthy,
             _ => true,
         }
     }
 
     /// The number of a port that a probe or hook gives by number or name.
-    pub fn port(&self, port: &Value) -> Option<u16> {
-        let by_name = || items(self.spec, "ports").iter().find(|p| p["name"] == *port)?["containerPort"].as_i64();
-        port.as_i64().or_else(by_name)?.try_into().ok()
+    pub fn port(&self, port: &IntOrString) -> Option<u16> {
+        let by_name = |name| self.spec.ports().iter().find(|port| port.name() == name)?.container_port();
+        port.as_int().or_else(|| by_name(port.as_str().filter(|name| !name.is_empty())?))?.try_into().ok()
     }
 }

@@ -2,10 +2,8 @@
 
 use std::net::IpAddr;
 
-use api_json::Value;
-use api_kinds::path::{is_true, items, text};
-
-use super::containers::texts;
+use api_types::View;
+use api_types::core::{DNSPolicy, Pod, PodSpec};
 
 /// The longest DNS label.
 const LABEL_MAX: usize = 63;
@@ -69,24 +67,24 @@ impl Resolver {
 
 impl ClusterDns {
     /// The resolver of a pod, by its `dnsPolicy` and `dnsConfig`. `node` is the machine's own.
-    pub fn resolver(&self, pod: &Value, node: Resolver) -> Resolver {
-        let (spec, domain) = (&pod["spec"], &self.domain);
-        let mut resolver = match text(spec, "dnsPolicy") {
-            "None" => Resolver::default(),
-            "Default" => node,
-            "ClusterFirst" if is_true(spec, "hostNetwork") => node,
+    pub fn resolver(&self, pod: &Pod, node: Resolver) -> Resolver {
+        let (spec, domain) = (pod.spec(), &self.domain);
+        let mut resolver = match spec.dns_policy() {
+            Some(DNSPolicy::None) => Resolver::default(),
+            Some(DNSPolicy::Default) => node,
+            Some(DNSPolicy::ClusterFirst) if spec.host_network() == Some(true) => node,
             _ if self.servers.is_empty() => node,
             _ => {
-                let namespace = text(&pod["metadata"], "namespace");
+                let namespace = pod.metadata().namespace();
                 let mut searches = vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
                 append(&mut searches, node.searches, SEARCHES_MAX);
                 Resolver { servers: self.servers.clone(), searches, options: vec!["ndots:5".to_owned()] }
             }
         };
-        append(&mut resolver.servers, texts(&spec["dnsConfig"], "nameservers"), SERVERS_MAX);
-        append(&mut resolver.searches, texts(&spec["dnsConfig"], "searches"), SEARCHES_MAX);
-        for option in items(&spec["dnsConfig"], "options") {
-            let (name, value) = (text(option, "name"), text(option, "value"));
+        append(&mut resolver.servers, spec.dns_config().nameservers().to_vec(), SERVERS_MAX);
+        append(&mut resolver.searches, spec.dns_config().searches().to_vec(), SEARCHES_MAX);
+        for option in spec.dns_config().options() {
+            let (name, value) = (option.name(), option.value());
             resolver.options.retain(|known| known.split(':').next() != Some(name));
             resolver.options.push(if value.is_empty() { name.to_owned() } else { format!("{name}:{value}") });
         }
@@ -97,8 +95,8 @@ impl ClusterDns {
     ///
     /// # Errors
     /// When the pod asks for its full name, and that is too long.
-    pub fn hostname(&self, pod: &Value) -> Result<String, String> {
-        match self.full_name(pod).filter(|_| is_true(&pod["spec"], "setHostnameAsFQDN")) {
+    pub fn hostname(&self, pod: &Pod) -> Result<String, String> {
+        match self.full_name(pod).filter(|_| pod.spec().set_hostname_as_fqdn() == Some(true)) {
             Some(name) if name.len() > KERNEL_NAME_MAX => {
                 Err(format!("FQDN {name} is too long ({KERNEL_NAME_MAX} characters is the max)"))
             }
@@ -108,8 +106,8 @@ impl ClusterDns {
     }
 
     /// The `/etc/hosts` of a pod. `node_hosts` is the machine's own, for pods in its network.
-    pub fn hosts(&self, pod: &Value, ips: &[String], node_hosts: &str) -> String {
-        let mut file = if is_true(&pod["spec"], "hostNetwork") {
+    pub fn hosts(&self, pod: &Pod, ips: &[String], node_hosts: &str) -> String {
+        let mut file = if pod.spec().host_network() == Some(true) {
             format!("# Kubernetes-managed hosts file (host network).\n{node_hosts}")
         } else {
             let names = self.full_name(pod).map(|name| name + "\t").unwrap_or_default() + short_name(pod);
@@ -119,24 +117,24 @@ impl ClusterDns {
                  fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n{own}"
             )
         };
-        let aliases = items(&pod["spec"], "hostAliases");
+        let aliases = pod.spec().host_aliases();
         if !aliases.is_empty() {
             file.push_str("\n# Entries added by HostAliases.\n");
         }
-        file.extend(aliases.iter().map(|a| format!("{}\t{}\n", text(a, "ip"), texts(a, "hostnames").join("\t"))));
+        file.extend(aliases.iter().map(|a| format!("{}\t{}\n", a.ip(), a.hostnames().to_vec().join("\t"))));
         file
     }
 
-    fn full_name(&self, pod: &Value) -> Option<String> {
-        let (subdomain, namespace) = (text(&pod["spec"], "subdomain"), text(&pod["metadata"], "namespace"));
-        (!subdomain.is_empty() && pod["spec"]["hostnameOverride"].is_null())
+    fn full_name(&self, pod: &Pod) -> Option<String> {
+        let (subdomain, namespace) = (pod.spec().subdomain(), pod.metadata().namespace());
+        (!subdomain.is_empty() && !pod.spec().has(PodSpec::HOSTNAME_OVERRIDE))
             .then(|| format!("{}.{subdomain}.{namespace}.svc.{}", short_name(pod), self.domain))
     }
 }
 
-fn short_name(pod: &Value) -> &str {
-    let chosen = ["hostnameOverride", "hostname"].into_iter().map(|f| text(&pod["spec"], f)).find(|n| !n.is_empty());
-    let name = text(&pod["metadata"], "name");
+fn short_name(pod: &Pod) -> &str {
+    let chosen = [pod.spec().hostname_override(), pod.spec().hostname()].into_iter().find(|name| !name.is_empty());
+    let name = pod.metadata().name();
     chosen.unwrap_or_else(|| name.get(..LABEL_MAX).unwrap_or(name).trim_end_matches(['-', '.']))
 }
 
@@ -169,7 +167,7 @@ mod tests {
             (json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["192.0.2.9"]}}), "nameserver 192.0.2.9"),
         ] {
             let pod = json!({"metadata": {"namespace": "n"}, "spec": spec});
-            assert_eq!(dns().resolver(&pod, Resolver::parse(node)), Resolver::parse(expected), "{pod}");
+            assert_eq!(dns().resolver(Pod::of(&pod), Resolver::parse(node)), Resolver::parse(expected), "{pod}");
         }
     }
 
@@ -189,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_subdomain_gives_a_full_name() {
-        let pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {"subdomain": "s"}});
+        let pod = Pod::from_json(json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {"subdomain": "s"}}));
         assert_eq!(dns().hostname(&pod).unwrap(), "p");
         assert!(dns().hosts(&pod, &["10.0.0.2".to_owned()], "").ends_with("10.0.0.2\tp.s.n.svc.c\tp\n"));
     }

@@ -1,8 +1,9 @@
 //! The downward API: fields and resources of a pod, as its containers read them.
 
 use api_json::Value;
-use api_kinds::path::{entries, text};
-use api_kinds::quantity::Quantity;
+use api_types::core::{ObjectFieldSelector, Pod, ResourceFieldSelector};
+use api_types::quantity::Quantity;
+use api_types::{Amount, MapOf, View};
 
 use super::containers;
 
@@ -10,54 +11,68 @@ use super::containers;
 #[derive(Clone, Copy, Debug)]
 pub struct Downward<'a> {
     /// The pod.
-    pub pod: &'a Value,
+    pub pod: &'a Pod,
     /// Its addresses.
     pub pod_ips: &'a [String],
     /// The node's address.
     pub host_ip: &'a str,
     /// The node's allocatable resources, which stand for limits that are not set.
-    pub allocatable: &'a Value,
+    pub allocatable: &'a MapOf<Amount>,
 }
 
 impl Downward<'_> {
-    /// The value of the `fieldRef` or `resourceFieldRef` in `source`. `container` is the one that asks.
-    pub fn value(&self, source: &Value, container: &str) -> String {
-        match source["fieldRef"]["fieldPath"].as_str() {
+    /// The value of a `fieldRef`, or else of a `resourceFieldRef`. `container` is the one that asks.
+    pub fn value(&self, field: &ObjectFieldSelector, resource: &ResourceFieldSelector, container: &str) -> String {
+        match field.text(ObjectFieldSelector::FIELD_PATH) {
             Some(path) => self.field(path),
-            None => self.resource(&source["resourceFieldRef"], container).unwrap_or(0).to_string(),
+            None => self.resource(resource, container).unwrap_or(0).to_string(),
         }
     }
 
     fn field(&self, path: &str) -> String {
-        let (part, field) = path.split_once('.').unwrap_or_default();
-        if let Some((map, key)) = field.strip_suffix("']").and_then(|field| field.split_once("['")) {
-            return text(&self.pod[part][map], key).to_owned();
-        }
-        match field {
-            "hostIP" | "hostIPs" => self.host_ip.to_owned(),
-            "podIP" => self.pod_ips.first().cloned().unwrap_or_default(),
-            "podIPs" => self.pod_ips.join(","),
-            "labels" | "annotations" => {
-                let mut pairs: Vec<_> = entries(&self.pod[part], field).collect();
-                pairs.sort_by_key(|(key, _)| *key);
-                pairs.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join("\n")
-            }
-            _ => text(&self.pod[part], field).to_owned(),
+        let (metadata, spec) = (self.pod.metadata(), self.pod.spec());
+        let subscripted = path.strip_suffix("']").and_then(|path| path.split_once("['"));
+        let (path, key) = subscripted.map_or((path, None), |(path, key)| (path, Some(key)));
+        match path {
+            "metadata.name" => metadata.name().to_owned(),
+            "metadata.namespace" => metadata.namespace().to_owned(),
+            "metadata.uid" => metadata.uid().to_owned(),
+            "metadata.labels" => entries(metadata.labels(), key),
+            "metadata.annotations" => entries(metadata.annotations(), key),
+            "spec.nodeName" => spec.node_name().to_owned(),
+            "spec.serviceAccountName" => spec.service_account_name().to_owned(),
+            "status.hostIP" | "status.hostIPs" => self.host_ip.to_owned(),
+            "status.podIP" => self.pod_ips.first().cloned().unwrap_or_default(),
+            "status.podIPs" => self.pod_ips.join(","),
+            _ => String::new(),
         }
     }
 
-    fn resource(&self, selector: &Value, asking: &str) -> Option<u64> {
-        let name = selector["containerName"].as_str().filter(|name| !name.is_empty()).unwrap_or(asking);
-        let (list, resource) = text(selector, "resource").split_once('.')?;
-        let amount = |value: &Value| {
-            let quantity = Quantity::of_json(value)?;
+    fn resource(&self, selector: &ResourceFieldSelector, asking: &str) -> Option<u64> {
+        let name = Some(selector.container_name()).filter(|name| !name.is_empty()).unwrap_or(asking);
+        let (list, resource) = selector.resource().split_once('.')?;
+        let units = |quantity: Quantity| {
             u64::try_from(if resource == "cpu" { quantity.milli() } else { quantity.value() }).ok().filter(|n| *n > 0)
         };
-        let mut found = amount(&containers::named(self.pod, name)?.spec["resources"][list][resource]);
-        if list == "limits" {
-            let of_pod = amount(&self.pod["spec"]["resources"][list][resource]);
-            found = found.or(of_pod).or(amount(&self.allocatable[resource]));
-        }
-        Some(found?.div_ceil(amount(&selector["divisor"]).or(amount(&"1".into()))?))
+        let amount = |list: &MapOf<Amount>| units(list.at(resource).quantity()?);
+        let own = containers::named(self.pod, name)?.spec.resources();
+        let found = match list {
+            "requests" => amount(own.requests()),
+            "limits" => {
+                [own.limits(), self.pod.spec().resources().limits(), self.allocatable].into_iter().find_map(amount)
+            }
+            _ => None,
+        };
+        Some(found?.div_ceil(selector.divisor().quantity().and_then(units).or(units(Quantity::from_value(1)))?))
     }
+}
+
+/// The value of a key; without a key all entries, a line each, with their values in quotes.
+fn entries(map: &MapOf<String>, key: Option<&str>) -> String {
+    if let Some(key) = key {
+        return map.at(key).to_owned();
+    }
+    let mut pairs: Vec<_> = map.iter().collect();
+    pairs.sort_unstable();
+    pairs.into_iter().map(|(key, value)| format!("{key}={}", Value::from(value))).collect::<Vec<_>>().join("\n")
 }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::Value;
-use api_kinds::path::{has, integer, is_true, items, text};
+use api_types::core::{EnvFromSource, EnvVarSource, FileKeySelector, Service, ServicePort, VolumeMount};
+use api_types::{ListOf, View};
 
+use super::containers::ContainerSpec;
 use super::downward::Downward;
 use super::projection::{Reference, SourceKind, Sources};
 
@@ -52,20 +53,27 @@ impl Budget {
 }
 
 /// The ConfigMaps and Secrets that a container's environment reads.
-pub fn references(container: &Value) -> BTreeSet<Reference> {
-    let single = items(container, "env").iter().map(|variable| &variable["valueFrom"]);
-    single.chain(items(container, "envFrom")).filter_map(reference).map(|(reference, _)| reference).collect()
+pub fn references(container: &ContainerSpec) -> BTreeSet<Reference> {
+    let single = container.env().iter().filter_map(|variable| Some(key_reference(variable.value_from())?.0));
+    single.chain(container.env_from().iter().filter_map(|from| Some(whole_reference(from)?.0))).collect()
 }
 
-fn reference(source: &Value) -> Option<(Reference, &Value)> {
-    let fields = [
-        ("configMapRef", SourceKind::ConfigMap),
-        ("configMapKeyRef", SourceKind::ConfigMap),
-        ("secretRef", SourceKind::Secret),
-        ("secretKeyRef", SourceKind::Secret),
-    ];
-    let (field, kind) = fields.into_iter().find(|(field, _)| has(source, field))?;
-    Some((Reference { kind, name: text(&source[field], "name").to_owned() }, &source[field]))
+/// The object of an `envFrom`, and its `optional`.
+fn whole_reference(from: &EnvFromSource) -> Option<(Reference, Option<bool>)> {
+    if let Some(map) = from.config_map_ref().present() {
+        return Some((Reference::new(SourceKind::ConfigMap, map.name()), map.optional()));
+    }
+    let secret = from.secret_ref().present()?;
+    Some((Reference::new(SourceKind::Secret, secret.name()), secret.optional()))
+}
+
+/// The object of a `valueFrom`, the key, and its `optional`.
+fn key_reference(from: &EnvVarSource) -> Option<(Reference, &str, Option<bool>)> {
+    if let Some(map) = from.config_map_key_ref().present() {
+        return Some((Reference::new(SourceKind::ConfigMap, map.name()), map.key(), map.optional()));
+    }
+    let secret = from.secret_key_ref().present()?;
+    Some((Reference::new(SourceKind::Secret, secret.name()), secret.key(), secret.optional()))
 }
 
 /// The environment of a container. `services` are those that it gets variables for; `read_file` gives the file that a
@@ -74,11 +82,11 @@ fn reference(source: &Value) -> Option<(Reference, &Value)> {
 /// # Errors
 /// Names an object or key that is missing and not optional; or the variables exceed [`EXPANDED_BYTES_MAX`].
 pub fn build(
-    container: &Value,
+    container: &ContainerSpec,
     downward: &Downward<'_>,
     sources: &Sources,
-    services: &[Value],
-    read_file: impl Fn(&Value) -> Option<String>,
+    services: &[Service],
+    read_file: impl Fn(&FileKeySelector) -> Option<String>,
 ) -> Result<Environment, String> {
     let mut env: Environment = services.iter().flat_map(service_links).collect();
     let lossy = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).into_owned();
@@ -86,65 +94,62 @@ pub fn build(
     // Each object is decoded once, however many variables read it.
     let decoded: BTreeMap<_, _> =
         sources.iter().map(|(reference, object)| (reference, reference.kind.variables(object))).collect();
-    let data = |reference: &Reference, selector: &Value| match decoded.get(reference) {
-        None if !is_true(selector, "optional") => Err(reference.not_found()),
+    let data = |reference: &Reference, optional: Option<bool>| match decoded.get(reference) {
+        None if optional != Some(true) => Err(reference.not_found()),
         found => Ok(found),
     };
-    for from in items(container, "envFrom") {
-        let Some((reference, selector)) = reference(from) else { continue };
-        for (key, value) in data(&reference, selector)?.into_iter().flatten() {
-            let name = format!("{}{key}", text(from, "prefix"));
+    for from in container.env_from() {
+        let Some((reference, optional)) = whole_reference(from) else { continue };
+        for (key, value) in data(&reference, optional)?.into_iter().flatten() {
+            let name = format!("{}{key}", from.prefix());
             budget.take(name.len() + value.len())?;
             env.insert(name, lossy(value));
         }
     }
-    for variable in items(container, "env") {
-        let from = &variable["valueFrom"];
-        let value = if let Some((reference, selector)) = reference(from) {
-            let found = data(&reference, selector)?.and_then(|data| data.get(text(selector, "key"))).map(lossy);
-            let namespace = text(&downward.pod["metadata"], "namespace");
-            required(found, selector, &format!("{:?} {namespace}/{}", reference.kind, reference.name))?
-        } else if let Some(selector) = from.get("fileKeyRef") {
-            let found = read_file(selector).and_then(|file| file_value(&file, text(selector, "key")));
-            required(found, selector, text(selector, "path"))?
-        } else if from.is_null() {
-            Some(Budget(budget.0).expand(text(variable, "value"), &env)?)
+    for variable in container.env() {
+        let from = variable.value_from();
+        let value = if let Some((reference, key, optional)) = key_reference(from) {
+            let found = data(&reference, optional)?.and_then(|data| data.get(key)).map(lossy);
+            let namespace = downward.pod.metadata().namespace();
+            required(found, key, optional, &format!("{:?} {namespace}/{}", reference.kind, reference.name))?
+        } else if let Some(selector) = from.file_key_ref().present() {
+            let found = read_file(selector).and_then(|file| file_value(&file, selector.key()));
+            required(found, selector.key(), selector.optional(), selector.path())?
+        } else if !from.is_present() {
+            Some(Budget(budget.0).expand(variable.value(), &env)?)
         } else {
-            Some(downward.value(from, text(container, "name")))
+            Some(downward.value(from.field_ref(), from.resource_field_ref(), container.name()))
         };
         budget.take(value.as_ref().map_or(0, String::len))?;
-        env.extend(value.map(|value| (text(variable, "name").to_owned(), value)));
+        env.extend(value.map(|value| (variable.name().to_owned(), value)));
     }
     Ok(env)
 }
 
 /// The variables whose values stand in the spec: all that the command of a probe can refer to.
-pub fn literals(container: &Value) -> Environment {
-    items(container, "env")
-        .iter()
-        .map(|variable| (text(variable, "name").to_owned(), text(variable, "value").to_owned()))
-        .collect()
+pub fn literals(container: &ContainerSpec) -> Environment {
+    container.env().iter().map(|variable| (variable.name().to_owned(), variable.value().to_owned())).collect()
 }
 
 /// The `subPath` of a volume mount, or its expanded `subPathExpr`.
 ///
 /// # Errors
 /// Names a variable without a value: the container would get a folder that others share.
-pub fn sub_path(mount: &Value, env: &Environment) -> Result<String, String> {
-    let expression = text(mount, "subPathExpr");
+pub fn sub_path(mount: &VolumeMount, env: &Environment) -> Result<String, String> {
+    let expression = mount.sub_path_expr();
     let mut names = expression
         .split("$$")
         .flat_map(|part| part.split("$(").skip(1))
         .filter_map(|rest| Some(rest.split_once(')')?.0));
     match names.find(|name| env.get(*name).is_none_or(String::is_empty)) {
         Some(name) => Err(format!("missing value for {name}")),
-        None => Ok(Budget::new().expand(expression, env)? + text(mount, "subPath")),
+        None => Ok(Budget::new().expand(expression, env)? + mount.sub_path()),
     }
 }
 
-fn required(found: Option<String>, selector: &Value, place: &str) -> Result<Option<String>, String> {
-    if found.is_none() && !is_true(selector, "optional") {
-        return Err(format!("couldn't find key {} in {place}", text(selector, "key")));
+fn required(found: Option<String>, key: &str, optional: Option<bool>, place: &str) -> Result<Option<String>, String> {
+    if found.is_none() && optional != Some(true) {
+        return Err(format!("couldn't find key {key} in {place}"));
     }
     Ok(found)
 }
@@ -169,36 +174,39 @@ fn file_value(mut file: &str, key: &str) -> Option<String> {
     }
 }
 
-/// The words in a list field of a container or a probe, with `$(NAME)` replaced by its value.
+/// The words of a command, with `$(NAME)` replaced by its value.
 ///
 /// # Errors
 /// When they exceed [`EXPANDED_BYTES_MAX`].
-pub fn expand(object: &Value, field: &str, env: &Environment) -> Result<Vec<String>, String> {
+pub fn expand(words: &ListOf<String>, env: &Environment) -> Result<Vec<String>, String> {
     let mut budget = Budget::new();
-    items(object, field).iter().filter_map(Value::as_str).map(|word| budget.expand(word, env)).collect()
+    words.iter().map(|word| budget.expand(word, env)).collect()
 }
 
 /// The variables by which containers find a service without DNS.
-fn service_links(service: &Value) -> Vec<(String, String)> {
-    let ip = text(&service["spec"], "clusterIP");
+fn service_links(service: &Service) -> Vec<(String, String)> {
+    let ip = service.spec().cluster_ip();
     if matches!(ip, "" | "None") {
         return Vec::new();
     }
     let upper = |name: &str| name.to_ascii_uppercase().replace('-', "_");
-    let prefix = upper(text(&service["metadata"], "name"));
+    let prefix = upper(service.metadata().name());
     let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
     let mut links = Vec::new();
     let mut link = |suffix: &str, value: &str| links.push((format!("{prefix}_{suffix}"), value.to_owned()));
     link("SERVICE_HOST", ip);
-    for (index, port) in items(&service["spec"], "ports").iter().enumerate() {
-        let (number, protocol) = (integer(port, "port").to_string(), text(port, "protocol").to_ascii_lowercase());
+    for (index, port) in service.spec().ports().iter().enumerate() {
+        let (number, protocol) = (
+            port.port().unwrap_or(0).to_string(),
+            port.text(ServicePort::PROTOCOL).unwrap_or_default().to_ascii_lowercase(),
+        );
         let url = format!("{protocol}://{host}:{number}");
         if index == 0 {
             link("SERVICE_PORT", &number);
             link("PORT", &url);
         }
-        if !text(port, "name").is_empty() {
-            link(&format!("SERVICE_PORT_{}", upper(text(port, "name"))), &number);
+        if !port.name().is_empty() {
+            link(&format!("SERVICE_PORT_{}", upper(port.name())), &number);
         }
         for (suffix, value) in [("", url.as_str()), ("_PROTO", &protocol), ("_PORT", &number), ("_ADDR", ip)] {
             link(&format!("PORT_{number}_{}{suffix}", upper(&protocol)), value);
@@ -209,7 +217,9 @@ fn service_links(service: &Value) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use api_json::json;
+    use api_json::{Value, json};
+    use api_types::MapOf;
+    use api_types::core::{Pod, Volume};
 
     use super::*;
     use crate::spec::projection::Projection;
@@ -234,11 +244,19 @@ mod tests {
                 {"name": "F", "valueFrom": {"fileKeyRef": {"key": "K"}}},
                 {"name": "ALL", "value": "$(S_k) $(L) $(C) $(M) $(F) $(MY_DB_PORT)"}]});
         let pod = json!({"metadata": {"labels": {"a.b": "l"}}, "spec": {"containers": [container]}});
-        let downward = Downward { pod: &pod, pod_ips: &[], host_ip: "", allocatable: &json!({"memory": "1Gi"}) };
+        let downward = Downward {
+            pod: Pod::of(&pod),
+            pod_ips: &[],
+            host_ip: "",
+            allocatable: &MapOf::from_iter([("memory", "1Gi")]),
+        };
         let secret = Reference { kind: SourceKind::Secret, name: "s".to_owned() };
         let services = [json!({"metadata": {"name": "my-db"},
-            "spec": {"clusterIP": "10.0.0.1", "ports": [{"port": 5, "protocol": "TCP"}]}})];
-        let built = |sources| build(&container, &downward, &sources, &services, |_| Some("# c\nJ='\n'\nK='f'".into()));
+            "spec": {"clusterIP": "10.0.0.1", "ports": [{"port": 5, "protocol": "TCP"}]}})]
+        .map(Service::from_json);
+        let built = |sources| {
+            build(ContainerSpec::of(&container), &downward, &sources, &services, |_| Some("# c\nJ='\n'\nK='f'".into()))
+        };
         let env = built(Sources::from([(secret, json!({"data": {"k": "dg=="}}))])).unwrap();
         assert_eq!(env["ALL"], "v l 1 1024 f tcp://10.0.0.1:5");
         assert_eq!(built(Sources::new()).unwrap_err(), "secret \"s\" not found");
@@ -246,11 +264,10 @@ mod tests {
 
     #[test]
     fn expansion_ends_at_its_limit() {
-        let pod = json!({});
-        let downward = Downward { pod: &pod, pod_ips: &[], host_ip: "", allocatable: &pod };
+        let downward = Downward { pod: Pod::absent(), pod_ips: &[], host_ip: "", allocatable: MapOf::absent() };
         let map = Reference { kind: SourceKind::ConfigMap, name: "m".to_owned() };
         let sources = Sources::from([(map, json!({"data": {"k": "x".repeat(1 << 20)}}))]);
-        let built = |container: Value| build(&container, &downward, &sources, &[], |_| None);
+        let built = |container: Value| build(ContainerSpec::of(&container), &downward, &sources, &[], |_| None);
         let doubled = |times: usize| {
             let doublings = std::iter::repeat_n(json!({"name": "A", "value": "$(A)$(A)"}), times);
             built(json!({"env": [json!({"name": "A", "value": "x"})].into_iter().chain(doublings).collect::<Value>()}))
@@ -262,12 +279,12 @@ mod tests {
             doubled(100).err(),
             built(json!({"env": vec![copy; 1000]})).err(),
             built(json!({"envFrom": vec![json!({"configMapRef": {"name": "m"}}); 1000]})).err(),
-            expand(&json!({"args": vec!["$(A)"; 1000]}), "args", &env).err(),
-            sub_path(&json!({"subPathExpr": "$(A)".repeat(1000)}), &env).err(),
+            expand(&ListOf::from_iter(["$(A)"; 1000]), &env).err(),
+            sub_path(VolumeMount::of(&json!({"subPathExpr": "$(A)".repeat(1000)})), &env).err(),
         ];
         assert_eq!(refusals.each_ref().map(Option::as_deref), [Some("variables expand to more than 8 MiB"); 5]);
         let volume = json!({"configMap": {"name": "m", "items": vec![json!({"key": "k", "path": "p"}); 1000]}});
-        let files = Projection::of(&volume).unwrap().files(&downward, &sources, &[]);
+        let files = Projection::of(Volume::of(&volume)).unwrap().files(&downward, &sources, &[]);
         assert_eq!(files.unwrap_err(), "the files of the volume exceed 64 MiB");
     }
 }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use api_json::Value;
-use api_kinds::path::{entries, integer};
-use api_kinds::pod::qos_class;
-use api_kinds::quantity::Quantity;
+use api_kinds::pod::requests::{self, Options, Resources};
+use api_types::core::{Pod, PodQOSClass};
+use api_types::{Amount, MapOf, View};
 
-use super::containers::{self, Role};
+use super::containers::{self, ContainerSpec, Role};
 
 /// The period of CPU quotas: the kernel's default.
 pub const CPU_PERIOD_US: i64 = 100_000;
@@ -17,17 +16,22 @@ const QUOTA_MIN_US: i64 = 1_000;
 const SHARES: (i64, i64) = (2, 262_144);
 /// The priority of `system-cluster-critical`; `system-node-critical` is above it.
 const CRITICAL_PRIORITY: i64 = 2_000_000_000;
+/// The annotation that tells where a pod comes from.
+pub(super) const SOURCE_ANNOTATION: &str = "kubernetes.io/config.source";
 
 /// Amounts by resource: millicores for `cpu`, whole units for the others.
 pub type Amounts = BTreeMap<String, i64>;
 
-/// The amounts in a field that is a resource list.
-pub fn amounts(object: &Value, field: &str) -> Amounts {
-    let amount = |(name, value): (&str, &Value)| {
-        let quantity = Quantity::of_json(value)?;
-        Some((name.to_owned(), if name == "cpu" { quantity.milli() } else { quantity.value() }))
-    };
-    entries(object, field).filter_map(amount).collect()
+/// The amounts in a resource list.
+pub fn amounts(list: &MapOf<Amount>) -> Amounts {
+    in_units(&list.into())
+}
+
+fn in_units(resources: &Resources) -> Amounts {
+    let amounts = resources.iter();
+    amounts
+        .map(|(name, amount)| (name.to_owned(), if name == "cpu" { amount.milli() } else { amount.value() }))
+        .collect()
 }
 
 /// Adds amounts to a sum.
@@ -38,41 +42,37 @@ pub fn add(sum: &mut Amounts, more: &Amounts) {
     }
 }
 
-/// The `requests` or `limits` of a whole pod: the most that its containers need at one time, and its overhead.
-pub fn pod_amounts(pod: &Value, list: &str) -> Amounts {
-    let (mut running, mut peak) = (Amounts::new(), Amounts::new());
-    for container in containers::all(pod) {
-        let mut together = amounts(&container.spec["resources"], list);
-        add(&mut together, &running);
-        for (name, amount) in &together {
-            peak.entry(name.clone()).and_modify(|most| *most = *amount.max(most)).or_insert(*amount);
-        }
-        if container.role != Role::Init {
-            running = together;
-        }
-    }
-    peak.extend(amounts(&pod["spec"]["resources"], list));
-    add(&mut peak, &amounts(&pod["spec"], "overhead"));
-    peak
+/// The requests of a whole pod: the most that its containers need at one time, and its overhead.
+pub fn pod_requests(pod: &Pod) -> Amounts {
+    in_units(&requests::pod_requests(pod, Options::default()))
+}
+
+/// The limits of a whole pod, added up as its requests are.
+pub fn pod_limits(pod: &Pod) -> Amounts {
+    in_units(&requests::pod_limits(pod, Options::default()))
+}
+
+/// The quality-of-service class that follows from a pod's spec.
+pub fn qos_class(pod: &Pod) -> PodQOSClass {
+    PodQOSClass::parse(api_kinds::pod::qos_class(pod.spec().json())).unwrap_or(PodQOSClass::BestEffort)
 }
 
 /// Whether the node must keep a pod under pressure: a static pod, or one of a system priority.
-pub fn is_critical(pod: &Value) -> bool {
-    integer(&pod["spec"], "priority") >= CRITICAL_PRIORITY || is_static(pod)
+pub fn is_critical(pod: &Pod) -> bool {
+    pod.spec().priority().unwrap_or(0) >= CRITICAL_PRIORITY || is_static(pod)
 }
 
 /// Whether a pod comes from a file on the node: the API has never stored it.
-pub fn is_static(pod: &Value) -> bool {
-    pod["metadata"]["annotations"]["kubernetes.io/config.source"] == "file"
-        && pod["metadata"]["resourceVersion"].is_null()
+pub fn is_static(pod: &Pod) -> bool {
+    pod.metadata().annotations().at(SOURCE_ANNOTATION) == "file" && pod.metadata().resource_version().is_empty()
 }
 
 /// The `oom_score_adj` of a container: the less of the machine's memory it requests, the sooner the kernel kills it.
-pub fn oom_score_adj(pod: &Value, container: &Value, machine_bytes: i64) -> i64 {
-    let request = amounts(&container["resources"], "requests").get("memory").copied().unwrap_or(0);
-    match qos_class(&pod["spec"]) {
-        class if class == "Guaranteed" || integer(&pod["spec"], "priority") > CRITICAL_PRIORITY => -997,
-        "BestEffort" => 1000,
+pub fn oom_score_adj(pod: &Pod, container: &ContainerSpec, machine_bytes: i64) -> i64 {
+    let request = amounts(container.resources().requests()).get("memory").copied().unwrap_or(0);
+    match qos_class(pod) {
+        class if class == PodQOSClass::Guaranteed || pod.spec().priority() > Some(CRITICAL_PRIORITY) => -997,
+        PodQOSClass::BestEffort => 1000,
         _ => (1000 - request.saturating_mul(1000) / machine_bytes.max(1)).clamp(3, 999),
     }
 }
@@ -113,15 +113,15 @@ impl Limits {
     }
 
     /// The limits of a container. Where it has none, those of `spec.resources` hold.
-    pub fn of_container(pod: &Value, container: &Value) -> Self {
-        let mut limits = amounts(&pod["spec"]["resources"], "limits");
-        limits.extend(amounts(&container["resources"], "limits"));
-        Self::new(&amounts(&container["resources"], "requests"), &limits)
+    pub fn of_container(pod: &Pod, container: &ContainerSpec) -> Self {
+        let mut limits = amounts(pod.spec().resources().limits());
+        limits.extend(amounts(container.resources().limits()));
+        Self::new(&amounts(container.resources().requests()), &limits)
     }
 
     /// The limits of a pod's cgroup. One container without a limit leaves the pod without it.
-    pub fn of_pod(pod: &Value) -> Self {
-        let mut limits = Self::new(&pod_amounts(pod, "requests"), &pod_amounts(pod, "limits"));
+    pub fn of_pod(pod: &Pod) -> Self {
+        let mut limits = Self::new(&pod_requests(pod), &pod_limits(pod));
         for container in containers::all(pod).filter(|container| container.role != Role::Ephemeral) {
             let own = Self::of_container(pod, container.spec);
             limits.cpu_quota_us = own.cpu_quota_us.and(limits.cpu_quota_us);
@@ -174,8 +174,9 @@ mod tests {
             "initContainers": [{"restartPolicy": "Always", "resources": cpu("100m")}, {"resources": cpu("900m")}],
             "containers": [{"resources": {"limits": {"cpu": "200m", "memory": "1Gi", "hugepages-2Mi": "2Mi"}}}],
         }});
-        let shown =
-            |version| Limits::of_pod(&pod).files(version).iter().map(|(f, v)| format!("{f}={v};")).collect::<String>();
+        let shown = |version| {
+            Limits::of_pod(Pod::of(&pod)).files(version).iter().map(|(f, v)| format!("{f}={v};")).collect::<String>()
+        };
         assert_eq!(
             shown(CgroupVersion::V1),
             "cpu.shares=1024;cpu.cfs_quota_us=100000;memory.limit_in_bytes=-1;hugetlb.2MB.limit_in_bytes=2097152;"

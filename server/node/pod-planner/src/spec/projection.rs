@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
-use api_kinds::path::{entries, has, is_true, items, text};
+use api_types::core::{ConfigMap, KeyToPath, Secret, Volume, VolumeProjection};
+use api_types::{View, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -59,24 +60,29 @@ impl SourceKind {
 
     /// The data that variables can come from: a ConfigMap's `binaryData` is for volumes only.
     pub(super) fn variables(self, object: &Value) -> BTreeMap<String, Vec<u8>> {
-        let mut data = self.data(object);
-        data.retain(|key, _| has(&object["data"], key));
-        data
+        match self {
+            Self::ConfigMap => {
+                ConfigMap::of(object).data().iter().map(|(key, text)| (key.to_owned(), text.into())).collect()
+            }
+            Self::Secret => Secret::of(object).data().iter().map(decoded).collect(),
+        }
     }
 
     /// The decoded data of an object of this kind.
     pub fn data(self, object: &Value) -> BTreeMap<String, Vec<u8>> {
-        let field = |name, encoded: bool| {
-            entries(object, name).map(move |(key, value)| {
-                let value = value.as_str().unwrap_or_default();
-                (key.to_owned(), if encoded { STANDARD.decode(value).unwrap_or_default() } else { value.into() })
-            })
-        };
-        field("data", self == Self::Secret).chain(field("binaryData", true)).collect()
+        let mut data = self.variables(object);
+        if self == Self::ConfigMap {
+            data.extend(ConfigMap::of(object).binary_data().iter().map(decoded));
+        }
+        data
     }
 }
 
 impl Reference {
+    pub(super) fn new(kind: SourceKind, name: &str) -> Self {
+        Self { kind, name: name.to_owned() }
+    }
+
     pub(super) fn data(&self, sources: &Sources, optional: bool) -> Result<BTreeMap<String, Vec<u8>>, String> {
         match sources.get(self) {
             Some(object) => Ok(self.kind.data(object)),
@@ -93,27 +99,41 @@ impl Reference {
 /// A volume whose files come from the API.
 #[derive(Clone, Debug)]
 pub struct Projection {
-    sources: Vec<Value>,
+    sources: Vec<VolumeProjection>,
     default_mode: u32,
 }
 
 impl Projection {
     /// The projection of an entry of `spec.volumes`; `None` for other volumes.
-    pub fn of(volume: &Value) -> Option<Self> {
-        let kind = ["projected", "configMap", "secret", "downwardAPI"].into_iter().find(|kind| has(volume, kind))?;
-        let sources = if kind == "projected" { items(&volume[kind], "sources").to_vec() } else { vec![volume.clone()] };
-        Some(Self { sources, default_mode: mode(&volume[kind]["defaultMode"]).unwrap_or(0o644) })
+    pub fn of(volume: &Volume) -> Option<Self> {
+        let (sources, default_mode) = if let Some(projected) = volume.projected().present() {
+            (projected.sources().to_vec(), projected.default_mode())
+        } else if let Some(map) = volume.config_map().present() {
+            let source = typed!(VolumeProjection { config_map: { name: map.name(), items: map.items(), optional: map.optional() } });
+            (vec![source], map.default_mode())
+        } else if let Some(secret) = volume.secret().present() {
+            let source = typed!(VolumeProjection {
+                secret: { name: secret.secret_name(), items: secret.items(), optional: secret.optional() },
+            });
+            (vec![source], secret.default_mode())
+        } else {
+            let downward = volume.downward_api().present()?;
+            (vec![typed!(VolumeProjection { downward_api: { items: downward.items() } })], downward.default_mode())
+        };
+        Some(Self { sources, default_mode: mode(default_mode).unwrap_or(0o644) })
     }
 
     /// The objects that it reads.
     pub fn references(&self) -> BTreeSet<Reference> {
-        self.sources.iter().filter_map(reference).map(|(reference, _)| reference).collect()
+        self.sources.iter().filter_map(reference).map(|(reference, ..)| reference).collect()
     }
 
     /// Its sources whose files are asked for, and expire.
-    pub fn credentials(&self) -> impl Iterator<Item = &Value> {
+    pub fn credentials(&self) -> impl Iterator<Item = &VolumeProjection> {
         self.sources.iter().filter(|source| {
-            ["serviceAccountToken", "podCertificate", "clusterTrustBundle"].iter().any(|kind| has(source, kind))
+            source.service_account_token().is_present()
+                || source.pod_certificate().is_present()
+                || source.cluster_trust_bundle().is_present()
         })
     }
 
@@ -137,21 +157,24 @@ impl Projection {
             Ok(())
         };
         for source in &self.sources {
-            for item in items(&source["downwardAPI"], "items") {
-                add(text(item, "path"), downward.value(item, "").into_bytes(), mode(&item["mode"]))?;
+            for item in source.downward_api().items() {
+                add(
+                    item.path(),
+                    downward.value(item.field_ref(), item.resource_field_ref(), "").into_bytes(),
+                    mode(item.mode()),
+                )?;
             }
-            let Some((reference, selector)) = reference(source) else { continue };
-            let (optional, chosen) = (is_true(selector, "optional"), items(selector, "items"));
+            let Some((reference, chosen, optional)) = reference(source) else { continue };
             let data = reference.data(sources, optional)?;
             for item in chosen {
-                match data.get(text(item, "key")) {
-                    Some(content) => add(text(item, "path"), content.clone(), mode(&item["mode"]))?,
+                match data.get(item.key()) {
+                    Some(content) => add(item.path(), content.clone(), mode(item.mode()))?,
                     None if optional => {}
                     None => {
                         return Err(format!(
                             "references non-existent {} key: {}",
                             reference.kind.singular(),
-                            text(item, "key")
+                            item.key()
                         ));
                     }
                 }
@@ -162,7 +185,7 @@ impl Projection {
         }
         // When the pod's user or group reads the credentials, others need not.
         let user = common_user(downward.pod);
-        let private = (user.is_some() || has(&downward.pod["spec"]["securityContext"], "fsGroup")).then_some(0o600);
+        let private = (user.is_some() || downward.pod.spec().security_context().fs_group().is_some()).then_some(0o600);
         credentials.iter().try_for_each(|(path, content)| add(path, content.clone().into_bytes(), private))?;
         for (path, _) in credentials {
             files.entry(path.clone()).and_modify(|file| file.user = user);
@@ -171,35 +194,44 @@ impl Projection {
     }
 }
 
-fn mode(value: &Value) -> Option<u32> {
-    value.as_i64()?.try_into().ok()
+fn mode(bits: Option<i64>) -> Option<u32> {
+    bits?.try_into().ok()
 }
 
-fn reference(source: &Value) -> Option<(Reference, &Value)> {
-    let (kind, selector) = match source.get("configMap") {
-        Some(selector) => (SourceKind::ConfigMap, selector),
-        None => (SourceKind::Secret, source.get("secret")?),
+fn decoded((key, base64): (&str, &str)) -> (String, Vec<u8>) {
+    (key.to_owned(), STANDARD.decode(base64).unwrap_or_default())
+}
+
+/// The object that a source reads, the keys that it chooses, and whether they are optional.
+fn reference(source: &VolumeProjection) -> Option<(Reference, &[KeyToPath], bool)> {
+    let (kind, name, items, optional) = match source.config_map().present() {
+        Some(map) => (SourceKind::ConfigMap, map.name(), map.items(), map.optional()),
+        None => {
+            let secret = source.secret().present()?;
+            (SourceKind::Secret, secret.name(), secret.items(), secret.optional())
+        }
     };
-    let name = selector["secretName"].as_str().unwrap_or_else(|| text(selector, "name"));
-    Some((Reference { kind, name: name.to_owned() }, selector))
+    Some((Reference::new(kind, name), items, optional == Some(true)))
 }
 
 #[cfg(test)]
 mod tests {
     use api_json::json;
+    use api_types::MapOf;
+    use api_types::core::Pod;
 
     use super::*;
 
     #[test]
     fn a_token_is_private_when_the_pod_has_a_user_or_a_group() {
-        let projection = Projection::of(&json!({"projected": {"defaultMode": 0o444}})).unwrap();
+        let projection = Projection::of(Volume::of(&json!({"projected": {"defaultMode": 0o444}}))).unwrap();
         for (security, expected) in [
             (json!({}), (0o444, None)),
             (json!({"runAsUser": 7}), (0o600, Some(7))),
             (json!({"fsGroup": 8}), (0o600, None)),
         ] {
             let pod = json!({"spec": {"securityContext": security, "containers": [{}]}});
-            let downward = Downward { pod: &pod, pod_ips: &[], host_ip: "", allocatable: &Value::Null };
+            let downward = Downward { pod: Pod::of(&pod), pod_ips: &[], host_ip: "", allocatable: MapOf::absent() };
             let files = projection.files(&downward, &Sources::new(), &[("token".into(), "t".into())]).unwrap();
             assert_eq!((files["token"].mode, files["token"].user), expected, "{security}");
         }

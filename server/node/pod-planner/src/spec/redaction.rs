@@ -1,8 +1,9 @@
 //! Keeps the data of Secrets out of a container's events and status, which more people read than may read the Secret.
 
-use api_json::Value;
-use api_kinds::path::{has, items};
+use api_types::View;
+use api_types::core::VolumeMount;
 
+use super::containers::ContainerSpec;
 use super::env::{self, Environment};
 use super::projection::SourceKind;
 
@@ -19,10 +20,10 @@ pub fn check_environment(env: &Environment) -> Result<(), String> {
 
 /// What the runtime says about a container that it could not create or start. It quotes the program and the paths of mounts,
 /// so it is left out when a variable from a Secret may stand in one of them.
-pub fn runtime_message(container: &Value, message: String) -> String {
-    let program = items(container, "command").iter().chain(items(container, "args")).next();
-    let expands = program.and_then(Value::as_str).is_some_and(|program| program.contains("$("))
-        || items(container, "volumeMounts").iter().any(|mount| has(mount, "subPathExpr"));
+pub fn runtime_message(container: &ContainerSpec, message: String) -> String {
+    let program = container.command().iter().chain(container.args()).next();
+    let expands = program.is_some_and(|program| program.contains("$("))
+        || container.volume_mounts().iter().any(|mount| mount.has(VolumeMount::SUB_PATH_EXPR));
     let has_secret = || env::references(container).iter().any(|reference| reference.kind == SourceKind::Secret);
     if expands && !message.is_empty() && has_secret() {
         return "the runtime could not start the container: <secret contents redacted>".to_owned();
@@ -54,7 +55,7 @@ mod tests {
             ("configMapRef", json!({"command": ["$(KEY)"]}), true),
         ] {
             container["envFrom"] = json!([{source: {"name": "s"}}]);
-            let message = runtime_message(&container, "exec: canary: not found".to_owned());
+            let message = runtime_message(ContainerSpec::of(&container), "exec: canary: not found".to_owned());
             assert_eq!(message.contains("canary"), is_shown, "{container}");
         }
     }

@@ -1,7 +1,8 @@
 //! Logins for image registries: Docker's configurations, and which of their entries apply to an image.
 
 use api_json::Value;
-use api_kinds::path::text;
+use api_types::View;
+use api_types::core::Secret;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 
@@ -27,8 +28,8 @@ pub struct Keyring(Vec<(String, Login)>);
 
 impl Keyring {
     /// Adds the logins of an image pull secret.
-    pub fn add_secret(&mut self, secret: &Value) {
-        let (data, owner) = (SourceKind::Secret.data(secret), Some(text(&secret["metadata"], "uid")));
+    pub fn add_secret(&mut self, secret: &Secret) {
+        let (data, owner) = (SourceKind::Secret.data(secret.json()), Some(secret.metadata().uid()));
         let parsed = |key: &str| api_json::from_slice::<Value>(data.get(key)?).ok();
         match parsed(".dockerconfigjson") {
             Some(config) => self.add_config(&config, owner),

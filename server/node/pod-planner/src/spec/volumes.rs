@@ -2,27 +2,34 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use api_json::Value;
-use api_kinds::path::{has, items};
+use api_types::core::{CSIPersistentVolumeSource, PersistentVolumeSpec, Pod, Volume};
+use api_types::{View, typed};
 
 use super::containers;
 
 /// The entries of `spec.volumes` that the node sets up: those that a container mounts or has as a device. Image volumes are
 /// not among them, since the runtime mounts those.
-pub fn needed(pod: &Value) -> impl Iterator<Item = &Value> {
-    let is_used = move |volume: &Value| {
-        containers::all(pod)
-            .flat_map(|container| ["volumeMounts", "volumeDevices"].map(|list| items(container.spec, list)))
-            .flatten()
-            .any(|usage| usage["name"] == volume["name"])
+pub fn needed(pod: &Pod) -> impl Iterator<Item = &Volume> {
+    let is_used = move |name: &str| {
+        containers::all(pod).any(|container| {
+            container.spec.volume_mounts().iter().any(|mount| mount.name() == name)
+                || container.spec.volume_devices().iter().any(|device| device.name() == name)
+        })
     };
-    items(&pod["spec"], "volumes").iter().filter(move |volume| !has(volume, "image") && is_used(volume))
+    pod.spec().volumes().iter().filter(move |volume| !volume.image().is_present() && is_used(volume.name()))
+}
+
+/// The source of a volume that is no claim, as a PersistentVolume would name it.
+pub fn inline_source(volume: &Volume) -> PersistentVolumeSpec {
+    // An inline CSI source has some of the fields of a persistent one, and no others.
+    let csi = CSIPersistentVolumeSource::of(volume.csi().json());
+    typed!(PersistentVolumeSpec { host_path: volume.host_path(), nfs: volume.nfs(), csi })
 }
 
 /// The user that all containers of a pod are told to run as, if there is one. It owns the pod's tokens.
-pub fn common_user(pod: &Value) -> Option<u32> {
-    let shared = pod["spec"]["securityContext"]["runAsUser"].as_i64();
-    let mut users = containers::all(pod).map(|c| c.spec["securityContext"]["runAsUser"].as_i64().or(shared));
+pub fn common_user(pod: &Pod) -> Option<u32> {
+    let shared = pod.spec().security_context().run_as_user();
+    let mut users = containers::all(pod).map(|c| c.spec.security_context().run_as_user().or(shared));
     let first = users.next()??;
     users.all(|user| user == Some(first)).then_some(first)?.try_into().ok()
 }
@@ -51,7 +58,6 @@ pub fn enclosing<'a>(all: &[&Path], inner: &'a Path) -> Option<(usize, &'a Path)
 #[cfg(test)]
 mod tests {
     use api_json::json;
-    use api_kinds::path::text;
 
     use super::*;
 
@@ -63,7 +69,7 @@ mod tests {
             "containers": [{"volumeDevices": [{"name": "b"}]}],
             "ephemeralContainers": [{"volumeMounts": [{"name": "c"}]}],
         }});
-        assert_eq!(needed(&pod).map(|volume| text(volume, "name")).collect::<Vec<_>>(), ["a", "b", "c"]);
+        assert_eq!(needed(Pod::of(&pod)).map(Volume::name).collect::<Vec<_>>(), ["a", "b", "c"]);
     }
 
     #[test]
@@ -78,7 +84,7 @@ mod tests {
             let running_as = |user: Option<i64>| json!({"securityContext": {"runAsUser": user}});
             let pod = json!({"spec": {"securityContext": {"runAsUser": shared},
                 "initContainers": [running_as(init)], "containers": [running_as(app)]}});
-            assert_eq!(common_user(&pod), expected, "{pod}");
+            assert_eq!(common_user(Pod::of(&pod)), expected, "{pod}");
         }
     }
 

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::Value;
-use api_kinds::path::{integer, text};
-use api_kinds::time;
+use api_types::View;
+use api_types::core::{ContainerStateTerminated, Pod, PodStatus, ResourceRequirements};
 
 use super::probe::Health;
 use crate::spec::containers;
@@ -87,6 +86,11 @@ impl Kill {
     pub fn new(reason: impl Into<String>, message: impl Into<String>) -> Self {
         Self { reason: reason.into(), message: message.into(), grace_max_s: None, disruption: false }
     }
+
+    /// The failure of a pod that has reached its `activeDeadlineSeconds`.
+    pub fn deadline_exceeded() -> Self {
+        Self::new("DeadlineExceeded", "Pod was active on the node longer than the specified deadline")
+    }
 }
 
 /// A sandbox: the namespaces that a pod's containers share.
@@ -147,13 +151,18 @@ pub struct Instance {
     pub image_id: String,
     /// How long after its end the next instance starts.
     pub backoff_us: i64,
-    /// The requests and limits in force.
-    pub resources: Value,
+    /// The requests and limits in force, where they are known.
+    pub resources: Option<ResourceRequirements>,
     /// What its probes say.
     pub health: Health,
 }
 
 impl Instance {
+    /// The requests and limits in force; absent where they are not known.
+    pub fn resources(&self) -> &ResourceRequirements {
+        self.resources.as_ref().unwrap_or(ResourceRequirements::absent())
+    }
+
     /// Whether it may have processes.
     pub fn alive(&self) -> bool {
         matches!(self.state, State::Running | State::Unknown)
@@ -185,26 +194,27 @@ impl Observed {
     }
 
     /// Adds the instances that `status` knows and the runtime has lost, so that none runs twice that must run once.
-    pub fn recall(&mut self, pod: &Value, status: &Value) {
+    pub fn recall(&mut self, pod: &Pod, status: &PodStatus) {
         for container in containers::all(pod) {
             let Some(entry) = container.status(status) else { continue };
-            let Some((_, id)) = text(entry, "containerID").split_once("://") else { continue };
+            let Some((_, id)) = entry.container_id().split_once("://") else { continue };
             if self.history(container.name).next().is_some() {
                 continue;
             }
-            let end = &entry[if entry["state"]["waiting"].is_null() { "state" } else { "lastState" }]["terminated"];
+            let end =
+                if entry.state().waiting().is_present() { entry.last_state() } else { entry.state() }.terminated();
             self.instances.push(Instance {
                 id: id.to_owned(),
                 name: container.name.to_owned(),
-                attempt: integer(entry, "restartCount").try_into().unwrap_or(0),
+                attempt: entry.restart_count().unwrap_or(0).try_into().unwrap_or(0),
                 state: State::Exited,
-                started_us: time::parse(text(end, "startedAt")).unwrap_or(0),
-                finished_us: time::parse(text(end, "finishedAt")).unwrap_or(0),
-                exit_code: end["exitCode"].as_i64().and_then(|code| code.try_into().ok()).unwrap_or(LOST_EXIT_CODE),
-                reason: end["reason"].as_str().unwrap_or("ContainerStatusUnknown").to_owned(),
-                message: text(end, "message").to_owned(),
-                image: text(container.spec, "image").to_owned(),
-                image_id: text(entry, "imageID").to_owned(),
+                started_us: end.started_at().us().unwrap_or(0),
+                finished_us: end.finished_at().us().unwrap_or(0),
+                exit_code: end.exit_code().and_then(|code| code.try_into().ok()).unwrap_or(LOST_EXIT_CODE),
+                reason: end.text(ContainerStateTerminated::REASON).unwrap_or("ContainerStatusUnknown").to_owned(),
+                message: end.message().to_owned(),
+                image: container.spec.image().to_owned(),
+                image_id: entry.image_id().to_owned(),
                 ..Instance::default()
             });
         }

@@ -1,7 +1,7 @@
 //! The next actions for a pod.
 
-use api_json::Value;
-use api_kinds::path::{has, items, text};
+use api_types::View;
+use api_types::core::{ContainerResizePolicy, Pod, PodStatus};
 use planted_bugs::planted_panic;
 
 use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
@@ -79,8 +79,8 @@ pub struct Plan {
 }
 
 /// Decides what to do next for a pod.
-pub fn step(pod: &Value, observed: &Observed, now_us: i64) -> Plan {
-    planted_panic!("pod", text(&pod["spec"]["containers"][0], "name"));
+pub fn step(pod: &Pod, observed: &Observed, now_us: i64) -> Plan {
+    planted_panic!("pod", pod.spec().containers().first().map_or("", |first| first.name()));
     let mut planner = Planner { progress: Progress::new(pod, observed), now_us, plan: Plan::default() };
     if planner.progress.outcome().is_some() {
         planner.end();
@@ -92,23 +92,21 @@ pub fn step(pod: &Value, observed: &Observed, now_us: i64) -> Plan {
 }
 
 /// Whether a pod starts no more containers: it has finished, is deleted, or the node ends it.
-pub fn is_ending(pod: &Value, observed: &Observed) -> bool {
+pub fn is_ending(pod: &Pod, observed: &Observed) -> bool {
     Progress::new(pod, observed).outcome().is_some()
 }
 
 /// The grace period of a pod's containers.
-pub fn grace_s(pod: &Value, observed: &Observed) -> i64 {
-    let asked = pod["metadata"]["deletionGracePeriodSeconds"]
-        .as_i64()
-        .or(pod["spec"]["terminationGracePeriodSeconds"].as_i64());
+pub fn grace_s(pod: &Pod, observed: &Observed) -> i64 {
+    let asked = pod.metadata().deletion_grace_period_seconds().or(pod.spec().termination_grace_period_seconds());
     let most_s = observed.kill.as_ref().and_then(|kill| kill.grace_max_s).unwrap_or(GRACE_MAX_S);
     asked.unwrap_or(0).min(most_s).clamp(0, GRACE_MAX_S)
 }
 
 /// When a pod that has started reaches its `activeDeadlineSeconds`.
-pub fn active_deadline_us(pod: &Value, status: &Value) -> Option<i64> {
-    let allowed_us = pod["spec"]["activeDeadlineSeconds"].as_i64()?.saturating_mul(1_000_000);
-    Some(api_kinds::time::parse(text(status, "startTime"))?.saturating_add(allowed_us))
+pub fn active_deadline_us(pod: &Pod, status: &PodStatus) -> Option<i64> {
+    let allowed_us = pod.spec().active_deadline_seconds()?.saturating_mul(1_000_000);
+    Some(status.start_time().us()?.saturating_add(allowed_us))
 }
 
 struct Planner<'a> {
@@ -161,7 +159,7 @@ impl Planner<'_> {
             if Some(rank(instance)) == first || self.is_due(since_us + grace_s * 1_000_000) {
                 self.stop(instance, (grace_s - (self.now_us - since_us) / 1_000_000).min(grace_s).max(0));
             } else if !observed.pre_stopped.contains(&instance.id)
-                && containers::named(pod, &instance.name).is_some_and(|c| has(&c.spec["lifecycle"], "preStop"))
+                && containers::named(pod, &instance.name).is_some_and(|c| c.spec.lifecycle().pre_stop().is_present())
             {
                 self.propose(Action::PreStop(instance.id.clone()));
             }
@@ -198,30 +196,33 @@ impl Planner<'_> {
 
     /// Restarts or resizes a running instance that is unhealthy, or differs from its spec.
     fn maintain(&mut self, container: Container<'_>, instance: &Instance) {
-        let (id, name, wanted) = (instance.id.clone(), container.name, &container.spec["resources"]);
+        let (id, name, wanted) = (instance.id.clone(), container.name, container.spec.resources());
         let grace_s = grace_s(self.progress.pod, self.progress.observed);
         let resized = |resource: &str| {
-            ["requests", "limits"].into_iter().any(|list| wanted[list][resource] != instance.resources[list][resource])
+            wanted.requests().at(resource) != instance.resources().requests().at(resource)
+                || wanted.limits().at(resource) != instance.resources().limits().at(resource)
         };
-        let restarts = |policy: &Value| {
-            text(policy, "restartPolicy") == "RestartContainer" && resized(text(policy, "resourceName"))
+        let restarts = |policy: &ContainerResizePolicy| {
+            policy.restart_policy() == "RestartContainer" && resized(policy.resource_name())
         };
         if let Some(probe) = instance.health.failed {
-            let grace_s = container.spec[probe.field()]["terminationGracePeriodSeconds"]
-                .as_i64()
+            let grace_s = container
+                .spec
+                .get(probe.field())
+                .termination_grace_period_seconds()
                 .map_or(grace_s, |own_s| own_s.clamp(0, GRACE_MAX_S));
-            let why =
-                format!("Container {name} failed {} probe, will be restarted", probe.field().trim_end_matches("Probe"));
+            let why = format!(
+                "Container {name} failed {} probe, will be restarted",
+                probe.field().name().trim_end_matches("Probe")
+            );
             self.propose(Action::Stop { id, grace_s, why });
-        } else if instance.image != text(container.spec, "image")
-            || items(container.spec, "resizePolicy").iter().any(restarts)
-        {
+        } else if instance.image != container.spec.image() || container.spec.resize_policy().iter().any(restarts) {
             self.propose(Action::Stop {
                 id,
                 grace_s,
                 why: format!("Container {name} definition changed, will be restarted"),
             });
-        } else if *wanted != instance.resources {
+        } else if wanted != instance.resources() {
             self.propose(Action::Resize(id));
         }
     }

@@ -1,9 +1,9 @@
 //! Probes: when results in a row become a verdict, and what verdicts make of an instance.
 
-use api_json::Value;
-use api_kinds::path::{has, integer, is_true, text};
+use api_types::core::{PodStatus, Probe};
+use api_types::{Field, View};
 
-use crate::spec::containers::Container;
+use crate::spec::containers::{Container, ContainerSpec};
 
 /// The question that a probe answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +21,11 @@ impl Kind {
     pub const ALL: [Self; 3] = [Self::Startup, Self::Readiness, Self::Liveness];
 
     /// Its field in a container.
-    pub fn field(self) -> &'static str {
+    pub fn field(self) -> Field<ContainerSpec, Probe> {
         match self {
-            Self::Startup => "startupProbe",
-            Self::Readiness => "readinessProbe",
-            Self::Liveness => "livenessProbe",
+            Self::Startup => ContainerSpec::STARTUP_PROBE,
+            Self::Readiness => ContainerSpec::READINESS_PROBE,
+            Self::Liveness => ContainerSpec::LIVENESS_PROBE,
         }
     }
 }
@@ -43,12 +43,14 @@ pub struct Health {
 
 impl Health {
     /// Before the first probe. What an earlier agent reported of the same instance holds, so that it stays in its Services.
-    pub fn initial(container: Container<'_>, id: &str, status: &Value) -> Self {
-        let reported = container.status(status).filter(|entry| text(entry, "containerID").ends_with(id));
-        let holds = |kind: Kind, field| {
-            !has(container.spec, kind.field()) || reported.is_some_and(|entry| is_true(entry, field))
-        };
-        Self { started: holds(Kind::Startup, "started"), ready: holds(Kind::Readiness, "ready"), failed: None }
+    pub fn initial(container: Container<'_>, id: &str, status: &PodStatus) -> Self {
+        let reported = container.status(status).filter(|entry| entry.container_id().ends_with(id));
+        let holds = |kind: Kind, reported| !container.spec.has(kind.field()) || reported == Some(true);
+        Self {
+            started: holds(Kind::Startup, reported.and_then(|entry| entry.started())),
+            ready: holds(Kind::Readiness, reported.and_then(|entry| entry.ready())),
+            failed: None,
+        }
     }
 
     /// Whether a probe is to run.
@@ -81,9 +83,9 @@ pub struct Streak {
 
 impl Streak {
     /// Counts a result, and returns it once it has reached its threshold in `probe`.
-    pub fn record(&mut self, probe: &Value, success: bool) -> Option<bool> {
+    pub fn record(&mut self, probe: &Probe, success: bool) -> Option<bool> {
         *self = Self { success, length: if success == self.success { self.length + 1 } else { 1 } };
-        (self.length >= integer(probe, if success { "successThreshold" } else { "failureThreshold" }))
-            .then_some(success)
+        let threshold = if success { probe.success_threshold() } else { probe.failure_threshold() };
+        (self.length >= threshold.unwrap_or(0)).then_some(success)
     }
 }

@@ -1,7 +1,7 @@
 //! How far a pod has come: the questions that both its plan and its status ask.
 
-use api_json::Value;
-use api_kinds::path::{has, text};
+use api_types::View;
+use api_types::core::{Pod, PodPhase};
 
 use super::observed::{Instance, Observed, State};
 use crate::spec::containers::{self, Container, Role};
@@ -10,17 +10,17 @@ use crate::spec::containers::{self, Container, Role};
 const BACKOFF_RESET_US: i64 = 600_000_000;
 
 pub(super) struct Progress<'a> {
-    pub pod: &'a Value,
+    pub pod: &'a Pod,
     pub observed: &'a Observed,
     /// When an exit last matched a rule `RestartAllContainers`.
     restart_all_us: Option<i64>,
 }
 
 impl<'a> Progress<'a> {
-    pub fn new(pod: &'a Value, observed: &'a Observed) -> Self {
+    pub fn new(pod: &'a Pod, observed: &'a Observed) -> Self {
         let restarts_all = |instance: &&Instance| {
-            let rule = containers::named(pod, &instance.name).and_then(|c| c.rule_for(instance.exit_code));
-            instance.state == State::Exited && rule == Some("RestartAllContainers")
+            let rule = || containers::named(pod, &instance.name)?.rule_for(instance.exit_code);
+            instance.state == State::Exited && rule() == Some("RestartAllContainers")
         };
         Self {
             pod,
@@ -55,7 +55,7 @@ impl<'a> Progress<'a> {
     /// How long after the end of an instance its successor starts.
     pub fn backoff_us(container: Container<'_>, ended: &Instance) -> i64 {
         let ran_long = ended.started_us > 0 && ended.finished_us - ended.started_us >= BACKOFF_RESET_US;
-        if ran_long || ended.image != text(container.spec, "image") { 0 } else { ended.backoff_us }
+        if ran_long || ended.image != container.spec.image() { 0 } else { ended.backoff_us }
     }
 
     /// Whether a container runs, and is past its post-start hook and startup probe.
@@ -84,22 +84,22 @@ impl<'a> Progress<'a> {
     }
 
     /// The phase that the pod ends in; `None` while it has containers to run.
-    pub fn outcome(&self) -> Option<&'static str> {
-        if let Some(phase) = ["Succeeded", "Failed"].into_iter().find(|p| *p == text(&self.pod["status"], "phase")) {
+    pub fn outcome(&self) -> Option<PodPhase> {
+        if let Some(phase @ (PodPhase::Succeeded | PodPhase::Failed)) = self.pod.status().phase() {
             return Some(phase);
         }
-        let deleted = has(&self.pod["metadata"], "deletionTimestamp");
+        let deleted = self.pod.metadata().deletion_timestamp().is_present();
         let final_code = |container| {
             let ended = self.latest(container).filter(|instance| instance.state == State::Exited)?;
             (deleted || !self.restarts(container, ended)).then_some(ended.exit_code)
         };
         if self.observed.kill.is_some() || self.of_role(Role::Init).filter_map(final_code).any(|code| code != 0) {
-            return Some("Failed");
+            return Some(PodPhase::Failed);
         }
         match self.of_role(Role::App).map(final_code).collect::<Option<Vec<_>>>() {
-            Some(codes) if codes.iter().all(|code| *code == 0) => Some("Succeeded"),
-            Some(_) => Some("Failed"),
-            None => deleted.then_some("Failed"),
+            Some(codes) if codes.iter().all(|code| *code == 0) => Some(PodPhase::Succeeded),
+            Some(_) => Some(PodPhase::Failed),
+            None => deleted.then_some(PodPhase::Failed),
         }
     }
 }

@@ -1,13 +1,15 @@
-//! The status of a pod with real containers.
+//! The status of a pod, as its node reports it.
 
-use api_json::{Value, json};
-use api_kinds::path::{has, is_true, items, remove, set, text};
-use api_kinds::pod::qos_class;
-use api_kinds::time::rfc3339;
+use api_types::core::{
+    ContainerState, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, Pod, PodCondition, PodIP,
+    PodPhase, PodStatus, VolumeMount, VolumeMountStatus,
+};
+use api_types::{ConditionStatus, ListOf, Time, View, fill, typed};
 
 use super::observed::{Instance, Observed, State, Target};
 use super::progress::Progress;
 use crate::spec::containers::{self, Container, Role};
+use crate::spec::limits::qos_class;
 
 /// A failed pull shows as `ErrImagePull` for this time, which people and pollers notice, then as `ImagePullBackOff`.
 pub const PULL_ERROR_SHOWN_US: i64 = 4_000_000;
@@ -18,7 +20,7 @@ const TRANSIENT: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The last status: times and addresses carry over.
-    pub previous: &'a Value,
+    pub previous: &'a PodStatus,
     /// The node's address.
     pub host_ip: &'a str,
     /// The runtime's name, the scheme of container ids.
@@ -30,87 +32,85 @@ pub struct Context<'a> {
 }
 
 /// The fields and conditions of a pod's status that the node owns.
-pub fn status(pod: &Value, observed: &Observed, context: Context<'_>) -> Value {
+pub fn status(pod: &Pod, observed: &Observed, context: Context<'_>) -> PodStatus {
     let progress = Progress::new(pod, observed);
     // Controllers replace a pod whose phase is final: by then nothing of it may run.
-    let outcome = progress.outcome().filter(|phase| observed.released || pod["status"]["phase"] == *phase);
+    let outcome = progress.outcome().filter(|phase| observed.released || pod.status().phase() == Some(*phase));
     Reporter { progress, context, outcome }.status()
 }
 
 /// The stored status with the node's part replaced. Fields and conditions of other writers stay.
-pub fn merge(stored: &Value, ours: &Value) -> Value {
-    let mut conditions = items(ours, "conditions").to_vec();
-    let foreign = |condition: &&Value| {
-        !TRANSIENT.contains(&text(condition, "type")) && find(ours, text(condition, "type")).is_none()
-    };
-    conditions.extend(items(stored, "conditions").iter().filter(foreign).cloned());
-    let mut merged = if stored.is_object() { stored.clone() } else { json!({}) };
-    for (field, value) in ours.as_object().into_iter().flatten() {
-        set(&mut merged, field, value.clone());
+pub fn merge(stored: &PodStatus, ours: &PodStatus) -> PodStatus {
+    let mut merged = stored.present().cloned().unwrap_or_default();
+    if let (Some(merged), Some(ours)) = (merged.json_mut().as_object_mut(), ours.json().as_object()) {
+        merged.extend(ours.iter().map(|(field, value)| (field.clone(), value.clone())));
     }
-    remove(&mut merged, "nominatedNodeName");
-    merged["conditions"] = conditions.into();
+    merged.remove(PodStatus::NOMINATED_NODE_NAME);
+    merged.set_conditions(merge_conditions(stored, ours));
     merged
 }
 
-/// The containers that have begun to wait for a reason, such as `CrashLoopBackOff`, between two statuses.
-pub fn newly_waiting<'a>(pod: &'a Value, reason: &str, before: &Value, after: &Value) -> Vec<Container<'a>> {
-    let waits = |container: &Container<'_>, status| {
-        container.status(status).is_some_and(|entry| text(&entry["state"]["waiting"], "reason") == reason)
+/// The node's conditions, followed by the stored ones of other writers.
+pub fn merge_conditions(stored: &PodStatus, ours: &PodStatus) -> ListOf<PodCondition> {
+    let foreign = |condition: &&PodCondition| {
+        !TRANSIENT.contains(&condition.type_()) && ours.conditions().condition(condition.type_()).is_none()
     };
-    containers::all(pod).filter(|c| waits(c, after) && !waits(c, before)).collect()
+    ours.conditions().iter().chain(stored.conditions().iter().filter(foreign)).collect()
 }
 
-/// The condition of a type in a status.
-pub fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
-    items(status, "conditions").iter().find(|condition| text(condition, "type") == kind)
+/// The containers that have begun to wait for a reason, such as `CrashLoopBackOff`, between two statuses.
+pub fn newly_waiting<'a>(pod: &'a Pod, reason: &str, before: &PodStatus, after: &PodStatus) -> Vec<Container<'a>> {
+    let waits = |container: &Container<'_>, status| {
+        container.status(status).is_some_and(|entry| entry.state().waiting().reason() == reason)
+    };
+    containers::all(pod).filter(|c| waits(c, after) && !waits(c, before)).collect()
 }
 
 struct Reporter<'a> {
     progress: Progress<'a>,
     context: Context<'a>,
     /// The final phase, once the pod has reached it.
-    outcome: Option<&'static str>,
+    outcome: Option<PodPhase>,
 }
 
 impl Reporter<'_> {
-    fn status(&self) -> Value {
+    fn status(&self) -> PodStatus {
         let (Progress { pod, observed, .. }, Context { previous, host_ip, now_us, .. }) =
             (&self.progress, self.context);
         let running = self.progress.of_role(Role::App).all(|container| self.progress.latest(container).is_some());
-        let mut status = json!({
-            "phase": self.outcome.unwrap_or(if running { "Running" } else { "Pending" }),
-            "conditions": self.conditions(),
-            "hostIP": host_ip,
-            "hostIPs": [{"ip": host_ip}],
-            "startTime": previous["startTime"].as_str().map_or_else(|| rfc3339(now_us), str::to_owned),
-            "qosClass": pod["status"]["qosClass"].as_str().unwrap_or_else(|| qos_class(&pod["spec"])),
-            "observedGeneration": pod["metadata"]["generation"],
+        let mut status = typed!(PodStatus {
+            phase: self.outcome.unwrap_or(if running { PodPhase::Running } else { PodPhase::Pending }),
+            conditions: self.conditions(),
+            host_ip,
+            host_ips: [{ ip: host_ip }],
+            start_time: previous.start_time().present().cloned().unwrap_or_else(|| Time::at(now_us)),
+            qos_class: pod.status().qos_class().unwrap_or_else(|| qos_class(pod)),
+            observed_generation: pod.metadata().generation(),
         });
         if let Some(ips) = observed.sandbox().map(|sandbox| &sandbox.ips).filter(|ips| !ips.is_empty()) {
-            status["podIP"] = json!(ips[0]);
-            status["podIPs"] = ips.iter().map(|ip| json!({"ip": ip})).collect();
+            status.set_pod_ip(&ips[0]);
+            status.pod_ips_mut().extend(ips.iter().map(|ip| typed!(PodIP { ip })));
         } else {
-            status["podIP"] = previous["podIP"].clone();
-            status["podIPs"] = previous["podIPs"].clone();
+            fill!(status, pod_ip: previous.pod_ip(), pod_ips: previous.pod_ips());
         }
         if let Some(kill) = observed.kill.as_ref().filter(|_| self.outcome.is_some()) {
-            status["reason"] = json!(kill.reason);
-            status["message"] = json!(kill.message);
+            fill!(status, reason: kill.reason, message: kill.message);
         }
-        for list in [Role::Init, Role::App, Role::Ephemeral].map(Role::status_list) {
-            let mut listed: Vec<_> = containers::all(pod).filter(|c| c.role.status_list() == list).collect();
-            if list != Role::Init.status_list() {
+        for role in [Role::Init, Role::App, Role::Ephemeral] {
+            let list = role.status_list();
+            let mut listed: Vec<_> =
+                containers::all(pod).filter(|c| c.role.status_list().name() == list.name()).collect();
+            if role != Role::Init {
                 listed.sort_by_key(|container| container.name);
             }
             if !listed.is_empty() {
-                status[list] = listed.into_iter().map(|container| self.container(container)).collect();
+                status.entry(list).extend(listed.into_iter().map(|container| self.container(container)));
             }
         }
         without_blanks(status)
     }
 
-    fn conditions(&self) -> Vec<Value> {
+    fn conditions(&self) -> Vec<PodCondition> {
         let Progress { pod, observed, .. } = self.progress;
         let unless = |kind, problem: Option<(&str, String)>| {
             let (reason, message) = problem.clone().unwrap_or_default();
@@ -119,7 +119,7 @@ impl Reporter<'_> {
         let mut conditions = vec![
             self.condition("PodReadyToStartContainers", observed.sandbox().is_some(), "", ""),
             match self.outcome {
-                Some("Succeeded") => self.condition("Initialized", true, "PodCompleted", ""),
+                Some(PodPhase::Succeeded) => self.condition("Initialized", true, "PodCompleted", ""),
                 _ => unless("Initialized", self.uninitialized()),
             },
             unless("Ready", self.unready().or_else(|| self.closed_gate())),
@@ -140,15 +140,14 @@ impl Reporter<'_> {
         conditions
     }
 
-    fn condition(&self, kind: &str, holds: bool, reason: &str, message: &str) -> Value {
-        let status = if holds { "True" } else { "False" };
-        let unchanged = find(self.context.previous, kind).filter(|before| text(before, "status") == status);
-        let since = unchanged.and_then(|before| before["lastTransitionTime"].as_str());
-        without_blanks(json!({
-            "type": kind, "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": since.map_or_else(|| rfc3339(self.context.now_us), str::to_owned),
-            "observedGeneration": self.progress.pod["metadata"]["generation"],
-        }))
+    fn condition(&self, kind: &str, holds: bool, reason: &str, message: &str) -> PodCondition {
+        let condition = typed!(PodCondition { type: kind, status: ConditionStatus::from(holds), reason, message });
+        let mut condition =
+            self.context.previous.conditions().successor(without_blanks(condition), self.context.now_us);
+        if let Some(generation) = self.progress.pod.metadata().generation() {
+            condition.set_observed_generation(generation);
+        }
+        condition
     }
 
     fn uninitialized(&self) -> Option<(&'static str, String)> {
@@ -161,7 +160,7 @@ impl Reporter<'_> {
 
     fn unready(&self) -> Option<(&'static str, String)> {
         if let Some(phase) = self.outcome {
-            return Some((if phase == "Succeeded" { "PodCompleted" } else { "PodFailed" }, String::new()));
+            return Some((if phase == PodPhase::Succeeded { "PodCompleted" } else { "PodFailed" }, String::new()));
         }
         let serving = self.progress.of_role(Role::Sidecar).chain(self.progress.of_role(Role::App));
         let names = names(serving.filter(|container| !self.is_ready(*container)))?;
@@ -170,8 +169,8 @@ impl Reporter<'_> {
 
     fn closed_gate(&self) -> Option<(&'static str, String)> {
         let pod = self.progress.pod;
-        let mut gates = items(&pod["spec"], "readinessGates").iter().map(|gate| text(gate, "conditionType"));
-        let closed = gates.find(|gate| find(&pod["status"], gate).is_none_or(|c| text(c, "status") != "True"))?;
+        let mut gates = pod.spec().readiness_gates().iter().map(|gate| gate.condition_type());
+        let closed = gates.find(|gate| !pod.status().conditions().is_true(gate))?;
         Some(("ReadinessGatesNotReady", format!("the status of pod readiness gate {closed:?} is not \"True\"")))
     }
 
@@ -183,34 +182,32 @@ impl Reporter<'_> {
         })
     }
 
-    fn container(&self, container: Container<'_>) -> Value {
+    fn container(&self, container: Container<'_>) -> ContainerStatus {
         let mut history = self.progress.observed.history(container.name);
         let (latest, before) = (history.next(), history.next());
         let (state, last) = match (latest, self.waiting(container, latest)) {
             (Some(instance), _) if instance.alive() => {
-                (json!({"running": {"startedAt": rfc3339(instance.started_us)}}), before)
+                (typed!(ContainerState { running: { started_at: Time::at(instance.started_us) } }), before)
             }
-            (_, Some((reason, message))) => {
-                (json!({"waiting": without_blanks(json!({"reason": reason, "message": message}))}), latest)
-            }
+            (_, Some((reason, message))) => (waiting_state(reason, &message), latest),
             (Some(instance), None) => (self.terminated(instance), before),
             (None, None) => (self.never_started(), None),
         };
-        let mounts: Vec<_> = items(container.spec, "volumeMounts").iter().map(mount_status).collect();
-        let mut status = without_blanks(json!({
-            "name": container.name,
-            "state": state,
-            "lastState": last.map_or_else(|| json!({}), |instance| self.terminated(instance)),
-            "ready": self.is_ready(container),
-            "started": self.progress.started(container),
-            "restartCount": latest.map_or(0, |instance| instance.attempt),
-            "image": latest.map_or(text(container.spec, "image"), |instance| instance.image.as_str()),
-            "containerID": latest.map(|instance| self.id(instance)),
-            "allocatedResources": container.spec["resources"]["requests"],
-            "resources": latest.map(|instance| instance.resources.clone()),
-            "volumeMounts": (!mounts.is_empty()).then_some(mounts),
+        let mounts: Vec<_> = container.spec.volume_mounts().iter().map(mount_status).collect();
+        let mut status = without_blanks(typed!(ContainerStatus {
+            name: container.name,
+            state,
+            last_state: last.map(|instance| self.terminated(instance)).unwrap_or_default(),
+            ready: self.is_ready(container),
+            started: self.progress.started(container),
+            restart_count: latest.map_or(0, |instance| instance.attempt),
+            image: latest.map_or(container.spec.image(), |instance| instance.image.as_str()),
+            container_id: latest.map(|instance| self.id(instance)),
+            allocated_resources: container.spec.resources().requests(),
+            resources: latest.map(Instance::resources),
+            volume_mounts: (!mounts.is_empty()).then_some(mounts),
         }));
-        status["imageID"] = json!(latest.map_or("", |instance| instance.image_id.as_str()));
+        status.set_image_id(latest.map_or("", |instance| instance.image_id.as_str()));
         status
     }
 
@@ -224,13 +221,13 @@ impl Reporter<'_> {
             if failure.reason == "ErrImagePull" && now_us >= failure.at_us + PULL_ERROR_SHOWN_US {
                 return Some((
                     "ImagePullBackOff",
-                    format!("Back-off pulling image {}: {}", container.spec["image"], failure.message),
+                    format!("Back-off pulling image {:?}: {}", container.spec.image(), failure.message),
                 ));
             }
             return Some((failure.reason, failure.message.clone()));
         }
         let backoff_s = Progress::backoff_us(container, latest?) / 1_000_000;
-        let [name, namespace, uid] = ["name", "namespace", "uid"].map(|field| text(&pod["metadata"], field));
+        let [name, namespace, uid] = [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
         let message = format!(
             "back-off {backoff_s}s restarting failed container={} pod={name}_{namespace}({uid})",
             container.name
@@ -238,24 +235,31 @@ impl Reporter<'_> {
         (backoff_s > 0).then_some(("CrashLoopBackOff", message))
     }
 
-    fn never_started(&self) -> Value {
+    fn never_started(&self) -> ContainerState {
         if self.outcome.is_some() && self.uninitialized().is_none() {
             let message = "The container could not be located when the pod was terminated";
-            return json!({"terminated": {"exitCode": 137, "reason": "ContainerStatusUnknown", "message": message}});
+            return typed!(ContainerState { terminated: { exit_code: 137, reason: "ContainerStatusUnknown", message } });
         }
-        let reason =
-            if has(&self.progress.pod["spec"], "initContainers") { "PodInitializing" } else { "ContainerCreating" };
+        let reason = if self.progress.pod.spec().init_containers().is_present() {
+            "PodInitializing"
+        } else {
+            "ContainerCreating"
+        };
         let message = self.progress.observed.failures.get(&Target::Pod).map(|failure| failure.message.as_str());
-        json!({"waiting": without_blanks(json!({"reason": reason, "message": message}))})
+        waiting_state(reason, message.unwrap_or_default())
     }
 
-    fn terminated(&self, instance: &Instance) -> Value {
-        let time = |us: i64| (us > 0).then(|| rfc3339(us));
-        json!({"terminated": without_blanks(json!({
-            "exitCode": instance.exit_code, "reason": instance.reason, "message": instance.message,
-            "startedAt": time(instance.started_us), "finishedAt": time(instance.finished_us),
-            "containerID": self.id(instance),
-        }))})
+    fn terminated(&self, instance: &Instance) -> ContainerState {
+        let time = |us: i64| (us > 0).then(|| Time::at(us));
+        let terminated = typed!(ContainerStateTerminated {
+            exit_code: instance.exit_code,
+            reason: instance.reason,
+            message: instance.message,
+            started_at: time(instance.started_us),
+            finished_at: time(instance.finished_us),
+            container_id: self.id(instance),
+        });
+        typed!(ContainerState { terminated: without_blanks(terminated) })
     }
 
     fn id(&self, instance: &Instance) -> String {
@@ -263,12 +267,15 @@ impl Reporter<'_> {
     }
 }
 
-fn mount_status(mount: &Value) -> Value {
-    let mut status = json!({"name": mount["name"], "mountPath": mount["mountPath"]});
-    if is_true(mount, "readOnly") {
-        status["readOnly"] = true.into();
-        status["recursiveReadOnly"] =
-            if text(mount, "recursiveReadOnly") == "Enabled" { "Enabled" } else { "Disabled" }.into();
+fn waiting_state(reason: &str, message: &str) -> ContainerState {
+    typed!(ContainerState { waiting: without_blanks(typed!(ContainerStateWaiting { reason, message })) })
+}
+
+fn mount_status(mount: &VolumeMount) -> VolumeMountStatus {
+    let mut status = typed!(VolumeMountStatus { name: mount.name(), mount_path: mount.mount_path() });
+    if mount.read_only() == Some(true) {
+        let recursive_read_only = if mount.recursive_read_only() == "Enabled" { "Enabled" } else { "Disabled" };
+        fill!(status, read_only: true, recursive_read_only);
     }
     status
 }
@@ -278,8 +285,8 @@ fn names<'a>(containers: impl Iterator<Item = Container<'a>>) -> Option<String> 
     (!names.is_empty()).then(|| names.join(" "))
 }
 
-fn without_blanks(mut object: Value) -> Value {
-    if let Some(fields) = object.as_object_mut() {
+fn without_blanks<V: View>(mut object: V) -> V {
+    if let Some(fields) = object.json_mut().as_object_mut() {
         fields.retain(|_, value| !value.is_null() && value.as_str() != Some(""));
     }
     object

@@ -1,7 +1,8 @@
 //! Pods through their lives, against a runtime that does at once what it is told.
 
 use api_json::{Value, json};
-use api_kinds::path::text;
+use api_types::View;
+use api_types::core::{Pod, PodStatus, Probe, ResourceRequirements};
 
 use super::*;
 use crate::spec::containers;
@@ -22,7 +23,7 @@ impl World {
     /// Carries out actions until there are none, and names them.
     fn settle(&mut self) -> String {
         let mut done = Vec::new();
-        while let Some(action) = step(&self.pod, &self.observed, self.now_us).actions.into_iter().next() {
+        while let Some(action) = step(Pod::of(&self.pod), &self.observed, self.now_us).actions.into_iter().next() {
             self.now_us += 1;
             done.push(self.apply(action));
             assert!(done.len() < 20, "{done:?}");
@@ -42,15 +43,15 @@ impl World {
                 id
             }
             Action::Start { name, attempt, backoff_us } => {
-                let spec = containers::named(&self.pod, &name).unwrap().spec;
+                let spec = containers::named(Pod::of(&self.pod), &name).unwrap().spec;
                 let instance = Instance {
                     id: format!("{name}{attempt}"),
                     sandbox_id: self.observed.sandboxes[0].id.clone(),
                     state: State::Running,
                     created_us: self.now_us,
                     started_us: self.now_us,
-                    image: text(spec, "image").to_owned(),
-                    resources: spec["resources"].clone(),
+                    image: spec.image().to_owned(),
+                    resources: spec.resources().present().cloned(),
                     health: Health { started: true, ready: true, failed: None },
                     name,
                     attempt,
@@ -69,7 +70,8 @@ impl World {
                 format!("-{id}")
             }
             Action::Resize(id) => {
-                self.instance(&id).resources = self.pod["spec"]["containers"][0]["resources"].clone();
+                self.instance(&id).resources =
+                    ResourceRequirements::of(&self.pod["spec"]["containers"][0]["resources"]).present().cloned();
                 format!("resize:{id}")
             }
             Action::Remove(id) | Action::RemoveSandbox(id) => {
@@ -96,13 +98,13 @@ impl World {
 
     fn status(&self) -> Value {
         let context = report::Context {
-            previous: &Value::Null,
+            previous: PodStatus::absent(),
             host_ip: "h",
             runtime: "r",
             resize_pending: None,
             now_us: self.now_us,
         };
-        report::status(&self.pod, &self.observed, context)
+        report::status(Pod::of(&self.pod), &self.observed, context).into_json()
     }
 }
 
@@ -166,7 +168,10 @@ fn crashes_back_off_until_a_run_is_long() {
     assert_eq!(world.exit("a0", 1).settle(), "+a1");
     assert_eq!(world.exit("a1", 1).settle(), "");
     assert_eq!(world.status()["containerStatuses"][0]["state"]["waiting"]["reason"], "CrashLoopBackOff");
-    assert_eq!(step(&world.pod, &world.observed, world.now_us).again_at_us, Some(world.now_us + 10 * SECOND_US));
+    assert_eq!(
+        step(Pod::of(&world.pod), &world.observed, world.now_us).again_at_us,
+        Some(world.now_us + 10 * SECOND_US)
+    );
     world.now_us += 10 * SECOND_US;
     assert_eq!(world.settle(), "+a2 remove:a0");
     world.now_us += 600 * SECOND_US;
@@ -189,7 +194,7 @@ fn a_lost_container_that_runs_once_does_not_run_again() {
     world.settle();
     let status = world.status();
     world.observed = Observed::default();
-    world.observed.recall(&world.pod, &status);
+    world.observed.recall(Pod::of(&world.pod), PodStatus::of(&status));
     assert_eq!(world.settle(), "release");
     assert_eq!(world.status()["containerStatuses"][0]["state"]["terminated"]["reason"], "ContainerStatusUnknown");
 }
@@ -213,7 +218,7 @@ fn changes_of_the_spec_resize_or_restart() {
 fn a_failed_probe_restarts_despite_a_clean_exit() {
     let (probe, mut streak) = (json!({"failureThreshold": 2, "successThreshold": 1}), probe::Streak::default());
     assert_eq!(
-        [false, true, false, false].map(|result| streak.record(&probe, result)),
+        [false, true, false, false].map(|result| streak.record(Probe::of(&probe), result)),
         [None, Some(true), None, Some(false)]
     );
     let mut world = World::new(json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}]}));

@@ -1,8 +1,9 @@
 //! Pods, through all that the agent decides about them.
 
 use api_json::{Value, json};
-use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
+use api_types::View;
+use api_types::core::{Node, Pod};
 use server_pod_planner::policy::admission::Allocations;
 use server_pod_planner::policy::eviction::{self, Signal, StorageUsage};
 use server_pod_planner::spec::dns::{ClusterDns, Resolver};
@@ -12,7 +13,6 @@ use server_pod_planner::spec::projection::{Projection, Sources};
 use server_pod_planner::spec::{containers, env};
 use server_pod_planner::sync::probe::{Kind, Streak};
 use server_pod_planner::sync::{self, Action, Health, Instance, Observed, Sandbox, State, report, resize};
-use server_pod_planner::{Observation, Pod, PodRun, status};
 
 use crate::extremes::sweep;
 
@@ -34,44 +34,44 @@ fn pod() -> Value {
 }
 
 /// What the spec means on a node, and whether the node takes and keeps the pod.
-fn interpret(pod: &Value) {
-    let node = json!({"status": {"allocatable": {"cpu": "4", "memory": "8Ei", "pods": "9"}}});
-    let downward = Downward { pod, pod_ips: &[], host_ip: "", allocatable: &node["status"]["allocatable"] };
+fn interpret(pod: &Pod) {
+    let node = Node::from_json(json!({"status": {"allocatable": {"cpu": "4", "memory": "8Ei", "pods": "9"}}}));
+    let downward = Downward { pod, pod_ips: &[], host_ip: "", allocatable: node.status().allocatable() };
     let mut allocations = Allocations::default();
     allocations.insert(pod);
     let mut twin = pod.clone();
-    twin["metadata"]["uid"] = "twin".into();
+    twin.metadata_mut().set_uid("twin");
     drop(allocations.admit(&twin, &node, &[]));
-    Limits::new(&allocations.burstable(), &limits::pod_amounts(pod, "limits")).files(CgroupVersion::V1);
-    Limits::of_pod(&resize::in_force(pod, &pod["status"])).files(CgroupVersion::V2);
+    Limits::new(&allocations.burstable(), &limits::pod_limits(pod)).files(CgroupVersion::V1);
+    Limits::of_pod(&resize::in_force(pod, pod.status())).files(CgroupVersion::V2);
     eviction::victim(Signal::Memory, &[(pod.clone(), 1)]);
     StorageUsage { volumes: [("v".to_owned(), 1)].into(), containers: [("a".to_owned(), 1)].into() }.violation(pod);
     let dns = ClusterDns { servers: vec!["10.0.0.1".to_owned()], domain: "d".to_owned() };
     drop((dns.resolver(pod, Resolver::default()), dns.hostname(pod), dns.hosts(pod, &[], "")));
     for container in containers::all(pod) {
         let env = env::build(container.spec, &downward, &Sources::new(), &[], |_| None).unwrap_or_default();
-        drop(env::expand(container.spec, "args", &env));
-        items(container.spec, "volumeMounts").iter().for_each(|mount| drop(env::sub_path(mount, &env)));
+        drop(env::expand(container.spec.args(), &env));
+        container.spec.volume_mounts().iter().for_each(|mount| drop(env::sub_path(mount, &env)));
         limits::oom_score_adj(pod, container.spec, 1 << 30);
-        for probe in Kind::ALL.map(|kind| &container.spec[kind.field()]) {
-            container.port(&probe["httpGet"]["port"]);
+        for probe in Kind::ALL.map(|kind| container.spec.get(kind.field())) {
+            container.port(probe.http_get().port());
             Streak::default().record(probe, false);
         }
     }
-    for projection in items(&pod["spec"], "volumes").iter().filter_map(Projection::of) {
+    for projection in pod.spec().volumes().iter().filter_map(Projection::of) {
         drop(projection.files(&downward, &Sources::new(), &[]));
     }
 }
 
 /// Starts the containers, lets their liveness probes fail, and deletes the pod.
-fn run(pod: &Value) {
+fn run(pod: &Pod) {
     let (mut pod, sandbox) = (pod.clone(), Sandbox { id: "s".to_owned(), ready: true, ..Sandbox::default() });
     let mut observed = Observed { mounted: true, sandboxes: vec![sandbox], ..Observed::default() };
-    observed.recall(&pod, &pod["status"]);
-    sync::active_deadline_us(&pod, &pod["status"]);
+    observed.recall(&pod, pod.status());
+    sync::active_deadline_us(&pod, pod.status());
     for round in 0..5 {
         if round == 4 {
-            pod["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z".into();
+            pod.metadata_mut().set_deletion_timestamp("2027-01-01T00:00:00Z");
         }
         for action in sync::step(&pod, &observed, NOW_US).actions {
             match action {
@@ -81,7 +81,7 @@ fn run(pod: &Value) {
                         id: format!("{name}{attempt}"),
                         sandbox_id: "s".to_owned(),
                         state: if name == "i" { State::Exited } else { State::Running },
-                        image: text(container.spec, "image").to_owned(),
+                        image: container.spec.image().to_owned(),
                         health: Health { started: true, ready: false, failed: Some(Kind::Liveness) },
                         name,
                         attempt,
@@ -97,30 +97,14 @@ fn run(pod: &Value) {
         }
     }
     let context =
-        report::Context { previous: &pod["status"], host_ip: "", runtime: "r", resize_pending: None, now_us: NOW_US };
-    report::merge(&pod["status"], &report::status(&pod, &observed, context));
-}
-
-/// The same on a simulated node.
-fn simulate(pod: &Value) {
-    let Ok(pod) = api_json::from_value::<Pod>(pod.clone()) else { return };
-    let mut run = PodRun::new(&pod, NOW_US);
-    run.observe(Observation::Networked { ip: "10.0.0.2".to_owned() }, NOW_US);
-    for _ in 0..3 {
-        for action in run.step(&pod, NOW_US).actions {
-            if let server_pod_planner::Action::Start { container, .. } = action {
-                run.observe(Observation::Exited { container, exit_code: 0 }, NOW_US);
-            }
-        }
-    }
-    status::report(&pod, &run, "", NOW_US);
+        report::Context { previous: pod.status(), host_ip: "", runtime: "r", resize_pending: None, now_us: NOW_US };
+    report::merge(pod.status(), &report::status(&pod, &observed, context));
 }
 
 #[test]
 fn no_field_of_a_pod_panics() {
     sweep(&POD, &pod(), |pod| {
-        interpret(pod);
-        run(pod);
-        simulate(pod);
+        interpret(Pod::of(pod));
+        run(Pod::of(pod));
     });
 }

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use api_json::{Text, Value};
-use api_kinds::path::{items, text};
+use api_json::Text;
+use api_types::discovery;
 
 use super::name::Name;
 use super::port::Port;
@@ -28,28 +28,27 @@ pub(crate) struct Endpoint {
 }
 
 impl EndpointSlice {
-    pub fn read(slice: &Value) -> Self {
-        let metadata = &slice["metadata"];
+    pub fn read(slice: &discovery::EndpointSlice) -> Self {
+        let metadata = slice.metadata();
         Self {
-            service: Name::new(text(metadata, "namespace"), text(&metadata["labels"], "kubernetes.io/service-name")),
-            ports: items(slice, "ports").iter().filter_map(Port::read).collect(),
-            endpoints: items(slice, "endpoints").iter().filter_map(Endpoint::read).collect(),
+            service: Name::new(metadata.namespace(), metadata.labels().at("kubernetes.io/service-name")),
+            ports: slice.ports().iter().filter_map(Port::of_slice).collect(),
+            endpoints: slice.endpoints().iter().filter_map(Endpoint::read).collect(),
         }
     }
 }
 
 impl Endpoint {
-    fn read(endpoint: &Value) -> Option<Self> {
-        let conditions = &endpoint["conditions"];
-        let hints = |list| items(&endpoint["hints"], list).iter().map(|hint| text(hint, "name").into()).collect();
+    fn read(endpoint: &discovery::Endpoint) -> Option<Self> {
+        let (conditions, hints) = (endpoint.conditions(), endpoint.hints());
         Some(Self {
-            address: endpoint["addresses"][0].as_str()?.parse().ok()?,
-            hostname: text(endpoint, "hostname").into(),
-            node: text(endpoint, "nodeName").into(),
-            is_ready: conditions["ready"] != false,
-            is_draining: conditions["terminating"] == true && conditions["serving"] != false,
-            for_zones: hints("forZones"),
-            for_nodes: hints("forNodes"),
+            address: endpoint.addresses().first()?.parse().ok()?,
+            hostname: endpoint.hostname().into(),
+            node: endpoint.node_name().into(),
+            is_ready: conditions.ready() != Some(false),
+            is_draining: conditions.terminating() == Some(true) && conditions.serving() != Some(false),
+            for_zones: hints.for_zones().iter().map(|zone| zone.name().into()).collect(),
+            for_nodes: hints.for_nodes().iter().map(|node| node.name().into()).collect(),
         })
     }
 }

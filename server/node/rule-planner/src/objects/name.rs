@@ -1,7 +1,9 @@
 //! The name of an object.
 
-use api_json::{Text, Value};
-use api_kinds::path::text;
+use api_json::Text;
+use api_json::Value;
+use api_types::View;
+use api_types::meta::PartialObjectMetadata;
 use serde::{Deserialize, Serialize};
 
 /// Namespace and name.
@@ -21,7 +23,8 @@ impl Name {
 
     /// The name of an object.
     pub fn of(object: &Value) -> Self {
-        Self::new(text(&object["metadata"], "namespace"), text(&object["metadata"], "name"))
+        let metadata = PartialObjectMetadata::of(object).metadata();
+        Self::new(metadata.namespace(), metadata.name())
     }
 
     pub(crate) fn api_service() -> Self {

@@ -1,10 +1,13 @@
 //! NetworkPolicy.
 
-use api_json::{Text, Value};
-use api_kinds::networking::cidr::{IpNet, parse_all};
-use api_kinds::path::{has, items, text};
+use api_json::Text;
+use api_kinds::networking::cidr::IpNet;
 use api_kinds::selector::Selector;
+use api_types::View;
+use api_types::meta::LabelSelector;
+use api_types::networking::{self, NetworkPolicyPeer, NetworkPolicyPort, PolicyType};
 
+use super::parse_all;
 use super::port::{Protocol, port_number};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,16 +52,15 @@ pub(crate) enum PolicyPort {
 }
 
 impl NetworkPolicy {
-    pub fn read(policy: &Value) -> Self {
-        let spec = &policy["spec"];
-        let rules = |policy_type: &str, list, peers| {
-            let applies = items(spec, "policyTypes").iter().any(|listed| *listed == policy_type);
-            applies.then(|| items(spec, list).iter().map(|rule| PolicyRule::read(rule, peers)).collect())
-        };
+    pub fn read(policy: &networking::NetworkPolicy) -> Self {
+        let spec = policy.spec();
+        let applies = |direction| spec.policy_types().iter().any(|listed| listed == Some(direction));
+        let ingress = spec.ingress().iter().map(|rule| PolicyRule::read(rule.from(), rule.ports()));
+        let egress = spec.egress().iter().map(|rule| PolicyRule::read(rule.to(), rule.ports()));
         Self {
-            pods: selector(spec, "podSelector").unwrap_or_default(),
-            ingress: rules("Ingress", "ingress", "from"),
-            egress: rules("Egress", "egress", "to"),
+            pods: selector(spec.pod_selector()).unwrap_or_default(),
+            ingress: applies(PolicyType::Ingress).then(|| ingress.collect()),
+            egress: applies(PolicyType::Egress).then(|| egress.collect()),
         }
     }
 
@@ -77,8 +79,7 @@ impl NetworkPolicy {
 }
 
 impl PolicyRule {
-    fn read(rule: &Value, peers: &str) -> Self {
-        let (peers, ports) = (items(rule, peers), items(rule, "ports"));
+    fn read(peers: &[NetworkPolicyPeer], ports: &[NetworkPolicyPort]) -> Self {
         Self {
             peers: if peers.is_empty() { vec![Peer::Any] } else { peers.iter().filter_map(Peer::read).collect() },
             ports: if ports.is_empty() { vec![PolicyPort::Any] } else { ports.iter().map(PolicyPort::read).collect() },
@@ -87,27 +88,26 @@ impl PolicyRule {
 }
 
 impl Peer {
-    fn read(peer: &Value) -> Option<Self> {
-        let block = &peer["ipBlock"];
-        if block.is_object() {
-            return Some(Self::Block { range: text(block, "cidr").parse().ok()?, except: parse_all(block, "except") });
+    fn read(peer: &NetworkPolicyPeer) -> Option<Self> {
+        if let Some(block) = peer.ip_block().present() {
+            return Some(Self::Block { range: block.cidr().parse().ok()?, except: parse_all(block.except()) });
         }
-        let pods = selector(peer, "podSelector").unwrap_or_default();
-        Some(Self::Pods { namespaces: selector(peer, "namespaceSelector"), pods })
+        let pods = selector(peer.pod_selector()).unwrap_or_default();
+        Some(Self::Pods { namespaces: selector(peer.namespace_selector()), pods })
     }
 }
 
 impl PolicyPort {
-    fn read(port: &Value) -> Self {
-        let protocol = Protocol::named(text(port, "protocol"));
-        match (port["port"].as_str(), port_number(&port["port"])) {
+    fn read(port: &NetworkPolicyPort) -> Self {
+        let protocol = Protocol::named(port.text(NetworkPolicyPort::PROTOCOL).unwrap_or_default());
+        match (port.port().as_str(), port_number(port.port().as_int())) {
             (Some(name), _) => Self::Named { protocol, name: name.into() },
-            (_, Some(first)) => Self::Range { protocol, first, last: port_number(&port["endPort"]).unwrap_or(first) },
+            (_, Some(first)) => Self::Range { protocol, first, last: port_number(port.end_port()).unwrap_or(first) },
             _ => Self::Range { protocol, first: 0, last: u16::MAX },
         }
     }
 }
 
-fn selector(object: &Value, field: &str) -> Option<Selector> {
-    has(object, field).then(|| Selector::from_object(&object[field]))
+fn selector(selector: &LabelSelector) -> Option<Selector> {
+    selector.present().map(|selector| Selector::from_object(selector.json()))
 }

@@ -2,9 +2,11 @@
 
 use std::net::IpAddr;
 
-use api_json::{Text, Value};
-use api_kinds::networking::cidr::{Family, IpNet, parse_all};
-use api_kinds::path::{has, items, text};
+use api_json::Text;
+use api_kinds::networking::cidr::{Family, IpNet};
+use api_types::core;
+
+use super::parse_all;
 
 /// A node that has a subnet for its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,16 +21,17 @@ pub struct Node {
 
 impl Node {
     /// `None` for a node without a subnet, as a simulated one.
-    pub fn read(node: &Value) -> Option<Self> {
-        let (labels, status) = (&node["metadata"]["labels"], &node["status"]);
-        let internal = items(status, "addresses").iter().filter(|address| address["type"] == "InternalIP");
-        let is_ready = items(status, "conditions").iter().any(|it| it["type"] == "Ready" && it["status"] == "True");
-        let subnets: Vec<_> = parse_all(&node["spec"], "podCIDRs").iter().map(IpNet::trunc).collect();
+    pub fn read(node: &core::Node) -> Option<Self> {
+        let (labels, status) = (node.metadata().labels(), node.status());
+        let internal = status.addresses().iter().filter(|address| address.type_() == "InternalIP");
+        let is_ready = status.conditions().is_true("Ready");
+        let subnets: Vec<_> = parse_all(node.spec().pod_cidrs()).iter().map(IpNet::trunc).collect();
         (!subnets.is_empty()).then(|| Self {
             subnets,
-            addresses: internal.filter_map(|address| text(address, "address").parse().ok()).collect(),
-            zone: text(labels, "topology.kubernetes.io/zone").into(),
-            takes_external_traffic: is_ready && !has(labels, "node.kubernetes.io/exclude-from-external-load-balancers"),
+            addresses: internal.filter_map(|address| address.address().parse().ok()).collect(),
+            zone: labels.at("topology.kubernetes.io/zone").into(),
+            takes_external_traffic: is_ready
+                && !labels.contains_key("node.kubernetes.io/exclude-from-external-load-balancers"),
         })
     }
 

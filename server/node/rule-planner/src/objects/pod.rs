@@ -3,9 +3,12 @@
 use std::net::IpAddr;
 
 use api_json::{Text, Value};
-use api_kinds::networking::cidr::parse_all;
-use api_kinds::path::{items, text};
+use api_kinds::path::text;
+use api_types::core::ContainerPort;
+use api_types::meta::PartialObjectMetadata;
+use api_types::{ListOf, View};
 
+use super::parse_all;
 use super::port::Port;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -19,10 +22,10 @@ pub(crate) struct Pod {
 impl Pod {
     pub fn read(pod: &Value) -> Self {
         Self {
-            labels: pod["metadata"]["labels"].clone(),
+            labels: PartialObjectMetadata::of(pod).metadata().labels().json().clone(),
             node: text(pod, "nodeName").into(),
-            addresses: parse_all(pod, "addresses").into(),
-            ports: items(pod, "ports").iter().filter_map(Port::read).collect(),
+            addresses: parse_all(ListOf::of(&pod["addresses"])).into(),
+            ports: ListOf::<ContainerPort>::of(&pod["ports"]).iter().filter_map(Port::of_container).collect(),
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Ports and their protocols.
 
-use api_json::{Text, Value};
-use api_kinds::path::text;
+use api_json::Text;
+use api_types::View;
+use api_types::core::{ContainerPort, ServicePort};
+use api_types::discovery::EndpointPort;
 use serde::{Deserialize, Serialize};
 
 /// A transport protocol. It is displayed as nftables and SRV records spell it.
@@ -47,13 +49,22 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    pub fn read(port: &Value) -> Option<Self> {
-        Some(Self {
-            name: text(port, "name").into(),
-            protocol: Protocol::named(text(port, "protocol")),
-            number: port_number(&port["port"]).or(port_number(&port["containerPort"]))?,
-            node_port: port_number(&port["nodePort"]),
-        })
+    pub fn of_service(port: &ServicePort) -> Option<Self> {
+        let node_port = port_number(port.node_port());
+        Some(Self { node_port, ..Self::new(port.name(), port.text(ServicePort::PROTOCOL), port.port())? })
+    }
+
+    pub fn of_slice(port: &EndpointPort) -> Option<Self> {
+        Self::new(port.name(), port.text(EndpointPort::PROTOCOL), port.port())
+    }
+
+    pub fn of_container(port: &ContainerPort) -> Option<Self> {
+        Self::new(port.name(), port.text(ContainerPort::PROTOCOL), port.container_port())
+    }
+
+    fn new(name: &str, protocol: Option<&str>, number: Option<i64>) -> Option<Self> {
+        let protocol = Protocol::named(protocol.unwrap_or_default());
+        Some(Self { name: name.into(), protocol, number: port_number(number)?, node_port: None })
     }
 
     /// The number of the port with a name and a protocol.
@@ -62,6 +73,6 @@ impl Port {
     }
 }
 
-pub(super) fn port_number(number: &Value) -> Option<u16> {
-    u16::try_from(number.as_u64()?).ok().filter(|number| *number != 0)
+pub(super) fn port_number(number: Option<i64>) -> Option<u16> {
+    u16::try_from(number?).ok().filter(|number| *number != 0)
 }

@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
-use api_json::{Text, Value};
-use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, IpNet, parse_all};
-use api_kinds::path::{entries, has, items, text};
+use api_json::Text;
+use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, IpNet};
+use api_types::core::{self, ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServiceType};
 
+use super::parse_all;
 use super::port::{Port, port_number};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -32,23 +33,27 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub fn read(service: &Value) -> Self {
-        let (spec, status) = (&service["spec"], &service["status"]);
-        let routed = items(&status["loadBalancer"], "ingress").iter().filter(|ingress| ingress["ipMode"] != "Proxy");
+    pub fn read(service: &core::Service) -> Self {
+        let (spec, status) = (service.spec(), service.status());
+        let routed = status.load_balancer().ingress().iter().filter(|ingress| ingress.ip_mode() != "Proxy");
         Self {
-            cluster_ips: parse_all(spec, "clusterIPs").into(),
-            external_name: (spec["type"] == "ExternalName").then(|| text(spec, "externalName").into()),
-            external_ips: parse_all(spec, "externalIPs"),
-            balancer_ips: routed.filter_map(|ingress| text(ingress, "ip").parse().ok()).collect(),
-            source_ranges: parse_all(spec, "loadBalancerSourceRanges"),
-            ports: items(spec, "ports").iter().filter_map(Port::read).collect(),
-            health_check_port: port_number(&spec["healthCheckNodePort"]),
-            affinity_s: spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].as_u64(),
-            internal_local: spec["internalTrafficPolicy"] == "Local",
-            external_local: spec["externalTrafficPolicy"] == "Local",
-            has_selector: entries(spec, "selector").next().is_some(),
-            has_other_proxy: has(&service["metadata"]["labels"], "service.kubernetes.io/service-proxy-name"),
-            is_announced: items(status, "conditions").iter().any(|condition| condition["type"] == ANNOUNCED_CONDITION),
+            cluster_ips: parse_all(spec.cluster_ips()).into(),
+            external_name: (spec.type_() == Some(ServiceType::ExternalName)).then(|| spec.external_name().into()),
+            external_ips: parse_all(spec.external_ips()),
+            balancer_ips: routed.filter_map(|ingress| ingress.ip().parse().ok()).collect(),
+            source_ranges: parse_all(spec.load_balancer_source_ranges()),
+            ports: spec.ports().iter().filter_map(Port::of_service).collect(),
+            health_check_port: port_number(spec.health_check_node_port()),
+            affinity_s: spec
+                .session_affinity_config()
+                .client_ip()
+                .timeout_seconds()
+                .and_then(|seconds| seconds.try_into().ok()),
+            internal_local: spec.internal_traffic_policy() == Some(ServiceInternalTrafficPolicy::Local),
+            external_local: spec.external_traffic_policy() == Some(ServiceExternalTrafficPolicy::Local),
+            has_selector: !spec.selector().is_empty(),
+            has_other_proxy: service.metadata().labels().contains_key("service.kubernetes.io/service-proxy-name"),
+            is_announced: status.conditions().condition(ANNOUNCED_CONDITION).is_some(),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context as _, Error, Result};
-use api_json::Value;
-use api_kinds::path::{is_true, text};
+use api_types::View;
+use api_types::core::{FileKeySelector, Lifecycle, Pod, SupplementalGroupsPolicy};
 use server_pod_planner::spec::containers::Container;
 use server_pod_planner::spec::downward::Downward;
 use server_pod_planner::spec::env::{self, Environment};
@@ -35,7 +35,7 @@ pub struct Images {
 
 pub struct NewInstance<'a> {
     pub context: &'a Context,
-    pub pod: &'a Value,
+    pub pod: &'a Pod,
     pub container: Container<'a>,
     pub observed: &'a Observed,
     pub sandbox: &'a Sandbox,
@@ -52,32 +52,32 @@ impl NewInstance<'_> {
         let (dirs, env) = (context.dirs(pod), self.environment().await?);
         redaction::check_environment(&env).map_err(Error::msg)?;
         fs::create_dir_all(dirs.instance(name, attempt))?;
-        files::replace(&dirs.resources(name, attempt), spec["resources"].to_string())?;
+        files::replace(&dirs.resources(name, attempt), spec.resources().json().to_string())?;
         let mounts = self.mounts(&env).await?;
-        let expanded = |field| env::expand(spec, field, &env).map_err(Error::msg);
+        let expanded = |words| env::expand(words, &env).map_err(Error::msg);
         let security = security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
-        if pod["spec"]["securityContext"]["supplementalGroupsPolicy"] == "Strict" {
+        if pod.spec().security_context().supplemental_groups_policy() == Some(SupplementalGroupsPolicy::Strict) {
             context.runtime.require(Feature::StrictGroups, "supplementalGroupsPolicy: Strict")?;
         }
         let config = ContainerConfig {
             metadata: Some(ContainerMetadata { name: name.to_owned(), attempt }),
             image: Some(self.images.root.id.as_str().into()),
-            command: expanded("command")?,
-            args: expanded("args")?,
-            working_dir: text(spec, "workingDir").to_owned(),
+            command: expanded(spec.command())?,
+            args: expanded(spec.args())?,
+            working_dir: spec.working_dir().to_owned(),
             envs: env.into_iter().map(|(key, value)| KeyValue { key, value }).collect(),
             mounts,
             devices: self.devices()?,
             labels: labels(pod).into_iter().chain([("io.kubernetes.container.name".into(), name.into())]).collect(),
             annotations: [
-                (IMAGE_ANNOTATION.into(), text(spec, "image").into()),
+                (IMAGE_ANNOTATION.into(), spec.image().into()),
                 (BACKOFF_ANNOTATION.into(), self.backoff_us.to_string()),
             ]
             .into(),
             log_path: PodDirs::log_name(name, attempt),
-            stdin: is_true(spec, "stdin"),
-            stdin_once: is_true(spec, "stdinOnce"),
-            tty: is_true(spec, "tty"),
+            stdin: spec.stdin() == Some(true),
+            stdin_once: spec.stdin_once() == Some(true),
+            tty: spec.tty() == Some(true),
             linux: Some(LinuxContainer {
                 resources: Some(container_resources(context, pod, spec)),
                 security: Some(security),
@@ -99,13 +99,13 @@ impl NewInstance<'_> {
             allocatable: &context.allocatable(),
         };
         let read_file =
-            |file: &Value| subpath::read(&self.volumes.by_name.get(text(file, "volumeName"))?.path, text(file, "path"));
+            |file: &FileKeySelector| subpath::read(&self.volumes.by_name.get(file.volume_name())?.path, file.path());
         env::build(container.spec, &downward, &sources, &services, read_file).map_err(Error::msg)
     }
 
     /// The id of the instance whose processes an ephemeral container sees.
     fn target(&self) -> Result<Option<&str>> {
-        let Some(name) = self.container.spec["targetContainerName"].as_str().filter(|name| !name.is_empty()) else {
+        let Some(name) = self.container.target_name() else {
             return Ok(None);
         };
         Ok(Some(
@@ -114,7 +114,7 @@ impl NewInstance<'_> {
     }
 
     fn stop_signal(&self) -> Result<Signal> {
-        let Some(name) = self.container.spec["lifecycle"]["stopSignal"].as_str() else {
+        let Some(name) = self.container.spec.lifecycle().text(Lifecycle::STOP_SIGNAL) else {
             return Ok(Signal::RuntimeDefault);
         };
         self.context.runtime.require(Feature::StopSignals, "lifecycle.stopSignal")?;

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::{fs, io};
 
 use anyhow::{Context, Result};
-use api_json::Value;
-use api_kinds::path::{is_true, items, text};
+use api_types::View;
+use api_types::core::{VolumeDevice, VolumeMount};
+use server_pod_planner::spec::containers::ContainerSpec;
 use server_pod_planner::spec::env::{self, Environment};
 use server_pod_planner::spec::projection::Projection;
 use server_pod_planner::spec::volumes;
@@ -20,7 +21,7 @@ const HOSTS: &str = "/etc/hosts";
 impl NewInstance<'_> {
     pub(super) async fn mounts(&self, env: &Environment) -> Result<Vec<Mount>> {
         let (mut mounts, dirs) = (Vec::new(), self.context.dirs(self.pod));
-        for (index, mount) in items(self.container.spec, "volumeMounts").iter().enumerate() {
+        for (index, mount) in self.container.spec.volume_mounts().iter().enumerate() {
             mounts.push(self.volume_mount(index, mount, env).await?);
         }
         self.make_mount_points(&mounts).context("unable to create nested volume mountpoints")?;
@@ -41,7 +42,8 @@ impl NewInstance<'_> {
         }
         let message = dirs.termination_message(self.container.name, self.attempt);
         files::write(&message, "", 0o666)?;
-        mounts.extend(self.container.spec["terminationMessagePath"].as_str().map(|path| file(&message, path)));
+        mounts
+            .extend(self.container.spec.text(ContainerSpec::TERMINATION_MESSAGE_PATH).map(|path| file(&message, path)));
         Ok(mounts)
     }
 
@@ -50,9 +52,8 @@ impl NewInstance<'_> {
         let paths: Vec<_> = mounts.iter().map(|mount| Path::new(&mount.container_path)).collect();
         for (mount, path) in mounts.iter().zip(&paths) {
             let Some((index, within)) = volumes::enclosing(&paths, path) else { continue };
-            let name = &self.container.spec["volumeMounts"][index]["name"];
-            if !items(&self.pod["spec"], "volumes").iter().any(|it| it["name"] == *name && Projection::of(it).is_some())
-            {
+            let name = self.container.spec.volume_mounts()[index].name();
+            if !self.pod.spec().volumes().iter().any(|it| it.name() == name && Projection::of(it).is_some()) {
                 continue;
             }
             let point = Path::new(&mounts[index].host_path).join(within);
@@ -72,13 +73,13 @@ impl NewInstance<'_> {
         Ok(())
     }
 
-    async fn volume_mount(&self, index: usize, mount: &Value, env: &Environment) -> Result<Mount> {
-        let (name, dirs) = (text(mount, "name"), self.context.dirs(self.pod));
+    async fn volume_mount(&self, index: usize, mount: &VolumeMount, env: &Environment) -> Result<Mount> {
+        let (name, dirs) = (mount.name(), self.context.dirs(self.pod));
         let sub_path = env::sub_path(mount, env).map_err(anyhow::Error::msg)?;
-        let container_path = shown(&volumes::container_path(text(mount, "mountPath")));
+        let container_path = shown(&volumes::container_path(mount.mount_path()));
         let image_feature = if sub_path.is_empty() { Feature::ImageVolumes } else { Feature::ImageSubPaths };
         let Volume { mut path, read_only, relabel } = match self.images.volumes.get(name) {
-            None => self.volume(mount)?.clone(),
+            None => self.volume(name)?.clone(),
             Some(id) if !self.context.runtime.has(image_feature) => {
                 image::mount(&self.context.flags, id, &dirs, name).await?
             }
@@ -98,15 +99,19 @@ impl NewInstance<'_> {
                 .await
                 .with_context(|| format!("failed to prepare subPath for volumeMount {name:?}"))?;
         }
-        let recursive_read_only = mount["recursiveReadOnly"] == "Enabled";
+        let recursive_read_only = mount.recursive_read_only() == "Enabled";
         if recursive_read_only {
             self.context.runtime.require(Feature::RecursiveReadOnly, "recursiveReadOnly")?;
         }
         Ok(Mount {
             container_path,
             host_path: shown(&path),
-            readonly: read_only || is_true(mount, "readOnly"),
-            propagation: Propagation::from_str_name(text(mount, "mountPropagation")).unwrap_or_default().into(),
+            readonly: read_only || mount.read_only() == Some(true),
+            propagation: mount
+                .text(VolumeMount::MOUNT_PROPAGATION)
+                .and_then(Propagation::from_str_name)
+                .unwrap_or_default()
+                .into(),
             recursive_read_only,
             selinux_relabel: relabel,
             ..Mount::default()
@@ -114,19 +119,15 @@ impl NewInstance<'_> {
     }
 
     pub(super) fn devices(&self) -> Result<Vec<Device>> {
-        let device = |device: &Value| {
-            let volume = self.volume(device)?;
+        let device = |device: &VolumeDevice| {
+            let volume = self.volume(device.name())?;
             let permissions = if volume.read_only { "r" } else { "mrw" }.to_owned();
-            Ok(Device {
-                container_path: text(device, "devicePath").to_owned(),
-                host_path: shown(&volume.path),
-                permissions,
-            })
+            Ok(Device { container_path: device.device_path().to_owned(), host_path: shown(&volume.path), permissions })
         };
-        items(self.container.spec, "volumeDevices").iter().map(device).collect()
+        self.container.spec.volume_devices().iter().map(device).collect()
     }
 
-    fn volume(&self, mount: &Value) -> Result<&Volume> {
-        self.volumes.by_name.get(text(mount, "name")).with_context(|| format!("cannot find volume {}", mount["name"]))
+    fn volume(&self, name: &str) -> Result<&Volume> {
+        self.volumes.by_name.get(name).with_context(|| format!("cannot find volume {name:?}"))
     }
 }

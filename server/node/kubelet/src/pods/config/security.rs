@@ -3,9 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use api_json::Value;
-use api_kinds::path::{is_true, items, text};
-use server_pod_planner::spec::containers::{self, texts};
+use api_types::View;
+use api_types::core::{
+    AppArmorProfile, AppArmorProfileType, Pod, PodSpec, SELinuxOptions, SeccompProfile, SeccompProfileType,
+    SupplementalGroupsPolicy,
+};
+use server_pod_planner::spec::containers::{self, ContainerSpec};
 
 use crate::cri::{
     Capabilities, ContainerSecurity, GroupsPolicy, Image, Int64, NamespaceMode, Namespaces, ProfileType,
@@ -30,29 +33,28 @@ const MASKED_PATHS: [&str; 12] = [
 ];
 const READ_ONLY_PATHS: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-pub fn of_sandbox(pod: &Value) -> SandboxSecurity {
+pub fn of_sandbox(pod: &Pod) -> SandboxSecurity {
     SandboxSecurity {
-        namespaces: Some(namespaces(&pod["spec"], None)),
-        selinux: selinux(&pod["spec"]["securityContext"]["seLinuxOptions"]),
-        privileged: containers::all(pod).any(|container| is_true(&container.spec["securityContext"], "privileged")),
+        namespaces: Some(namespaces(pod.spec(), None)),
+        selinux: selinux(pod.spec().security_context().se_linux_options()),
+        privileged: containers::all(pod).any(|container| container.spec.security_context().privileged() == Some(true)),
         seccomp: Some(SecurityProfile::default()),
     }
 }
 
 /// `target` is the instance whose process namespace the container joins.
 pub fn of_container(
-    pod: &Value,
-    container: &Value,
+    pod: &Pod,
+    container: &ContainerSpec,
     image: &Image,
     target: Option<&str>,
     root_dir: &Path,
 ) -> Result<ContainerSecurity> {
-    let (own, shared) = (&container["securityContext"], &pod["spec"]["securityContext"]);
-    let effective = |field: &str| if own[field].is_null() { &shared[field] } else { &own[field] };
-    let user =
-        effective("runAsUser").as_i64().or(image.uid.map(|uid| uid.value)).or(image.username.is_empty().then_some(0));
-    if effective("runAsNonRoot").as_bool() == Some(true) {
-        ensure!(effective("runAsUser").as_i64() != Some(0), "container's runAsUser breaks non-root policy");
+    let (own, shared) = (&container.security_context(), pod.spec().security_context());
+    let run_as_user = own.run_as_user().or(shared.run_as_user());
+    let user = run_as_user.or(image.uid.map(|uid| uid.value)).or(image.username.is_empty().then_some(0));
+    if own.run_as_non_root().or(shared.run_as_non_root()) == Some(true) {
+        ensure!(run_as_user != Some(0), "container's runAsUser breaks non-root policy");
         ensure!(user != Some(0), "container has runAsNonRoot and image will run as root");
         ensure!(
             user.is_some(),
@@ -60,58 +62,74 @@ pub fn of_container(
             image.username
         );
     }
-    let unconfined = SecurityProfile { profile_type: ProfileType::Unconfined.into(), ..SecurityProfile::default() };
     Ok(ContainerSecurity {
         capabilities: Some(Capabilities {
-            add: texts(&own["capabilities"], "add"),
-            drop: texts(&own["capabilities"], "drop"),
+            add: own.capabilities().add().to_vec(),
+            drop: own.capabilities().drop().to_vec(),
         }),
-        privileged: is_true(own, "privileged"),
-        namespaces: Some(namespaces(&pod["spec"], target)),
-        selinux: selinux(effective("seLinuxOptions")),
+        privileged: own.privileged() == Some(true),
+        namespaces: Some(namespaces(pod.spec(), target)),
+        selinux: selinux(own.se_linux_options()).or_else(|| selinux(shared.se_linux_options())),
         run_as_user: user.map(|value| Int64 { value }),
         run_as_username: if user.is_none() { image.username.clone() } else { String::new() },
-        run_as_group: effective("runAsGroup").as_i64().map(|value| Int64 { value }),
-        readonly_rootfs: is_true(own, "readOnlyRootFilesystem"),
-        supplemental_groups: [&shared["fsGroup"]]
+        run_as_group: own.run_as_group().or(shared.run_as_group()).map(|value| Int64 { value }),
+        readonly_rootfs: own.read_only_root_filesystem() == Some(true),
+        supplemental_groups: shared
+            .fs_group()
             .into_iter()
-            .chain(items(shared, "supplementalGroups"))
-            .filter_map(Value::as_i64)
+            .chain(shared.supplemental_groups().iter().flatten())
             .collect(),
-        supplemental_groups_policy: GroupsPolicy::from_str_name(text(shared, "supplementalGroupsPolicy"))
-            .unwrap_or_default()
-            .into(),
-        no_new_privs: own["allowPrivilegeEscalation"].as_bool() == Some(false),
+        supplemental_groups_policy: match shared.supplemental_groups_policy() {
+            Some(SupplementalGroupsPolicy::Strict) => GroupsPolicy::Strict,
+            Some(SupplementalGroupsPolicy::Merge) | None => GroupsPolicy::Merge,
+        }
+        .into(),
+        no_new_privs: own.allow_privilege_escalation() == Some(false),
         masked_paths: MASKED_PATHS.map(str::to_owned).into(),
         readonly_paths: READ_ONLY_PATHS.map(str::to_owned).into(),
-        seccomp: profile(effective("seccompProfile"), &root_dir.join("seccomp")).or(Some(unconfined)),
-        apparmor: profile(effective("appArmorProfile"), Path::new("")),
+        seccomp: Some(seccomp(own.seccomp_profile().present().unwrap_or(shared.seccomp_profile()), root_dir)),
+        apparmor: app_armor(own.app_armor_profile().present().unwrap_or(shared.app_armor_profile())),
     })
 }
 
-fn namespaces(spec: &Value, target: Option<&str>) -> Namespaces {
-    let mode = |of_node, otherwise| if is_true(spec, of_node) { NamespaceMode::Node } else { otherwise }.into();
+fn namespaces(spec: &PodSpec, target: Option<&str>) -> Namespaces {
+    let mode = |of_node, otherwise| if of_node == Some(true) { NamespaceMode::Node } else { otherwise }.into();
     let processes = match target {
-        _ if is_true(spec, "shareProcessNamespace") => NamespaceMode::Pod,
+        _ if spec.share_process_namespace() == Some(true) => NamespaceMode::Pod,
         Some(_) => NamespaceMode::Target,
         None => NamespaceMode::Container,
     };
     Namespaces {
-        network: mode("hostNetwork", NamespaceMode::Pod),
-        ipc: mode("hostIPC", NamespaceMode::Pod),
-        pid: mode("hostPID", processes),
+        network: mode(spec.host_network(), NamespaceMode::Pod),
+        ipc: mode(spec.host_ipc(), NamespaceMode::Pod),
+        pid: mode(spec.host_pid(), processes),
         target_id: target.unwrap_or_default().to_owned(),
     }
 }
 
-fn profile(profile: &Value, folder: &Path) -> Option<SecurityProfile> {
-    let localhost_ref = profile["localhostProfile"].as_str().map(|name| shown(&folder.join(name))).unwrap_or_default();
-    Some(SecurityProfile { profile_type: ProfileType::from_str_name(text(profile, "type"))?.into(), localhost_ref })
+fn seccomp(profile: &SeccompProfile, root_dir: &Path) -> SecurityProfile {
+    let profile_type = match profile.type_() {
+        Some(SeccompProfileType::RuntimeDefault) => ProfileType::RuntimeDefault,
+        Some(SeccompProfileType::Localhost) => ProfileType::Localhost,
+        Some(SeccompProfileType::Unconfined) | None => ProfileType::Unconfined,
+    };
+    let file = profile.text(SeccompProfile::LOCALHOST_PROFILE).map(|name| shown(&root_dir.join("seccomp").join(name)));
+    SecurityProfile { profile_type: profile_type.into(), localhost_ref: file.unwrap_or_default() }
 }
 
-fn selinux(options: &Value) -> Option<Selinux> {
-    let [user, role, r#type, level] = ["user", "role", "type", "level"].map(|field| text(options, field).to_owned());
-    options.is_object().then_some(Selinux { user, role, r#type, level })
+fn app_armor(profile: &AppArmorProfile) -> Option<SecurityProfile> {
+    let profile_type = match profile.type_()? {
+        AppArmorProfileType::RuntimeDefault => ProfileType::RuntimeDefault,
+        AppArmorProfileType::Localhost => ProfileType::Localhost,
+        AppArmorProfileType::Unconfined => ProfileType::Unconfined,
+    };
+    Some(SecurityProfile { profile_type: profile_type.into(), localhost_ref: profile.localhost_profile().to_owned() })
+}
+
+fn selinux(options: &SELinuxOptions) -> Option<Selinux> {
+    let [user, role, r#type, level] =
+        [options.user(), options.role(), options.type_(), options.level()].map(str::to_owned);
+    options.is_present().then_some(Selinux { user, role, r#type, level })
 }
 
 #[cfg(test)]
@@ -132,8 +150,64 @@ mod tests {
             (json!({"runAsNonRoot": false}), None, "", Some(0)),
         ] {
             let image = Image { uid: uid.map(|value| Int64 { value }), username: username.into(), ..Image::default() };
-            let security = of_container(&pod, &json!({"securityContext": own}), &image, None, Path::new("/"));
+            let security = of_container(
+                Pod::of(&pod),
+                ContainerSpec::of(&json!({"securityContext": own})),
+                &image,
+                None,
+                Path::new("/"),
+            );
             assert_eq!(security.ok().map(|security| security.run_as_user.unwrap().value), expected, "{own} {image:?}");
         }
+    }
+
+    #[test]
+    fn a_containers_context_goes_before_the_pods() {
+        let pod = Pod::from_json(json!({"spec": {"hostPID": true, "securityContext": {
+            "runAsUser": 1, "runAsGroup": 2, "fsGroup": 3, "supplementalGroups": [4], "supplementalGroupsPolicy": "Strict",
+            "seLinuxOptions": {"level": "s0"}, "seccompProfile": {"type": "RuntimeDefault"},
+            "appArmorProfile": {"type": "Localhost", "localhostProfile": "armor"},
+        }}}));
+        let of = |own| {
+            let container = ContainerSpec::from_json(json!({"securityContext": own}));
+            of_container(&pod, &container, &Image::default(), None, Path::new("/r")).unwrap()
+        };
+        let profile = |kind: ProfileType, name: &str| {
+            Some(SecurityProfile { profile_type: kind.into(), localhost_ref: name.into() })
+        };
+        let inherited = ContainerSecurity {
+            capabilities: Some(Capabilities::default()),
+            namespaces: Some(Namespaces { pid: NamespaceMode::Node.into(), ..Namespaces::default() }),
+            selinux: Some(Selinux { level: "s0".into(), ..Selinux::default() }),
+            run_as_user: Some(Int64 { value: 1 }),
+            run_as_group: Some(Int64 { value: 2 }),
+            supplemental_groups: vec![3, 4],
+            supplemental_groups_policy: GroupsPolicy::Strict.into(),
+            masked_paths: MASKED_PATHS.map(str::to_owned).into(),
+            readonly_paths: READ_ONLY_PATHS.map(str::to_owned).into(),
+            seccomp: profile(ProfileType::RuntimeDefault, ""),
+            apparmor: profile(ProfileType::Localhost, "armor"),
+            ..ContainerSecurity::default()
+        };
+        assert_eq!(of(json!({})), inherited);
+        let own = json!({
+            "runAsUser": 5, "runAsGroup": 6, "privileged": true, "readOnlyRootFilesystem": true,
+            "allowPrivilegeEscalation": false, "capabilities": {"add": ["KILL"], "drop": ["ALL"]},
+            "seLinuxOptions": {"type": "t"}, "seccompProfile": {"type": "Localhost", "localhostProfile": "p"},
+            "appArmorProfile": {"type": "Unconfined"},
+        });
+        let overridden = ContainerSecurity {
+            capabilities: Some(Capabilities { add: vec!["KILL".into()], drop: vec!["ALL".into()] }),
+            selinux: Some(Selinux { r#type: "t".into(), ..Selinux::default() }),
+            run_as_user: Some(Int64 { value: 5 }),
+            run_as_group: Some(Int64 { value: 6 }),
+            privileged: true,
+            readonly_rootfs: true,
+            no_new_privs: true,
+            seccomp: profile(ProfileType::Localhost, "/r/seccomp/p"),
+            apparmor: profile(ProfileType::Unconfined, ""),
+            ..inherited
+        };
+        assert_eq!(of(own), overridden);
     }
 }

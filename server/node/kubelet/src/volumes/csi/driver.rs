@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use api_json::Value;
-use api_kinds::path::text;
+use api_types::View;
+use api_types::core::{Pod, SecretReference};
 use prost::Message;
 use server_pod_planner::spec::projection::SourceKind;
 use tokio::sync::OwnedMutexGuard;
@@ -52,9 +52,9 @@ pub async fn lock(context: &Context, driver: &str, volume_id: &str) -> OwnedMute
 }
 
 /// The data of the Secret that a volume names for a call, if it does.
-pub async fn secrets(context: &Context, pod: &Value, reference: &Value) -> Result<HashMap<String, String>> {
-    let Some(name) = reference["name"].as_str() else { return Ok(HashMap::new()) };
-    let namespace = reference["namespace"].as_str().unwrap_or_else(|| text(&pod["metadata"], "namespace"));
+pub async fn secrets(context: &Context, pod: &Pod, reference: &SecretReference) -> Result<HashMap<String, String>> {
+    let Some(name) = reference.text(SecretReference::NAME) else { return Ok(HashMap::new()) };
+    let namespace = reference.text(SecretReference::NAMESPACE).unwrap_or_else(|| pod.metadata().namespace());
     let data =
         SourceKind::Secret.data(&context.client.get(&format!("/api/v1/namespaces/{namespace}/secrets/{name}")).await?);
     Ok(data.into_iter().map(|(key, value)| (key, String::from_utf8_lossy(&value).into_owned())).collect())

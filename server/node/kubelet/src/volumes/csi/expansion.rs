@@ -1,11 +1,12 @@
 //! The node's part in the expansion of a claim: the driver grows the file system after its controller has grown the volume.
 
 use anyhow::Result;
-use api_json::{Value, json};
-use api_kinds::path::{has, items, text};
-use api_kinds::quantity::Quantity;
-use api_kinds::time::rfc3339;
-use server_pod_planner::spec::containers::texts;
+use api_types::core::{
+    ClaimResourceStatus, PersistentVolume, PersistentVolumeAccessMode, PersistentVolumeClaim,
+    PersistentVolumeClaimCondition, PersistentVolumeClaimStatus, Pod,
+};
+use api_types::quantity::Quantity;
+use api_types::{Amount, ConditionStatus, MapOf, View, fill, typed};
 use tonic::Code;
 
 use super::driver;
@@ -19,73 +20,81 @@ use crate::host::clock::now_us;
 const CONDITIONS: [&str; 4] = ["Resizing", "FileSystemResizePending", "ControllerResizeError", "NodeResizeError"];
 /// The resizer's annotation of a claim whose volume needs nothing of nodes.
 const NOT_REQUIRED: &str = "volume.kubernetes.io/node-expansion-not-required";
+/// The one resource of claims and volumes.
+const STORAGE: &str = "storage";
 
 /// Expands a published volume if its claim waits for that, and tells whether it did. `persistent` is the PersistentVolume as
 /// it was at the last expansion, and is brought up to date.
 pub async fn expand(
     context: &Context,
-    pod: &Value,
-    persistent: &mut Value,
+    pod: &Pod,
+    persistent: &mut PersistentVolume,
     mut request: ExpandRequest,
 ) -> Result<bool> {
-    let path = path_beside(pod, &format!("persistentvolumeclaims/{}", text(&persistent["spec"]["claimRef"], "name")));
-    let mut claim = context.client.get(&path).await?;
-    let is_pending = is_pending(&claim["status"]);
+    let path = path_beside(pod, &format!("persistentvolumeclaims/{}", persistent.spec().claim_ref().name()));
+    let mut claim = PersistentVolumeClaim::from_json(context.client.get(&path).await?);
+    let is_pending = is_pending(claim.status());
     // The first node of a shared volume finishes the claim; the others notice its new size.
-    let has_grown = texts(&claim["spec"], "accessModes").iter().any(|mode| mode == "ReadWriteMany")
-        && !has(&claim["metadata"]["annotations"], NOT_REQUIRED)
-        && bytes(&claim["status"]) > bytes(&persistent["spec"]);
+    let has_grown =
+        claim.spec().access_modes().iter().any(|mode| mode == Some(PersistentVolumeAccessMode::ReadWriteMany))
+            && !claim.metadata().annotations().contains_key(NOT_REQUIRED)
+            && bytes(claim.status().capacity()) > bytes(persistent.spec().capacity());
     if !is_pending && !has_grown {
         return Ok(false);
     }
-    let grown =
-        context.client.get(&format!("/api/v1/persistentvolumes/{}", text(&persistent["metadata"], "name"))).await?;
-    let (csi, status_path) = (&grown["spec"]["csi"], format!("{path}/status"));
-    request.capacity_range = Some(CapacityRange { required_bytes: bytes(&grown["spec"]) });
-    request.secrets = driver::secrets(context, pod, &csi["nodeExpandSecretRef"]).await?;
+    let grown = context.client.get(&format!("/api/v1/persistentvolumes/{}", persistent.metadata().name())).await?;
+    let grown = PersistentVolume::from_json(grown);
+    let (csi, status_path) = (grown.spec().csi(), format!("{path}/status"));
+    request.capacity_range = Some(CapacityRange { required_bytes: bytes(grown.spec().capacity()) });
+    request.secrets = driver::secrets(context, pod, csi.node_expand_secret_ref()).await?;
     if is_pending {
-        claim["status"]["allocatedResourceStatuses"]["storage"] = "NodeResizeInProgress".into();
-        claim = context.client.update(&status_path, &claim).await?;
+        fill!(claim, status: { allocated_resource_statuses: { STORAGE => ClaimResourceStatus::NodeResizeInProgress } });
+        claim = PersistentVolumeClaim::from_json(context.client.update(&status_path, claim.json()).await?);
     }
     let outcome = {
-        let _turn = driver::lock(context, text(csi, "driver"), &request.volume_id).await;
-        driver::call::<()>(context, text(csi, "driver"), "NodeExpandVolume", request).await
+        let _turn = driver::lock(context, csi.driver(), &request.volume_id).await;
+        driver::call::<()>(context, csi.driver(), "NodeExpandVolume", request).await
     };
     if is_pending && outcome.as_ref().err().is_none_or(driver::is_final) {
-        conclude(&mut claim["status"], &grown["spec"]["capacity"]["storage"], outcome.as_ref().err());
-        context.client.update(&status_path, &claim).await?;
+        conclude(claim.status_mut(), grown.spec().capacity().at(STORAGE), outcome.as_ref().err());
+        context.client.update(&status_path, claim.json()).await?;
     }
     outcome?;
     *persistent = grown;
     Ok(true)
 }
 
-fn bytes(object: &Value) -> i64 {
-    Quantity::of_json(&object["capacity"]["storage"]).map_or(0, Quantity::value)
+fn bytes(capacity: &MapOf<Amount>) -> i64 {
+    capacity.at(STORAGE).quantity().map_or(0, Quantity::value)
 }
 
-fn is_pending(status: &Value) -> bool {
-    match status["allocatedResourceStatuses"]["storage"].as_str() {
-        Some(stage) => matches!(stage, "NodeResizePending" | "NodeResizeInProgress"),
+fn is_pending(status: &PersistentVolumeClaimStatus) -> bool {
+    match status.allocated_resource_statuses().get(STORAGE) {
+        Some(stage) => {
+            matches!(stage, Some(ClaimResourceStatus::NodeResizePending | ClaimResourceStatus::NodeResizeInProgress))
+        }
         // Older resizers set the condition alone.
-        None => items(status, "conditions").iter().any(|condition| condition["type"] == "FileSystemResizePending"),
+        None => status.conditions().condition("FileSystemResizePending").is_some(),
     }
 }
 
 /// Writes the end of an expansion into a claim's status.
-fn conclude(status: &mut Value, size: &Value, error: Option<&anyhow::Error>) {
-    let mut conditions = items(status, "conditions").to_vec();
+fn conclude(status: &mut PersistentVolumeClaimStatus, size: &Amount, error: Option<&anyhow::Error>) {
     if let Some(error) = error {
         if matches!(grpc::code(error), Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound)) {
-            status["allocatedResourceStatuses"]["storage"] = "NodeResizeInfeasible".into();
+            status.allocated_resource_statuses_mut().insert(STORAGE, ClaimResourceStatus::NodeResizeInfeasible);
         }
-        conditions.retain(|condition| condition["type"] != "NodeResizeError");
-        conditions.push(json!({"type": "NodeResizeError", "status": "True", "lastTransitionTime": rfc3339(now_us()),
-            "message": format!("failed to expand pvc with {error:#}")}));
+        let message = format!("failed to expand pvc with {error:#}");
+        let condition =
+            typed!(PersistentVolumeClaimCondition { type: "NodeResizeError", status: ConditionStatus::True, message });
+        // Its time is that of the last failure.
+        status.conditions_mut().remove_condition(condition.type_());
+        status.conditions_mut().set_condition(condition, now_us());
     } else {
-        conditions.retain(|condition| !CONDITIONS.contains(&text(condition, "type")));
-        api_kinds::path::remove(&mut status["allocatedResourceStatuses"], "storage");
-        status["capacity"]["storage"] = size.clone();
+        status.conditions_mut().retain(|condition| !CONDITIONS.contains(&condition.type_()));
+        if let Some(stages) = status.get_mut(PersistentVolumeClaimStatus::ALLOCATED_RESOURCE_STATUSES) {
+            stages.remove(STORAGE);
+        }
+        status.capacity_mut().insert(STORAGE, size);
     }
-    status["conditions"] = conditions.into();
 }

@@ -8,20 +8,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use api_json::{Value, json};
-use api_kinds::path::{entries, has, is_true, items, text};
-use api_kinds::time::rfc3339;
-use server_pod_planner::spec::containers::texts;
-use server_pod_planner::spec::volumes::needed;
+use api_json::Value;
+use api_types::View;
+use api_types::core::{
+    CSIPersistentVolumeSource, PersistentVolume, PersistentVolumeAccessMode, PersistentVolumeMode,
+    PersistentVolumeSpec, Pod, Volume,
+};
+use api_types::storage::{CSIDriver, CSIDriverSpec, VolumeAttachment};
+use api_types::time::rfc3339;
+use serde::Serialize;
+use server_pod_planner::spec::volumes::{inline_source, needed};
 
 use super::messages::*;
 use super::record::{self, Record};
 use super::{driver, expansion};
-use crate::cluster::{request_token, uid};
+use crate::cluster::{owned_entries, request_token, uid};
 use crate::context::Context;
 use crate::host::clock::now_us;
 use crate::host::files::{self, digest, shown};
 use crate::pod_table::PodHandle;
+use crate::summary::{ClaimReference, VolumeStats};
 use crate::volumes::ownership::fs_group;
 
 /// Between two rounds of publishing again, expanding and measuring, unless the pod changes sooner: the kubelet's period.
@@ -29,15 +35,31 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// The prefix of what Kubernetes adds to a volume's attributes.
 const PREFIX: &str = "csi.storage.k8s.io";
 
+/// The content of `vol_data.json`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct VolumeData<'a> {
+    #[serde(rename = "specVolID")]
+    spec_vol_id: &'a str,
+    volume_handle: &'a str,
+    driver_name: &'a str,
+    node_name: &'a str,
+    #[serde(rename = "attachmentID")]
+    attachment_id: String,
+    volume_lifecycle_mode: &'a str,
+}
+
 pub struct Published {
     context: Arc<Context>,
     handle: Arc<PodHandle>,
     /// Its entry in the pod's spec.
-    volume: Value,
+    volume: Volume,
     /// `None` for an inline volume.
-    persistent: Option<Value>,
-    /// The spec of the CSIDriver; null without one.
-    settings: Value,
+    persistent: Option<PersistentVolume>,
+    /// The source of an inline volume.
+    inline: PersistentVolumeSpec,
+    /// The spec of the CSIDriver; empty without one.
+    settings: CSIDriverSpec,
     features: Vec<Feature>,
     record: Record,
     /// An earlier release has published it. A driver refuses the same path with other arguments, so they stay as they were.
@@ -49,26 +71,27 @@ impl Published {
     pub async fn set_up(
         context: &Arc<Context>,
         handle: &Arc<PodHandle>,
-        volume: &Value,
-        persistent: Option<&Value>,
+        volume: &Volume,
+        persistent: Option<&PersistentVolume>,
     ) -> Result<Self> {
-        let (pod, source) = (handle.pod(), persistent.map_or(volume, |persistent| &persistent["spec"]));
-        let (driver, dirs, name) = (text(&source["csi"], "driver"), context.dirs(&pod), text(volume, "name"));
+        let (pod, inline) = (handle.pod(), inline_source(volume));
+        let source = persistent.map_or(&inline, PersistentVolume::spec);
+        let (driver, dirs, name) = (source.csi().driver(), context.dirs(&pod), volume.name());
         let features = driver::features(context, driver).await?;
         let settings = match context.client.get(&format!("{STORAGE}/csidrivers/{driver}")).await {
-            Err(error) if error.code() == 404 => Value::Null,
-            found => found?["spec"].clone(),
+            Err(error) if error.code() == 404 => CSIDriverSpec::default(),
+            found => CSIDriver::of(&found?).spec().clone(),
         };
-        let serves_inline = texts(&settings, "volumeLifecycleModes").iter().any(|mode| mode == "Ephemeral");
+        let serves_inline = settings.volume_lifecycle_modes().contains("Ephemeral");
         ensure!(persistent.is_some() || serves_inline, "volume mode \"Ephemeral\" not supported by driver {driver}");
-        let volume_id = match source["csi"]["volumeHandle"].as_str() {
+        let volume_id = match source.csi().text(CSIPersistentVolumeSource::VOLUME_HANDLE) {
             Some(handle) => handle.to_owned(),
             None => format!("csi-{}", digest(format!("{}{name}", uid(&pod)))),
         };
         let _turn = driver::lock(context, driver, &volume_id).await;
         let known = Record::read(&Record::file(&dirs, name));
         let record = known.clone().unwrap_or_else(|| {
-            let folder_name = persistent.map_or(name, |persistent| text(&persistent["metadata"], "name"));
+            let folder_name = persistent.map_or(name, |persistent| persistent.metadata().name());
             let plugin = context.flags.root_dir.join("plugins/kubernetes.io/csi");
             let (target, staging) = if is_block(source) {
                 let devices = plugin.join("volumeDevices");
@@ -82,7 +105,7 @@ impl Published {
             };
             let shared = record::of_volume(context, driver, &volume_id).into_iter().find_map(|other| other.staging);
             let stages = persistent.is_some() && features.contains(&Feature::StageUnstageVolume);
-            let attached = persistent.is_some() && settings["attachRequired"].as_bool().unwrap_or(true);
+            let attached = persistent.is_some() && settings.attach_required().unwrap_or(true);
             let staging = stages.then(|| shared.unwrap_or(staging));
             Record { driver: driver.to_owned(), volume_id, target, staging, attached, unpublished: true }
         });
@@ -92,6 +115,7 @@ impl Published {
             volume: volume.clone(),
             persistent: persistent.cloned(),
             is_adopted: record.target == dirs.volumes().join(name),
+            inline,
             settings,
             features,
             record,
@@ -106,14 +130,20 @@ impl Published {
 
     /// Whether the node gives its files to the pod's `fsGroup`.
     pub fn takes_fs_group(&self) -> bool {
-        let (source, is_single_node) = (self.source(), |mode: &String| mode.starts_with("ReadWriteOnce"));
-        match text(&self.settings, "fsGroupPolicy") {
+        let source = self.source();
+        let is_single_node = |mode| {
+            matches!(
+                mode,
+                Some(PersistentVolumeAccessMode::ReadWriteOnce | PersistentVolumeAccessMode::ReadWriteOncePod)
+            )
+        };
+        match self.settings.fs_group_policy() {
             _ if self.offers(Feature::VolumeMountGroup) => false,
             "File" => true,
             "None" => false,
             _ => {
-                !text(&source["csi"], "fsType").is_empty()
-                    && (self.persistent.is_none() || texts(source, "accessModes").iter().any(is_single_node))
+                !source.csi().fs_type().is_empty()
+                    && (self.persistent.is_none() || source.access_modes().iter().any(is_single_node))
             }
         }
     }
@@ -125,32 +155,32 @@ impl Published {
         loop {
             let pod = versions.borrow_and_update().clone();
             if let Err(error) = Box::pin(self.expand(&pod)).await {
-                let message = format!("NodeExpandVolume failed for volume {}: {error:#}", self.volume["name"]);
+                let message = format!("NodeExpandVolume failed for volume {:?}: {error:#}", self.volume.name());
                 context.events.warning(&pod, "VolumeResizeFailed", &message);
             }
             if let Err(error) = Box::pin(self.measure()).await {
                 tracing::debug!(volume = self.record.volume_id, "cannot measure a volume: {error:#}");
             }
             // Its status changes often, and says nothing to a driver.
-            let is_edited = |pod: &Value| {
-                ["labels", "annotations", "generation"]
-                    .iter()
-                    .any(|it| pod["metadata"][*it] != published_for["metadata"][*it])
+            let is_edited = |pod: &Pod| {
+                let (new, old) = (pod.metadata(), published_for.metadata());
+                (new.labels(), new.annotations(), new.generation())
+                    != (old.labels(), old.annotations(), old.generation())
             };
             let _ = tokio::time::timeout(PERIOD, async { versions.wait_for(is_edited).await.map(drop) }).await;
             published_for = self.handle.pod();
-            if is_true(&self.settings, "requiresRepublish")
+            if self.settings.requires_republish() == Some(true)
                 && let Err(error) = Box::pin(self.republish(&published_for)).await
             {
-                let message = format!("MountVolume.SetUp failed for volume {} : {error:#}", self.volume["name"]);
+                let message = format!("MountVolume.SetUp failed for volume {:?} : {error:#}", self.volume.name());
                 context.events.warning(&pod, "FailedMount", &message);
             }
         }
     }
 
     /// A PersistentVolume's spec, or the inline volume.
-    fn source(&self) -> &Value {
-        self.persistent.as_ref().map_or(&self.volume, |persistent| &persistent["spec"])
+    fn source(&self) -> &PersistentVolumeSpec {
+        self.persistent.as_ref().map_or(&self.inline, PersistentVolume::spec)
     }
 
     /// Whether the driver has a feature that changes the arguments of a publication.
@@ -159,9 +189,9 @@ impl Published {
     }
 
     /// A call that fails for good has changed nothing, so the record goes back to what it was before that call.
-    async fn stage_and_publish(&mut self, pod: &Value, is_new: bool) -> Result<()> {
+    async fn stage_and_publish(&mut self, pod: &Pod, is_new: bool) -> Result<()> {
         let context = &self.context.clone();
-        let file = Record::file(&context.dirs(pod), text(&self.volume, "name"));
+        let file = Record::file(&context.dirs(pod), self.volume.name());
         let request = self.publish_request(pod).await?;
         if let Some(path) = &self.record.staging {
             let stage = StageRequest {
@@ -169,8 +199,8 @@ impl Published {
                 publish_context: request.publish_context.clone(),
                 staging_target_path: shown(path),
                 volume_capability: request.volume_capability.clone(),
-                secrets: driver::secrets(context, pod, &self.source()["csi"]["nodeStageSecretRef"]).await?,
-                volume_context: strings(&self.source()["csi"], "volumeAttributes"),
+                secrets: driver::secrets(context, pod, self.source().csi().node_stage_secret_ref()).await?,
+                volume_context: owned_entries(self.source().csi().volume_attributes()).collect(),
             };
             self.record.write(context, &file)?;
             fs::create_dir_all(path)?;
@@ -192,7 +222,7 @@ impl Published {
     }
 
     /// Makes the folder of the target, and what the kubelet has there for drivers and backup tools.
-    fn prepare_target(&self, pod: &Value) -> Result<()> {
+    fn prepare_target(&self, pod: &Pod) -> Result<()> {
         let Some(folder) = self.record.target.parent().filter(|_| !self.is_adopted) else { return Ok(()) };
         files::make_folder(folder, 0o750)?;
         if is_block(self.source()) {
@@ -201,48 +231,52 @@ impl Published {
             let link = links.join(files::name(folder));
             return Ok(if link.is_symlink() { Ok(()) } else { symlink(&self.record.target, link) }?);
         }
-        let description = json!({
-            "specVolID": files::name(folder), "volumeHandle": self.record.volume_id, "driverName": self.record.driver,
-            "nodeName": self.context.name, "attachmentID": self.attachment_name(),
-            "volumeLifecycleMode": if self.persistent.is_some() { "Persistent" } else { "Ephemeral" },
-        });
-        Ok(files::replace(&folder.join("vol_data.json"), description.to_string())?)
+        let description = VolumeData {
+            spec_vol_id: files::name(folder),
+            volume_handle: &self.record.volume_id,
+            driver_name: &self.record.driver,
+            node_name: &self.context.name,
+            attachment_id: self.attachment_name(),
+            volume_lifecycle_mode: if self.persistent.is_some() { "Persistent" } else { "Ephemeral" },
+        };
+        Ok(files::replace(&folder.join("vol_data.json"), api_json::to_vec(&description)?)?)
     }
 
-    async fn republish(&self, pod: &Value) -> Result<()> {
+    async fn republish(&self, pod: &Pod) -> Result<()> {
         let request = self.publish_request(pod).await?;
         let _turn = driver::lock(&self.context, &self.record.driver, &self.record.volume_id).await;
         driver::call(&self.context, &self.record.driver, "NodePublishVolume", request).await
     }
 
-    async fn publish_request(&self, pod: &Value) -> Result<PublishRequest> {
-        let (csi, claim) = (&self.source()["csi"], &self.volume["persistentVolumeClaim"]);
+    async fn publish_request(&self, pod: &Pod) -> Result<PublishRequest> {
+        let (csi, claim) = (self.source().csi(), self.volume.persistent_volume_claim());
         // Volumes of a pod with the same claim share one target.
         let is_written = !self.is_adopted
             && needed(pod)
-                .map(|volume| &volume["persistentVolumeClaim"])
-                .any(|other| other["claimName"] == claim["claimName"] && !is_true(other, "readOnly"));
+                .map(|volume| volume.persistent_volume_claim())
+                .any(|other| other.claim_name() == claim.claim_name() && other.read_only() != Some(true));
         let mut request = PublishRequest {
             volume_id: self.record.volume_id.clone(),
             publish_context: self.attachment().await?,
             staging_target_path: self.staging_path(),
             target_path: shown(&self.record.target),
             volume_capability: Some(self.capability(pod)),
-            readonly: is_true(csi, "readOnly") || (is_true(claim, "readOnly") && !is_written),
-            secrets: driver::secrets(&self.context, pod, &csi["nodePublishSecretRef"]).await?,
-            volume_context: strings(csi, "volumeAttributes"),
+            readonly: csi.read_only() == Some(true) || (claim.read_only() == Some(true) && !is_written),
+            secrets: driver::secrets(&self.context, pod, csi.node_publish_secret_ref()).await?,
+            volume_context: owned_entries(csi.volume_attributes()).collect(),
         };
-        if is_true(&self.settings, "podInfoOnMount") {
+        if self.settings.pod_info_on_mount() == Some(true) {
             request.volume_context.extend(pod_info(pod, self.persistent.is_none()));
         }
         let mut tokens = Value::Null;
-        for asked in items(&self.settings, "tokenRequests") {
-            let audience = text(asked, "audience");
-            let answer = request_token(&self.context.client, pod, audience, &asked["expirationSeconds"]).await;
-            tokens[audience] = answer.context("failed to get service account token attributes")?["status"].clone();
+        for asked in self.settings.token_requests() {
+            let audience = asked.audience();
+            let answer = request_token(&self.context.client, pod, audience, asked.expiration_seconds()).await;
+            tokens[audience] =
+                answer.context("failed to get service account token attributes")?.status().json().clone();
         }
         if !tokens.is_null() {
-            let in_secrets = is_true(&self.settings, "serviceAccountTokenInSecrets");
+            let in_secrets = self.settings.service_account_token_in_secrets() == Some(true);
             let place = if in_secrets { &mut request.secrets } else { &mut request.volume_context };
             place.insert(format!("{PREFIX}/serviceAccount.tokens"), tokens.to_string());
         }
@@ -253,19 +287,19 @@ impl Published {
         self.record.staging.as_deref().map(shown).unwrap_or_default()
     }
 
-    fn capability(&self, pod: &Value) -> VolumeCapability {
+    fn capability(&self, pod: &Pod) -> VolumeCapability {
         let source = self.source();
-        let mode = match source["accessModes"][0].as_str() {
-            Some("ReadOnlyMany") => Mode::MultiNodeReaderOnly,
-            Some("ReadWriteMany") => Mode::MultiNodeMultiWriter,
+        let mode = match source.access_modes().first().flatten() {
+            Some(PersistentVolumeAccessMode::ReadOnlyMany) => Mode::MultiNodeReaderOnly,
+            Some(PersistentVolumeAccessMode::ReadWriteMany) => Mode::MultiNodeMultiWriter,
             _ if !self.offers(Feature::CountsWriters) => Mode::SingleNodeWriter,
-            Some("ReadWriteOncePod") => Mode::SingleNodeSingleWriter,
+            Some(PersistentVolumeAccessMode::ReadWriteOncePod) => Mode::SingleNodeSingleWriter,
             _ => Mode::SingleNodeMultiWriter,
         };
         let group = fs_group(pod).filter(|_| self.offers(Feature::VolumeMountGroup));
         let mount = MountVolume {
-            fs_type: text(&source["csi"], "fsType").to_owned(),
-            mount_flags: texts(source, "mountOptions"),
+            fs_type: source.csi().fs_type().to_owned(),
+            mount_flags: source.mount_options().to_vec(),
             volume_mount_group: group.map(|group| group.to_string()).unwrap_or_default(),
         };
         VolumeCapability {
@@ -286,15 +320,16 @@ impl Published {
         }
         let path = format!("{STORAGE}/volumeattachments/{}", self.attachment_name());
         let attachment = self.context.client.get(&path).await.context("the volume is not attached")?;
+        let attachment = VolumeAttachment::of(&attachment);
         ensure!(
-            is_true(&attachment["status"], "attached") && !has(&attachment["metadata"], "deletionTimestamp"),
+            attachment.status().attached() == Some(true) && !attachment.metadata().deletion_timestamp().is_present(),
             "the volume is not attached"
         );
-        Ok(strings(&attachment["status"], "attachmentMetadata"))
+        Ok(owned_entries(attachment.status().attachment_metadata()).collect())
     }
 
-    async fn expand(&mut self, pod: &Value) -> Result<()> {
-        let is_read_only = is_true(&self.volume["persistentVolumeClaim"], "readOnly");
+    async fn expand(&mut self, pod: &Pod) -> Result<()> {
+        let is_read_only = self.volume.persistent_volume_claim().read_only() == Some(true);
         let request = ExpandRequest {
             volume_id: self.record.volume_id.clone(),
             volume_path: shown(&self.record.target),
@@ -307,8 +342,8 @@ impl Published {
             && !is_read_only
             && expansion::expand(&self.context, pod, persistent, request).await?
         {
-            let (name, node) = (&persistent["metadata"]["name"], &self.context.name);
-            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {name} {node}");
+            let (name, node) = (persistent.metadata().name(), &self.context.name);
+            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {name:?} {node}");
             self.context.events.normal(pod, "FileSystemResizeSuccessful", &message);
         }
         Ok(())
@@ -321,40 +356,36 @@ impl Published {
         let (volume_id, volume_path) = (self.record.volume_id.clone(), shown(&self.record.target));
         let request = StatsRequest { volume_id, volume_path, staging_target_path: self.staging_path() };
         let stats: Stats = driver::call(&self.context, &self.record.driver, "NodeGetVolumeStats", request).await?;
-        let mut entry = json!({"name": self.volume["name"], "time": rfc3339(now_us())});
-        if let Some(claim) = self.source().get("claimRef") {
-            entry["pvcRef"] = json!({"name": claim["name"], "namespace": claim["namespace"]});
-        }
+        let mut entry = VolumeStats { name: self.volume.name().to_owned(), ..VolumeStats::default() };
+        let claim = self.source().claim_ref().present();
+        entry.pvc_ref = claim
+            .map(|claim| ClaimReference { name: claim.name().to_owned(), namespace: claim.namespace().to_owned() });
+        let fs = &mut entry.fs;
+        fs.time = rfc3339(now_us());
         for usage in stats.usage {
-            let names = match usage.unit() {
-                Unit::Bytes => ["capacityBytes", "availableBytes", "usedBytes"],
-                Unit::Inodes => ["inodes", "inodesFree", "inodesUsed"],
-                Unit::NoUnit => continue,
-            };
-            for (name, amount) in names.into_iter().zip([usage.total, usage.available, usage.used]) {
-                entry[name] = amount.max(0).into();
+            let amounts = [usage.total, usage.available, usage.used].map(|amount| Some(amount.max(0)));
+            match usage.unit() {
+                Unit::Bytes => [fs.capacity_bytes, fs.available_bytes, fs.used_bytes] = amounts,
+                Unit::Inodes => [fs.inodes, fs.inodes_free, fs.inodes_used] = amounts,
+                Unit::NoUnit => {}
             }
         }
-        self.handle.volume_stats.lock().insert(text(&self.volume, "name").to_owned(), entry);
+        self.handle.volume_stats.lock().insert(self.volume.name().to_owned(), entry);
         Ok(())
     }
 }
 
-fn is_block(source: &Value) -> bool {
-    text(source, "volumeMode") == "Block"
+fn is_block(source: &PersistentVolumeSpec) -> bool {
+    source.volume_mode() == Some(PersistentVolumeMode::Block)
 }
 
-fn pod_info(pod: &Value, inline: bool) -> [(String, String); 5] {
+fn pod_info(pod: &Pod, inline: bool) -> [(String, String); 5] {
     [
-        ("pod.name", text(&pod["metadata"], "name")),
-        ("pod.namespace", text(&pod["metadata"], "namespace")),
+        ("pod.name", pod.metadata().name()),
+        ("pod.namespace", pod.metadata().namespace()),
         ("pod.uid", uid(pod)),
-        ("serviceAccount.name", text(&pod["spec"], "serviceAccountName")),
+        ("serviceAccount.name", pod.spec().service_account_name()),
         ("ephemeral", if inline { "true" } else { "false" }),
     ]
     .map(|(key, value)| (format!("{PREFIX}/{key}"), value.to_owned()))
-}
-
-fn strings(object: &Value, field: &str) -> HashMap<String, String> {
-    entries(object, field).filter_map(|(key, value)| Some((key.to_owned(), value.as_str()?.to_owned()))).collect()
 }

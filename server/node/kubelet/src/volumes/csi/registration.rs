@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use api_json::{Value, json};
-use api_kinds::path::{items, text};
+use api_types::core::Node;
+use api_types::storage::{CSINode, CSINodeDriver};
+use api_types::{View, typed};
 
 use super::messages::{NodeInfo, PluginInfo, RegistrationStatus, STORAGE};
 use crate::context::Context;
@@ -72,11 +73,14 @@ async fn add_driver(context: &Context, plugin: &PluginInfo, driver: Connection) 
     ensure!(plugin.r#type == "CSIPlugin", "this node takes no plugins of type {}", plugin.r#type);
     let info: NodeInfo = driver.call("csi.v1.Node/NodeGetInfo", (), ANSWER_LIMIT).await?;
     let topology: BTreeMap<_, _> = info.accessible_topology.unwrap_or_default().segments.into_iter().collect();
-    context.client.merge(&context.node_path(), &json!({"metadata": {"labels": topology}})).await?;
-    let mut entry =
-        json!({"name": plugin.name, "nodeID": info.node_id, "topologyKeys": topology.keys().collect::<Vec<_>>()});
+    context.client.merge(&context.node_path(), typed!(Node { metadata: { labels: topology } }).json()).await?;
+    let mut entry = typed!(CSINodeDriver {
+        name: plugin.name,
+        node_id: info.node_id,
+        topology_keys: topology.keys().collect::<Vec<_>>()
+    });
     if info.max_volumes_per_node > 0 {
-        entry["allocatable"] = json!({"count": info.max_volumes_per_node.min(i32::MAX.into())});
+        entry.allocatable_mut().set_count(info.max_volumes_per_node.min(i32::MAX.into()));
     }
     if list_driver(context, &plugin.name, Some(entry.clone())).await.is_err() {
         // An entry cannot change, and the driver may have another id or topology than when it last registered.
@@ -88,18 +92,23 @@ async fn add_driver(context: &Context, plugin: &PluginInfo, driver: Connection) 
 }
 
 /// Sets or removes a driver's entry in the CSINode.
-async fn list_driver(context: &Context, name: &str, entry: Option<Value>) -> Result<()> {
+async fn list_driver(context: &Context, name: &str, entry: Option<CSINodeDriver>) -> Result<()> {
     let path = format!("{STORAGE}/csinodes/{}", context.name);
     let mut object = match context.client.get(&path).await {
         Err(error) if error.code() == 404 => {
-            let metadata = json!({"name": context.name, "ownerReferences": [context.node_reference()]});
-            let empty = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": {"drivers": []}});
-            context.client.create(&format!("{STORAGE}/csinodes"), &empty).await?
+            let empty = typed!(CSINode {
+                api_version: "storage.k8s.io/v1",
+                kind: "CSINode",
+                metadata: { name: context.name, owner_references: [context.node_reference()] },
+                spec: { drivers: [] },
+            });
+            context.client.create(&format!("{STORAGE}/csinodes"), empty.json()).await?
         }
         found => found?,
     };
-    object["spec"]["drivers"] =
-        items(&object["spec"], "drivers").iter().filter(|d| text(d, "name") != name).cloned().chain(entry).collect();
+    let drivers = CSINode::of_mut(&mut object).spec_mut().drivers_mut();
+    drivers.retain(|driver| driver.name() != name);
+    drivers.extend(entry);
     context.client.update(&path, &object).await?;
     Ok(())
 }
