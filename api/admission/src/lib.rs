@@ -5,11 +5,11 @@
 //! that charges a [`quota`].
 
 mod chain;
+mod claim;
 mod plugins;
 mod pod;
 mod pod_security;
 pub mod quota;
-mod resources;
 mod review;
 #[cfg(test)]
 mod tests;

@@ -1,79 +1,109 @@
 //! The parts of a pod that several plugins read.
 
-use api_json::Value;
-use api_kinds::path::{has, items, text};
+use api_types::core::{
+    AzureFileVolumeSource, ConfigMapEnvSource, ConfigMapKeySelector, Container, EnvFromSource, EnvVarSource,
+    EphemeralContainer, LocalObjectReference, Pod, SecretEnvSource, SecretKeySelector, SecretProjection,
+    SecretVolumeSource, Volume, VolumeProjection,
+};
+use api_types::{Field, View};
 
-/// The lists of containers in a spec, in the order in which they start.
-pub(crate) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 /// The annotation of the copy that a node makes of a static pod.
 pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
 
-pub(crate) fn is_mirror(pod: &Value) -> bool {
-    has(&pod["metadata"]["annotations"], MIRROR)
+pub(crate) fn is_mirror(pod: &Pod) -> bool {
+    pod.metadata().annotations().contains_key(MIRROR)
 }
 
-pub(crate) fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    CONTAINER_LISTS.into_iter().flat_map(|list| items(&pod["spec"], list))
+/// All containers, in the order in which they start.
+pub(crate) fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
+    let spec = pod.spec();
+    let ephemeral = spec.ephemeral_containers().iter().map(EphemeralContainer::as_container);
+    spec.init_containers().iter().chain(spec.containers()).chain(ephemeral)
 }
 
-pub(crate) fn images(pod: &Value) -> impl Iterator<Item = &str> {
-    containers(pod).map(|container| text(container, "image"))
+pub(crate) fn images(pod: &Pod) -> impl Iterator<Item = &str> {
+    containers(pod).map(Container::image)
 }
 
-pub(crate) fn volumes(pod: &Value) -> impl Iterator<Item = &Value> {
-    items(&pod["spec"], "volumes").iter()
+/// The sources of one type in all projected volumes.
+pub(crate) fn projections<T: View>(pod: &Pod, type_: Field<VolumeProjection, T>) -> impl Iterator<Item = &T> {
+    let sources = pod.spec().volumes().iter().flat_map(|volume| volume.projected().sources());
+    sources.filter_map(move |source| source.get(type_).present())
 }
 
-/// The type of a volume, as `hostPath`.
-pub(crate) fn volume_type(volume: &Value) -> &str {
-    let mut fields = volume.as_object().into_iter().flatten();
-    fields.find(|(_, source)| source.is_object()).map_or("unknown", |(name, _)| name.as_str())
-}
-
-/// The sources of one type, as `serviceAccountToken`, in all projected volumes.
-pub(crate) fn projections<'a>(pod: &'a Value, source: &'a str) -> impl Iterator<Item = &'a Value> {
-    let sources = volumes(pod).flat_map(|volume| items(&volume["projected"], "sources"));
-    sources.map(move |one| &one[source]).filter(|one| one.is_object())
-}
-
-/// The names of the objects that the environment of containers comes from.
-fn environment_sources<'a>(pod: &'a Value, one_key: &'a str, all_keys: &'a str) -> impl Iterator<Item = &'a Value> {
+/// The objects that the environment of containers comes from, named by sources of one key and by sources of all keys.
+fn environment_sources(
+    pod: &Pod,
+    of_one_key: fn(&EnvVarSource) -> Option<&str>,
+    of_all_keys: fn(&EnvFromSource) -> Option<&str>,
+) -> impl Iterator<Item = &str> {
     containers(pod).flat_map(move |container| {
-        let keys = items(container, "env").iter().map(move |variable| &variable["valueFrom"][one_key]["name"]);
-        keys.chain(items(container, "envFrom").iter().map(move |source| &source[all_keys]["name"]))
+        let keys = container.env().iter().filter_map(move |variable| of_one_key(variable.value_from()));
+        keys.chain(container.env_from().iter().filter_map(of_all_keys))
     })
 }
 
-/// The Secrets of volumes and of the environment.
-pub(crate) fn mounted_secrets(pod: &Value) -> impl Iterator<Item = &str> {
-    let sources = volumes(pod).map(|volume| &volume[volume_type(volume)]);
-    sources
-        .flat_map(|source| {
-            [&source["secretName"], &source["secretRef"]["name"], &source["nodePublishSecretRef"]["name"]]
-        })
-        .chain(projections(pod, "secret").map(|source| &source["name"]))
-        .chain(environment_sources(pod, "secretKeyRef", "secretRef"))
-        .filter_map(Value::as_str)
+/// The Secrets that a volume names, other than by projections.
+fn secrets_of(volume: &Volume) -> impl Iterator<Item = &str> {
+    let names = [
+        volume.secret().text(SecretVolumeSource::SECRET_NAME),
+        volume.azure_file().text(AzureFileVolumeSource::SECRET_NAME),
+    ];
+    let references = [
+        volume.cephfs().secret_ref(),
+        volume.cinder().secret_ref(),
+        volume.csi().node_publish_secret_ref(),
+        volume.flex_volume().secret_ref(),
+        volume.iscsi().secret_ref(),
+        volume.rbd().secret_ref(),
+        volume.scale_io().secret_ref(),
+        volume.storageos().secret_ref(),
+    ];
+    names.into_iter().chain(references.map(|reference| reference.text(LocalObjectReference::NAME))).flatten()
 }
 
-pub(crate) fn references_secrets(pod: &Value) -> bool {
-    mounted_secrets(pod).next().is_some() || !items(&pod["spec"], "imagePullSecrets").is_empty()
+/// The Secrets of volumes and of the environment.
+pub(crate) fn mounted_secrets(pod: &Pod) -> impl Iterator<Item = &str> {
+    let projected = projections(pod, VolumeProjection::SECRET).filter_map(|source| source.text(SecretProjection::NAME));
+    let of_environment = environment_sources(
+        pod,
+        |source| source.secret_key_ref().text(SecretKeySelector::NAME),
+        |source| source.secret_ref().text(SecretEnvSource::NAME),
+    );
+    pod.spec().volumes().iter().flat_map(secrets_of).chain(projected).chain(of_environment)
+}
+
+pub(crate) fn references_secrets(pod: &Pod) -> bool {
+    mounted_secrets(pod).next().is_some() || !pod.spec().image_pull_secrets().is_empty()
+}
+
+fn mounts<T>(pod: &Pod, type_: Field<Volume, T>) -> bool {
+    pod.spec().volumes().iter().any(|volume| volume.has(type_))
+}
+
+pub(crate) fn projects<T: View>(pod: &Pod, type_: Field<VolumeProjection, T>) -> bool {
+    projections(pod, type_).next().is_some()
 }
 
 /// A resource of which the pod names an object, and which its node may therefore read.
-pub(crate) fn referenced_resource(pod: &Value) -> Option<&'static str> {
-    let mounts = |source| volumes(pod).any(|volume| has(volume, source)) || projections(pod, source).next().is_some();
-    let reads_config = environment_sources(pod, "configMapKeyRef", "configMapRef").any(Value::is_string);
+pub(crate) fn referenced_resource(pod: &Pod) -> Option<&'static str> {
+    let mut config_maps = environment_sources(
+        pod,
+        |source| source.config_map_key_ref().text(ConfigMapKeySelector::NAME),
+        |source| source.config_map_ref().text(ConfigMapEnvSource::NAME),
+    );
+    let mounts_config_map = mounts(pod, Volume::CONFIG_MAP) || projects(pod, VolumeProjection::CONFIG_MAP);
+    let has_account = !pod.spec().service_account_name().is_empty();
     let references = [
-        ("serviceaccounts", !text(&pod["spec"], "serviceAccountName").is_empty() || mounts("serviceAccountToken")),
+        ("serviceaccounts", has_account || projects(pod, VolumeProjection::SERVICE_ACCOUNT_TOKEN)),
         ("secrets", references_secrets(pod)),
-        ("configmaps", reads_config || mounts("configMap")),
-        ("resourceclaims", !items(&pod["spec"], "resourceClaims").is_empty()),
-        ("persistentvolumeclaims", mounts("persistentVolumeClaim") || mounts("ephemeral")),
-        ("csidrivers", mounts("csi")),
-        ("endpoints", mounts("glusterfs")),
-        ("clustertrustbundles", mounts("clusterTrustBundle")),
-        ("podcertificates", mounts("podCertificate")),
+        ("configmaps", config_maps.next().is_some() || mounts_config_map),
+        ("resourceclaims", !pod.spec().resource_claims().is_empty()),
+        ("persistentvolumeclaims", mounts(pod, Volume::PERSISTENT_VOLUME_CLAIM) || mounts(pod, Volume::EPHEMERAL)),
+        ("csidrivers", mounts(pod, Volume::CSI)),
+        ("endpoints", mounts(pod, Volume::GLUSTERFS)),
+        ("clustertrustbundles", projects(pod, VolumeProjection::CLUSTER_TRUST_BUNDLE)),
+        ("podcertificates", projects(pod, VolumeProjection::POD_CERTIFICATE)),
     ];
     references.into_iter().find_map(|(resource, is_referenced)| is_referenced.then_some(resource))
 }

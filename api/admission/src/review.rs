@@ -2,6 +2,7 @@
 
 use api_json::Value;
 use api_kinds::{Causes, Kind};
+use api_types::View;
 
 /// An admission plugin. It sees its own changes again after a webhook, or on a newer state, and must recognise them.
 #[derive(Debug)]
@@ -21,6 +22,22 @@ impl Plugin {
         Self { name, kinds, is_default: true, mutate: |_, _| Ok(()), validate: |_, _| Ok(()) }
     }
 }
+
+/// The `mutate` of a plugin, from a function that takes the view of the plugin's kind.
+macro_rules! mutating {
+    ($function:path) => {
+        |review, object| $function(review, api_types::View::of_mut(object))
+    };
+}
+pub(crate) use mutating;
+
+/// The `validate` of a plugin, from a function that takes the view of the plugin's kind.
+macro_rules! validating {
+    ($function:path) => {
+        |review, object| $function(review, api_types::View::of(object))
+    };
+}
+pub(crate) use validating;
 
 /// What is being done to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,29 +151,21 @@ impl Review<'_> {
     }
 
     /// An object of the request's namespace, or a cluster-wide one.
-    pub(crate) fn get(&self, kind: &Kind, name: &str) -> Option<Value> {
-        self.cluster.get(kind, self.namespace_of(kind), name)
+    pub(crate) fn get<T: View>(&self, kind: &Kind, name: &str) -> Option<T> {
+        self.cluster.get(kind, self.namespace_of(kind), name).map(T::from_json)
     }
 
     /// As [`Review::get`], for an object that must exist.
-    pub(crate) fn existing(&self, kind: &'static Kind, name: &str) -> Result<Value, Refusal> {
+    pub(crate) fn existing<T: View>(&self, kind: &'static Kind, name: &str) -> Result<T, Refusal> {
         self.get(kind, name).ok_or_else(|| Refusal::NotFound(kind, name.to_owned()))
     }
 
     /// The objects of the request's namespace, or all of a cluster-wide kind.
-    pub(crate) fn list(&self, kind: &Kind) -> Vec<Value> {
-        self.cluster.list(kind, self.namespace_of(kind), usize::MAX)
+    pub(crate) fn list<T: View>(&self, kind: &Kind) -> Vec<T> {
+        self.cluster.list(kind, self.namespace_of(kind), usize::MAX).into_iter().map(T::from_json).collect()
     }
 
     fn namespace_of(&self, kind: &Kind) -> &str {
         if kind.namespaced() { self.namespace } else { "" }
-    }
-}
-
-/// Appends to a list that may be missing.
-pub(crate) fn append(list: &mut Value, item: Value) {
-    match list {
-        Value::Array(items) => items.push(item),
-        _ => *list = Value::Array(vec![item]),
     }
 }

@@ -2,44 +2,49 @@
 
 use std::cmp::Reverse;
 
-use api_json::Value;
+use api_kinds::Kind;
 use api_kinds::networking::ingress_class::INGRESS_CLASS;
-use api_kinds::path::{has, text};
 use api_kinds::storage::storage_class::STORAGE_CLASS;
+use api_types::View;
+use api_types::core::PersistentVolumeClaim;
+use api_types::meta::PartialObjectMetadata;
+use api_types::networking::{Ingress, IngressSpec};
 
-use crate::resources::storage_class;
-use crate::review::{Plugin, Refusal, Review};
+use crate::claim::storage_class;
+use crate::review::{Plugin, Refusal, Review, mutating};
 
 pub(super) const STORAGE: Plugin =
-    Plugin { mutate: mutate_claim, ..Plugin::new("DefaultStorageClass", &["PersistentVolumeClaim"]) };
+    Plugin { mutate: mutating!(mutate_claim), ..Plugin::new("DefaultStorageClass", &["PersistentVolumeClaim"]) };
 pub(super) const INGRESS: Plugin =
-    Plugin { mutate: mutate_ingress, ..Plugin::new("DefaultIngressClass", &["Ingress"]) };
+    Plugin { mutate: mutating!(mutate_ingress), ..Plugin::new("DefaultIngressClass", &["Ingress"]) };
 
-fn mutate_claim(review: &mut Review<'_>, claim: &mut Value) -> Result<(), Refusal> {
+fn mutate_claim(review: &mut Review<'_>, claim: &mut PersistentVolumeClaim) -> Result<(), Refusal> {
     let marks = ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
     if review.creates()
         && storage_class(claim).is_none()
-        && let Some(name) = default_name(&review.list(&STORAGE_CLASS), &marks)
+        && let Some(name) = default_name(review, &STORAGE_CLASS, &marks)
     {
-        claim["spec"]["storageClassName"] = name;
+        claim.spec_mut().set_storage_class_name(name);
     }
     Ok(())
 }
 
-fn mutate_ingress(review: &mut Review<'_>, ingress: &mut Value) -> Result<(), Refusal> {
+fn mutate_ingress(review: &mut Review<'_>, ingress: &mut Ingress) -> Result<(), Refusal> {
     if review.creates()
-        && !has(&ingress["spec"], "ingressClassName")
-        && !has(&ingress["metadata"]["annotations"], "kubernetes.io/ingress.class")
-        && let Some(name) = default_name(&review.list(&INGRESS_CLASS), &["ingressclass.kubernetes.io/is-default-class"])
+        && !ingress.spec().has(IngressSpec::INGRESS_CLASS_NAME)
+        && !ingress.metadata().annotations().contains_key("kubernetes.io/ingress.class")
+        && let Some(name) = default_name(review, &INGRESS_CLASS, &["ingressclass.kubernetes.io/is-default-class"])
     {
-        ingress["spec"]["ingressClassName"] = name;
+        ingress.spec_mut().set_ingress_class_name(name);
     }
     Ok(())
 }
 
 /// The newest class with one of these annotations; of equally new ones the first by name.
-fn default_name(classes: &[Value], marks: &[&str]) -> Option<Value> {
-    let all = classes.iter().map(|class| &class["metadata"]);
-    let marked = all.filter(|metadata| marks.iter().any(|mark| metadata["annotations"][mark] == "true"));
-    marked.min_by_key(|metadata| Reverse(text(metadata, "creationTimestamp"))).map(|metadata| metadata["name"].clone())
+fn default_name(review: &Review<'_>, kind: &Kind, marks: &[&str]) -> Option<String> {
+    let classes = review.list::<PartialObjectMetadata>(kind);
+    let all = classes.iter().map(PartialObjectMetadata::metadata);
+    let marked = all.filter(|metadata| marks.iter().any(|mark| metadata.annotations().at(mark) == "true"));
+    let newest = marked.min_by_key(|metadata| Reverse(metadata.creation_timestamp().as_str()))?;
+    Some(newest.name().to_owned())
 }

@@ -3,6 +3,9 @@
 use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::{Cause, Reason};
+use api_types::View;
+use api_types::core::Namespace;
+use api_types::resource::{ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate};
 
 use crate::review::{Plugin, Refusal, Review};
 
@@ -10,20 +13,30 @@ pub(super) const PLUGIN: Plugin =
     Plugin { validate, ..Plugin::new("DeviceAdminAccess", &["ResourceClaim", "ResourceClaimTemplate"]) };
 
 const LABEL: &str = "resource.kubernetes.io/admin-access";
-/// The lists whose items may have `adminAccess`.
-const LISTS: [&str; 3] =
-    ["/spec/devices/requests", "/spec/spec/devices/requests", "/status/allocation/devices/results"];
 
-fn validate(review: &mut Review<'_>, claim: &Value) -> Result<(), Refusal> {
-    let first = |object: &Value, list: &str| {
-        let asks = |item: &Value| item["adminAccess"] == true || item["exactly"]["adminAccess"] == true;
-        object.pointer(list)?.as_array()?.iter().position(asks)
-    };
-    for list in LISTS {
-        if let (Some(index), None) = (first(claim, list), first(review.old, list))
-            && review.existing(&NAMESPACE, review.namespace)?["metadata"]["labels"][LABEL] != "true"
+/// The index of the first item with `adminAccess` in a list of an object.
+type Search = fn(&Value) -> Option<usize>;
+
+/// The lists whose items may have `adminAccess`, by their paths.
+const LISTS: [(&str, Search); 3] = [
+    ("spec.devices.requests", |claim| first_request(ResourceClaim::of(claim).spec())),
+    ("spec.spec.devices.requests", |template| first_request(ResourceClaimTemplate::of(template).spec().spec())),
+    ("status.allocation.devices.results", |claim| {
+        let results = ResourceClaim::of(claim).status().allocation().devices().results();
+        results.iter().position(|result| result.admin_access() == Some(true))
+    }),
+];
+
+fn first_request(spec: &ResourceClaimSpec) -> Option<usize> {
+    spec.devices().requests().iter().position(|request| request.exactly().admin_access() == Some(true))
+}
+
+fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
+    for (path, first) in LISTS {
+        if let (Some(index), None) = (first(object), first(review.old))
+            && review.existing::<Namespace>(&NAMESPACE, review.namespace)?.metadata().labels().at(LABEL) != "true"
         {
-            let field = format!("{}[{index}].adminAccess", list[1..].replace('/', "."));
+            let field = format!("{path}[{index}].adminAccess");
             let message = format!(
                 "Forbidden: admin access to devices requires the `{LABEL}: true` label on the containing namespace"
             );

@@ -2,46 +2,52 @@
 
 use api_json::Value;
 use api_kinds::core::limit_range::LIMIT_RANGE;
-use api_kinds::path::{count, each_mut, entries, has, items, text};
 use api_kinds::pod::POD;
-use api_kinds::quantity::Quantity;
+use api_kinds::pod::requests::{Options, Resources, pod_limits, pod_requests};
+use api_types::core::{
+    Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec, ResourceRequirements,
+};
+use api_types::meta::PartialObjectMetadata;
+use api_types::quantity::Quantity;
+use api_types::{Field, ListOf, View};
 
-use crate::resources::Resources;
 use crate::review::{Plugin, Refusal, Review};
 
 pub(super) const PLUGIN: Plugin = Plugin { mutate, validate, ..Plugin::new("LimitRanger", &["Pod", CLAIM]) };
 
 const CLAIM: &str = "PersistentVolumeClaim";
 /// The lists of containers that have resources, and how the annotation calls their members.
-const LISTS: [(&str, &str); 2] = [("containers", "container"), ("initContainers", "init container")];
+const LISTS: [(Field<PodSpec, ListOf<Container>>, &str); 2] =
+    [(PodSpec::CONTAINERS, "container"), (PodSpec::INIT_CONTAINERS, "init container")];
 
 /// The ranges that bind a request.
-fn ranges(review: &Review<'_>) -> Vec<Value> {
+fn ranges(review: &Review<'_>) -> Vec<LimitRange> {
     let resizes = review.updates(if review.kind.is(&POD) { "resize" } else { "" });
-    let is_bound = review.creates() || (resizes && !has(&review.old["metadata"], "deletionTimestamp"));
-    if is_bound { review.list(&LIMIT_RANGE) } else { Vec::new() }
+    let is_deleted = || PartialObjectMetadata::of(review.old).metadata().deletion_timestamp().is_present();
+    if review.creates() || (resizes && !is_deleted()) { review.list(&LIMIT_RANGE) } else { Vec::new() }
 }
 
 fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     if review.kind.is(&POD) {
-        let ranges = ranges(review);
-        check_size(&ranges, object)?;
-        let limits = ranges.iter().flat_map(|range| items(&range["spec"], "limits"));
-        limits.filter(|limit| limit["type"] == "Container").for_each(|limit| set_defaults(limit, object));
+        let (ranges, pod) = (ranges(review), Pod::of_mut(object));
+        check_size(&ranges, pod)?;
+        let limits = ranges.iter().flat_map(|range| range.spec().limits());
+        limits.filter(|limit| limit.type_() == "Container").for_each(|limit| set_defaults(limit, pod));
     }
     Ok(())
 }
 
 /// Refuses a pod for which each amount of the ranges, set or checked in each container, would be too much work.
-fn check_size(ranges: &[Value], pod: &Value) -> Result<(), Refusal> {
+fn check_size(ranges: &[LimitRange], pod: &Pod) -> Result<(), Refusal> {
     /// A hundred containers under a thousand amounts; a real pod has some tens.
     const PRODUCT_MAX: usize = 100_000;
-    let limits = ranges.iter().flat_map(|range| items(&range["spec"], "limits"));
-    let amounts = |limit: &Value| {
-        ["default", "defaultRequest", "min", "max", "maxLimitRequestRatio"].map(|list| count(limit, list))
+    let amounts = |limit: &LimitRangeItem| {
+        let lists =
+            [limit.default(), limit.default_request(), limit.min(), limit.max(), limit.max_limit_request_ratio()];
+        1 + lists.iter().map(|list| list.len()).sum::<usize>()
     };
-    let amounts: usize = limits.map(|limit| 1 + amounts(limit).iter().sum::<usize>()).sum();
-    let containers: usize = LISTS.iter().map(|(list, _)| count(&pod["spec"], list)).sum();
+    let amounts: usize = ranges.iter().flat_map(|range| range.spec().limits()).map(amounts).sum();
+    let containers = pod.spec().containers().len() + pod.spec().init_containers().len();
     if amounts.saturating_mul(containers) > PRODUCT_MAX {
         let why = format!("{containers} containers times {amounts} amounts of LimitRanges are more than {PRODUCT_MAX}");
         return Err(Refusal::Forbidden(why));
@@ -49,32 +55,35 @@ fn check_size(ranges: &[Value], pod: &Value) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn set_defaults(limit: &Value, pod: &mut Value) {
+fn set_defaults(limit: &LimitRangeItem, pod: &mut Pod) {
     let mut notes = Vec::new();
     for (list, noun) in LISTS {
-        for container in each_mut(&mut pod["spec"], list) {
-            for (defaults, field, word) in [("defaultRequest", "requests", "request"), ("default", "limits", "limit")] {
-                let names = entries(limit, defaults).map(|(name, _)| name);
-                let mut missing: Vec<&str> = names.filter(|name| !has(&container["resources"][field], name)).collect();
-                missing.sort_unstable();
-                missing.iter().for_each(|name| container["resources"][field][name] = limit[defaults][name].clone());
+        for container in pod.spec_mut().get_mut(list).into_iter().flatten() {
+            for (defaults, field, word) in [
+                (limit.default_request(), ResourceRequirements::REQUESTS, "request"),
+                (limit.default(), ResourceRequirements::LIMITS, "limit"),
+            ] {
+                let own = container.resources().get(field);
+                let mut missing: Vec<&str> = defaults.keys().filter(|name| !own.contains_key(name)).collect();
                 if !missing.is_empty() {
-                    notes.push(format!("{} {word} for {noun} {}", missing.join(", "), text(container, "name")));
+                    missing.sort_unstable();
+                    container.resources_mut().entry(field).extend(missing.iter().map(|name| (name, defaults.at(name))));
+                    notes.push(format!("{} {word} for {noun} {}", missing.join(", "), container.name()));
                 }
             }
         }
     }
     if !notes.is_empty() {
         let note = format!("LimitRanger plugin set: {}", notes.join("; "));
-        pod["metadata"]["annotations"]["kubernetes.io/limit-ranger"] = note.into();
+        pod.metadata_mut().annotations_mut().insert("kubernetes.io/limit-ranger", note);
     }
 }
 
 fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     for range in ranges(review) {
         let mut faults = Vec::new();
-        for limit in items(&range["spec"], "limits") {
-            for consumer in consumers(review.kind.kind, object, text(limit, "type")) {
+        for limit in range.spec().limits() {
+            for consumer in consumers(review.kind.kind, object, limit.type_()) {
                 consumer.check(limit, &mut faults);
             }
         }
@@ -99,20 +108,29 @@ struct Consumer<'a> {
 }
 
 fn consumers<'a>(kind: &str, object: &Value, noun: &'a str) -> Vec<Consumer<'a>> {
-    let consumer =
-        |list: &dyn Fn(&str) -> Resources| Consumer { noun, requests: list("requests"), limits: list("limits") };
-    let of = |holder: &Value| consumer(&|list| Resources::of(&holder["resources"][list]));
     match (kind, noun) {
-        ("Pod", "Pod") => vec![consumer(&|list| Resources::of_pod(object, list))],
-        ("Pod", "Container") => LISTS.iter().flat_map(|(list, _)| items(&object["spec"], list)).map(of).collect(),
-        (CLAIM, CLAIM) => vec![Consumer { limits: Resources::default(), ..of(&object["spec"]) }],
+        ("Pod", "Pod") => {
+            let (pod, options) = (Pod::of(object), Options { exclude_overhead: true, ..Options::default() });
+            vec![Consumer { noun, requests: pod_requests(pod, options), limits: pod_limits(pod, options) }]
+        }
+        ("Pod", "Container") => {
+            let containers = LISTS.iter().flat_map(|(list, _)| Pod::of(object).spec().get(*list));
+            let resources = containers.map(Container::resources);
+            resources
+                .map(|own| Consumer { noun, requests: own.requests().into(), limits: own.limits().into() })
+                .collect()
+        }
+        (CLAIM, CLAIM) => {
+            let requests = PersistentVolumeClaim::of(object).spec().resources().requests().into();
+            vec![Consumer { noun, requests, limits: Resources::default() }]
+        }
         _ => Vec::new(),
     }
 }
 
 impl Consumer<'_> {
-    fn check(&self, limit: &Value, faults: &mut Vec<String>) {
-        let [min, max, ratios] = ["min", "max", "maxLimitRequestRatio"].map(|list| Resources::of(&limit[list]));
+    fn check(&self, limit: &LimitRangeItem, faults: &mut Vec<String>) {
+        let [min, max, ratios] = [limit.min(), limit.max(), limit.max_limit_request_ratio()].map(Resources::from);
         let found = min.iter().filter_map(|(name, min)| self.below(name, min));
         let found = found.chain(max.iter().filter_map(|(name, max)| self.above(name, max)));
         for fault in found.chain(ratios.iter().filter_map(|(name, max)| self.beyond_ratio(name, max))) {

@@ -2,7 +2,8 @@
 
 use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;
-use api_kinds::path::has;
+use api_types::View;
+use api_types::core::Namespace;
 
 use crate::review::{Operation, Plugin, Refusal, Review, require};
 
@@ -17,9 +18,9 @@ fn mutate(review: &mut Review<'_>, _: &mut Value) -> Result<(), Refusal> {
     if !review.creates() || !review.kind.namespaced() {
         return Ok(());
     }
-    let namespace = review.existing(&NAMESPACE, review.namespace)?;
+    let namespace: Namespace = review.existing(&NAMESPACE, review.namespace)?;
     // Events report how the deletion of the namespace goes on.
-    if has(&namespace["metadata"], "deletionTimestamp") && review.kind.builtin_name() != "Event" {
+    if namespace.metadata().deletion_timestamp().is_present() && review.kind.builtin_name() != "Event" {
         return Err(Refusal::NamespaceTerminating);
     }
     Ok(())

@@ -1,11 +1,11 @@
 //! The controls of the baseline level, which prevent known ways to the node's privileges.
 
 use api_json::Value;
-use api_kinds::path::{entries, integer, items, text};
+use api_types::View;
+use api_types::core::{AppArmorProfile, Pod, PodSpec, SeccompProfile, SecurityContext, Volume};
 
-use super::offenders::{Offenders, is_other_than, joined, plural};
+use super::offenders::{Offenders, joined, offends, other_than, plural};
 use super::policy::Standard;
-use crate::pod;
 
 const CONFINING_PROFILES: &[&str] = &["RuntimeDefault", "Localhost"];
 #[rustfmt::skip]
@@ -38,18 +38,21 @@ fn allows(standard: Standard, list: &[(&str, u32)], value: &str) -> bool {
 }
 
 /// The annotations under these prefixes that name neither an allowed profile nor one of the node, as `key="value"`.
-fn profile_annotations(pod: &Value, prefixes: &[&str], allowed: &[&str]) -> Vec<String> {
-    let mut found: Vec<String> = entries(&pod["metadata"], "annotations")
-        .filter(|(key, value)| prefixes.iter().any(|prefix| key.starts_with(prefix)) && is_other_than(value, allowed))
-        .filter(|(_, value)| !value.as_str().is_some_and(|profile| profile.starts_with("localhost/")))
-        .map(|(key, value)| format!("{key}={value}"))
+fn profile_annotations(pod: &Pod, prefixes: &[&str], allowed: &[&str]) -> Vec<String> {
+    let mut found: Vec<String> = (pod.metadata().annotations().iter())
+        .filter(|(key, profile)| {
+            prefixes.iter().any(|prefix| key.starts_with(prefix)) && !profile.starts_with("localhost/")
+        })
+        .filter_map(|(key, profile)| Some(format!("{key}={}", other_than(Some(profile), allowed)?)))
         .collect();
     found.sort();
     found
 }
 
-pub(super) fn app_armor(pod: &Value, _: Standard) -> Option<String> {
-    let fields = Offenders::contexts(pod, "appArmorProfile.type", &|kind| is_other_than(kind, CONFINING_PROFILES));
+pub(super) fn app_armor(pod: &Pod, _: Standard) -> Option<String> {
+    let fields = Offenders::contexts(pod, &|context| {
+        other_than(context.app_armor_profile().text(AppArmorProfile::TYPE), CONFINING_PROFILES)
+    });
     let annotations =
         profile_annotations(pod, &["container.apparmor.security.beta.kubernetes.io/"], &["", "runtime/default"]);
     let annotated = (!annotations.is_empty()).then(|| plural("annotation", annotations.len()));
@@ -58,65 +61,73 @@ pub(super) fn app_armor(pod: &Value, _: Standard) -> Option<String> {
     Some(format!("{setters} must not set AppArmor profile type to {}", joined(values, ", ")?))
 }
 
-pub(super) fn capabilities(pod: &Value, standard: Standard) -> Option<String> {
+pub(super) fn capabilities(pod: &Pod, standard: Standard) -> Option<String> {
     added_capabilities(pod, CAPABILITIES).filter(|_| !(standard.is_restricted() && standard.since(22)))
 }
 
-pub(super) fn added_capabilities(pod: &Value, allowed: &[&str]) -> Option<String> {
+pub(super) fn added_capabilities(pod: &Pod, allowed: &[&str]) -> Option<String> {
     let found = Offenders::containers(pod, |container| {
-        items(&container["securityContext"]["capabilities"], "add").iter().filter(|added| is_other_than(added, allowed))
+        container.security_context().capabilities().add().iter().filter_map(|added| other_than(Some(added), allowed))
     })?;
     Some(format!("{found} must not include {} in securityContext.capabilities.add", found.values()))
 }
 
-pub(super) fn host_namespaces(pod: &Value, _: Standard) -> Option<String> {
-    let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|field| pod["spec"][field] == true);
+pub(super) fn host_namespaces(pod: &Pod, _: Standard) -> Option<String> {
+    let shared = [PodSpec::HOST_NETWORK, PodSpec::HOST_PID, PodSpec::HOST_IPC]
+        .into_iter()
+        .filter(|field| pod.spec().get(*field) == Some(true));
     joined(shared.map(|field| format!("{field}=true")), ", ")
 }
 
-pub(super) fn host_paths(pod: &Value, standard: Standard) -> Option<String> {
-    let found = Offenders::among("volume", pod::volumes(pod), |volume| volume["hostPath"].get("path"))?;
+pub(super) fn host_paths(pod: &Pod, standard: Standard) -> Option<String> {
+    let found = Offenders::volumes(pod, |volume| offends(volume.has(Volume::HOST_PATH)))?;
     (!standard.is_restricted()).then(|| found.to_string())
 }
 
-pub(super) fn host_ports(pod: &Value, _: Standard) -> Option<String> {
+pub(super) fn host_ports(pod: &Pod, _: Standard) -> Option<String> {
     let found = Offenders::containers(pod, |container| {
-        items(container, "ports").iter().filter(|port| integer(port, "hostPort") != 0).map(|port| &port["hostPort"])
+        container.ports().iter().filter_map(|port| port.host_port()).filter(|port| *port != 0)
     })?;
     Some(found.using("hostPort"))
 }
 
-pub(super) fn probe_hosts(pod: &Value, standard: Standard) -> Option<String> {
+pub(super) fn probe_hosts(pod: &Pod, standard: Standard) -> Option<String> {
     let found = Offenders::containers(pod, |container| {
-        let probes = ["livenessProbe", "readinessProbe", "startupProbe"].map(|probe| &container[probe]);
-        let handlers = probes.into_iter().chain(["postStart", "preStop"].map(|hook| &container["lifecycle"][hook]));
-        let hosts = handlers.flat_map(|handler| [&handler["httpGet"]["host"], &handler["tcpSocket"]["host"]]);
-        hosts.filter(|host| is_other_than(host, &[""]))
+        let probes = [container.liveness_probe(), container.readiness_probe(), container.startup_probe()];
+        let hooks = [container.lifecycle().post_start(), container.lifecycle().pre_stop()];
+        let of_probes = probes.map(|probe| [probe.http_get().host(), probe.tcp_socket().host()]);
+        let of_hooks = hooks.map(|hook| [hook.http_get().host(), hook.tcp_socket().host()]);
+        of_probes.into_iter().chain(of_hooks).flatten().filter(|host| !host.is_empty()).map(Value::from)
     })?;
     standard.since(34).then(|| found.using("probe or lifecycle host"))
 }
 
-pub(super) fn privileged(pod: &Value, _: Standard) -> Option<String> {
-    let found = Offenders::container_contexts(pod, "privileged", &|value| *value == true)?;
+pub(super) fn privileged(pod: &Pod, _: Standard) -> Option<String> {
+    let found = Offenders::container_contexts(pod, &|context| offends(context.privileged() == Some(true)))?;
     Some(format!("{found} must not set securityContext.privileged=true"))
 }
 
-pub(super) fn proc_mount(pod: &Value, standard: Standard) -> Option<String> {
-    let found = Offenders::container_contexts(pod, "procMount", &|kind| is_other_than(kind, &["Default"]))?;
+pub(super) fn proc_mount(pod: &Pod, standard: Standard) -> Option<String> {
+    let found = Offenders::container_contexts(pod, &|context| {
+        other_than(context.text(SecurityContext::PROC_MOUNT), &["Default"])
+    })?;
     (standard.is_restricted() || !standard.exempts_user_namespace(pod))
         .then(|| format!("{found} must not set securityContext.procMount to {}", found.values()))
 }
 
-pub(super) fn se_linux(pod: &Value, standard: Standard) -> Option<String> {
-    let is_foreign = |kind: &Value| !allows(standard, SE_LINUX_TYPES, kind.as_str().unwrap_or_default());
-    let is_set = |value: &Value| is_other_than(value, &[""]);
-    let offends =
-        |options: &Value| is_foreign(&options["type"]) || is_set(&options["user"]) || is_set(&options["role"]);
-    let found = Offenders::contexts(pod, "seLinuxOptions", &offends)?;
+pub(super) fn se_linux(pod: &Pod, standard: Standard) -> Option<String> {
+    let foreign_type = |context: &SecurityContext| {
+        Some(context.se_linux_options().type_())
+            .filter(|type_| !allows(standard, SE_LINUX_TYPES, type_))
+            .map(Value::from)
+    };
+    let user = |context: &SecurityContext| offends(!context.se_linux_options().user().is_empty());
+    let role = |context: &SecurityContext| offends(!context.se_linux_options().role().is_empty());
+    let found = Offenders::contexts(pod, &|context| foreign_type(context).or(user(context)).or(role(context)))?;
     let faults = [
-        Offenders::contexts(pod, "seLinuxOptions.type", &is_foreign).map(|found| found.values_called("type")),
-        Offenders::contexts(pod, "seLinuxOptions.user", &is_set).map(|_| "user may not be set".to_owned()),
-        Offenders::contexts(pod, "seLinuxOptions.role", &is_set).map(|_| "role may not be set".to_owned()),
+        Offenders::contexts(pod, &foreign_type).map(|found| found.values_called("type")),
+        Offenders::contexts(pod, &user).map(|_| "user may not be set".to_owned()),
+        Offenders::contexts(pod, &role).map(|_| "role may not be set".to_owned()),
     ];
     Some(format!(
         "{found} set forbidden securityContext.seLinuxOptions: {}",
@@ -124,7 +135,7 @@ pub(super) fn se_linux(pod: &Value, standard: Standard) -> Option<String> {
     ))
 }
 
-pub(super) fn seccomp(pod: &Value, standard: Standard) -> Option<String> {
+pub(super) fn seccomp(pod: &Pod, standard: Standard) -> Option<String> {
     if standard.since(19) {
         return unconfined_seccomp(pod).filter(|_| !standard.is_restricted());
     }
@@ -133,17 +144,19 @@ pub(super) fn seccomp(pod: &Value, standard: Standard) -> Option<String> {
     Some(format!("forbidden {} {}", plural("annotation", found.len()), joined(found, ", ")?))
 }
 
-pub(super) fn unconfined_seccomp(pod: &Value) -> Option<String> {
-    let found = Offenders::contexts(pod, "seccompProfile.type", &|kind| is_other_than(kind, CONFINING_PROFILES))?;
+pub(super) fn unconfined_seccomp(pod: &Pod) -> Option<String> {
+    let found = Offenders::contexts(pod, &|context| {
+        other_than(context.seccomp_profile().text(SeccompProfile::TYPE), CONFINING_PROFILES)
+    })?;
     Some(format!("{found} must not set securityContext.seccompProfile.type to {}", found.values()))
 }
 
-pub(super) fn sysctls(pod: &Value, standard: Standard) -> Option<String> {
-    let names = items(&pod["spec"]["securityContext"], "sysctls").iter().map(|sysctl| text(sysctl, "name"));
+pub(super) fn sysctls(pod: &Pod, standard: Standard) -> Option<String> {
+    let names = pod.spec().security_context().sysctls().iter().map(|sysctl| sysctl.name());
     joined(names.filter(|name| !allows(standard, SYSCTLS, name)).map(str::to_owned), ", ")
 }
 
-pub(super) fn host_process(pod: &Value, _: Standard) -> Option<String> {
-    let found = Offenders::contexts(pod, "windowsOptions.hostProcess", &|value| *value == true)?;
+pub(super) fn host_process(pod: &Pod, _: Standard) -> Option<String> {
+    let found = Offenders::contexts(pod, &|context| offends(context.windows_options().host_process() == Some(true)))?;
     Some(format!("{found} must not set securityContext.windowsOptions.hostProcess=true"))
 }

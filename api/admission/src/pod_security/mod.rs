@@ -5,14 +5,14 @@ mod offenders;
 mod policy;
 mod restricted;
 
-use api_json::Value;
+use api_types::core::Pod;
 
 pub(crate) use self::policy::{Policy, Standard};
 
 use self::policy::Level;
 
 /// A control: the short reason, and a check that returns the details of a violation.
-type Control = (&'static str, fn(&Value, Standard) -> Option<String>);
+type Control = (&'static str, fn(&Pod, Standard) -> Option<String>);
 
 /// In the order of Kubernetes' messages. A control that a restricted one covers stands back at that level.
 const BASELINE: &[Control] = &[
@@ -39,7 +39,7 @@ const RESTRICTED: &[Control] = &[
 ];
 
 /// The reason and the details of each control that a pod violates.
-pub(crate) fn violations(standard: Standard, pod: &Value) -> impl Iterator<Item = (&'static str, String)> {
+pub(crate) fn violations(standard: Standard, pod: &Pod) -> impl Iterator<Item = (&'static str, String)> {
     let lists: &[&[Control]] = match standard.level {
         Level::Privileged => &[],
         Level::Baseline => &[BASELINE],
@@ -49,7 +49,7 @@ pub(crate) fn violations(standard: Standard, pod: &Value) -> impl Iterator<Item 
 }
 
 /// The standard and all violations, as the end of a sentence; `None` for a pod that meets it.
-pub(crate) fn describe(standard: Standard, pod: &Value) -> Option<String> {
+pub(crate) fn describe(standard: Standard, pod: &Pod) -> Option<String> {
     let all: Vec<String> = violations(standard, pod).map(|(reason, details)| format!("{reason} ({details})")).collect();
     (!all.is_empty()).then(|| format!("PodSecurity \"{standard}\": {}", all.join(", ")))
 }

@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use api_json::Value;
-use api_kinds::path::text;
+use api_types::core::{Container, Pod, SecurityContext, Volume};
+use api_types::{Field, View};
 
 use crate::pod;
+
+/// Finds the forbidden value of a security context.
+type ContextCheck<'a> = &'a dyn Fn(&SecurityContext) -> Option<Value>;
 
 /// Displayed as `pod and containers "a", "b"`.
 #[derive(Default)]
@@ -21,52 +25,53 @@ pub(super) struct Offenders<'a> {
 }
 
 impl<'a> Offenders<'a> {
-    /// The items in which `forbidden` finds values.
-    pub(super) fn among<I: IntoIterator<Item: fmt::Display>>(
+    /// The items that have forbidden values, from the name and those values of each item.
+    fn among<I: IntoIterator<Item: fmt::Display>>(
         noun: &'static str,
-        items: impl Iterator<Item = &'a Value>,
-        forbidden: impl Fn(&'a Value) -> I,
+        items: impl Iterator<Item = (&'a str, I)>,
     ) -> Option<Self> {
         let mut found = Self { noun, ..Self::default() };
-        for item in items {
-            let mut values = forbidden(item).into_iter().peekable();
-            found.names.extend(values.peek().map(|_| text(item, "name")));
+        for (name, values) in items {
+            let mut values = values.into_iter().peekable();
+            found.names.extend(values.peek().map(|_| name));
             found.values.extend(values.map(|value| value.to_string()));
         }
         (!found.names.is_empty()).then_some(found)
     }
 
-    /// The containers in which `forbidden` finds values.
-    pub(super) fn containers<I: IntoIterator<Item = &'a Value>>(
-        pod: &'a Value,
-        forbidden: impl Fn(&'a Value) -> I,
-    ) -> Option<Self> {
-        Self::among("container", pod::containers(pod), forbidden)
+    /// The volumes in which `forbidden` finds a value.
+    pub(super) fn volumes(pod: &'a Pod, forbidden: fn(&Volume) -> Option<Value>) -> Option<Self> {
+        Self::among("volume", pod.spec().volumes().iter().map(|volume| (volume.name(), forbidden(volume))))
     }
 
-    /// The containers whose security context has a forbidden value at a path. A missing value is null.
-    pub(super) fn container_contexts(
-        pod: &'a Value,
-        path: &str,
-        is_forbidden: &dyn Fn(&Value) -> bool,
+    /// The containers in which `forbidden` finds values.
+    pub(super) fn containers<I: IntoIterator<Item: fmt::Display>>(
+        pod: &'a Pod,
+        forbidden: impl Fn(&'a Container) -> I,
     ) -> Option<Self> {
-        Self::containers(pod, |container| Some(setting(container, path)).filter(|value| is_forbidden(value)))
+        Self::among("container", pod::containers(pod).map(|container| (container.name(), forbidden(container))))
+    }
+
+    /// The containers in whose security context `forbidden` finds a value.
+    pub(super) fn container_contexts(pod: &'a Pod, forbidden: ContextCheck<'_>) -> Option<Self> {
+        Self::containers(pod, |container| forbidden(container.security_context()))
     }
 
     /// As [`Offenders::container_contexts`], and the pod by its own context.
-    pub(super) fn contexts(pod: &'a Value, path: &str, is_forbidden: &dyn Fn(&Value) -> bool) -> Option<Self> {
-        let (mut found, own) = (Self::container_contexts(pod, path, is_forbidden), setting(&pod["spec"], path));
-        if is_forbidden(own) {
+    pub(super) fn contexts(pod: &'a Pod, forbidden: ContextCheck<'_>) -> Option<Self> {
+        let mut found = Self::container_contexts(pod, forbidden);
+        if let Some(value) = forbidden(inherited_context(pod)) {
             let found = found.get_or_insert_default();
             found.pod = true;
-            found.values.insert(own.to_string());
+            found.values.insert(value.to_string());
         }
         found
     }
 
-    /// The containers that neither set a value nor inherit the pod's.
-    pub(super) fn without(pod: &'a Value, path: &str) -> Option<Self> {
-        Self::container_contexts(pod, path, &Value::is_null).filter(|_| setting(&pod["spec"], path).is_null())
+    /// The containers that neither set a field nor inherit the pod's.
+    pub(super) fn without<T>(pod: &'a Pod, field: Field<SecurityContext, T>) -> Option<Self> {
+        let found = Self::container_contexts(pod, &|context| offends(!context.has(field)));
+        found.filter(|_| !inherited_context(pod).has(field))
     }
 
     /// `"a", "b"`
@@ -97,18 +102,23 @@ impl fmt::Display for Offenders<'_> {
     }
 }
 
-/// The value at a dotted path in the security context of a container or a spec.
-fn setting<'a>(holder: &'a Value, path: &str) -> &'a Value {
-    path.split('.').fold(&holder["securityContext"], |value, name| &value[name])
+/// The pod's security context as the defaults of its containers. The fields that both have bear the same names.
+fn inherited_context(pod: &Pod) -> &SecurityContext {
+    SecurityContext::of(pod.spec().security_context().json())
 }
 
 pub(super) fn plural(noun: &str, count: usize) -> String {
     format!("{noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Whether the value is a text other than these.
-pub(super) fn is_other_than(value: &Value, allowed: &[&str]) -> bool {
-    value.as_str().is_some_and(|text| !allowed.contains(&text))
+/// A text as a forbidden value, unless it is absent or one of these.
+pub(super) fn other_than(text: Option<&str>, allowed: &[&str]) -> Option<Value> {
+    text.filter(|text| !allowed.contains(text)).map(Value::from)
+}
+
+/// The finding of a control whose message shows no value.
+pub(super) fn offends(is_forbidden: bool) -> Option<Value> {
+    is_forbidden.then_some(Value::Null)
 }
 
 /// `None` when there are no parts.

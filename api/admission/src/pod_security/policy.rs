@@ -3,8 +3,8 @@
 use std::fmt;
 
 use api_json::Value;
-use api_kinds::path::{entries, has};
 use api_kinds::{Cause, Causes, Reason};
+use api_types::core::{Namespace, Pod};
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
@@ -54,13 +54,13 @@ impl Standard {
     }
 
     /// Root in a user namespace is not root on the node.
-    pub(super) fn exempts_user_namespace(self, pod: &Value) -> bool {
-        self.since(35) && pod["spec"]["hostUsers"] == false
+    pub(super) fn exempts_user_namespace(self, pod: &Pod) -> bool {
+        self.since(35) && pod.spec().host_users() == Some(false)
     }
 
     /// Pods for Windows cannot set the fields for Linux.
-    pub(super) fn exempts_windows(self, pod: &Value) -> bool {
-        self.since(25) && pod["spec"]["os"]["name"] == "windows"
+    pub(super) fn exempts_windows(self, pod: &Pod) -> bool {
+        self.since(25) && pod.spec().os().name() == "windows"
     }
 
     /// Takes the value of the label of a mode. A wrong one means `fallback`.
@@ -98,22 +98,20 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    pub(crate) fn of(namespace: &Value) -> Self {
-        let mut policy = Self::default();
-        for (key, value) in entries(&namespace["metadata"], "labels") {
-            if let Some(Err(detail)) =
-                key.strip_prefix(PREFIX).zip(value.as_str()).map(|(key, value)| policy.set(key, value))
-            {
+    pub(crate) fn of(namespace: &Namespace) -> Self {
+        let (mut policy, labels) = (Self::default(), namespace.metadata().labels());
+        for (key, value) in labels.iter() {
+            if let Some(Err(detail)) = key.strip_prefix(PREFIX).map(|mode| policy.set(mode, value)) {
+                let value = Value::from(value);
                 let (field, message) = (format!("metadata.labels[{key}]"), format!("Invalid value: {value}: {detail}"));
                 policy.faults.push(Cause { reason: Reason::Invalid, field, message });
             }
         }
         policy.faults.sort_by(|a, b| a.field.cmp(&b.field));
         // Without a label of their own, warnings are about what is enforced.
-        let labels = &namespace["metadata"]["labels"];
-        if !has(labels, "pod-security.kubernetes.io/warn") {
+        if !labels.contains_key("pod-security.kubernetes.io/warn") {
             policy.warn.level = policy.enforce.level;
-            if !has(labels, "pod-security.kubernetes.io/warn-version") {
+            if !labels.contains_key("pod-security.kubernetes.io/warn-version") {
                 policy.warn.minor = policy.enforce.minor;
             }
         }

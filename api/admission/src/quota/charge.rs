@@ -2,12 +2,13 @@
 
 use api_json::Value;
 use api_kinds::Kind;
-use api_kinds::path::{has, text};
 use api_kinds::pod::POD;
+use api_kinds::pod::requests::Resources;
+use api_types::View;
+use api_types::core::{Pod, ResourceQuota};
 
 use super::usage::{counts, usage};
 use super::{pod_usage, scopes};
-use crate::resources::Resources;
 use crate::review::{Refusal, require};
 
 /// The creation or update of an object.
@@ -27,7 +28,7 @@ impl Write<'_> {
     /// Whether a write of this sort can use more of any quota.
     pub fn may_consume(&self) -> bool {
         let Some(old) = self.old else { return self.kind.namespaced() };
-        let is_terminating = |pod: &Value| has(&pod["spec"], "activeDeadlineSeconds");
+        let is_terminating = |pod: &Value| scopes::is_terminating(Pod::of(pod));
         match (self.kind.builtin_name(), self.subresource) {
             ("Pod", "") => is_terminating(self.new) != is_terminating(old),
             ("Pod", "resize") | ("Service", "") | ("PersistentVolumeClaim", _) => true,
@@ -38,21 +39,23 @@ impl Write<'_> {
 
 /// The `status.used` of a quota after a write; `None` when it stays. A quota binds by `status.hard`, which its controller sets.
 pub fn charge(quota: &Value, write: &Write<'_>, now_us: i64) -> Result<Option<Resources>, Refusal> {
-    let (name, kind) = (text(&quota["metadata"], "name"), write.kind);
+    let quota = ResourceQuota::of(quota);
+    let (name, kind) = (quota.metadata().name(), write.kind);
     let hard: Resources =
-        Resources::of(&quota["status"]["hard"]).iter().filter(|(name, _)| counts(kind, name)).collect();
+        Resources::from(quota.status().hard()).iter().filter(|(name, _)| counts(kind, name)).collect();
     if hard.is_empty() || !scopes::contain(quota, kind, write.new) {
         return Ok(None);
     }
     if kind.is(&POD) {
-        let lacks: Vec<String> = hard.iter().filter_map(|(name, _)| pod_usage::unspecified(write.new, name)).collect();
+        let lacks: Vec<String> =
+            hard.iter().filter_map(|(name, _)| pod_usage::unspecified(Pod::of(write.new), name)).collect();
         require!(lacks.is_empty(), "failed quota: {name}: must specify {}", lacks.join("; "));
     }
-    let used = Resources::of(&quota["status"]["used"]);
+    let used = Resources::from(quota.status().used());
     let unknown: Vec<&str> = hard.iter().map(|(name, _)| name).filter(|name| used.get(name).is_none()).collect();
     require!(unknown.is_empty(), "status unknown for quota: {name}, resources: {}", unknown.join(","));
-    let before = write.old.map(|old| usage(quota, &hard, kind, old, now_us)).unwrap_or_default();
-    let requested = increase(&before, &usage(quota, &hard, kind, write.new, now_us));
+    let before = write.old.map(|old| usage(quota.json(), &hard, kind, old, now_us)).unwrap_or_default();
+    let requested = increase(&before, &usage(quota.json(), &hard, kind, write.new, now_us));
     let mut total = used.clone();
     total.add(&requested);
     let exceeded: Vec<&str> =

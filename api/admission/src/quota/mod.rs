@@ -6,11 +6,10 @@ mod pod_usage;
 mod scopes;
 mod usage;
 
+pub use api_kinds::pod::requests::Resources;
 pub use charge::{Write, charge};
 pub use pod_usage::abandoned_at_us;
 pub use usage::{counts, depends_on_content, usage};
-
-pub use crate::resources::Resources;
 
 /// An annotation of a quota: the number of its charges whose objects are still being written. A count would overlook them.
 pub const PENDING_CHARGES: &str = "trireme.io/pending-charges";

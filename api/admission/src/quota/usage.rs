@@ -2,11 +2,14 @@
 
 use api_json::Value;
 use api_kinds::Kind;
-use api_kinds::path::{integer, items, text};
-use api_kinds::quantity::Quantity;
+use api_kinds::pod::requests::Resources;
+use api_types::View;
+use api_types::core::{PersistentVolumeClaim, Pod, ResourceQuota, Service, ServiceSpec, ServiceType};
+use api_types::quantity::Quantity;
+use api_types::resource::{DeviceAllocationMode, ResourceClaim};
 
 use super::{pod_usage, scopes};
-use crate::resources::{Resources, storage_class};
+use crate::claim::storage_class;
 
 const BY_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
 const BY_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
@@ -39,15 +42,15 @@ pub fn depends_on_content(kind: &Kind) -> bool {
 
 /// What an object uses of the resources that `hard` names; nothing when it is outside of the quota's scopes.
 pub fn usage(quota: &Value, hard: &Resources, kind: &Kind, object: &Value, now_us: i64) -> Resources {
-    if !scopes::contain(quota, kind, object) {
+    if !scopes::contain(ResourceQuota::of(quota), kind, object) {
         return Resources::default();
     }
     let one = Quantity::from_value(1);
     let own = match kind.builtin_name() {
-        "Pod" => pod_usage::of(object, now_us),
-        "Service" => of_service(&object["spec"]),
-        "PersistentVolumeClaim" => of_volume_claim(object),
-        "ResourceClaim" => of_device_claim(object),
+        "Pod" => pod_usage::of(Pod::of(object), now_us),
+        "Service" => of_service(Service::of(object).spec()),
+        "PersistentVolumeClaim" => of_volume_claim(PersistentVolumeClaim::of(object)),
+        "ResourceClaim" => of_device_claim(ResourceClaim::of(object)),
         _ => Resources::from_iter([(kind.plural, one)]),
     };
     let limited = hard.iter().filter(|(name, _)| counts(kind, name));
@@ -56,20 +59,20 @@ pub fn usage(quota: &Value, hard: &Resources, kind: &Kind, object: &Value, now_u
         .collect()
 }
 
-fn of_service(spec: &Value) -> Resources {
-    let is_balanced = spec["type"] == "LoadBalancer";
-    let allocates = spec["type"] == "NodePort" || (is_balanced && spec["allocateLoadBalancerNodePorts"] != false);
-    let node_ports =
-        items(spec, "ports").iter().map(|port| i64::from(allocates || integer(port, "nodePort") != 0)).sum();
+fn of_service(spec: &ServiceSpec) -> Resources {
+    let is_balanced = spec.type_() == Some(ServiceType::LoadBalancer);
+    let allocates = spec.type_() == Some(ServiceType::NodePort)
+        || (is_balanced && spec.allocate_load_balancer_node_ports() != Some(false));
+    let node_ports = spec.ports().iter().map(|port| i64::from(allocates || port.node_port().unwrap_or(0) != 0)).sum();
     let counts =
         [("services", 1), ("services.nodeports", node_ports), ("services.loadbalancers", i64::from(is_balanced))];
     counts.into_iter().map(|(name, count)| (name, Quantity::from_value(count))).collect()
 }
 
-fn of_volume_claim(claim: &Value) -> Resources {
+fn of_volume_claim(claim: &PersistentVolumeClaim) -> Resources {
     // A request that is lowered after a failed expansion frees nothing until the volume is known not to grow.
-    let lists = [&claim["spec"]["resources"]["requests"], &claim["status"]["allocatedResources"]];
-    let size = lists.iter().filter_map(|list| Quantity::of_json(&list["storage"])).max().unwrap_or_default();
+    let lists = [claim.spec().resources().requests(), claim.status().allocated_resources()];
+    let size = lists.iter().filter_map(|list| list.at("storage").quantity()).max().unwrap_or_default();
     let bytes = if size.is_whole() { size } else { Quantity::from_value(size.value()) };
     let mut usage = Resources::default();
     for (name, amount) in [("persistentvolumeclaims", Quantity::from_value(1)), ("requests.storage", bytes)] {
@@ -82,13 +85,17 @@ fn of_volume_claim(claim: &Value) -> Resources {
 }
 
 /// Of the alternatives of a request, the largest of each class counts.
-fn of_device_claim(claim: &Value) -> Resources {
+fn of_device_claim(claim: &ResourceClaim) -> Resources {
     let mut usage = Resources::default();
-    for request in items(&claim["spec"]["devices"], "requests") {
+    for request in claim.spec().devices().requests() {
+        let listed =
+            request.first_available().iter().map(|one| (one.device_class_name(), one.allocation_mode(), one.count()));
+        let exact =
+            request.exactly().present().map(|one| (one.device_class_name(), one.allocation_mode(), one.count()));
         let mut largest = Resources::default();
-        for option in items(request, "firstAvailable").iter().chain(request.get("exactly")) {
-            let devices = if option["allocationMode"] == "All" { DEVICES_MAX } else { integer(option, "count") };
-            let name = format!("{}{BY_DEVICE_CLASS}", text(option, "deviceClassName"));
+        for (class, mode, count) in listed.chain(exact) {
+            let devices = if mode == Some(DeviceAllocationMode::All) { DEVICES_MAX } else { count.unwrap_or(0) };
+            let name = format!("{class}{BY_DEVICE_CLASS}");
             largest.raise_to(&Resources::from_iter([(name, Quantity::from_value(devices))]));
         }
         usage.add(&largest);

@@ -48,6 +48,17 @@ fn objects_use_resources_by_their_kind() {
 }
 
 #[test]
+fn a_resize_counts_until_the_node_refuses_it() {
+    let mut pod = pod(json!({}), cpu("4"));
+    pod["status"] = json!({"containerStatuses": [{"name": "c", "allocatedResources": {"cpu": "5"}}]});
+    assert_eq!(used(&json!({}), "pods", &pod, "cpu"), "5");
+    pod["status"]["containerStatuses"][0]["allocatedResources"]["cpu"] = "1".into();
+    assert_eq!(used(&json!({}), "pods", &pod, "cpu"), "4");
+    pod["status"]["conditions"] = json!([{"type": "PodResizePending", "reason": "Infeasible"}]);
+    assert_eq!(used(&json!({}), "pods", &pod, "cpu"), "1");
+}
+
+#[test]
 fn scopes_narrow_a_quota() {
     let pod = pod(json!({"priorityClassName": "high"}), cpu("1"));
     let class = |operator| json!({"scopeSelector": {"matchExpressions": [{"scopeName": "PriorityClass", "operator": operator, "values": ["high"]}]}});

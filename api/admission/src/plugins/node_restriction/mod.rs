@@ -7,7 +7,12 @@ mod pods;
 
 use api_json::Value;
 use api_kinds::equality::same;
-use api_kinds::path::copy;
+use api_types::View;
+use api_types::authentication::TokenRequest;
+use api_types::certificates::{CertificateSigningRequest, PodCertificateRequest};
+use api_types::core::{Node, PersistentVolumeClaim, PersistentVolumeClaimStatus};
+use api_types::meta::ObjectMeta;
+use api_types::resource::ResourceSlice;
 
 use crate::review::{Plugin, Refusal, Review, require};
 
@@ -19,12 +24,18 @@ fn check(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     let Some(node) = review.node else { return Ok(()) };
     require!(!node.is_empty(), "could not determine node from user \"system:node:\"");
     match review.kind.builtin_name() {
-        "Node" => node::check(review, object, node)?,
+        "Node" => node::check(review, Node::of(object), node)?,
         "Pod" => pods::check(review, object, node)?,
-        "PersistentVolumeClaim" => check_claim(review, object, node)?,
-        "ServiceAccount" if review.subresource == "token" => credentials::check_token(review, &object["spec"], node)?,
-        "PodCertificateRequest" => credentials::check_pod_certificate(review, &object["spec"], node)?,
-        "CertificateSigningRequest" if review.creates() => credentials::check_node_certificate(object, node)?,
+        "PersistentVolumeClaim" => check_claim(review, PersistentVolumeClaim::of(object), node)?,
+        "ServiceAccount" if review.subresource == "token" => {
+            credentials::check_token(review, TokenRequest::of(object).spec(), node)?
+        }
+        "PodCertificateRequest" => {
+            credentials::check_pod_certificate(review, PodCertificateRequest::of(object).spec(), node)?
+        }
+        "CertificateSigningRequest" if review.creates() => {
+            credentials::check_node_certificate(CertificateSigningRequest::of(object), node)?
+        }
         "Lease" => {
             require!(
                 review.namespace == "kube-node-lease",
@@ -36,7 +47,7 @@ fn check(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
         "ResourceSlice" => {
             let (verb, slice) = if review.creates() { ("create", object) } else { ("change", review.old) };
             require!(
-                slice["spec"]["nodeName"] == node,
+                ResourceSlice::of(slice).spec().node_name() == node,
                 "can only {verb} ResourceSlice with the same NodeName as the requesting node"
             );
         }
@@ -46,17 +57,21 @@ fn check(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
 }
 
 /// A node reports the progress of an expansion, and nothing else.
-fn check_claim(review: &Review<'_>, claim: &Value, node: &str) -> Result<(), Refusal> {
+fn check_claim(review: &Review<'_>, claim: &PersistentVolumeClaim, node: &str) -> Result<(), Refusal> {
     require!(review.updates("status"), "may only update PVC status");
-    let (old, mut rest) = (review.old, claim.clone());
-    for field in ["capacity", "conditions", "allocatedResources", "allocatedResourceStatuses"] {
-        copy(&mut rest["status"], &old["status"], field);
+    let (old, mut rest) = (PersistentVolumeClaim::of(review.old), claim.clone());
+    if let Some(status) = rest.get_mut(PersistentVolumeClaim::STATUS) {
+        status.copy_from(old.status(), PersistentVolumeClaimStatus::CAPACITY);
+        status.copy_from(old.status(), PersistentVolumeClaimStatus::CONDITIONS);
+        status.copy_from(old.status(), PersistentVolumeClaimStatus::ALLOCATED_RESOURCES);
+        status.copy_from(old.status(), PersistentVolumeClaimStatus::ALLOCATED_RESOURCE_STATUSES);
     }
-    for field in ["resourceVersion", "managedFields"] {
-        copy(&mut rest["metadata"], &old["metadata"], field);
-    }
+    rest.metadata_mut().copy_from(old.metadata(), ObjectMeta::RESOURCE_VERSION);
+    rest.metadata_mut().copy_from(old.metadata(), ObjectMeta::MANAGED_FIELDS);
     require!(
-        ["metadata", "spec", "status"].iter().all(|part| same(&rest[part], &old[part])),
+        same(rest.metadata().json(), old.metadata().json())
+            && same(rest.spec().json(), old.spec().json())
+            && same(rest.status().json(), old.status().json()),
         "node {node:?} is not allowed to update fields other than status.quantity and status.conditions"
     );
     Ok(())

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use api_json::Value;
 use api_kinds::equality::same;
-use api_kinds::path::{entries, items};
+use api_types::View;
+use api_types::core::Node;
 
 use crate::review::{Operation, Refusal, Review, require};
 
@@ -22,18 +22,21 @@ const KUBELET_LABELS: &[&str] = &[
     "topology.kubernetes.io/zone",
 ];
 
-pub(super) fn check(review: &Review<'_>, new: &Value, node: &str) -> Result<(), Refusal> {
+pub(super) fn check(review: &Review<'_>, new: &Node, node: &str) -> Result<(), Refusal> {
     require!(review.name == node, "node {node:?} is not allowed to modify node {:?}", review.name);
-    let (old, labels) = (review.old, changed_reserved_labels(new, review.old));
+    let old = Node::of(review.old);
+    let labels = changed_reserved_labels(new, old);
     match review.operation {
         Operation::Create => {
             require!(labels.is_empty(), "node {node:?} is not allowed to set the following labels: {labels}")
         }
         Operation::Update => {
             // An update of the status keeps the spec, whatever it sends.
-            let keeps_taints = review.subresource == "status" || same(&new["spec"]["taints"], &old["spec"]["taints"]);
+            let keeps_taints =
+                review.subresource == "status" || same(new.spec().taints().json(), old.spec().taints().json());
             require!(keeps_taints, "node {node:?} is not allowed to modify taints");
-            let keeps_owners = items(&new["metadata"], "ownerReferences") == items(&old["metadata"], "ownerReferences");
+            let keeps_owners =
+                new.metadata().owner_references().as_slice() == old.metadata().owner_references().as_slice();
             require!(keeps_owners, "node {node:?} is not allowed to modify ownerReferences");
             require!(labels.is_empty(), "is not allowed to modify labels: {labels}");
         }
@@ -42,11 +45,10 @@ pub(super) fn check(review: &Review<'_>, new: &Value, node: &str) -> Result<(), 
     Ok(())
 }
 
-fn changed_reserved_labels(new: &Value, old: &Value) -> String {
-    let (new, old) = (&new["metadata"], &old["metadata"]);
-    let keys = entries(new, "labels").chain(entries(old, "labels")).map(|(key, _)| key);
+fn changed_reserved_labels(new: &Node, old: &Node) -> String {
+    let (new, old) = (new.metadata().labels(), old.metadata().labels());
     let changed: BTreeSet<&str> =
-        keys.filter(|key| new["labels"][key] != old["labels"][key] && is_reserved(key)).collect();
+        new.keys().chain(old.keys()).filter(|key| new.get(key) != old.get(key) && is_reserved(key)).collect();
     Vec::from_iter(changed).join(", ")
 }
 

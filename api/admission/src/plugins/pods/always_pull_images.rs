@@ -1,43 +1,62 @@
 //! AlwaysPullImages: every image is pulled, so that a pod needs credentials also for an image that its node has.
 
-use api_json::Value;
-use api_kinds::path::{each_mut, items, part, text};
+use api_types::View;
+use api_types::core::{Container, EphemeralContainer, Pod, PodSpec, PullPolicy, Volume};
 
-use crate::pod::{self, CONTAINER_LISTS};
-use crate::review::{Plugin, Refusal, Review, require};
+use crate::pod;
+use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
 
-pub(crate) const PLUGIN: Plugin =
-    Plugin { mutate, validate, is_default: false, ..Plugin::new("AlwaysPullImages", &["Pod"]) };
+pub(crate) const PLUGIN: Plugin = Plugin {
+    mutate: mutating!(mutate),
+    validate: validating!(validate),
+    is_default: false,
+    ..Plugin::new("AlwaysPullImages", &["Pod"])
+};
 
 /// Pods from before the plugin was enabled can still be updated.
-fn brings_new_image(review: &Review<'_>, pod: &Value) -> bool {
+fn brings_new_image(review: &Review<'_>, pod: &Pod) -> bool {
     (review.writes() || review.updates("ephemeralcontainers"))
-        && pod::images(pod).any(|image| pod::images(review.old).all(|old| old != image))
+        && pod::images(pod).any(|image| pod::images(Pod::of(review.old)).all(|old| old != image))
 }
 
-fn mutate(review: &mut Review<'_>, pod: &mut Value) -> Result<(), Refusal> {
-    if brings_new_image(review, pod) {
-        for list in CONTAINER_LISTS {
-            each_mut(&mut pod["spec"], list).for_each(|container| container["imagePullPolicy"] = "Always".into());
-        }
-        let images = each_mut(&mut pod["spec"], "volumes").filter_map(|volume| part(volume, "image"));
-        images.for_each(|image| image["pullPolicy"] = "Always".into());
-    }
-    Ok(())
-}
-
-fn validate(review: &mut Review<'_>, pod: &Value) -> Result<(), Refusal> {
+fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
     if !brings_new_image(review, pod) {
         return Ok(());
     }
-    for list in CONTAINER_LISTS {
-        for (index, container) in items(&pod["spec"], list).iter().enumerate() {
-            let policy = text(container, "imagePullPolicy");
-            require!(
-                policy == "Always",
-                "spec.{list}[{index}].imagePullPolicy: Unsupported value: {policy:?}: supported values: \"Always\""
-            );
+    let spec = pod.spec_mut();
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        for container in spec.get_mut(list).into_iter().flatten() {
+            container.set_image_pull_policy(PullPolicy::Always);
         }
+    }
+    for container in spec.get_mut(PodSpec::EPHEMERAL_CONTAINERS).into_iter().flatten() {
+        container.set_image_pull_policy(PullPolicy::Always);
+    }
+    let volumes = spec.get_mut(PodSpec::VOLUMES).into_iter().flatten();
+    volumes
+        .filter_map(|volume| volume.get_mut(Volume::IMAGE))
+        .for_each(|image| image.set_pull_policy(PullPolicy::Always));
+    Ok(())
+}
+
+fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
+    if !brings_new_image(review, pod) {
+        return Ok(());
+    }
+    let spec = pod.spec();
+    check_policies(PodSpec::INIT_CONTAINERS.name(), spec.init_containers().iter())?;
+    check_policies(PodSpec::CONTAINERS.name(), spec.containers().iter())?;
+    let ephemeral = spec.ephemeral_containers().iter().map(EphemeralContainer::as_container);
+    check_policies(PodSpec::EPHEMERAL_CONTAINERS.name(), ephemeral)
+}
+
+fn check_policies<'a>(list: &str, containers: impl Iterator<Item = &'a Container>) -> Result<(), Refusal> {
+    for (index, container) in containers.enumerate() {
+        require!(
+            container.image_pull_policy() == Some(PullPolicy::Always),
+            "spec.{list}[{index}].imagePullPolicy: Unsupported value: {:?}: supported values: \"Always\"",
+            container.text(Container::IMAGE_PULL_POLICY).unwrap_or_default()
+        );
     }
     Ok(())
 }

@@ -1,8 +1,10 @@
 //! Priority: resolves the PriorityClass of a pod or a group of pods, and allows one default class.
 
 use api_json::Value;
-use api_kinds::path::{copy, has, integer, text};
 use api_kinds::scheduling::{PRIORITY_CLASS, SYSTEM_CLASSES, system_class};
+use api_types::core::{Pod, PodSpec, PreemptionPolicy};
+use api_types::scheduling::{PodGroup, PodGroupSpec, PriorityClass};
+use api_types::{Field, View};
 
 use crate::review::{Plugin, Refusal, Review, require};
 
@@ -12,15 +14,20 @@ pub(crate) const PLUGIN: Plugin =
 fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     match review.kind.kind {
         "Pod" if review.creates() => {
-            let class = set_priority(review, &mut object["spec"])?;
-            set_preemption_policy(&class, &mut object["spec"])?;
+            let spec = Pod::of_mut(object).spec_mut();
+            let class = set_priority(review, spec, PodSpec::PRIORITY_CLASS_NAME, PodSpec::PRIORITY)?;
+            set_preemption_policy(class.as_ref(), spec)?;
         }
-        "PodGroup" if review.creates() => drop(set_priority(review, &mut object["spec"])?),
+        "PodGroup" if review.creates() => {
+            let spec = PodGroup::of_mut(object).spec_mut();
+            set_priority(review, spec, PodGroupSpec::PRIORITY_CLASS_NAME, PodGroupSpec::PRIORITY)?;
+        }
         // A client may replace a pod by the manifest that it was created from.
         "Pod" if review.updates("") => {
-            for field in ["priority", "preemptionPolicy"] {
-                if !has(&object["spec"], field) {
-                    copy(&mut object["spec"], &review.old["spec"], field);
+            let Some(spec) = Pod::of_mut(object).get_mut(Pod::SPEC) else { return Ok(()) };
+            for field in [PodSpec::PRIORITY.untyped(), PodSpec::PREEMPTION_POLICY.untyped()] {
+                if !spec.has(field) {
+                    spec.copy_from(Pod::of(review.old).spec(), field);
                 }
             }
         }
@@ -29,54 +36,60 @@ fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Returns the class; null when there is none.
-fn set_priority(review: &Review<'_>, spec: &mut Value) -> Result<Value, Refusal> {
-    let class = match text(spec, "priorityClassName") {
-        "" => default_class(review).unwrap_or_default(),
-        name => named_class(review, name)?,
+/// Sets these two fields of a spec from its class, and returns the class.
+fn set_priority<S: View>(
+    review: &Review<'_>,
+    spec: &mut S,
+    class_name: Field<S, String>,
+    priority: Field<S, i64>,
+) -> Result<Option<PriorityClass>, Refusal> {
+    let class = match spec.get(class_name) {
+        "" => default_class(review),
+        name => Some(named_class(review, name)?),
     };
-    let value = integer(&class, "value");
-    let given = spec["priority"].as_i64().unwrap_or(value);
+    let value = class.as_ref().and_then(PriorityClass::value).unwrap_or(0);
+    let given = spec.get(priority).unwrap_or(value);
     require!(
         given == value,
         "the integer value of priority ({given}) must not be provided in pod spec; priority admission controller computed {value} from the given PriorityClass name"
     );
-    if !class.is_null() {
-        spec["priorityClassName"] = class["metadata"]["name"].clone();
+    if let Some(class) = &class {
+        spec.set(class_name, class.metadata().name());
     }
-    spec["priority"] = value.into();
+    spec.set(priority, value);
     Ok(class)
 }
 
-fn set_preemption_policy(class: &Value, spec: &mut Value) -> Result<(), Refusal> {
-    let policy = class["preemptionPolicy"].as_str().unwrap_or("PreemptLowerPriority");
-    let given = spec["preemptionPolicy"].as_str().unwrap_or(policy);
+fn set_preemption_policy(class: Option<&PriorityClass>, spec: &mut PodSpec) -> Result<(), Refusal> {
+    let policy = class.and_then(PriorityClass::preemption_policy).unwrap_or(PreemptionPolicy::PreemptLowerPriority);
+    let given = spec.text(PodSpec::PREEMPTION_POLICY).unwrap_or(policy.as_str());
     require!(
-        given == policy,
+        given == policy.as_str(),
         "the string value of PreemptionPolicy ({given}) must not be provided in pod spec; priority admission controller computed {policy} from the given PriorityClass name"
     );
-    spec["preemptionPolicy"] = policy.into();
+    spec.set_preemption_policy(policy);
     Ok(())
 }
 
 /// The classes of the system are known before they are stored.
-fn named_class(review: &Review<'_>, name: &str) -> Result<Value, Refusal> {
+fn named_class(review: &Review<'_>, name: &str) -> Result<PriorityClass, Refusal> {
     let of_system = || SYSTEM_CLASSES.into_iter().find(|(known, ..)| *known == name).map(system_class);
-    let class = review.get(&PRIORITY_CLASS, name).or_else(of_system);
+    let class = review.get(&PRIORITY_CLASS, name).or_else(|| of_system().map(PriorityClass::from_json));
     class.ok_or_else(|| Refusal::Forbidden(format!("no PriorityClass with name {name} was found")))
 }
 
 /// Of several defaults, which concurrent requests can make, the lowest counts.
-fn default_class(review: &Review<'_>) -> Option<Value> {
-    let defaults = review.list(&PRIORITY_CLASS).into_iter().filter(|class| class["globalDefault"] == true);
-    defaults.min_by_key(|class| integer(class, "value"))
+fn default_class(review: &Review<'_>) -> Option<PriorityClass> {
+    let classes = review.list::<PriorityClass>(&PRIORITY_CLASS).into_iter();
+    classes.filter(|class| class.global_default() == Some(true)).min_by_key(|class| class.value().unwrap_or(0))
 }
 
-fn validate(review: &mut Review<'_>, class: &Value) -> Result<(), Refusal> {
-    if class["globalDefault"] == true
+fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
+    if review.kind.is(&PRIORITY_CLASS)
+        && PriorityClass::of(object).global_default() == Some(true)
         && let Some(default) = default_class(review)
     {
-        let name = text(&default["metadata"], "name");
+        let name = default.metadata().name();
         require!(name == review.name, "PriorityClass {name} is already marked as default. Only one default can exist");
     }
     Ok(())

@@ -1,55 +1,56 @@
 //! RuntimeClass: a new pod gets the overhead, the node selector and the tolerations of its class.
 
-use api_json::Value;
-use api_kinds::path::{count, entries, items};
+use api_kinds::pod::requests::Resources;
 use api_kinds::runtime_class::RUNTIME_CLASS;
+use api_types::View;
+use api_types::core::{Pod, PodSpec};
+use api_types::node::RuntimeClass;
 
 use super::tolerations::tolerate;
-use crate::resources::Resources;
-use crate::review::{Plugin, Refusal, Review, require};
+use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
 
-pub(crate) const PLUGIN: Plugin = Plugin { mutate, validate, ..Plugin::new("RuntimeClass", &["Pod"]) };
+pub(crate) const PLUGIN: Plugin =
+    Plugin { mutate: mutating!(mutate), validate: validating!(validate), ..Plugin::new("RuntimeClass", &["Pod"]) };
 
-/// Null for a pod without a class.
-fn class_of(review: &Review<'_>, pod: &Value) -> Result<Value, Refusal> {
-    let Some(name) = pod["spec"]["runtimeClassName"].as_str() else { return Ok(Value::Null) };
+/// Absent for a pod without a class.
+fn class_of(review: &Review<'_>, pod: &Pod) -> Result<RuntimeClass, Refusal> {
+    let Some(name) = pod.spec().text(PodSpec::RUNTIME_CLASS_NAME) else { return Ok(RuntimeClass::absent().clone()) };
     review
         .get(&RUNTIME_CLASS, name)
         .ok_or_else(|| Refusal::Forbidden(format!("pod rejected: RuntimeClass {name:?} not found")))
 }
 
-fn mutate(review: &mut Review<'_>, pod: &mut Value) -> Result<(), Refusal> {
+fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
     if !review.creates() {
         return Ok(());
     }
     let class = class_of(review, pod)?;
-    if count(&class["overhead"], "podFixed") > 0 && count(&pod["spec"], "overhead") == 0 {
-        pod["spec"]["overhead"] = class["overhead"]["podFixed"].clone();
+    if !class.overhead().pod_fixed().is_empty() && pod.spec().overhead().is_empty() {
+        pod.spec_mut().set_overhead(class.overhead().pod_fixed());
     }
-    for (key, value) in entries(&class["scheduling"], "nodeSelector") {
-        let wanted = value.as_str().unwrap_or_default();
-        let own = pod["spec"]["nodeSelector"][key].as_str().unwrap_or(wanted);
+    for (key, wanted) in class.scheduling().node_selector().iter() {
+        let own = pod.spec().node_selector().get(key).unwrap_or(wanted);
         require!(
             own == wanted,
             "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {wanted}; pod.spec.nodeSelector[{key}] = {own}"
         );
-        pod["spec"]["nodeSelector"][key] = value.clone();
+        pod.spec_mut().node_selector_mut().insert(key, wanted);
     }
-    items(&class["scheduling"], "tolerations").iter().for_each(|toleration| tolerate(pod, toleration.clone()));
+    class.scheduling().tolerations().iter().for_each(|toleration| tolerate(pod, toleration));
     Ok(())
 }
 
-fn validate(review: &mut Review<'_>, pod: &Value) -> Result<(), Refusal> {
+fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     if !review.creates() {
         return Ok(());
     }
-    let (class, own) = (class_of(review, pod)?, Resources::of(&pod["spec"]["overhead"]));
+    let (class, own) = (class_of(review, pod)?, Resources::from(pod.spec().overhead()));
     require!(
-        own.is_empty() || class["overhead"].is_object(),
+        own.is_empty() || class.overhead().is_present(),
         "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
     );
     require!(
-        own == Resources::of(&class["overhead"]["podFixed"]),
+        own == Resources::from(class.overhead().pod_fixed()),
         "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
     );
     Ok(())

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 
 use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;
-use api_kinds::path::text;
 use api_kinds::pod::POD;
+use api_types::View;
+use api_types::apps::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use api_types::batch::{CronJob, Job};
+use api_types::core::{Namespace, Pod, PodTemplate, ReplicationController};
 
 use crate::pod;
 use crate::pod_security::{Policy, Standard, describe, violations};
@@ -26,20 +29,29 @@ fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     if !review.writes() && !review.updates("ephemeralcontainers") {
         return Ok(());
     }
-    match review.kind.kind {
-        "Namespace" => check_namespace(review, object),
-        // A pod from before the label can still be labelled, and lose its finalizers.
-        "Pod" if !review.creates() && pod::images(object).eq(pod::images(review.old)) => Ok(()),
-        "Pod" => check_pod(review, object),
-        "PodTemplate" => check_pod(review, &object["template"]),
-        "CronJob" => check_pod(review, &object["spec"]["jobTemplate"]["spec"]["template"]),
-        _ => check_pod(review, &object["spec"]["template"]),
-    }
+    let template = match review.kind.kind {
+        "Namespace" => return check_namespace(review, Namespace::of(object)),
+        "Pod" => {
+            let (pod, old) = (Pod::of(object), Pod::of(review.old));
+            // A pod from before the label can still be labelled, and lose its finalizers.
+            let is_exempt = !review.creates() && pod::images(pod).eq(pod::images(old));
+            return if is_exempt { Ok(()) } else { check_pod(review, pod) };
+        }
+        "CronJob" => CronJob::of(object).spec().job_template().spec().template(),
+        "DaemonSet" => DaemonSet::of(object).spec().template(),
+        "Deployment" => Deployment::of(object).spec().template(),
+        "Job" => Job::of(object).spec().template(),
+        "PodTemplate" => PodTemplate::of(object).template(),
+        "ReplicaSet" => ReplicaSet::of(object).spec().template(),
+        "ReplicationController" => ReplicationController::of(object).spec().template(),
+        _ => StatefulSet::of(object).spec().template(),
+    };
+    check_pod(review, Pod::of(template.json()))
 }
 
-/// Checks a pod, or a template of pods.
-fn check_pod(review: &mut Review<'_>, pod: &Value) -> Result<(), Refusal> {
-    let policy = Policy::of(&review.get(&NAMESPACE, review.namespace).unwrap_or_default());
+/// Checks a pod, or a template of pods, which has the same `metadata` and `spec`.
+fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
+    let policy = Policy::of(review.get(&NAMESPACE, review.namespace).as_ref().unwrap_or(Namespace::absent()));
     let outcome = &mut review.outcome;
     if let Some(faults) = describe(policy.audit, pod) {
         outcome.annotations.push(("pod-security.kubernetes.io/audit-violations", format!("would violate {faults}")));
@@ -57,8 +69,8 @@ fn check_pod(review: &mut Review<'_>, pod: &Value) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_namespace(review: &mut Review<'_>, namespace: &Value) -> Result<(), Refusal> {
-    let (new, old) = (Policy::of(namespace), Policy::of(review.old));
+fn check_namespace(review: &mut Review<'_>, namespace: &Namespace) -> Result<(), Refusal> {
+    let (new, old) = (Policy::of(namespace), Policy::of(Namespace::of(review.old)));
     if !new.faults.is_empty() && new.faults != old.faults {
         return Err(Refusal::Invalid(new.faults));
     }
@@ -77,10 +89,10 @@ fn warn_of_existing_pods(review: &mut Review<'_>, standard: Standard) {
         ));
     }
     let mut by_reasons = BTreeMap::<String, Vec<&str>>::new();
-    for pod in &pods {
+    for pod in pods.iter().map(Pod::of) {
         let reasons: Vec<&str> = violations(standard, pod).map(|(reason, _)| reason).collect();
         if !reasons.is_empty() {
-            by_reasons.entry(reasons.join(", ")).or_default().push(text(&pod["metadata"], "name"));
+            by_reasons.entry(reasons.join(", ")).or_default().push(pod.metadata().name());
         }
     }
     if !by_reasons.is_empty() {

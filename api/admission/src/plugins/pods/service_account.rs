@@ -1,53 +1,54 @@
 //! ServiceAccount: sets the account of a pod, and mounts its token, the cluster's CA certificate and the namespace.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use api_json::{Value, json};
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
-use api_kinds::path::{by_name, count, each_mut, items, text};
+use api_types::core::{Pod, PodSpec, ProjectedVolumeSource, ServiceAccount, VolumeProjection};
+use api_types::{View, fill, typed};
 
 use crate::pod;
-use crate::review::{Plugin, Refusal, Review, append, require};
+use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
 
-pub(crate) const PLUGIN: Plugin = Plugin { mutate, validate, ..Plugin::new("ServiceAccount", &["Pod"]) };
+pub(crate) const PLUGIN: Plugin =
+    Plugin { mutate: mutating!(mutate), validate: validating!(validate), ..Plugin::new("ServiceAccount", &["Pod"]) };
 
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME_PREFIX: &str = "kube-api-access-";
 /// Lifetime of a projected token, as in kube-apiserver.
 const TOKEN_EXPIRATION_S: i64 = 3607;
 
-static PROJECTION: LazyLock<Value> = LazyLock::new(|| {
-    json!({
-        "sources": [
-            {"serviceAccountToken": {"expirationSeconds": TOKEN_EXPIRATION_S, "path": "token"}},
-            {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-            {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}]}},
+static PROJECTION: LazyLock<ProjectedVolumeSource> = LazyLock::new(|| {
+    typed!(ProjectedVolumeSource {
+        sources: [
+            { service_account_token: { expiration_seconds: TOKEN_EXPIRATION_S, path: "token" } },
+            { config_map: { name: "kube-root-ca.crt", items: [{ key: "ca.crt", path: "ca.crt" }] } },
+            { downward_api: { items: [{ path: "namespace", field_ref: { api_version: "v1", field_path: "metadata.namespace" } }] } },
         ],
-        "defaultMode": 420,
+        default_mode: 0o644,
     })
 });
 
-fn mutate(review: &mut Review<'_>, pod: &mut Value) -> Result<(), Refusal> {
+fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
     // Mirror pods of static pods stay as their node has them.
     if !review.creates() || pod::is_mirror(pod) {
         return Ok(());
     }
-    if text(&pod["spec"], "serviceAccountName").is_empty() {
-        pod["spec"]["serviceAccountName"] = "default".into();
-        pod["spec"]["serviceAccount"] = "default".into();
+    if pod.spec().service_account_name().is_empty() {
+        fill!(pod, spec: { service_account_name: "default", service_account: "default" });
     }
     let account = account_of(review, pod)?;
-    if [&pod["spec"], &account].iter().find_map(|one| one["automountServiceAccountToken"].as_bool()).unwrap_or(true) {
+    if pod.spec().automount_service_account_token().or(account.automount_service_account_token()).unwrap_or(true) {
         mount_token(pod);
     }
-    if count(&account, "imagePullSecrets") > 0 && count(&pod["spec"], "imagePullSecrets") == 0 {
-        pod["spec"]["imagePullSecrets"] = account["imagePullSecrets"].clone();
+    if !account.image_pull_secrets().is_empty() && pod.spec().image_pull_secrets().is_empty() {
+        pod.spec_mut().set_image_pull_secrets(account.image_pull_secrets());
     }
     Ok(())
 }
 
-fn account_of(review: &Review<'_>, pod: &Value) -> Result<Value, Refusal> {
-    let (namespace, name) = (review.namespace, text(&pod["spec"], "serviceAccountName"));
+fn account_of(review: &Review<'_>, pod: &Pod) -> Result<ServiceAccount, Refusal> {
+    let (namespace, name) = (review.namespace, pod.spec().service_account_name());
     review.get(&SERVICE_ACCOUNT, name).ok_or_else(|| {
         Refusal::Forbidden(format!(
             "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
@@ -56,31 +57,28 @@ fn account_of(review: &Review<'_>, pod: &Value) -> Result<Value, Refusal> {
 }
 
 /// A container that a webhook has added gets the volume that the others have.
-fn mount_token(pod: &mut Value) {
-    let existing = pod::volumes(pod).find(|volume| text(volume, "name").starts_with(VOLUME_PREFIX));
+fn mount_token(pod: &mut Pod) {
+    let existing = pod.spec().volumes().iter().find(|volume| volume.name().starts_with(VOLUME_PREFIX));
     let has_volume = existing.is_some();
-    let name = existing.map_or_else(|| volume_name(pod).into(), |volume| volume["name"].clone());
-    let mut is_mounted = false;
-    for list in ["initContainers", "containers"] {
-        for container in each_mut(&mut pod["spec"], list) {
-            if items(container, "volumeMounts").iter().all(|mount| mount["mountPath"] != MOUNT_PATH) {
-                append(
-                    &mut container["volumeMounts"],
-                    json!({"name": name, "readOnly": true, "mountPath": MOUNT_PATH}),
-                );
+    let name = existing.map_or_else(|| volume_name(pod), |volume| volume.name().to_owned());
+    let (spec, mut is_mounted) = (pod.spec_mut(), false);
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        for container in spec.get_mut(list).into_iter().flatten() {
+            if container.volume_mounts().iter().all(|mount| mount.mount_path() != MOUNT_PATH) {
+                fill!(container, volume_mounts: [{ name, read_only: true, mount_path: MOUNT_PATH }]);
                 is_mounted = true;
             }
         }
     }
     if is_mounted && !has_volume {
-        append(&mut pod["spec"]["volumes"], json!({"name": name, "projected": *PROJECTION}));
+        fill!(spec, volumes: [{ name, projected: *PROJECTION }]);
     }
 }
 
 /// Five letters from the FNV-1a hash of the pod's uid stand for kube-apiserver's random ones.
-fn volume_name(pod: &Value) -> String {
+fn volume_name(pod: &Pod) -> String {
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-    let uid = text(&pod["metadata"], "uid").bytes();
+    let uid = pod.metadata().uid().bytes();
     let hash =
         uid.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     let base = ALPHABET.len() as u64;
@@ -88,39 +86,35 @@ fn volume_name(pod: &Value) -> String {
     VOLUME_PREFIX.chars().chain(letters).collect()
 }
 
-fn validate(review: &mut Review<'_>, pod: &Value) -> Result<(), Refusal> {
+fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     if !review.creates() && !review.updates("ephemeralcontainers") {
         return Ok(());
     }
     if pod::is_mirror(pod) {
-        require!(
-            text(&pod["spec"], "serviceAccountName").is_empty(),
-            "a mirror pod may not reference service accounts"
-        );
+        require!(pod.spec().service_account_name().is_empty(), "a mirror pod may not reference service accounts");
         require!(!pod::references_secrets(pod), "a mirror pod may not reference secrets");
-        let tokens = pod::projections(pod, "serviceAccountToken").count();
-        require!(tokens == 0, "a mirror pod may not use ServiceAccountToken volume projections");
+        let has_token = pod::projects(pod, VolumeProjection::SERVICE_ACCOUNT_TOKEN);
+        require!(!has_token, "a mirror pod may not use ServiceAccountToken volume projections");
         return Ok(());
     }
     let account = account_of(review, pod)?;
-    match text(&account["metadata"]["annotations"], "kubernetes.io/enforce-mountable-secrets") {
+    match account.metadata().annotations().at("kubernetes.io/enforce-mountable-secrets") {
         "true" | "True" | "TRUE" | "t" | "T" | "1" => check_mountable_secrets(&account, pod),
         _ => Ok(()),
     }
 }
 
-fn check_mountable_secrets(account: &Value, pod: &Value) -> Result<(), Refusal> {
-    let [secrets, pull_secrets] = ["secrets", "imagePullSecrets"].map(|list| by_name(account, list));
-    let reason = format!(
-        "is not allowed because service account {} does not reference that",
-        text(&account["metadata"], "name")
-    );
+fn check_mountable_secrets(account: &ServiceAccount, pod: &Pod) -> Result<(), Refusal> {
+    let secrets: BTreeSet<&str> = account.secrets().iter().map(|secret| secret.name()).collect();
+    let pull_secrets: BTreeSet<&str> = account.image_pull_secrets().iter().map(|secret| secret.name()).collect();
+    let reason =
+        format!("is not allowed because service account {} does not reference that", account.metadata().name());
     for name in pod::mounted_secrets(pod) {
-        require!(secrets.contains_key(name), "secret.secretName={name:?} {reason} secret");
+        require!(secrets.contains(name), "secret.secretName={name:?} {reason} secret");
     }
-    for (index, secret) in items(&pod["spec"], "imagePullSecrets").iter().enumerate() {
-        let name = text(secret, "name");
-        require!(pull_secrets.contains_key(name), "imagePullSecrets[{index}].name={name:?} {reason} imagePullSecret");
+    for (index, secret) in pod.spec().image_pull_secrets().iter().enumerate() {
+        let name = secret.name();
+        require!(pull_secrets.contains(name), "imagePullSecrets[{index}].name={name:?} {reason} imagePullSecret");
     }
     Ok(())
 }

@@ -2,6 +2,9 @@
 
 use api_json::Value;
 use api_kinds::core::node::NODE;
+use api_types::View;
+use api_types::core::{Binding, Node, Pod};
+use api_types::meta::PartialObjectMetadata;
 
 use crate::review::{Plugin, Refusal, Review};
 
@@ -10,14 +13,17 @@ pub(crate) const PLUGIN: Plugin = Plugin { mutate, ..Plugin::new("PodTopologyLab
 /// The object is a pod, or a Binding, whose labels go to its pod.
 fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     let name = match review.subresource {
-        "binding" => &object["target"]["name"],
-        _ if review.creates() => &object["spec"]["nodeName"],
-        _ => return Ok(()),
+        "binding" => Binding::of(object).target().name(),
+        _ if review.creates() => Pod::of(object).spec().node_name(),
+        _ => "",
     };
-    let Some(node) = name.as_str().and_then(|name| review.get(&NODE, name)) else { return Ok(()) };
+    if name.is_empty() {
+        return Ok(());
+    }
+    let Some(node) = review.get::<Node>(&NODE, name) else { return Ok(()) };
     for key in ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"] {
-        if let Some(value) = node["metadata"]["labels"].get(key) {
-            object["metadata"]["labels"][key] = value.clone();
+        if let Some(value) = node.metadata().labels().get(key) {
+            PartialObjectMetadata::of_mut(object).metadata_mut().labels_mut().insert(key, value);
         }
     }
     Ok(())
