@@ -1,6 +1,10 @@
 //! Which nodes a DaemonSet's pods go to: all that would have them, whatever room there is.
 
-use api_json::{Text, Value, json};
+use api_json::{Text, Value};
+use api_types::apps::DaemonSet;
+use api_types::core::TaintEffect::{NoExecute, NoSchedule};
+use api_types::core::{Pod, PodSpec, Toleration, TolerationOperator};
+use api_types::{View, typed};
 
 use crate::model::{Node, PodClass};
 
@@ -25,10 +29,11 @@ pub enum Fit {
 impl Daemon {
     /// Of a DaemonSet; `None` when it is none.
     pub fn of(set: &Value) -> Option<Self> {
-        let mut spec = set["spec"]["template"].get("spec")?.clone();
-        spec["tolerations"] = tolerations(&spec).into();
-        let node_name = spec["nodeName"].as_str().filter(|name| !name.is_empty()).map(Text::from);
-        Some(Self { class: PodClass::of(0, &json!({"spec": spec})), node_name })
+        let spec = DaemonSet::of(set).spec().template().spec().present()?;
+        let mut pod = typed!(Pod { spec });
+        pod.spec_mut().set_tolerations(with_defaults(spec));
+        let node_name = Some(spec.node_name()).filter(|name| !name.is_empty()).map(Text::from);
+        Some(Self { class: PodClass::of(0, &pod), node_name })
     }
 
     /// What a node is to it.
@@ -38,7 +43,7 @@ impl Daemon {
             Fit::Unfit
         } else if pod.tolerates_node(node) {
             Fit::Wanted
-        } else if node.taints.iter().all(|taint| taint.effect != "NoExecute" || pod.tolerates(taint)) {
+        } else if node.taints.iter().all(|taint| taint.effect != NoExecute.as_str() || pod.tolerates(taint)) {
             Fit::Kept
         } else {
             Fit::Unfit
@@ -46,24 +51,28 @@ impl Daemon {
     }
 }
 
-/// The tolerations of a DaemonSet's pods: those of its template, and those of troubles that its pods are there to live through.
+/// The tolerations of a DaemonSet's pods: those of its template, and those that every DaemonSet gets.
 pub fn tolerations(spec: &Value) -> Vec<Value> {
-    let mut all = spec["tolerations"].as_array().cloned().unwrap_or_default();
-    let troubles = [
-        ("not-ready", "NoExecute"),
-        ("unreachable", "NoExecute"),
-        ("disk-pressure", "NoSchedule"),
-        ("memory-pressure", "NoSchedule"),
-        ("pid-pressure", "NoSchedule"),
-        ("unschedulable", "NoSchedule"),
-        ("network-unavailable", "NoSchedule"),
+    with_defaults(PodSpec::of(spec)).into_iter().map(Toleration::into_json).collect()
+}
+
+fn with_defaults(spec: &PodSpec) -> Vec<Toleration> {
+    let mut all = spec.tolerations().as_slice().to_vec();
+    let defaults = [
+        ("not-ready", NoExecute),
+        ("unreachable", NoExecute),
+        ("disk-pressure", NoSchedule),
+        ("memory-pressure", NoSchedule),
+        ("pid-pressure", NoSchedule),
+        ("unschedulable", NoSchedule),
     ];
-    let troubles = troubles.into_iter().filter(|(key, _)| *key != "network-unavailable" || spec["hostNetwork"] == true);
-    for (key, effect) in troubles {
-        let toleration = json!({"key": format!("node.kubernetes.io/{key}"), "operator": "Exists", "effect": effect});
-        // For ever, where the template says for how long.
+    let of_host_network = (spec.host_network() == Some(true)).then_some(("network-unavailable", NoSchedule));
+    for (name, effect) in defaults.into_iter().chain(of_host_network) {
+        let (key, operator) = (format!("node.kubernetes.io/{name}"), TolerationOperator::Exists);
+        let toleration = typed!(Toleration { key, operator, effect });
+        // It replaces one of the template that has a time limit.
         let is_same =
-            |own: &&mut Value| ["key", "operator", "effect"].iter().all(|field| own[*field] == toleration[*field]);
+            |own: &&mut Toleration| own.key() == key && own.operator() == Some(operator) && own.effect() == Some(effect);
         match all.iter_mut().find(is_same) {
             Some(own) => *own = toleration,
             None => all.push(toleration),
@@ -74,6 +83,8 @@ pub fn tolerations(spec: &Value) -> Vec<Value> {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     fn node(spec: &Value) -> Node {

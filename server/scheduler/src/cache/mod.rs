@@ -11,4 +11,4 @@ pub use cluster::Cluster;
 pub use domains::Domains;
 pub use multimap::MultiMap;
 pub use node_info::{NodeIndex, NodeInfo};
-pub use objects::{Index, Objects, Resource, key_of, storage_class_of};
+pub use objects::{Cached, Index, Objects, Resource, claim_class, key_of, key_of_reference};

@@ -4,14 +4,27 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use api_json::{Text, Value};
-use api_kinds::path::{has, items, text};
+use api_types::core::{ObjectReference, PersistentVolume, PersistentVolumeClaim};
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::resource::{ResourceClaim, ResourceSlice};
+use api_types::storage::VolumeAttachment;
+use api_types::{View, apps, core, policy, resource, scheduling, storage};
 use bytes::Bytes;
 use panic_boundary::{Part, contain};
 
 use super::MultiMap;
 
+/// The view of a [`Resource`]'s objects.
+pub trait Cached: View {
+    const RESOURCE: Resource;
+}
+
 macro_rules! resources {
-    ($($name:ident: $group:literal / $plural:literal,)*) => {
+    ($($name:ident: $group:literal / $plural:literal => $view:ty,)*) => {
+        $(impl Cached for $view {
+            const RESOURCE: Resource = Resource::$name;
+        })*
+
         /// A resource that the scheduler reads.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Resource {
@@ -36,26 +49,26 @@ macro_rules! resources {
 }
 
 resources! {
-    Node: "core" / "nodes",
-    Pod: "core" / "pods",
-    Namespace: "core" / "namespaces",
-    Service: "core" / "services",
-    ReplicationController: "core" / "replicationcontrollers",
-    ReplicaSet: "apps" / "replicasets",
-    StatefulSet: "apps" / "statefulsets",
-    DisruptionBudget: "policy" / "poddisruptionbudgets",
-    PodGroup: "scheduling.k8s.io" / "podgroups",
-    Volume: "core" / "persistentvolumes",
-    VolumeClaim: "core" / "persistentvolumeclaims",
-    StorageClass: "storage.k8s.io" / "storageclasses",
-    CsiNode: "storage.k8s.io" / "csinodes",
-    CsiDriver: "storage.k8s.io" / "csidrivers",
-    StorageCapacity: "storage.k8s.io" / "csistoragecapacities",
-    VolumeAttachment: "storage.k8s.io" / "volumeattachments",
-    DeviceClass: "resource.k8s.io" / "deviceclasses",
-    DeviceTaintRule: "resource.k8s.io" / "devicetaintrules",
-    ResourceClaim: "resource.k8s.io" / "resourceclaims",
-    ResourceSlice: "resource.k8s.io" / "resourceslices",
+    Node: "core" / "nodes" => core::Node,
+    Pod: "core" / "pods" => core::Pod,
+    Namespace: "core" / "namespaces" => core::Namespace,
+    Service: "core" / "services" => core::Service,
+    ReplicationController: "core" / "replicationcontrollers" => core::ReplicationController,
+    ReplicaSet: "apps" / "replicasets" => apps::ReplicaSet,
+    StatefulSet: "apps" / "statefulsets" => apps::StatefulSet,
+    DisruptionBudget: "policy" / "poddisruptionbudgets" => policy::PodDisruptionBudget,
+    PodGroup: "scheduling.k8s.io" / "podgroups" => scheduling::PodGroup,
+    Volume: "core" / "persistentvolumes" => PersistentVolume,
+    VolumeClaim: "core" / "persistentvolumeclaims" => PersistentVolumeClaim,
+    StorageClass: "storage.k8s.io" / "storageclasses" => storage::StorageClass,
+    CsiNode: "storage.k8s.io" / "csinodes" => storage::CSINode,
+    CsiDriver: "storage.k8s.io" / "csidrivers" => storage::CSIDriver,
+    StorageCapacity: "storage.k8s.io" / "csistoragecapacities" => storage::CSIStorageCapacity,
+    VolumeAttachment: "storage.k8s.io" / "volumeattachments" => VolumeAttachment,
+    DeviceClass: "resource.k8s.io" / "deviceclasses" => resource::DeviceClass,
+    DeviceTaintRule: "resource.k8s.io" / "devicetaintrules" => resource::DeviceTaintRule,
+    ResourceClaim: "resource.k8s.io" / "resourceclaims" => ResourceClaim,
+    ResourceSlice: "resource.k8s.io" / "resourceslices" => ResourceSlice,
 }
 
 impl Resource {
@@ -79,37 +92,56 @@ pub enum Index {
     Unclaimed(Text),
 }
 
-/// `name` or `namespace/name`, of metadata or of a reference.
-pub fn key_of(names: &Value) -> String {
-    match text(names, "namespace") {
-        "" => text(names, "name").to_owned(),
-        namespace => format!("{namespace}/{}", text(names, "name")),
-    }
+/// `name` or `namespace/name` of an object.
+pub fn key_of(object: &impl View) -> String {
+    key_of_json(object.json())
 }
 
-/// The StorageClass of a volume or claim. The beta annotation goes before the field.
-pub fn storage_class_of(object: &Value) -> &str {
-    let annotated = object["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"].as_str();
-    annotated.unwrap_or_else(|| text(&object["spec"], "storageClassName"))
+fn key_of_json(object: &Value) -> String {
+    let metadata = PartialObjectMetadata::of(object).metadata();
+    join_key(metadata.namespace(), metadata.name())
+}
+
+/// The key of the object that a reference names.
+pub fn key_of_reference(reference: &ObjectReference) -> String {
+    join_key(reference.namespace(), reference.name())
+}
+
+fn join_key(namespace: &str, name: &str) -> String {
+    if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") }
+}
+
+/// The StorageClass of a claim.
+pub fn claim_class(claim: &PersistentVolumeClaim) -> &str {
+    annotated_class(claim.metadata()).unwrap_or(claim.spec().storage_class_name())
+}
+
+/// The beta annotation of a volume or a claim, which goes before the field.
+fn annotated_class(metadata: &ObjectMeta) -> Option<&str> {
+    metadata.annotations().get("volume.beta.kubernetes.io/storage-class")
 }
 
 type Indexer = fn(&Value) -> Vec<Index>;
 
 fn indexer(resource: Resource) -> Option<Indexer> {
     Some(match resource {
-        Resource::Volume => |volume| match has(&volume["spec"], "claimRef") {
-            true => vec![Index::Claim(key_of(&volume["spec"]["claimRef"]))],
-            false => vec![Index::Unclaimed(storage_class_of(volume).into())],
+        Resource::Volume => |volume| {
+            let (metadata, spec) = (PersistentVolume::of(volume).metadata(), PersistentVolume::of(volume).spec());
+            vec![match spec.claim_ref().present() {
+                Some(claim) => Index::Claim(key_of_reference(claim)),
+                None => Index::Unclaimed(annotated_class(metadata).unwrap_or(spec.storage_class_name()).into()),
+            }]
         },
-        Resource::VolumeAttachment => |attachment| vec![Index::Node(text(&attachment["spec"], "nodeName").into())],
+        Resource::VolumeAttachment => {
+            |attachment| vec![Index::Node(VolumeAttachment::of(attachment).spec().node_name().into())]
+        }
         Resource::ResourceSlice => |slice| {
-            let spec = &slice["spec"];
-            let pool = Index::Pool(text(spec, "driver").into(), text(&spec["pool"], "name").into());
-            vec![Index::Node(text(spec, "nodeName").into()), pool]
+            let spec = ResourceSlice::of(slice).spec();
+            vec![Index::Node(spec.node_name().into()), Index::Pool(spec.driver().into(), spec.pool().name().into())]
         },
         Resource::ResourceClaim => |claim| {
-            let results = items(&claim["status"]["allocation"]["devices"], "results").iter();
-            results.map(|result| Index::Pool(text(result, "driver").into(), text(result, "pool").into())).collect()
+            let results = ResourceClaim::of(claim).status().allocation().devices().results().iter();
+            results.map(|result| Index::Pool(result.driver().into(), result.pool().into())).collect()
         },
         _ => return None,
     })
@@ -126,9 +158,9 @@ struct Slot {
 impl Slot {
     fn stored(&self) -> Option<&Value> {
         let parse = || {
-            let mut object: Value = api_json::from_slice(self.bytes.as_ref()?).ok()?;
-            api_kinds::path::remove(object.get_mut("metadata")?, "managedFields");
-            Some(object)
+            let mut object = PartialObjectMetadata::from_json(api_json::from_slice(self.bytes.as_ref()?).ok()?);
+            object.get_mut(PartialObjectMetadata::METADATA)?.remove(ObjectMeta::MANAGED_FIELDS);
+            Some(object.into_json())
         };
         self.parsed.get_or_init(parse).as_ref()
     }
@@ -148,32 +180,32 @@ pub struct Objects {
 }
 
 impl Objects {
-    pub fn get(&self, resource: Resource, key: &str) -> Option<&Value> {
-        self.slots[resource as usize].get(key)?.current()
+    pub fn get<T: Cached>(&self, key: &str) -> Option<&T> {
+        self.slots[T::RESOURCE as usize].get(key)?.current().map(T::of)
     }
 
     /// An object without what is only assumed.
-    pub fn stored(&self, resource: Resource, key: &str) -> Option<&Value> {
-        self.slots[resource as usize].get(key)?.stored()
+    pub fn stored<T: Cached>(&self, key: &str) -> Option<&T> {
+        self.slots[T::RESOURCE as usize].get(key)?.stored().map(T::of)
     }
 
-    pub fn all(&self, resource: Resource) -> impl Iterator<Item = &Value> {
-        self.slots[resource as usize].values().filter_map(Slot::current)
+    pub fn all<T: Cached>(&self) -> impl Iterator<Item = &T> {
+        self.slots[T::RESOURCE as usize].values().filter_map(Slot::current).map(T::of)
     }
 
-    pub fn in_namespace(&self, resource: Resource, namespace: &str) -> impl Iterator<Item = &Value> {
+    pub fn in_namespace<T: Cached>(&self, namespace: &str) -> impl Iterator<Item = &T> {
         // '0' follows '/'.
         let keys = Text::from(format!("{namespace}/"))..Text::from(format!("{namespace}0"));
-        self.slots[resource as usize].range(keys).filter_map(|(_, slot)| slot.current())
+        self.slots[T::RESOURCE as usize].range(keys).filter_map(|(_, slot)| slot.current()).map(T::of)
     }
 
-    pub fn by(&self, resource: Resource, index: Index) -> impl Iterator<Item = &Value> {
-        self.indexes.get(&(resource, index)).filter_map(move |key| self.get(resource, key))
+    pub fn by<T: Cached>(&self, index: Index) -> impl Iterator<Item = &T> {
+        self.indexes.get(&(T::RESOURCE, index)).filter_map(|key| self.get(key))
     }
 
     /// The volume that a claim names.
-    pub fn volume_of(&self, claim: &Value) -> Option<&Value> {
-        self.get(Resource::Volume, text(&claim["spec"], "volumeName"))
+    pub fn volume_of(&self, claim: &PersistentVolumeClaim) -> Option<&PersistentVolume> {
+        self.get(claim.spec().volume_name())
     }
 
     /// Sets the stored bytes; `None` for a deletion.
@@ -183,11 +215,11 @@ impl Objects {
 
     /// Shows `object` in place of the stored one, until [`Objects::forget`].
     pub fn assume(&mut self, resource: Resource, object: &Value) {
-        self.change(resource, &key_of(&object["metadata"]), |slot| slot.assumed.push(object.clone()));
+        self.change(resource, &key_of_json(object), |slot| slot.assumed.push(object.clone()));
     }
 
     pub fn forget(&mut self, resource: Resource, object: &Value) {
-        self.change(resource, &key_of(&object["metadata"]), |slot| {
+        self.change(resource, &key_of_json(object), |slot| {
             if let Some(position) = slot.assumed.iter().position(|assumed| assumed == object) {
                 slot.assumed.remove(position);
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_json::Text;
 use api_kinds::selector::{Operator, Selector};
+use api_types::View;
 
 use super::{MultiMap, NodeIndex};
 use crate::model::{ClassId, Pod, PodClass, PodKey};
@@ -59,8 +60,8 @@ impl Placements {
     }
 
     fn index(&mut self, class: &PodClass, is_placed: bool) {
-        for (key, value) in class.labels.as_object().into_iter().flatten() {
-            self.by_label.set((key.clone(), value.as_str().unwrap_or_default().into()), class.id, is_placed);
+        for (key, value) in class.labels.iter() {
+            self.by_label.set((key.into(), value.into()), class.id, is_placed);
         }
         if is_placed {
             self.by_priority.insert((class.priority, class.id));
@@ -87,7 +88,7 @@ impl Placements {
             Some(sets) => sets.into_iter().flatten().collect(),
             None => self.classes.keys().collect(),
         };
-        ids.into_iter().map(|id| &self.classes[id]).filter(|placed| selector.matches_json(&placed.class.labels))
+        ids.into_iter().map(|id| &self.classes[id]).filter(|placed| selector.matches_json(placed.class.labels.json()))
     }
 
     /// The classes with pod affinity or anti-affinity.

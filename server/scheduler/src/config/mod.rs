@@ -7,7 +7,7 @@ pub use extender::{Extender, ExtenderTls};
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
+use api_json::{Map, Value};
 use serde::Deserialize;
 
 use crate::framework::{Profile, arguments, within};
@@ -49,7 +49,7 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self::parse(&json!({"apiVersion": API_VERSION, "kind": KIND})).expect("the defaults are valid")
+        Self::of(Document::default()).expect("the defaults are valid")
     }
 }
 
@@ -59,10 +59,14 @@ impl Config {
     /// # Errors
     /// The first field that is unknown or invalid, with its path.
     pub fn parse(document: &Value) -> Result<Self, String> {
-        let mut document: Document = arguments(&without(document, &IGNORED))?;
+        let document: Document = arguments(&without(document, &IGNORED))?;
         if document.api_version != API_VERSION || document.kind != KIND {
             return Err(format!("expected apiVersion {API_VERSION} and kind {KIND}"));
         }
+        Self::of(document)
+    }
+
+    fn of(mut document: Document) -> Result<Self, String> {
         let first =
             within("podInitialBackoffSeconds", document.pod_initial_backoff_seconds.unwrap_or(1), 1..=i32::MAX.into())?;
         let longest =
@@ -73,7 +77,7 @@ impl Config {
             return Err("extenders: Invalid value: only one extender can implement bind".to_owned());
         }
         if document.profiles.is_empty() {
-            document.profiles.push(json!({}));
+            document.profiles.push(Map::new().into());
         }
         let profiles = each("profiles", &document.profiles, |json| profile::parse(json, percentage, &extenders))?;
         unique("profiles.schedulerName", profiles.iter().map(|profile| &profile.name))?;

@@ -6,7 +6,6 @@ use api_json::Value;
 use serde::Deserialize;
 
 use crate::framework::{Enabled, Profile, Registration, arguments, within};
-use crate::model::strings;
 use crate::plugins;
 
 const MULTI_POINT: &str = "multiPoint";
@@ -101,7 +100,7 @@ impl Document {
         let mut args = super::without(given.unwrap_or_default(), &["apiVersion", "kind"]);
         if row.name == plugins::node_resources_fit::PLUGIN.name {
             let of_extenders = extenders.iter().flat_map(|extender| extender.own_resources());
-            args["ignoredResources"] = strings(&args, "ignoredResources").chain(of_extenders).collect();
+            plugins::node_resources_fit::ignore(&mut args, of_extenders);
         }
         Ok(Enabled {
             name: row.name,

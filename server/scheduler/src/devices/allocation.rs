@@ -1,40 +1,54 @@
 //! `status.allocation` of a ResourceClaim.
 
-use api_json::{Value, json};
-use api_kinds::path::{is_true, items, text};
+use api_types::core::{NodeSelectorOperator, NodeSelectorTerm};
+use api_types::resource::{
+    AllocationConfigSource, AllocationResult, DeviceAllocationConfiguration, DeviceRequestAllocationResult, ResourceClaim,
+};
+use api_types::{View, fill, typed};
 
 use super::allocator::Choice;
 use super::demand::Demand;
 use crate::model::Node;
 
 /// The devices of a claim.
-pub fn results(claim: &Value) -> &[Value] {
-    items(&claim["status"]["allocation"]["devices"], "results")
+pub fn results(claim: &ResourceClaim) -> &[DeviceRequestAllocationResult] {
+    claim.status().allocation().devices().results()
 }
 
 /// The claim with the chosen devices.
-pub(super) fn allocated(demand: &Demand, choices: &[&Choice<'_>], node: &Node) -> Value {
+pub(super) fn allocated(demand: &Demand, choices: &[&Choice<'_>], node: &Node) -> ResourceClaim {
     let mut claim = demand.claim.clone();
-    let results: Value = choices.iter().map(|choice| result(&claim, choice)).collect();
-    let mut allocation = json!({"devices": {"results": results, "config": config(&claim, choices)}});
+    let results: Vec<_> = choices.iter().map(|choice| result(&claim, choice)).collect();
+    let mut allocation = typed!(AllocationResult { devices: { results, config: config(&claim, choices) } });
     if let Some(term) = node_term(choices, node) {
-        allocation["nodeSelector"] = json!({"nodeSelectorTerms": [term]});
+        fill!(allocation, node_selector: { node_selector_terms: [term] });
     }
-    claim["status"]["allocation"] = allocation;
+    claim.status_mut().set_allocation(allocation);
     claim
 }
 
-fn result(claim: &Value, Choice { request, device, consumed, .. }: &Choice<'_>) -> Value {
-    let mut result =
-        json!({"request": request.name, "driver": device.driver, "pool": device.pool, "device": device.json["name"]});
-    let of_request = ["adminAccess", "tolerations"].map(|field| (field, &request.json[field]));
-    let of_device = ["bindingConditions", "bindingFailureConditions"].map(|field| (field, &device.json[field]));
-    for (field, value) in of_request.into_iter().chain(of_device).filter(|(_, value)| !value.is_null()) {
-        result[field] = value.clone();
+fn result(claim: &ResourceClaim, Choice { request, device, consumed, .. }: &Choice<'_>) -> DeviceRequestAllocationResult {
+    let mut result = typed!(DeviceRequestAllocationResult {
+        request: request.name,
+        driver: device.driver,
+        pool: device.pool,
+        device: device.spec.name(),
+    });
+    if let Some(admin_access) = request.spec.admin_access() {
+        result.set_admin_access(admin_access);
+    }
+    if let Some(tolerations) = request.spec.tolerations().present() {
+        result.set_tolerations(tolerations);
+    }
+    if let Some(conditions) = device.spec.binding_conditions().present() {
+        result.set_binding_conditions(conditions);
+    }
+    if let Some(conditions) = device.spec.binding_failure_conditions().present() {
+        result.set_binding_failure_conditions(conditions);
     }
     if device.is_shareable() {
-        result["shareID"] = uuid_of(&format!("{} {result}", claim["metadata"])).into();
-        result["consumedCapacity"] = consumed.iter().map(|(name, amount)| (*name, amount.to_string())).collect();
+        result.set_share_id(uuid_of(&format!("{} {}", claim.metadata().json(), result.json())));
+        result.set_consumed_capacity(consumed);
     }
     result
 }
@@ -45,31 +59,33 @@ fn uuid_of(text: &str) -> String {
 }
 
 /// The configuration of the classes, then the claim's own for the requests that were chosen.
-fn config(claim: &Value, choices: &[&Choice<'_>]) -> Vec<Value> {
+fn config(claim: &ResourceClaim, choices: &[&Choice<'_>]) -> Vec<DeviceAllocationConfiguration> {
     let mut requests: Vec<_> = choices.iter().map(|choice| choice.request).collect();
     requests.dedup_by(|a, b| a.name == b.name);
     let of_classes = requests.iter().flat_map(|request| {
-        let entries = items(&request.class["spec"], "config").iter();
-        entries.map(|entry| json!({"source": "FromClass", "requests": [request.name], "opaque": entry["opaque"]}))
+        request.class.spec().config().iter().map(|entry| {
+            let source = AllocationConfigSource::FromClass;
+            typed!(DeviceAllocationConfiguration { source, requests: [request.name], opaque: entry.opaque() })
+        })
     });
-    let own = items(&claim["spec"]["devices"], "config")
-        .iter()
-        .filter(|entry| requests.iter().any(|one| one.is_named_by(entry)));
-    let own = own
-        .map(|entry| json!({"source": "FromClaim", "requests": items(entry, "requests"), "opaque": entry["opaque"]}));
+    let own = claim.spec().devices().config().iter();
+    let own = own.filter(|entry| requests.iter().any(|request| request.is_among(entry.requests()))).map(|entry| {
+        let (source, requests) = (AllocationConfigSource::FromClaim, entry.requests().to_vec());
+        typed!(DeviceAllocationConfiguration { source, requests, opaque: entry.opaque() })
+    });
     of_classes.chain(own).collect()
 }
 
 /// The nodes that reach all devices; `None` for every node.
-fn node_term(choices: &[&Choice<'_>], node: &Node) -> Option<Value> {
+fn node_term(choices: &[&Choice<'_>], node: &Node) -> Option<NodeSelectorTerm> {
     let devices = || choices.iter().map(|choice| choice.device);
-    if devices().any(|device| !text(device.access, "nodeName").is_empty() || is_true(device.json, "bindsToNode")) {
-        return Some(json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node.name]}]}));
+    if devices().any(|device| !device.access.node_name.is_empty() || device.spec.binds_to_node() == Some(true)) {
+        let operator = NodeSelectorOperator::In;
+        return Some(typed!(NodeSelectorTerm { match_fields: [{ key: "metadata.name", operator, values: [node.name] }] }));
     }
-    let mut terms: Vec<_> =
-        devices().flat_map(|device| items(&device.access["nodeSelector"], "nodeSelectorTerms")).collect();
+    let mut terms: Vec<_> = devices().flat_map(|device| device.access.node_selector.node_selector_terms()).collect();
     terms.dedup();
-    let joined = |field| terms.iter().flat_map(|term| items(term, field)).cloned().collect::<Value>();
-    (!terms.is_empty())
-        .then(|| json!({"matchExpressions": joined("matchExpressions"), "matchFields": joined("matchFields")}))
+    let match_expressions: Vec<_> = terms.iter().flat_map(|term| term.match_expressions()).collect();
+    let match_fields: Vec<_> = terms.iter().flat_map(|term| term.match_fields()).collect();
+    (!terms.is_empty()).then(|| typed!(NodeSelectorTerm { match_expressions, match_fields }))
 }

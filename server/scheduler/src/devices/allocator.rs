@@ -1,8 +1,9 @@
 //! The search for devices on one node: depth first over requests, alternatives and devices, with backtracking.
 
-use api_json::Value;
-use api_kinds::path::{has, integer, items, text};
-use api_kinds::quantity::Quantity;
+use api_kinds::pod::tolerations::AnyToleration;
+use api_types::View;
+use api_types::quantity::Quantity;
+use api_types::resource::{DeviceAllocationMode, DeviceConstraint, DeviceRequestAllocationResult, ResourceClaim};
 
 use super::demand::{Alternative, Demand};
 use super::inventory::{Device, Inventory};
@@ -19,7 +20,7 @@ const DEVICES_MAX: usize = 512;
 
 /// The claims of a pod with their allocations.
 pub struct Solution {
-    pub claims: Vec<Value>,
+    pub claims: Vec<ResourceClaim>,
     /// The sum of the ranks of the chosen alternatives.
     pub compromise: usize,
 }
@@ -66,28 +67,28 @@ impl<'a> Offer<'a> {
     fn new(demand: &'a Demand, request: &'a Alternative, inventory: &'a Inventory<'a>) -> Result<Self, String> {
         let mut choices = Vec::new();
         for device in inventory.devices.iter().filter(|device| device.is_reachable) {
-            if let Some(consumed) = super::capacity::consumed(&request.json, device.json)
+            if let Some(consumed) = super::capacity::consumed(&request.spec, device.spec)
                 && is_selected(request, device)?
             {
                 choices.push(Choice { demand, request, device, consumed });
             }
         }
-        let needed = match text(&request.json, "allocationMode") {
-            "All" if inventory.is_incomplete => usize::MAX,
-            "All" => choices.len(),
-            _ => integer(&request.json, "count") as usize,
+        let needed = match request.spec.allocation_mode() {
+            Some(DeviceAllocationMode::All) if inventory.is_incomplete => usize::MAX,
+            Some(DeviceAllocationMode::All) => choices.len(),
+            _ => request.spec.count().unwrap_or(0) as usize,
         };
         choices.retain(|Choice { device, .. }| {
-            let is_shared = device.is_shareable() && device.allocations.iter().all(|result| has(result, "shareID"));
+            let is_shared = device.is_shareable() && device.allocations.iter().all(|result| result.has(DeviceRequestAllocationResult::SHARE_ID));
             (device.allocations.is_empty() || is_shared || request.is_administrative())
-                && device.taints.iter().all(|taint| request.tolerations.iter().any(|own| own.tolerates(taint)))
+                && device.taints.iter().all(|taint| request.spec.tolerations().iter().any(|own| own.tolerates(*taint)))
         });
         Ok(Self { choices, needed: needed.max(1), rank: request.rank })
     }
 }
 
 fn is_selected(request: &Alternative, device: &Device<'_>) -> Result<bool, String> {
-    let mut verdicts = request.selectors.iter().map(|selector| selector.matches(device.driver, device.json));
+    let mut verdicts = request.selectors.iter().map(|selector| selector.matches(device.driver, device.spec.json()));
     let verdict = verdicts.find(|verdict| !matches!(verdict, Ok(true))).unwrap_or(Ok(true));
     verdict.map_err(|error| format!("request {}: CEL runtime error: {error}", request.name))
 }
@@ -158,9 +159,9 @@ impl<'a> Search<'a> {
     fn has_capacity(&self, Choice { device, consumed, .. }: &Choice<'a>) -> bool {
         consumed.iter().all(|(name, amount)| {
             let allocated =
-                device.allocations.iter().filter_map(|result| Quantity::of_json(&result["consumedCapacity"][*name]));
+                device.allocations.iter().filter_map(|result| result.consumed_capacity().at(name).quantity());
             let used: Quantity = allocated.chain(self.users(device).map(|other| other.consumed[name])).sum();
-            Some(used.plus(*amount)) <= Quantity::of_json(&device.json["capacity"][*name]["value"])
+            Some(used.plus(*amount)) <= device.spec.capacity().at(name).value().quantity()
         })
     }
 
@@ -174,15 +175,15 @@ impl<'a> Search<'a> {
     }
 
     fn meets_constraints(&self, choice: &Choice<'a>) -> bool {
-        let holds = |constraint: &Value| {
-            let must_match = has(constraint, "matchAttribute");
-            let name = text(constraint, if must_match { "matchAttribute" } else { "distinctAttribute" });
+        let holds = |constraint: &DeviceConstraint| {
+            let must_match = constraint.has(DeviceConstraint::MATCH_ATTRIBUTE);
+            let name = if must_match { constraint.match_attribute() } else { constraint.distinct_attribute() };
             let own = choice.device.attribute(name);
-            let mut others = self.chosen_for(choice.demand).filter(|other| other.request.is_named_by(constraint));
+            let mut others = self.chosen_for(choice.demand).filter(|other| other.request.is_among(constraint.requests()));
             own.is_some() && others.all(|other| (other.device.attribute(name) == own) == must_match)
         };
-        let constraints = items(&choice.demand.claim["spec"]["devices"], "constraints").iter();
+        let constraints = choice.demand.claim.spec().devices().constraints().iter();
         self.chosen_for(choice.demand).count() < RESULTS_MAX
-            && constraints.filter(|constraint| choice.request.is_named_by(constraint)).all(holds)
+            && constraints.filter(|constraint| choice.request.is_among(constraint.requests())).all(holds)
     }
 }

@@ -2,23 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use api_json::Value;
-use api_kinds::path::{entries, has, items};
-use api_kinds::quantity::Quantity;
+use api_types::Amount;
+use api_types::quantity::Quantity;
+use api_types::resource::{CapacityRequestPolicy, Device, ExactDeviceRequest};
 
 /// Amounts by the name of a capacity.
 pub type Amounts<'a> = BTreeMap<&'a str, Quantity>;
 
 /// What a request takes of each capacity; `None` when the device could not serve it even if it were unused.
-pub fn consumed<'a>(request: &Value, device: &'a Value) -> Option<Amounts<'a>> {
-    if entries(&request["capacity"], "requests").any(|(name, _)| !has(&device["capacity"], name)) {
+pub fn consumed<'a>(request: &ExactDeviceRequest, device: &'a Device) -> Option<Amounts<'a>> {
+    let requests = request.capacity().requests();
+    if requests.keys().any(|name| !device.capacity().contains_key(name)) {
         return None;
     }
-    let amounts = entries(device, "capacity").map(|(name, capacity)| {
-        let (total, policy) = (Quantity::of_json(&capacity["value"])?, &capacity["requestPolicy"]);
-        let amount = match Quantity::of_json(&request["capacity"]["requests"][name]) {
+    let amounts = device.capacity().iter().map(|(name, capacity)| {
+        let (total, policy) = (capacity.value().quantity()?, capacity.request_policy());
+        let amount = match requests.at(name).quantity() {
             Some(asked) => round_up(asked, policy)?,
-            None => Quantity::of_json(&policy["default"]).unwrap_or(total),
+            None => policy.default().quantity().unwrap_or(total),
         };
         (amount <= total).then_some((name, amount))
     });
@@ -26,12 +27,13 @@ pub fn consumed<'a>(request: &Value, device: &'a Value) -> Option<Amounts<'a>> {
 }
 
 /// The least amount that a policy allows and that covers the request.
-fn round_up(asked: Quantity, policy: &Value) -> Option<Quantity> {
-    let listed = items(policy, "validValues");
+fn round_up(asked: Quantity, policy: &CapacityRequestPolicy) -> Option<Quantity> {
+    let listed = policy.valid_values();
     if !listed.is_empty() {
-        return listed.iter().filter_map(Quantity::of_json).filter(|valid| *valid >= asked).min();
+        return listed.iter().filter_map(Amount::quantity).filter(|valid| *valid >= asked).min();
     }
-    let [min, max, step] = ["min", "max", "step"].map(|field| Quantity::of_json(&policy["validRange"][field]));
+    let range = policy.valid_range();
+    let [min, max, step] = [range.min(), range.max(), range.step()].map(Amount::quantity);
     let min = min.unwrap_or_default();
     let mut amount = asked.max(min);
     if let Some(step) = step.map(Quantity::milli).filter(|step| *step > 0) {

@@ -1,15 +1,14 @@
 //! The requests of a ResourceClaim, with their device classes and compiled selectors.
 
-use api_json::Value;
-use api_kinds::path::{is_true, items, text};
+use api_types::resource::{DeviceClass, DeviceRequest, ExactDeviceRequest, ResourceClaim};
+use api_types::{ListOf, View};
 
-use crate::cache::{Objects, Resource};
-use crate::model::{Toleration, strings};
+use crate::cache::Objects;
 
 /// An unallocated claim.
 #[derive(Clone)]
 pub struct Demand {
-    pub claim: Value,
+    pub claim: ResourceClaim,
     /// For each request its alternatives, the preferred first (KEP-4816).
     pub requests: Vec<Vec<Alternative>>,
 }
@@ -21,53 +20,46 @@ pub struct Alternative {
     pub name: String,
     /// 0 for the preferred one.
     pub rank: usize,
-    pub json: Value,
-    pub class: Value,
+    /// A subrequest has the same fields, but for `adminAccess`.
+    pub spec: ExactDeviceRequest,
+    pub class: DeviceClass,
     pub selectors: Vec<api_cel::DeviceSelector>,
-    pub tolerations: Vec<Toleration>,
 }
 
 impl Demand {
-    pub fn of(claim: &Value, objects: &Objects) -> Result<Self, String> {
-        let alternatives = |request: &Value| {
-            let name = text(request, "name");
-            let exact = request.get("exactly").map(|json| (name.to_owned(), json));
-            let listed =
-                items(request, "firstAvailable").iter().map(|json| (format!("{name}/{}", text(json, "name")), json));
-            listed
-                .chain(exact)
-                .enumerate()
-                .map(|(rank, (name, json))| Alternative::new(name, rank, json, objects))
-                .collect()
+    pub fn of(claim: &ResourceClaim, objects: &Objects) -> Result<Self, String> {
+        let alternatives = |request: &DeviceRequest| {
+            let name = request.name();
+            let exact = request.exactly().present().map(|spec| (name.to_owned(), spec));
+            let listed = request.first_available().iter();
+            let listed = listed.map(|spec| (format!("{name}/{}", spec.name()), ExactDeviceRequest::of(spec.json())));
+            let ranked = listed.chain(exact).enumerate();
+            ranked.map(|(rank, (name, spec))| Alternative::new(name, rank, spec, objects)).collect()
         };
-        let requests =
-            items(&claim["spec"]["devices"], "requests").iter().map(alternatives).collect::<Result<_, _>>()?;
+        let requests = claim.spec().devices().requests().iter().map(alternatives).collect::<Result<_, _>>()?;
         Ok(Self { claim: claim.clone(), requests })
     }
 }
 
 impl Alternative {
-    fn new(name: String, rank: usize, json: &Value, objects: &Objects) -> Result<Self, String> {
-        let class_name = text(json, "deviceClassName");
-        let Some(class) = objects.get(Resource::DeviceClass, class_name) else {
+    fn new(name: String, rank: usize, spec: &ExactDeviceRequest, objects: &Objects) -> Result<Self, String> {
+        let class_name = spec.device_class_name();
+        let Some(class) = objects.get::<DeviceClass>(class_name) else {
             return Err(format!("request {name}: device class {class_name} does not exist"));
         };
-        let selectors = items(&class["spec"], "selectors").iter().chain(items(json, "selectors"));
-        let selectors =
-            selectors.map(|selector| api_cel::DeviceSelector::compile(text(&selector["cel"], "expression")));
+        let selectors = class.spec().selectors().iter().chain(spec.selectors());
+        let selectors = selectors.map(|selector| api_cel::DeviceSelector::compile(selector.cel().expression()));
         let selectors = selectors.collect::<Result<_, _>>().map_err(|error| format!("request {name}: {error}"))?;
-        let tolerations = items(json, "tolerations").iter().map(Toleration::of).collect();
-        Ok(Self { name, rank, json: json.clone(), class: class.clone(), selectors, tolerations })
+        Ok(Self { name, rank, spec: spec.clone(), class: class.clone(), selectors })
     }
 
-    /// Whether a constraint or a configuration of its claim applies to it.
-    pub fn is_named_by(&self, entry: &Value) -> bool {
+    /// Whether the `requests` of a constraint or a configuration include it. An empty list includes all.
+    pub fn is_among(&self, requests: &ListOf<String>) -> bool {
         let parent = self.name.split('/').next();
-        items(entry, "requests").is_empty()
-            || strings(entry, "requests").any(|name| name == self.name || Some(name) == parent)
+        requests.is_empty() || requests.iter().any(|name| name == self.name || Some(name) == parent)
     }
 
     pub fn is_administrative(&self) -> bool {
-        is_true(&self.json, "adminAccess")
+        self.spec.admin_access() == Some(true)
     }
 }

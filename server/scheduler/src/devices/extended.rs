@@ -2,29 +2,30 @@
 
 use std::cmp::Reverse;
 
-use api_json::{Value, json};
-use api_kinds::path::text;
+use api_types::core::{ContainerExtendedResourceRequest, PodExtendedResourceClaimStatus};
+use api_types::resource::{DeviceAllocationMode, DeviceClass, DeviceRequest, ResourceClaim};
+use api_types::typed;
 
-use crate::cache::{Objects, Resource};
+use crate::cache::Objects;
 use crate::model::{Node, Pod};
 
 /// Leaves room for the suffix within the 253 bytes of a name.
 const POD_NAME_BYTES_MAX: usize = 200;
 
 /// The DeviceClass of an extended resource: of several the newest, then the first by name.
-pub fn device_class<'a>(resource: &str, objects: &'a Objects) -> Option<&'a Value> {
+pub fn device_class<'a>(resource: &str, objects: &'a Objects) -> Option<&'a DeviceClass> {
     if let ("deviceclass.resource.kubernetes.io", name) = resource.split_once('/')? {
-        return objects.get(Resource::DeviceClass, name);
+        return objects.get(name);
     }
-    let classes = objects.all(Resource::DeviceClass).filter(|class| class["spec"]["extendedResourceName"] == resource);
-    classes.min_by_key(|class| Reverse(text(&class["metadata"], "creationTimestamp")))
+    let classes = objects.all::<DeviceClass>().filter(|class| class.spec().extended_resource_name() == resource);
+    classes.min_by_key(|class| Reverse(class.metadata().creation_timestamp().as_str()))
 }
 
 /// The claim for a pod's extended resources.
 pub struct ExtendedClaim {
-    pub claim: Value,
+    pub claim: ResourceClaim,
     /// The pod's `status.extendedResourceClaimStatus`.
-    pub pod_status: Value,
+    pub pod_status: PodExtendedResourceClaimStatus,
 }
 
 /// The name of a pod's claim. It is derived, so that a new leader finds the claim of an unfinished attempt.
@@ -44,7 +45,7 @@ pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedCl
         let mut later: Vec<(String, i64)> = Vec::new();
         for (position, container) in pod.class.containers.iter().enumerate().rev() {
             let mut map = |name: &str| {
-                mappings.push(json!({"containerName": container.name, "resourceName": resource, "requestName": name}))
+                mappings.push(typed!(ContainerExtendedResourceRequest { container_name: container.name, resource_name: resource, request_name: name }))
             };
             let mut count = container.request.get(resource);
             for (name, lent) in later.iter().filter(|_| !container.keeps_running) {
@@ -55,8 +56,8 @@ pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedCl
             }
             if count > 0 {
                 let name = format!("container-{position}-request-{number}");
-                let exactly = json!({"deviceClassName": class["metadata"]["name"], "allocationMode": "ExactCount", "count": count});
-                requests.push(json!({"name": name, "exactly": exactly}));
+                let (device_class_name, allocation_mode) = (class.metadata().name(), DeviceAllocationMode::ExactCount);
+                requests.push(typed!(DeviceRequest { name, exactly: { device_class_name, allocation_mode, count } }));
                 map(&name);
                 later.push((name, count));
             }
@@ -64,18 +65,18 @@ pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedCl
     }
     (!requests.is_empty()).then(|| ExtendedClaim {
         claim: claim(pod, &requests),
-        pod_status: json!({"resourceClaimName": claim_name(pod), "requestMappings": mappings}),
+        pod_status: typed!(PodExtendedResourceClaimStatus { resource_claim_name: claim_name(pod), request_mappings: mappings }),
     })
 }
 
-fn claim(pod: &Pod, requests: &[Value]) -> Value {
-    json!({
-        "apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim",
-        "metadata": {
-            "name": claim_name(pod), "namespace": pod.namespace(),
-            "annotations": {"resource.kubernetes.io/extended-resource-claim": "true"},
-            "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": pod.name, "uid": pod.uid, "controller": true}],
+fn claim(pod: &Pod, requests: &[DeviceRequest]) -> ResourceClaim {
+    typed!(ResourceClaim {
+        api_version: "resource.k8s.io/v1", kind: "ResourceClaim",
+        metadata: {
+            name: claim_name(pod), namespace: pod.namespace(),
+            annotations: { "resource.kubernetes.io/extended-resource-claim" => "true" },
+            owner_references: [{ api_version: "v1", kind: "Pod", name: pod.name, uid: pod.uid, controller: true }],
         },
-        "spec": {"devices": {"requests": requests}},
+        spec: { devices: { requests } },
     })
 }

@@ -2,40 +2,68 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::{Text, Value};
-use api_kinds::path::{entries, has, integer, is_true, items, text};
-use api_kinds::quantity::Quantity;
+use api_json::Text;
+use api_types::quantity::Quantity;
+use api_types::resource::{
+    self, DeviceAttribute, DeviceRequestAllocationResult, DeviceTaint, DeviceTaintEffect, DeviceTaintRule,
+    DeviceTaintSelector, ResourceClaim, ResourceSlice, ResourceSliceSpec,
+};
+use api_types::{MapOf, View, core};
 
-use crate::cache::{Index, Objects, Resource};
-use crate::model::{Node, NodeSelector, Taint};
+use crate::cache::{Index, Objects};
+use crate::model::{Node, NodeSelector};
 
 /// A device of a pool.
 pub struct Device<'a> {
     pub driver: &'a str,
     pub pool: &'a str,
-    pub json: &'a Value,
-    /// The device or its slice's spec: whichever says which nodes reach it.
-    pub access: &'a Value,
+    pub spec: &'a resource::Device,
+    pub access: Access<'a>,
     pub is_reachable: bool,
     /// Its entries in the allocations of claims, but for administrative access.
-    pub allocations: Vec<&'a Value>,
-    pub taints: Vec<Taint>,
+    pub allocations: Vec<&'a DeviceRequestAllocationResult>,
+    pub taints: Vec<&'a DeviceTaint>,
 }
 
 impl Device<'_> {
     pub fn is_shareable(&self) -> bool {
-        is_true(self.json, "allowMultipleAllocations")
+        self.spec.allow_multiple_allocations() == Some(true)
     }
 
     /// An attribute by its name with domain. The driver's own may be published without.
-    pub fn attribute(&self, name: &str) -> Option<&Value> {
-        let attributes = &self.json["attributes"];
+    pub fn attribute(&self, name: &str) -> Option<&DeviceAttribute> {
+        let attributes = self.spec.attributes();
         attributes.get(name).or_else(|| attributes.get(name.strip_prefix(self.driver)?.strip_prefix('/')?))
     }
 
     /// What it takes of the counters that it shares with other partitions (KEP-4815).
     pub fn consumption(&self) -> impl Iterator<Item = (Counter<'_>, Quantity)> {
-        items(self.json, "consumesCounters").iter().flat_map(|set| counters(self.driver, self.pool, set, "counterSet"))
+        let sets = self.spec.consumes_counters().iter();
+        sets.flat_map(|set| counters([self.driver, self.pool, set.counter_set()], set.counters()))
+    }
+}
+
+/// The nodes that reach a device, as the device or its slice names them.
+#[derive(Clone, Copy)]
+pub struct Access<'a> {
+    pub node_name: &'a str,
+    pub node_selector: &'a core::NodeSelector,
+}
+
+impl<'a> Access<'a> {
+    fn of_slice(spec: &'a ResourceSliceSpec) -> Self {
+        Self { node_name: spec.node_name(), node_selector: spec.node_selector() }
+    }
+
+    fn of_device(device: &'a resource::Device, slice: &'a ResourceSliceSpec) -> Self {
+        match slice.per_device_node_selection() {
+            Some(true) => Self { node_name: device.node_name(), node_selector: device.node_selector() },
+            _ => Self::of_slice(slice),
+        }
+    }
+
+    fn includes(self, node: &Node) -> bool {
+        (self.node_name.is_empty() || self.node_name == node.name) && NodeSelector::of(self.node_selector).matches(node)
     }
 }
 
@@ -43,14 +71,10 @@ impl Device<'_> {
 pub type Counter<'a> = [&'a str; 4];
 
 fn counters<'a>(
-    driver: &'a str,
-    pool: &'a str,
-    set: &'a Value,
-    name_field: &'a str,
+    [driver, pool, set]: [&'a str; 3],
+    counters: &'a MapOf<resource::Counter>,
 ) -> impl Iterator<Item = (Counter<'a>, Quantity)> {
-    entries(set, "counters").map(move |(name, counter)| {
-        ([driver, pool, text(set, name_field), name], Quantity::of_json(&counter["value"]).unwrap_or_default())
-    })
+    counters.iter().map(move |(name, counter)| ([driver, pool, set, name], counter.value().quantity().unwrap_or_default()))
 }
 
 /// All devices of the pools that a node has a part of.
@@ -64,61 +88,57 @@ pub struct Inventory<'a> {
 
 impl<'a> Inventory<'a> {
     pub fn of(node: &Node, objects: &'a Objects) -> Self {
-        let slices =
-            [node.name.clone(), Text::default()].map(|name| objects.by(Resource::ResourceSlice, Index::Node(name)));
-        let specs = slices.into_iter().flatten().map(|slice| &slice["spec"]).filter(|spec| reaches(spec, node));
-        let pools: BTreeSet<_> = specs.map(|spec| (text(spec, "driver"), text(&spec["pool"], "name"))).collect();
+        let slices = [node.name.clone(), Text::default()].map(|name| objects.by(Index::Node(name)));
+        let specs = slices.into_iter().flatten().map(ResourceSlice::spec);
+        let reachable = specs.filter(|spec| Access::of_slice(spec).includes(node));
+        let pools: BTreeSet<_> = reachable.map(|spec| (spec.driver(), spec.pool().name())).collect();
         let mut inventory = Self::default();
         pools.into_iter().for_each(|(driver, pool)| inventory.add_pool(driver, pool, node, objects));
         // Devices that are ready at once go first.
-        inventory.devices.sort_by_key(|device| !items(device.json, "bindingConditions").is_empty());
+        inventory.devices.sort_by_key(|device| !device.spec.binding_conditions().is_empty());
         inventory
     }
 
     fn add_pool(&mut self, driver: &'a str, pool: &'a str, node: &Node, objects: &'a Objects) {
-        let of_pool = |resource| objects.by(resource, Index::Pool(driver.into(), pool.into()));
-        let mut specs: Vec<_> = of_pool(Resource::ResourceSlice).map(|slice| &slice["spec"]).collect();
-        let newest = specs.iter().map(|spec| integer(&spec["pool"], "generation")).max();
-        specs.retain(|spec| Some(integer(&spec["pool"], "generation")) == newest);
-        if specs.iter().any(|spec| integer(&spec["pool"], "resourceSliceCount") != specs.len() as i64) {
+        let index = Index::Pool(driver.into(), pool.into());
+        let mut slices: Vec<_> = objects.by(index.clone()).map(ResourceSlice::spec).collect();
+        let generation = |slice: &ResourceSliceSpec| slice.pool().generation().unwrap_or(0);
+        let newest = slices.iter().map(|slice| generation(slice)).max();
+        slices.retain(|slice| Some(generation(slice)) == newest);
+        if slices.iter().any(|slice| slice.pool().resource_slice_count() != Some(slices.len() as i64)) {
             self.is_incomplete = true;
             return;
         }
         let mut taken = BTreeMap::<&str, Vec<_>>::new();
-        for result in of_pool(Resource::ResourceClaim).flat_map(super::allocation::results) {
-            if result["driver"] == driver && result["pool"] == pool && !is_true(result, "adminAccess") {
-                taken.entry(text(result, "device")).or_default().push(result);
+        for result in objects.by::<ResourceClaim>(index).flat_map(super::allocation::results) {
+            if result.driver() == driver && result.pool() == pool && result.admin_access() != Some(true) {
+                taken.entry(result.device()).or_default().push(result);
             }
         }
-        for spec in specs {
-            self.counters
-                .extend(items(spec, "sharedCounters").iter().flat_map(|set| counters(driver, pool, set, "name")));
-            self.devices.extend(items(spec, "devices").iter().map(|json| {
-                let access = if is_true(spec, "perDeviceNodeSelection") { json } else { spec };
-                let allocations = taken.get(text(json, "name")).cloned().unwrap_or_default();
-                let taints = taints(driver, pool, json, objects);
-                Device { driver, pool, json, access, is_reachable: reaches(access, node), allocations, taints }
+        for slice in slices {
+            let sets = slice.shared_counters().iter();
+            self.counters.extend(sets.flat_map(|set| counters([driver, pool, set.name()], set.counters())));
+            self.devices.extend(slice.devices().iter().map(|spec| {
+                let access = Access::of_device(spec, slice);
+                let allocations = taken.get(spec.name()).cloned().unwrap_or_default();
+                let taints = taints(driver, pool, spec, objects);
+                Device { driver, pool, spec, access, is_reachable: access.includes(node), allocations, taints }
             }));
         }
     }
 }
 
-fn reaches(access: &Value, node: &Node) -> bool {
-    let name = text(access, "nodeName");
-    (name.is_empty() || name == node.name) && NodeSelector::of(&access["nodeSelector"]).matches(node)
-}
-
 /// The driver's taints and those of DeviceTaintRules (KEP-5055), as far as they bar an allocation.
-fn taints(driver: &str, pool: &str, device: &Value, objects: &Objects) -> Vec<Taint> {
-    let identity = [("driver", driver), ("pool", pool), ("device", text(device, "name"))];
-    let rules = objects.all(Resource::DeviceTaintRule).map(|rule| &rule["spec"]).filter(|rule| {
-        let selector = &rule["deviceSelector"];
-        selector.is_object() && identity.into_iter().all(|(field, own)| !has(selector, field) || selector[field] == own)
+fn taints<'a>(driver: &str, pool: &str, device: &'a resource::Device, objects: &'a Objects) -> Vec<&'a DeviceTaint> {
+    let identity = [
+        (DeviceTaintSelector::DRIVER, driver),
+        (DeviceTaintSelector::POOL, pool),
+        (DeviceTaintSelector::DEVICE, device.name()),
+    ];
+    let rules = objects.all().map(DeviceTaintRule::spec).filter(|rule| {
+        let selector = rule.device_selector();
+        selector.is_present() && identity.into_iter().all(|(field, own)| selector.text(field).is_none_or(|name| name == own))
     });
-    items(device, "taints")
-        .iter()
-        .chain(rules.map(|rule| &rule["taint"]))
-        .map(Taint::of)
-        .filter(Taint::is_hard)
-        .collect()
+    let all = device.taints().iter().chain(rules.map(|rule| rule.taint()));
+    all.filter(|taint| matches!(taint.effect(), Some(DeviceTaintEffect::NoSchedule | DeviceTaintEffect::NoExecute))).collect()
 }

@@ -4,70 +4,82 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::{Value, json};
-use api_kinds::path::{has, items, text};
+use api_types::core::{self, PodExtendedResourceClaimStatus};
+use api_types::meta::ObjectMeta;
+use api_types::resource::{
+    AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim, ResourceClaimConsumerReference,
+};
+use api_types::{ListOf, Time, View, fill, typed};
 
 use crate::cache::{Objects, Resource, key_of};
 use crate::framework::{Action, Request, Reservation, Step};
-use crate::model::{Pod, strings};
+use crate::model::Pod;
 
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
 
 /// Reserves an allocated claim for a pod. With `pod_status` it is the claim for extended resources, which may not exist yet.
-pub fn reserve(claim: Value, pod: &Arc<Pod>, pod_status: Option<Value>, timeout: Duration) -> Reservation {
+pub fn reserve(claim: ResourceClaim, pod: &Arc<Pod>, pod_status: Option<PodExtendedResourceClaimStatus>, timeout: Duration) -> Reservation {
     let mut binding = ClaimBinding { wanted: claim.clone(), pod: pod.clone(), pod_status, timeout };
     let pre_bind = Box::new(move |objects: &Objects, wall_us| binding.next(objects, wall_us));
-    Reservation { plugin: "DynamicResources", resource: Resource::ResourceClaim, assumed: claim, timeout, pre_bind }
+    Reservation { plugin: "DynamicResources", resource: Resource::ResourceClaim, assumed: claim.into_json(), timeout, pre_bind }
 }
 
-pub fn consumers(claim: &Value) -> &[Value] {
-    items(&claim["status"], "reservedFor")
+pub fn is_allocated(claim: &ResourceClaim) -> bool {
+    claim.status().allocation().is_present()
 }
 
-pub fn is_reserved_for(claim: &Value, pod: &Pod) -> bool {
-    consumers(claim).iter().any(|consumer| text(consumer, "uid") == pod.uid)
+pub fn consumers(claim: &ResourceClaim) -> &[ResourceClaimConsumerReference] {
+    claim.status().reserved_for()
+}
+
+pub fn is_reserved_for(claim: &ResourceClaim, pod: &Pod) -> bool {
+    consumers(claim).iter().any(|consumer| consumer.uid() == pod.uid)
 }
 
 /// Takes the devices from a claim that no other pod uses.
-pub fn deallocate(claim: &Value, pod: &Pod) -> Option<Request> {
-    let is_idle = has(&claim["status"], "allocation") && consumers(claim).iter().all(|one| text(one, "uid") == pod.uid);
-    let patch = json!({"status": {"allocation": null, "reservedFor": null, "devices": null}});
-    is_idle.then(|| Request::patch(Resource::ResourceClaim, claim, "status", patch))
+pub fn deallocate(claim: &ResourceClaim, pod: &Pod) -> Option<Request> {
+    let is_idle = is_allocated(claim) && consumers(claim).iter().all(|consumer| consumer.uid() == pod.uid);
+    let patch = typed!(ResourceClaim { status: { allocation: null, reserved_for: null, devices: null } });
+    is_idle.then(|| Request::patch(claim, "status", patch))
 }
 
-/// For each condition that the claim's devices list in a field, whether the driver reports it true.
-fn conditions<'a>(claim: &'a Value, field: &'a str) -> impl Iterator<Item = bool> {
+/// For each condition that the claim's devices list, whether the driver reports it true.
+fn conditions(
+    claim: &ResourceClaim,
+    listed: fn(&DeviceRequestAllocationResult) -> &ListOf<String>,
+) -> impl Iterator<Item = bool> {
     super::allocation::results(claim).iter().flat_map(move |result| {
-        let status = items(&claim["status"], "devices").iter().find(|status| identity(status) == identity(result));
-        let reported = items(status.unwrap_or_default(), "conditions");
-        strings(result, field).map(|name| reported.iter().any(|one| one["type"] == name && one["status"] == "True"))
+        let mut statuses = claim.status().devices().iter();
+        let own = statuses.find(|own| [own.driver(), own.pool(), own.device(), own.share_id()] == identity(result));
+        let reported = own.unwrap_or(AllocatedDeviceStatus::absent()).conditions();
+        listed(result).iter().map(|name| reported.is_true(name))
     })
 }
 
 /// Whether a driver has given up on attaching a device of the claim.
-pub fn has_failed(claim: &Value) -> bool {
-    conditions(claim, "bindingFailureConditions").any(|is_true| is_true)
+pub fn has_failed(claim: &ResourceClaim) -> bool {
+    conditions(claim, DeviceRequestAllocationResult::binding_failure_conditions).any(|is_true| is_true)
 }
 
-fn identity(device: &Value) -> [&str; 4] {
-    ["driver", "pool", "device", "shareID"].map(|field| text(device, field))
+fn identity(result: &DeviceRequestAllocationResult) -> [&str; 4] {
+    [result.driver(), result.pool(), result.device(), result.share_id()]
 }
 
 struct ClaimBinding {
-    wanted: Value,
+    wanted: ResourceClaim,
     pod: Arc<Pod>,
     /// Taken when it is written.
-    pod_status: Option<Value>,
+    pod_status: Option<PodExtendedResourceClaimStatus>,
     timeout: Duration,
 }
 
 impl ClaimBinding {
     fn next(&mut self, objects: &Objects, wall_us: i64) -> Step {
-        let (resource, key) = (Resource::ResourceClaim, key_of(&self.wanted["metadata"]));
-        let claim = match objects.stored(resource, &key) {
+        let (resource, key) = (Resource::ResourceClaim, key_of(&self.wanted));
+        let claim = match objects.stored(&key) {
             Some(claim) if self.is_as_assumed(claim) => claim,
             None if self.pod_status.is_some() => {
-                return Step::Write(Request { resource, key, action: Action::Create(self.wanted.clone()) });
+                return Step::Write(Request { resource, key, action: Action::Create(self.wanted.json().clone()) });
             }
             _ => return Step::Failed(format!("resourceclaim {key} was changed or deleted in the meantime")),
         };
@@ -75,17 +87,17 @@ impl ClaimBinding {
             return Step::Write(self.write(claim, wall_us));
         }
         if let Some(status) = self.pod_status.take() {
-            let patch = json!({"metadata": {"uid": self.pod.uid}, "status": {"extendedResourceClaimStatus": status}});
+            let patch = typed!(core::Pod { metadata: { uid: self.pod.uid }, status: { extended_resource_claim_status: status } });
             let key = self.pod.class.key_of(&self.pod.name);
-            return Step::Write(Request { resource: Resource::Pod, key, action: Action::Patch("status", patch) });
+            return Step::Write(Request { resource: Resource::Pod, key, action: Action::Patch("status", patch.into_json()) });
         }
         if has_failed(claim) {
             return Step::Failed(format!("resourceclaim {key}: device binding failed"));
         }
-        if conditions(claim, "bindingConditions").all(|is_true| is_true) {
+        if conditions(claim, DeviceRequestAllocationResult::binding_conditions).all(|is_true| is_true) {
             return Step::Done;
         }
-        let since_us = api_kinds::time::parse(text(&claim["status"]["allocation"], "allocationTimestamp"));
+        let since_us = claim.status().allocation().allocation_timestamp().us();
         let is_overdue =
             since_us.is_some_and(|since_us| i128::from(wall_us - since_us) > self.timeout.as_micros() as i128);
         match deallocate(claim, &self.pod).filter(|_| is_overdue) {
@@ -99,31 +111,32 @@ impl ClaimBinding {
     }
 
     /// Whether the stored claim has the assumed devices, or is yet to get them.
-    fn is_as_assumed(&self, claim: &Value) -> bool {
-        let (metadata, wanted) = (&claim["metadata"], &self.wanted);
-        let is_same = wanted["metadata"].get("uid").map_or_else(|| self.pod.owns(claim), |uid| metadata["uid"] == *uid);
+    fn is_as_assumed(&self, claim: &ResourceClaim) -> bool {
+        let (metadata, wanted) = (claim.metadata(), &self.wanted);
+        let wanted_uid = wanted.metadata().text(ObjectMeta::UID);
+        let is_same = wanted_uid.map_or_else(|| self.pod.owns(metadata), |uid| metadata.uid() == uid);
         let devices = |claim| super::allocation::results(claim).iter().map(identity);
-        let has_devices = if has(&claim["status"], "allocation") {
+        let has_devices = if is_allocated(claim) {
             devices(claim).eq(devices(wanted))
         } else {
-            !has(&wanted["status"]["allocation"], "allocationTimestamp")
+            !wanted.status().allocation().allocation_timestamp().is_present()
         };
-        is_same && has_devices && !has(metadata, "deletionTimestamp")
+        is_same && has_devices && !metadata.deletion_timestamp().is_present()
     }
 
-    fn write(&self, claim: &Value, wall_us: i64) -> Request {
-        let finalizers = items(&claim["metadata"], "finalizers");
-        if !finalizers.contains(&FINALIZER.into()) {
-            let finalizers = [finalizers, &[FINALIZER.into()]].concat();
-            return Request::patch(Resource::ResourceClaim, claim, "", json!({"metadata": {"finalizers": finalizers}}));
+    fn write(&self, claim: &ResourceClaim, wall_us: i64) -> Request {
+        let finalizers = claim.metadata().finalizers();
+        if !finalizers.contains(FINALIZER) {
+            let finalizers: Vec<&str> = finalizers.iter().chain([FINALIZER]).collect();
+            return Request::patch(claim, "", typed!(ResourceClaim { metadata: { finalizers } }));
         }
-        let consumer = json!({"resource": "pods", "name": self.pod.name, "uid": self.pod.uid});
-        let consumers = [consumers(claim), &[consumer]].concat();
-        let mut status = json!({"reservedFor": consumers});
-        if !has(&claim["status"], "allocation") {
-            status["allocation"] = self.wanted["status"]["allocation"].clone();
-            status["allocation"]["allocationTimestamp"] = api_kinds::time::rfc3339(wall_us).into();
+        let mut patch = typed!(ResourceClaim { status: { reserved_for: consumers(claim) } });
+        let status = patch.status_mut();
+        fill!(status, reserved_for: [{ resource: "pods", name: self.pod.name, uid: self.pod.uid }]);
+        if !is_allocated(claim) {
+            status.set_allocation(self.wanted.status().allocation());
+            status.allocation_mut().set_allocation_timestamp(Time::at(wall_us));
         }
-        Request::patch(Resource::ResourceClaim, claim, "status", json!({"status": status}))
+        Request::patch(claim, "status", patch)
     }
 }

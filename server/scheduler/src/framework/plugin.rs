@@ -24,17 +24,17 @@ pub struct Registration {
     pub build: fn(&Value) -> Result<Box<dyn Plugin>, String>,
 }
 
-/// A check; `None` when the plugin has nothing to say about the pod; or why no node can take it.
+/// A state; `None` when the plugin has nothing to say about the pod; or why no node can take it.
 pub type Prepared = Result<Option<Box<dyn Check>>, String>;
 
 /// A configured plugin.
 pub trait Plugin: Send + Sync {
-    /// PreEnqueue: whether the pod waits without an attempt and without an event.
+    /// PreEnqueue: whether the pod may be tried. One that may not waits for a queueing hint, and gets no event.
     fn holds_back(&self, _pod: &Pod, _cluster: &Cluster) -> bool {
-        false
+        true
     }
 
-    /// PreFilter and PreScore.
+    /// PreFilter, and PreScore with it: the state that Filter and Score work on.
     fn prepare(&self, _pod: &Arc<Pod>, _cluster: &Cluster) -> Prepared {
         Ok(None)
     }
@@ -57,7 +57,7 @@ pub enum Scope {
     Node,
     /// The class, and pods on other nodes too.
     Topology,
-    /// The very pod, or its claims: the check serves one attempt.
+    /// The very pod, or its claims: the state serves one attempt.
     Pod,
 }
 
@@ -67,7 +67,7 @@ pub trait Check: Send {
         Scope::Node
     }
 
-    /// The only nodes that are worth filtering, by name.
+    /// `NodeNames` of PreFilter: the only nodes that are worth filtering.
     fn only_nodes(&self) -> Option<BTreeSet<&str>> {
         None
     }
@@ -82,12 +82,12 @@ pub trait Check: Send {
         vec![rejection.reason.to_owned()]
     }
 
-    /// A score up to [`super::score::MAX`] that depends on nothing but the node and its pods.
+    /// Score: up to [`super::score::MAX`], from nothing but the node and its pods.
     fn score(&self, _info: &NodeInfo, _cluster: &Cluster) -> i64 {
         0
     }
 
-    /// Scores that are normalised over the feasible nodes, in their order; none when all are equal.
+    /// Score with NormalizeScore: a score for each feasible node, relative to the others; none when all are equal.
     fn rank(&self, _nodes: &[NodeIndex], _cluster: &Cluster) -> Vec<i64> {
         Vec::new()
     }

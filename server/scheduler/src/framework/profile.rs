@@ -35,9 +35,9 @@ impl Profile {
         self.first(|enabled| enabled.name == name).unwrap_or_default()
     }
 
-    /// The plugin that keeps a pod from being tried.
+    /// The first plugin whose PreEnqueue rejects a pod.
     pub fn holding_back(&self, pod: &Pod, cluster: &Cluster) -> Option<PluginSet> {
-        self.first(|enabled| enabled.gates && enabled.plugin.holds_back(pod, cluster))
+        self.first(|enabled| enabled.gates && !enabled.plugin.holds_back(pod, cluster))
     }
 
     fn first(&self, is_meant: impl Fn(&Enabled) -> bool) -> Option<PluginSet> {

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use api_json::Value;
+use api_types::View;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 
-use crate::cache::{Objects, Resource, key_of};
+use crate::cache::{Cached, Objects, Resource, key_of};
 
 /// PreBind: the next step, from the stored objects and the wall clock in microseconds.
 pub type PreBind = Box<dyn FnMut(&Objects, i64) -> Step + Send>;
@@ -50,8 +52,10 @@ pub enum Action {
 
 impl Request {
     /// A patch that conflicts unless the object is still as given.
-    pub(crate) fn patch(resource: Resource, object: &Value, subresource: &'static str, mut patch: Value) -> Self {
-        patch["metadata"]["resourceVersion"] = object["metadata"]["resourceVersion"].clone();
-        Self { resource, key: key_of(&object["metadata"]), action: Action::Patch(subresource, patch) }
+    pub(crate) fn patch<T: Cached>(object: &T, subresource: &'static str, patch: T) -> Self {
+        let version = PartialObjectMetadata::of(object.json()).metadata().text(ObjectMeta::RESOURCE_VERSION);
+        let mut patch = PartialObjectMetadata::from_json(patch.into_json());
+        patch.metadata_mut().set_resource_version(version);
+        Self { resource: T::RESOURCE, key: key_of(object), action: Action::Patch(subresource, patch.into_json()) }
     }
 }

@@ -1,11 +1,16 @@
 //! Equivalence classes: what the pods of one template have in common, decoded once.
 
-use api_json::{Text, Value};
-use api_kinds::path::{integer, items, text};
+use api_json::Text;
+use api_kinds::pod::requests::is_sidecar;
+use api_kinds::pod::tolerations::{AnyTaint, AnyToleration};
 use api_kinds::selector::Selector;
+use api_types::View;
+use api_types::core::{
+    self, ContainerPort, PodResourceClaim, PodResourceClaimStatus, PodSchedulingGroup, PreemptionPolicy, Protocol, Volume,
+};
 use panic_boundary::Panic;
 
-use super::{Node, NodeAffinity, PodTerm, Resources, SpreadConstraint, Taint, Toleration};
+use super::{Labels, Node, NodeAffinity, PodTerm, Resources, SpreadConstraint, Toleration};
 
 /// The hash of the fields that make a class.
 pub type ClassId = u128;
@@ -15,7 +20,7 @@ pub type ClassId = u128;
 pub struct PodClass {
     pub id: ClassId,
     pub namespace: Text,
-    pub labels: Value,
+    pub labels: Labels,
     /// Kind and name of the controller.
     pub owner: Option<(Text, Text)>,
     pub scheduler_name: Text,
@@ -25,7 +30,7 @@ pub struct PodClass {
     /// `namespace/name` of the PodGroup.
     pub group: Option<String>,
     pub request: Resources,
-    /// The request for scores: see [`Resources::NOMINAL`].
+    /// The request for scores: see [`Resources::non_zero_requested_by`].
     pub nominal_request: Resources,
     /// Init containers first.
     pub containers: Vec<Container>,
@@ -39,11 +44,11 @@ pub struct PodClass {
     pub preferences: Vec<(i64, PodTerm)>,
     pub spread: Vec<SpreadConstraint>,
     /// The volumes that are claims or disks.
-    pub volumes: Vec<Value>,
+    pub volumes: Vec<Volume>,
     /// `spec.resourceClaims`
-    pub device_claims: Vec<Value>,
+    pub device_claims: Vec<PodResourceClaim>,
     /// `status.resourceClaimStatuses`
-    pub generated_claims: Vec<Value>,
+    pub generated_claims: Vec<PodResourceClaimStatus>,
     pub is_user_namespace_on_host_network: bool,
     /// Set when the pods could not be decoded. The class then has their namespace and scheduler only, and gets no node.
     pub decoding_panic: Option<Panic>,
@@ -65,56 +70,58 @@ pub struct Container {
 pub struct HostPort {
     /// `None` for every address.
     pub ip: Option<Text>,
-    pub protocol: Text,
+    pub protocol: Protocol,
     pub number: i64,
 }
 
 impl PodClass {
-    pub fn of(id: ClassId, pod: &Value) -> Self {
-        let (metadata, spec) = (&pod["metadata"], &pod["spec"]);
-        let (namespace, labels) = (text(metadata, "namespace"), &metadata["labels"]);
-        let owner = items(metadata, "ownerReferences").iter().find(|owner| owner["controller"] == true);
-        let (near, apart) = (&spec["affinity"]["podAffinity"], &spec["affinity"]["podAntiAffinity"]);
-        let aversions = PodTerm::preferred(apart, metadata).map(|(weight, term)| (-weight, term));
-        let init = items(spec, "initContainers").iter().map(|json| (json, json["restartPolicy"] == "Always"));
-        let containers = init.chain(items(spec, "containers").iter().map(|json| (json, true)));
-        let ports = containers.clone().filter(|(_, runs)| *runs).flat_map(|(json, _)| items(json, "ports"));
-        let spread = items(spec, "topologySpreadConstraints").iter();
+    pub fn of(id: ClassId, pod: &core::Pod) -> Self {
+        let (metadata, spec) = (pod.metadata(), pod.spec());
+        let (namespace, labels) = (metadata.namespace(), metadata.labels());
+        let owner = metadata.owner_references().iter().find(|owner| owner.controller() == Some(true));
+        let (affinity, anti_affinity) = (spec.affinity().pod_affinity(), spec.affinity().pod_anti_affinity());
+        let preferred = PodTerm::preferred(affinity.preferred_during_scheduling_ignored_during_execution(), metadata);
+        let avoided = PodTerm::preferred(anti_affinity.preferred_during_scheduling_ignored_during_execution(), metadata);
+        let init = spec.init_containers().iter().map(|container| (container, is_sidecar(container)));
+        let containers = init.chain(spec.containers().iter().map(|container| (container, true)));
+        let ports = containers.clone().filter(|(_, runs)| *runs).flat_map(|(container, _)| container.ports());
+        let spread = spec.topology_spread_constraints().iter();
+        let group = spec.scheduling_group().text(PodSchedulingGroup::POD_GROUP_NAME);
         Self {
             id,
             namespace: namespace.into(),
             labels: labels.clone(),
-            owner: owner.map(|owner| (text(owner, "kind").into(), text(owner, "name").into())),
-            scheduler_name: text(spec, "schedulerName").into(),
-            is_gated: !items(spec, "schedulingGates").is_empty(),
-            priority: integer(spec, "priority"),
-            never_preempts: spec["preemptionPolicy"] == "Never",
-            group: spec["schedulingGroup"]["podGroupName"].as_str().map(|name| format!("{namespace}/{name}")),
-            request: Resources::requested_by(pod, &Resources::default()),
-            nominal_request: Resources::requested_by(pod, &Resources::NOMINAL),
-            containers: containers.map(|(json, keeps_running)| Container::of(json, keeps_running)).collect(),
+            owner: owner.map(|owner| (owner.kind().into(), owner.name().into())),
+            scheduler_name: spec.scheduler_name().into(),
+            is_gated: !spec.scheduling_gates().is_empty(),
+            priority: spec.priority().unwrap_or(0),
+            never_preempts: spec.preemption_policy() == Some(PreemptionPolicy::Never),
+            group: group.map(|name| format!("{namespace}/{name}")),
+            request: Resources::requested_by(pod),
+            nominal_request: Resources::non_zero_requested_by(pod),
+            containers: containers.map(|(container, keeps_running)| Container::of(container, keeps_running)).collect(),
             host_ports: ports.filter_map(HostPort::of).collect(),
-            node_selector: Selector::from_map(&spec["nodeSelector"]),
-            node_affinity: NodeAffinity::of(&spec["affinity"]["nodeAffinity"]),
-            tolerations: items(spec, "tolerations").iter().map(Toleration::of).collect(),
-            affinity: PodTerm::required(near, metadata),
-            anti_affinity: PodTerm::required(apart, metadata),
-            preferences: PodTerm::preferred(near, metadata).chain(aversions).collect(),
-            spread: spread.map(|json| SpreadConstraint::of(json, labels)).collect(),
-            volumes: items(spec, "volumes").to_vec(),
-            device_claims: items(spec, "resourceClaims").to_vec(),
-            generated_claims: items(&pod["status"], "resourceClaimStatuses").to_vec(),
-            is_user_namespace_on_host_network: spec["hostNetwork"] == true && spec["hostUsers"] == false,
+            node_selector: Selector::from_map(spec.node_selector().json()),
+            node_affinity: NodeAffinity::of(spec.affinity().node_affinity()),
+            tolerations: spec.tolerations().iter().map(Toleration::of).collect(),
+            affinity: PodTerm::required(affinity.required_during_scheduling_ignored_during_execution(), metadata),
+            anti_affinity: PodTerm::required(anti_affinity.required_during_scheduling_ignored_during_execution(), metadata),
+            preferences: preferred.chain(avoided.map(|(weight, term)| (-weight, term))).collect(),
+            spread: spread.map(|constraint| SpreadConstraint::of(constraint, labels)).collect(),
+            volumes: spec.volumes().as_slice().to_vec(),
+            device_claims: spec.resource_claims().as_slice().to_vec(),
+            generated_claims: pod.status().resource_claim_statuses().as_slice().to_vec(),
+            is_user_namespace_on_host_network: spec.host_network() == Some(true) && spec.host_users() == Some(false),
             decoding_panic: None,
         }
     }
 
     /// Whether a node matches `nodeSelector` and the required node affinity.
     pub fn admits(&self, node: &Node) -> bool {
-        self.node_selector.matches_json(&node.labels) && self.node_affinity.required.matches(node)
+        self.node_selector.matches_json(node.labels.json()) && self.node_affinity.required.matches(node)
     }
 
-    pub fn tolerates(&self, taint: &Taint) -> bool {
+    pub fn tolerates(&self, taint: &impl AnyTaint) -> bool {
         self.tolerations.iter().any(|toleration| toleration.tolerates(taint))
     }
 
@@ -135,23 +142,23 @@ impl PodClass {
 }
 
 impl Container {
-    fn of(json: &Value, keeps_running: bool) -> Self {
+    fn of(container: &core::Container, keeps_running: bool) -> Self {
         Self {
-            name: text(json, "name").into(),
-            image: text(json, "image").into(),
-            request: Resources::of(&json["resources"]["requests"]),
+            name: container.name().into(),
+            image: container.image().into(),
+            request: Resources::of(container.resources().requests()),
             keeps_running,
-            restarts_all: items(json, "restartPolicyRules").iter().any(|rule| rule["action"] == "RestartAllContainers"),
+            restarts_all: container.restart_policy_rules().iter().any(|rule| rule.action() == "RestartAllContainers"),
         }
     }
 }
 
 impl HostPort {
-    fn of(json: &Value) -> Option<Self> {
+    fn of(port: &ContainerPort) -> Option<Self> {
         Some(Self {
-            number: json["hostPort"].as_i64().filter(|number| *number > 0)?,
-            ip: json["hostIP"].as_str().filter(|ip| !matches!(*ip, "" | "0.0.0.0")).map(Text::from),
-            protocol: json["protocol"].as_str().unwrap_or("TCP").into(),
+            number: port.host_port().filter(|number| *number > 0)?,
+            ip: Some(port.host_ip()).filter(|ip| !matches!(*ip, "" | "0.0.0.0")).map(Text::from),
+            protocol: port.protocol().unwrap_or(Protocol::Tcp),
         })
     }
 }

@@ -14,9 +14,5 @@ pub use reader::PodReader;
 pub use resources::Resources;
 pub use terms::{NodeAffinity, NodeSelector, PodTerm, SpreadConstraint, Toleration};
 
-use api_json::Value;
-
-/// The strings of a list field.
-pub fn strings<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    api_kinds::path::items(value, field).iter().filter_map(Value::as_str)
-}
+/// The labels of an object.
+pub type Labels = api_types::MapOf<String>;

@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use api_json::{Text, Value};
-use api_kinds::path::{integer, is_true, items, text};
+use api_kinds::pod::tolerations::{AnyTaint, TaintFields};
+use api_types::View;
+use api_types::core::{self, ContainerImage, TaintEffect};
 
-use super::{Resources, strings};
+use super::{Labels, Resources};
 
 /// A node. A heartbeat changes none of these fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Node {
     /// `metadata.name`
     pub name: Text,
-    pub(crate) labels: Value,
+    pub(crate) labels: Labels,
     pub(crate) is_cordoned: bool,
     /// Whether its agent only pretends to run containers.
     pub(crate) is_simulated: bool,
@@ -23,7 +25,7 @@ pub struct Node {
     pub(crate) declared_features: Vec<Text>,
 }
 
-/// A taint of a node or a device.
+/// A taint of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Taint {
     pub key: Text,
@@ -34,34 +36,45 @@ pub struct Taint {
 impl Node {
     /// Reads a Node object.
     pub fn of(object: &Value) -> Self {
-        let (spec, status) = (&object["spec"], &object["status"]);
-        let sizes = |image| strings(image, "names").map(move |name| (name.into(), integer(image, "sizeBytes")));
+        let node = core::Node::of(object);
+        let (spec, status) = (node.spec(), node.status());
         Self {
-            name: text(&object["metadata"], "name").into(),
-            labels: object["metadata"]["labels"].clone(),
-            is_cordoned: is_true(spec, "unschedulable"),
-            is_simulated: text(&status["nodeInfo"], "containerRuntimeVersion").starts_with("simulated://"),
-            taints: items(spec, "taints").iter().map(Taint::of).collect(),
-            allocatable: Resources::of(&status["allocatable"]),
-            images: items(status, "images").iter().flat_map(sizes).collect(),
-            declared_features: strings(status, "declaredFeatures").map(Text::from).collect(),
+            name: node.metadata().name().into(),
+            labels: node.metadata().labels().clone(),
+            is_cordoned: spec.unschedulable() == Some(true),
+            is_simulated: status.node_info().container_runtime_version().starts_with("simulated://"),
+            taints: spec.taints().iter().map(|taint| taint.fields().into()).collect(),
+            allocatable: Resources::of(status.allocatable()),
+            images: status.images().iter().flat_map(sizes).collect(),
+            declared_features: status.declared_features().iter().map(Text::from).collect(),
         }
     }
 
     /// The value of a label.
     pub fn label(&self, key: &str) -> Option<&str> {
-        self.labels[key].as_str()
+        self.labels.get(key)
     }
 }
 
-impl Taint {
-    pub fn of(json: &Value) -> Self {
-        let [key, value, effect] = ["key", "value", "effect"].map(|field| text(json, field).into());
-        Self { key, value, effect }
-    }
+fn sizes(image: &ContainerImage) -> impl Iterator<Item = (Text, i64)> {
+    image.names().iter().map(|name| (name.into(), image.size_bytes().unwrap_or(0)))
+}
 
+impl Taint {
     /// Whether it keeps away new pods that do not tolerate it.
     pub fn is_hard(&self) -> bool {
-        matches!(&*self.effect, "NoSchedule" | "NoExecute")
+        matches!(TaintEffect::parse(&self.effect), Some(TaintEffect::NoSchedule | TaintEffect::NoExecute))
+    }
+}
+
+impl From<TaintFields<'_>> for Taint {
+    fn from(TaintFields { key, value, effect }: TaintFields<'_>) -> Self {
+        Self { key: key.into(), value: value.into(), effect: effect.into() }
+    }
+}
+
+impl AnyTaint for Taint {
+    fn fields(&self) -> TaintFields<'_> {
+        TaintFields { key: &self.key, value: &self.value, effect: &self.effect }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use api_json::{Text, Value};
-use api_kinds::path::{has, items, text};
+use api_json::Text;
+use api_types::View;
+use api_types::meta::ObjectMeta;
 use bytes::Bytes;
 use raft_state::Revision;
 
@@ -51,18 +52,18 @@ impl Pod {
 
     pub(crate) fn volume_claims(&self) -> impl Iterator<Item = VolumeClaim> {
         self.class.volumes.iter().filter_map(|volume| {
-            let is_ephemeral = has(volume, "ephemeral");
+            let is_ephemeral = volume.ephemeral().is_present();
             let name = if is_ephemeral {
-                format!("{}-{}", self.name, text(volume, "name"))
+                format!("{}-{}", self.name, volume.name())
             } else {
-                volume["persistentVolumeClaim"]["claimName"].as_str()?.to_owned()
+                volume.persistent_volume_claim().present()?.claim_name().to_owned()
             };
             Some(VolumeClaim { key: self.class.key_of(&name), name, is_ephemeral })
         })
     }
 
     /// Whether an object was made for this pod, and not for an earlier one of its name.
-    pub(crate) fn owns(&self, object: &Value) -> bool {
-        items(&object["metadata"], "ownerReferences").iter().any(|owner| text(owner, "uid") == self.uid)
+    pub(crate) fn owns(&self, metadata: &ObjectMeta) -> bool {
+        metadata.owner_references().iter().any(|owner| owner.uid() == self.uid)
     }
 }

@@ -4,7 +4,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use api_json::{RawValue, json};
+use api_json::RawValue;
+use api_types::core::{self, PodPhase};
+use api_types::{View, typed};
 use memchr::memmem::Finder;
 use panic_boundary::{Part, contain};
 use raft_state::Entry;
@@ -43,7 +45,7 @@ part!(Volume {
     raw: [name, persistent_volume_claim, ephemeral, gce_persistent_disk, aws_elastic_block_store, iscsi, rbd]
 });
 part!(Status {
-    raw: [resource_claim_statuses],
+    raw: [resource_claim_statuses, resources, allocated_resources],
     own: [phase, nominated_node_name],
     nested: {
         conditions: Vec<Condition<'a>>,
@@ -51,7 +53,7 @@ part!(Status {
         init_container_statuses: Vec<ContainerStatus<'a>>
     }
 });
-part!(Condition { raw: [reason] });
+part!(Condition { raw: [r#type, reason] });
 part!(ContainerStatus { raw: [name, resources, allocated_resources] });
 
 /// A string that needs no escapes, as names and phases; empty when it is absent.
@@ -94,7 +96,7 @@ impl PodReader {
     pub fn read(&mut self, entry: &Entry) -> Option<Pod> {
         self.marks.iter().find_map(|mark| mark.find(&entry.value))?;
         let mut json: PodJson<'_> = api_json::from_slice(&entry.value).ok()?;
-        if matches!(word(json.status.phase), "Succeeded" | "Failed") {
+        if matches!(PodPhase::parse(word(json.status.phase)), Some(PodPhase::Succeeded | PodPhase::Failed)) {
             return None;
         }
         json.drop_irrelevant();
@@ -122,13 +124,64 @@ impl PodReader {
             self.classes.retain(|_, class| class.strong_count() > 0);
             self.sweep_at = 2 * self.classes.len();
         }
-        let fields = api_json::from_slice(&self.buffer).ok()?;
+        let fields = core::Pod::from_json(api_json::from_slice(&self.buffer).ok()?);
         let class = Arc::new(contain(Part::View, || PodClass::of(id, &fields)).unwrap_or_else(|panic| {
-            let (namespace, scheduler) = (word(json.metadata.namespace), word(json.spec.scheduler_name));
-            let bare = json!({"metadata": {"namespace": namespace}, "spec": {"schedulerName": scheduler}});
+            let (namespace, scheduler_name) = (word(json.metadata.namespace), word(json.spec.scheduler_name));
+            let bare = typed!(core::Pod { metadata: { namespace }, spec: { scheduler_name } });
             PodClass { decoding_panic: Some(panic), ..PodClass::of(id, &bare) }
         }));
         self.classes.insert(id, Arc::downgrade(&class));
         Some(class)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::Value;
+    use api_types::core::PreemptionPolicy;
+    use api_types::fill;
+
+    use super::*;
+
+    #[test]
+    fn every_field_is_read_under_its_name_in_the_api() {
+        let container = typed!(core::Container {
+            name: "c", image: "i", resources: {}, ports: [], restart_policy: "Always", restart_policy_rules: [],
+        });
+        let status = typed!(core::ContainerStatus { name: "c", resources: {}, allocated_resources: {} });
+        let shared = typed!(core::Pod {
+            metadata: { namespace: "ns", labels: {}, owner_references: [] },
+            spec: {
+                scheduler_name: "s", scheduling_gates: [], scheduling_group: {}, priority: 1,
+                preemption_policy: PreemptionPolicy::Never, overhead: {}, resources: {}, node_selector: {}, tolerations: [],
+                affinity: {}, topology_spread_constraints: [], resource_claims: [], host_network: true, host_users: true,
+                containers: [container], init_containers: [container],
+                volumes: [{
+                    name: "v", persistent_volume_claim: {}, ephemeral: {}, gce_persistent_disk: {},
+                    aws_elastic_block_store: {}, iscsi: {}, rbd: {},
+                }],
+            },
+            status: {
+                resource_claim_statuses: [], resources: {}, allocated_resources: {},
+                conditions: [{ type: "PodResizePending", reason: "Infeasible" }],
+                container_statuses: [status], init_container_statuses: [status],
+            },
+        });
+        let mut pod = shared.clone();
+        fill!(pod,
+            metadata: { name: "p", uid: "u", deletion_timestamp: "t" },
+            spec: { node_name: "n1" },
+            status: { phase: PodPhase::Running, nominated_node_name: "n2" },
+        );
+        let bytes = pod.json().to_string();
+        let mut read: PodJson<'_> = api_json::from_slice(bytes.as_bytes()).unwrap();
+        read.drop_irrelevant();
+        let mut of_class = Vec::new();
+        api_json::to_writer(&mut of_class, &read).unwrap();
+        assert_eq!(&api_json::from_slice::<Value>(&of_class).unwrap(), shared.json());
+        let PodJson { metadata, spec, status } = read;
+        let own =
+            [metadata.name, metadata.uid, metadata.deletion_timestamp, spec.node_name, status.phase, status.nominated_node_name];
+        assert_eq!(own.map(word), ["p", "u", "t", "n1", "Running", "n2"]);
     }
 }

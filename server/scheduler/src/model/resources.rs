@@ -1,10 +1,17 @@
 //! Resource quantities: the requests of a pod, and the allocatable resources of a node.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-use api_json::{Text, Value};
-use api_kinds::path::items;
-use api_kinds::quantity::Quantity;
+use api_json::Text;
+use api_kinds::pod::requests::{self, Options, ResourceList, Statuses, pod_requests};
+use api_types::core::Pod;
+use api_types::quantity::Quantity;
+
+/// What scores assume for a container without requests, as in kube-scheduler: such pods must not pile up on one node.
+static DEFAULT_REQUESTS: LazyLock<requests::Resources> = LazyLock::new(|| {
+    [("cpu", Quantity::from_milli(100)), ("memory", Quantity::from_value(200 << 20))].into_iter().collect()
+});
 
 /// Quantities by resource: thousandths of a core, else whole units.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,62 +25,38 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// What scores assume for a container without requests, as in kube-scheduler: such pods must not pile up on one node.
-    pub const NOMINAL: Self =
-        Self { cpu_milli: 100, memory: 200 << 20, ephemeral: 0, pods: 0, extended: BTreeMap::new() };
-
     /// Reads a `ResourceList`.
-    pub fn of(list: &Value) -> Self {
-        Self::default().overridden_by(list)
+    pub fn of(list: &ResourceList) -> Self {
+        Self::of_amounts(list.iter().map(|(name, amount)| (name, amount.quantity().unwrap_or_default())))
     }
 
-    /// The request of a pod: the larger of its containers with sidecars and of the peak during initialisation, or what the
-    /// pod states as a whole; plus the overhead (KEP-753, KEP-2837, KEP-688). `unset` stands in where a container asks nothing.
-    pub fn requested_by(pod: &Value, unset: &Self) -> Self {
-        let spec = &pod["spec"];
-        let (mut running, mut peak) = (Self::default(), Self::default());
-        for container in items(spec, "initContainers") {
-            let mut during = Self::of_container(container, &pod["status"], unset);
-            during.add(&running);
-            peak.raise(&during);
-            if container["restartPolicy"] == "Always" {
-                running = during;
+    /// The room that a pod takes on its node.
+    pub fn requested_by(pod: &Pod) -> Self {
+        Self::of_pod(pod, None)
+    }
+
+    /// The request of a pod for scores: a container that requests no CPU or no memory counts with a default.
+    pub fn non_zero_requested_by(pod: &Pod) -> Self {
+        Self::of_pod(pod, Some(&DEFAULT_REQUESTS))
+    }
+
+    fn of_pod(pod: &Pod, default_requests: Option<&requests::Resources>) -> Self {
+        let options = Options { statuses: Statuses::All, default_requests, ..Options::default() };
+        Self { pods: 1, ..Self::of_amounts(pod_requests(pod, options).iter()) }
+    }
+
+    fn of_amounts<'a>(amounts: impl Iterator<Item = (&'a str, Quantity)>) -> Self {
+        let mut resources = Self::default();
+        for (name, amount) in amounts {
+            match name {
+                "cpu" => resources.cpu_milli = amount.milli(),
+                "memory" => resources.memory = amount.value(),
+                "ephemeral-storage" => resources.ephemeral = amount.value(),
+                "pods" => resources.pods = amount.value(),
+                _ => drop(resources.extended.insert(name.into(), amount.value())),
             }
         }
-        for container in items(spec, "containers") {
-            running.add(&Self::of_container(container, &pod["status"], unset));
-        }
-        running.raise(&peak);
-        let mut total = running.overridden_by(&spec["resources"]["requests"]);
-        total.add(&Self::of(&spec["overhead"]));
-        Self { pods: 1, ..total }
-    }
-
-    /// During a resize a container holds the larger of what it asks for and what it has, unless the node has refused (KEP-1287).
-    fn of_container(container: &Value, status: &Value, unset: &Self) -> Self {
-        let asked = unset.clone().overridden_by(&container["resources"]["requests"]);
-        let mut statuses = items(status, "containerStatuses").iter().chain(items(status, "initContainerStatuses"));
-        let Some(own) = statuses.find(|own| own["name"] == container["name"]) else { return asked };
-        let mut held = Self::of(&own["resources"]["requests"]);
-        held.raise(&Self::of(&own["allocatedResources"]));
-        if !items(status, "conditions").iter().any(|condition| condition["reason"] == "Infeasible") {
-            held.raise(&asked);
-        }
-        held
-    }
-
-    fn overridden_by(mut self, list: &Value) -> Self {
-        for (name, amount) in list.as_object().into_iter().flatten() {
-            let amount = Quantity::of_json(amount).unwrap_or_default();
-            match name.as_str() {
-                "cpu" => self.cpu_milli = amount.milli(),
-                "memory" => self.memory = amount.value(),
-                "ephemeral-storage" => self.ephemeral = amount.value(),
-                "pods" => self.pods = amount.value(),
-                _ => *self.extended.entry(name.clone()).or_default() = amount.value(),
-            }
-        }
-        self
+        resources
     }
 
     pub fn get(&self, name: &str) -> i64 {
@@ -94,21 +77,13 @@ impl Resources {
     }
 
     pub fn add(&mut self, other: &Self) {
-        self.combine(other, i64::saturating_add);
-    }
-
-    fn raise(&mut self, other: &Self) {
-        self.combine(other, i64::max);
-    }
-
-    fn combine(&mut self, other: &Self, with: impl Fn(i64, i64) -> i64) {
-        self.cpu_milli = with(self.cpu_milli, other.cpu_milli);
-        self.memory = with(self.memory, other.memory);
-        self.ephemeral = with(self.ephemeral, other.ephemeral);
-        self.pods = with(self.pods, other.pods);
+        self.cpu_milli = self.cpu_milli.saturating_add(other.cpu_milli);
+        self.memory = self.memory.saturating_add(other.memory);
+        self.ephemeral = self.ephemeral.saturating_add(other.ephemeral);
+        self.pods = self.pods.saturating_add(other.pods);
         for (name, amount) in &other.extended {
             let own = self.extended.entry(name.clone()).or_default();
-            *own = with(*own, *amount);
+            *own = own.saturating_add(*amount);
         }
     }
 }

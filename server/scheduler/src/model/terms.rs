@@ -2,39 +2,38 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Text, Value};
-use api_kinds::path::{has, integer, items, text};
+use api_json::Text;
+use api_kinds::pod::tolerations::{AnyTaint, AnyToleration, TaintFields};
 use api_kinds::selector::{Operator, Requirement, Selector};
+use api_types::core::{
+    self, NodeInclusionPolicy, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, TopologySpreadConstraint,
+    UnsatisfiableConstraintAction, WeightedPodAffinityTerm,
+};
+use api_types::meta::{LabelSelector, ObjectMeta};
+use api_types::{ListOf, View};
 
-use super::{Node, Taint, strings};
+use super::{Labels, Node, Taint};
 
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
-
-/// A toleration of a pod or of a request for devices.
+/// A toleration of a pod.
 #[derive(Clone, Debug)]
 pub struct Toleration {
-    /// An empty key or effect matches every one.
     pattern: Taint,
     operator: Text,
 }
 
 impl Toleration {
-    pub fn of(json: &Value) -> Self {
-        Self { pattern: Taint::of(json), operator: text(json, "operator").into() }
+    pub fn of(toleration: &core::Toleration) -> Self {
+        Self { pattern: toleration.pattern().into(), operator: toleration.operator_name().into() }
+    }
+}
+
+impl AnyToleration for Toleration {
+    fn pattern(&self) -> TaintFields<'_> {
+        self.pattern.fields()
     }
 
-    pub fn tolerates(&self, taint: &Taint) -> bool {
-        let Taint { key, value, effect } = &self.pattern;
-        let numbers = || taint.value.parse::<i64>().ok().zip(value.parse::<i64>().ok());
-        (effect.is_empty() || *effect == taint.effect)
-            && (key.is_empty() || *key == taint.key)
-            && match &*self.operator {
-                "Exists" => true,
-                "Gt" => numbers().is_some_and(|(taint, own)| taint > own),
-                "Lt" => numbers().is_some_and(|(taint, own)| taint < own),
-                _ => *value == taint.value,
-            }
+    fn operator_name(&self) -> &str {
+        &self.operator
     }
 }
 
@@ -46,14 +45,16 @@ pub struct NodeTerm {
 }
 
 impl NodeTerm {
-    fn of(json: &Value) -> Self {
-        let read = |field| Selector(items(json, field).iter().map(Selector::expression).collect());
-        Self { labels: read("matchExpressions"), fields: read("matchFields") }
+    fn of(term: &NodeSelectorTerm) -> Self {
+        let read = |list: &ListOf<NodeSelectorRequirement>| {
+            Selector(list.iter().map(|requirement| Selector::expression(requirement.json())).collect())
+        };
+        Self { labels: read(term.match_expressions()), fields: read(term.match_fields()) }
     }
 
     pub fn matches(&self, node: &Node) -> bool {
         !(self.labels.is_empty() && self.fields.is_empty())
-            && self.labels.matches_json(&node.labels)
+            && self.labels.matches_json(node.labels.json())
             && self.fields.matches(|key| (key == "metadata.name").then_some(&*node.name))
     }
 
@@ -70,8 +71,8 @@ impl NodeTerm {
 pub struct NodeSelector(Option<Vec<NodeTerm>>);
 
 impl NodeSelector {
-    pub fn of(json: &Value) -> Self {
-        Self(json.is_object().then(|| items(json, "nodeSelectorTerms").iter().map(NodeTerm::of).collect()))
+    pub fn of(selector: &core::NodeSelector) -> Self {
+        Self(selector.is_present().then(|| selector.node_selector_terms().iter().map(NodeTerm::of).collect()))
     }
 
     pub fn matches(&self, node: &Node) -> bool {
@@ -93,10 +94,12 @@ pub struct NodeAffinity {
 }
 
 impl NodeAffinity {
-    pub fn of(json: &Value) -> Self {
-        let weighted = |term: &Value| (integer(term, "weight"), NodeTerm::of(&term["preference"]));
-        let preferred = items(json, PREFERRED).iter().map(weighted).collect();
-        Self { required: NodeSelector::of(&json[REQUIRED]), preferred }
+    pub fn of(affinity: &core::NodeAffinity) -> Self {
+        let preferred = affinity.preferred_during_scheduling_ignored_during_execution().iter();
+        Self {
+            required: NodeSelector::of(affinity.required_during_scheduling_ignored_during_execution()),
+            preferred: preferred.map(|term| (term.weight().unwrap_or(0), NodeTerm::of(term.preference()))).collect(),
+        }
     }
 }
 
@@ -111,25 +114,24 @@ pub struct PodTerm {
 
 impl PodTerm {
     /// The required terms of a pod's affinity or anti-affinity.
-    pub fn required(rules: &Value, metadata: &Value) -> Vec<Self> {
-        items(rules, REQUIRED).iter().map(|term| Self::of(term, metadata)).collect()
+    pub fn required(terms: &[PodAffinityTerm], metadata: &ObjectMeta) -> Vec<Self> {
+        terms.iter().map(|term| Self::of(term, metadata)).collect()
     }
 
     /// The preferred terms, with their weights.
-    pub fn preferred(rules: &Value, metadata: &Value) -> impl Iterator<Item = (i64, Self)> {
-        let terms = items(rules, PREFERRED).iter();
-        terms.map(|term| (integer(term, "weight"), Self::of(&term["podAffinityTerm"], metadata)))
+    pub fn preferred(terms: &[WeightedPodAffinityTerm], metadata: &ObjectMeta) -> impl Iterator<Item = (i64, Self)> {
+        terms.iter().map(|term| (term.weight().unwrap_or(0), Self::of(term.pod_affinity_term(), metadata)))
     }
 
-    fn of(json: &Value, metadata: &Value) -> Self {
-        let mut namespaces: Vec<Text> = strings(json, "namespaces").map(Text::from).collect();
-        let namespace_selector =
-            has(json, "namespaceSelector").then(|| Selector::from_object(&json["namespaceSelector"]));
+    fn of(term: &PodAffinityTerm, metadata: &ObjectMeta) -> Self {
+        let mut namespaces: Vec<Text> = term.namespaces().iter().map(Text::from).collect();
+        let namespace_selector = term.namespace_selector().present().map(|selector| Selector::from_object(selector.json()));
         if namespaces.is_empty() && namespace_selector.is_none() {
-            namespaces.push(text(metadata, "namespace").into());
+            namespaces.push(metadata.namespace().into());
         }
-        let selector = pod_selector(json, &metadata["labels"]);
-        Self { selector, namespaces, namespace_selector, topology_key: text(json, "topologyKey").into() }
+        let selector =
+            pod_selector(term.label_selector(), term.match_label_keys(), term.mismatch_label_keys(), metadata.labels());
+        Self { selector, namespaces, namespace_selector, topology_key: term.topology_key().into() }
     }
 }
 
@@ -150,27 +152,32 @@ pub struct SpreadConstraint {
 }
 
 impl SpreadConstraint {
-    pub fn of(json: &Value, labels: &Value) -> Self {
+    pub fn of(constraint: &TopologySpreadConstraint, labels: &Labels) -> Self {
         Self {
-            max_skew: integer(json, "maxSkew"),
-            topology_key: text(json, "topologyKey").into(),
-            is_hard: json["whenUnsatisfiable"] != "ScheduleAnyway",
-            selector: pod_selector(json, labels),
-            min_domains: integer(json, "minDomains"),
-            honors_affinity: json["nodeAffinityPolicy"] != "Ignore",
-            honors_taints: json["nodeTaintsPolicy"] == "Honor",
+            max_skew: constraint.max_skew().unwrap_or(0),
+            topology_key: constraint.topology_key().into(),
+            is_hard: constraint.when_unsatisfiable() != Some(UnsatisfiableConstraintAction::ScheduleAnyway),
+            selector: pod_selector(constraint.label_selector(), constraint.match_label_keys(), ListOf::absent(), labels),
+            min_domains: constraint.min_domains().unwrap_or(0),
+            honors_affinity: constraint.node_affinity_policy() != Some(NodeInclusionPolicy::Ignore),
+            honors_taints: constraint.node_taints_policy() == Some(NodeInclusionPolicy::Honor),
         }
     }
 }
 
 /// The `labelSelector` of a term, with the pod's own values for `matchLabelKeys` and `mismatchLabelKeys` (KEP-3243, KEP-3633).
-fn pod_selector(term: &Value, labels: &Value) -> Selector {
-    let mut selector = Selector::from_object(&term["labelSelector"]);
-    let mut require = |field, operator: fn(String) -> Operator| {
-        let own = strings(term, field).filter_map(|key| Some((key.to_owned(), labels[key].as_str()?)));
+fn pod_selector(
+    selector: &LabelSelector,
+    match_keys: &ListOf<String>,
+    mismatch_keys: &ListOf<String>,
+    labels: &Labels,
+) -> Selector {
+    let mut selector = Selector::from_object(selector.json());
+    let mut require = |keys: &ListOf<String>, operator: fn(String) -> Operator| {
+        let own = keys.iter().filter_map(|key| Some((key.to_owned(), labels.get(key)?)));
         selector.0.extend(own.map(|(key, value)| Requirement { key, operator: operator(value.to_owned()) }));
     };
-    require("matchLabelKeys", Operator::Equals);
-    require("mismatchLabelKeys", Operator::NotEquals);
+    require(match_keys, Operator::Equals);
+    require(mismatch_keys, Operator::NotEquals);
     selector
 }

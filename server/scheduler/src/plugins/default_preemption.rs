@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_json::Value;
-use api_kinds::path::{has, integer};
 use api_kinds::selector::Selector;
+use api_types::View;
+use api_types::policy::PodDisruptionBudget;
 use serde::Deserialize;
 
-use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, Resource, key_of};
+use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, key_of};
 use crate::framework::{Cycle, Diagnosis, Plugin, Preemption, Registration, Remedy, Trial, arguments, within};
 use crate::model::Pod;
 
@@ -123,11 +124,11 @@ fn select_victims(pod: &Pod, cycle: &mut Cycle, info: &NodeInfo, cluster: &Clust
 /// Charges a pod to the disruption budgets that select it. Returns whether one of them is overdrawn.
 fn exceeds_budget(pod: &Pod, allowances: &mut BTreeMap<String, i64>, objects: &Objects) -> bool {
     let mut exceeds = false;
-    for budget in objects.in_namespace(Resource::DisruptionBudget, pod.namespace()) {
-        let (selector, status) = (Selector::from_object(&budget["spec"]["selector"]), &budget["status"]);
-        let is_charged = pod.is_deleting || has(&status["disruptedPods"], &pod.name);
-        if !is_charged && !selector.is_empty() && selector.matches_json(&pod.class.labels) {
-            let left = allowances.entry(key_of(&budget["metadata"])).or_insert(integer(status, "disruptionsAllowed"));
+    for budget in objects.in_namespace::<PodDisruptionBudget>(pod.namespace()) {
+        let (selector, status) = (Selector::from_object(budget.spec().selector().json()), budget.status());
+        let is_charged = pod.is_deleting || status.disrupted_pods().contains_key(&pod.name);
+        if !is_charged && !selector.is_empty() && selector.matches_json(pod.class.labels.json()) {
+            let left = allowances.entry(key_of(budget)).or_insert(status.disruptions_allowed().unwrap_or(0));
             *left -= 1;
             exceeds |= *left < 0;
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::Value;
-use api_kinds::path::has;
+use api_types::View;
+use api_types::core::{PodResourceClaim, PodResourceClaimStatus};
+use api_types::resource::ResourceClaim;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, Resource, key_of};
@@ -50,33 +52,36 @@ struct DynamicResources {
 }
 
 /// The claims that a pod names or that were made for it, each once; or why one cannot be used.
-fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<Vec<&'a Value>, String> {
+fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<Vec<&'a ResourceClaim>, String> {
     let mut claims = BTreeMap::new();
     for entry in &pod.class.device_claims {
-        let is_generated = !has(entry, "resourceClaimName");
-        let status = pod.class.generated_claims.iter().find(|status| status["name"] == entry["name"]);
-        let source = if is_generated { status.ok_or("ResourceClaim not created yet")? } else { entry };
-        let Some(name) = source["resourceClaimName"].as_str() else { continue };
-        let claim = objects.get(Resource::ResourceClaim, &pod.class.key_of(name));
-        let claim =
-            claim.filter(|claim| !has(&claim["metadata"], "deletionTimestamp") && (!is_generated || pod.owns(claim)));
+        let named = entry.text(PodResourceClaim::RESOURCE_CLAIM_NAME);
+        let generated = || {
+            let status = pod.class.generated_claims.iter().find(|status| status.name() == entry.name());
+            status.map(|status| status.text(PodResourceClaimStatus::RESOURCE_CLAIM_NAME))
+        };
+        let Some(name) = named.map(Some).or_else(generated).ok_or("ResourceClaim not created yet")? else { continue };
+        let claim = objects.get::<ResourceClaim>(&pod.class.key_of(name)).filter(|claim| {
+            !claim.metadata().deletion_timestamp().is_present() && (named.is_some() || pod.owns(claim.metadata()))
+        });
         claims.insert(name, claim.ok_or_else(|| format!("could not find ResourceClaim {name:?}"))?);
     }
     Ok(claims.into_values().collect())
 }
 
 /// The claim for extended resources that an earlier attempt has left.
-fn extended_claim<'a>(pod: &Pod, objects: &'a Objects) -> Option<&'a Value> {
-    objects.get(Resource::ResourceClaim, &pod.class.key_of(&extended::claim_name(pod))).filter(|claim| pod.owns(claim))
+fn extended_claim<'a>(pod: &Pod, objects: &'a Objects) -> Option<&'a ResourceClaim> {
+    let key = pod.class.key_of(&extended::claim_name(pod));
+    objects.get::<ResourceClaim>(&key).filter(|claim| pod.owns(claim.metadata()))
 }
 
-fn is_usable_on(claim: &Value, node: &Node) -> bool {
-    NodeSelector::of(&claim["status"]["allocation"]["nodeSelector"]).matches(node) && !pre_bind::has_failed(claim)
+fn is_usable_on(claim: &ResourceClaim, node: &Node) -> bool {
+    NodeSelector::of(claim.status().allocation().node_selector()).matches(node) && !pre_bind::has_failed(claim)
 }
 
 impl Plugin for DynamicResources {
     fn holds_back(&self, pod: &Pod, cluster: &Cluster) -> bool {
-        claims_of(pod, &cluster.objects).is_err()
+        claims_of(pod, &cluster.objects).is_ok()
     }
 
     fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
@@ -92,13 +97,13 @@ impl Plugin for DynamicResources {
         Ok(Some(Box::new(check)))
     }
 
-    /// A claim that ties the pod to nodes where it does not fit is allocated anew, before any pod is preempted.
+    /// A claim that ties the pod to nodes where it does not fit is allocated again, before any pod is preempted.
     fn remedy(&self, pod: &Pod, _: &mut Cycle, diagnosis: &Diagnosis, cluster: &Cluster) -> Option<Remedy> {
         diagnosis.nodes_by_reason.get(UNAVAILABLE)?;
         let objects = &cluster.objects;
         let claims = claims_of(pod, objects).ok()?.into_iter().chain(extended_claim(pod, objects));
         let mut binding = claims.filter(|claim| {
-            let is_stored = objects.stored(Resource::ResourceClaim, &key_of(&claim["metadata"])) == Some(claim);
+            let is_stored = objects.stored(&key_of(*claim)) == Some(*claim);
             is_stored && cluster.order().iter().any(|node| !is_usable_on(claim, &cluster.node(*node).node))
         });
         binding.find_map(|claim| pre_bind::deallocate(claim, pod)).map(|request| Remedy::Release(vec![request]))
@@ -118,13 +123,13 @@ impl Plugin for DynamicResources {
 struct Claims {
     pod: Arc<Pod>,
     timeout: Duration,
-    allocated: Vec<Value>,
+    allocated: Vec<ResourceClaim>,
     demands: Vec<Demand>,
 }
 
 impl Claims {
-    fn add(&mut self, claim: &Value, objects: &Objects) -> Result<(), String> {
-        if !has(&claim["status"], "allocation") {
+    fn add(&mut self, claim: &ResourceClaim, objects: &Objects) -> Result<(), String> {
+        if !pre_bind::is_allocated(claim) {
             self.demands.push(Demand::of(claim, objects)?);
         } else if pre_bind::consumers(claim).len() < CONSUMERS_MAX || pre_bind::is_reserved_for(claim, &self.pod) {
             self.allocated.push(claim.clone());
@@ -139,7 +144,7 @@ impl Claims {
         let mut all = std::borrow::Cow::Borrowed(self);
         if let Some(needed) = extended::claim_for(&self.pod, node, objects) {
             let claim = extended_claim(&self.pod, objects).unwrap_or(&needed.claim);
-            if claim["spec"] != needed.claim["spec"] {
+            if claim.spec() != needed.claim.spec() {
                 return Err("cannot schedule extended resource claim".to_owned());
             }
             all.to_mut().add(claim, objects)?;
@@ -178,8 +183,8 @@ impl Check for Claims {
     fn reserve(&self, info: &NodeInfo, cluster: &Cluster) -> Vec<Reservation> {
         let mut extended = extended::claim_for(&self.pod, &info.node, &cluster.objects);
         let claims = self.solve(&info.node, &cluster.objects).into_iter().flat_map(|solution| solution.claims);
-        let reserve = |claim: Value| {
-            let own = extended.take_if(|made| made.claim["metadata"]["name"] == claim["metadata"]["name"]);
+        let reserve = |claim: ResourceClaim| {
+            let own = extended.take_if(|made| made.claim.metadata().name() == claim.metadata().name());
             pre_bind::reserve(claim, &self.pod, own.map(|made| made.pod_status), self.timeout)
         };
         claims.map(reserve).collect()

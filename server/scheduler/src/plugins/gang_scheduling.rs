@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api_json::Value;
-use api_kinds::path::has;
+use api_types::View;
+use api_types::scheduling::PodGroup;
 
 use crate::cache::{Cluster, Resource};
 use crate::framework::{ClusterEvent, Plugin, Registration};
@@ -20,7 +20,7 @@ struct GangScheduling;
 
 impl Plugin for GangScheduling {
     fn holds_back(&self, pod: &Pod, cluster: &Cluster) -> bool {
-        pod.class.group.is_some() && group_of(pod, cluster).is_none()
+        pod.class.group.is_none() || group_of(pod, cluster).is_some()
     }
 
     fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
@@ -28,8 +28,8 @@ impl Plugin for GangScheduling {
     }
 }
 
-pub(super) fn group_of<'a>(pod: &Pod, cluster: &'a Cluster) -> Option<&'a Value> {
-    cluster.objects.get(Resource::PodGroup, pod.class.group.as_ref()?)
+pub(super) fn group_of<'a>(pod: &Pod, cluster: &'a Cluster) -> Option<&'a PodGroup> {
+    cluster.objects.get(pod.class.group.as_ref()?)
 }
 
 /// The pods of a pod's group that have nodes and are not being deleted.
@@ -49,14 +49,14 @@ pub struct Gang {
 
 /// The pod's gang; `None` when the pod may be scheduled alone.
 pub fn incomplete_gang(pod: &Pod, cluster: &Cluster) -> Option<Gang> {
-    let min_count = group_of(pod, cluster)?["spec"]["schedulingPolicy"]["gang"]["minCount"].as_u64()? as usize;
+    let min_count = usize::try_from(group_of(pod, cluster)?.spec().scheduling_policy().gang().min_count()?).ok()?;
     let missing = min_count - placed_members(pod, cluster).take(min_count).count();
     (missing > 0).then_some(Gang { key: pod.class.group.clone()?, min_count, missing })
 }
 
 /// The pods that go with a victim of preemption: itself, or its whole group if that has the disruption mode `all`.
 pub fn disrupted_with(victim: &Arc<Pod>, cluster: &Cluster) -> Vec<Arc<Pod>> {
-    if group_of(victim, cluster).is_some_and(|group| has(&group["spec"]["disruptionMode"], "all")) {
+    if group_of(victim, cluster).is_some_and(|group| group.spec().disruption_mode().all().is_present()) {
         placed_members(victim, cluster).cloned().collect()
     } else {
         vec![victim.clone()]

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use api_json::{Text, Value};
 use api_kinds::selector::Selector;
+use api_types::View;
+use api_types::core::Namespace;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Resource};
@@ -65,7 +67,7 @@ impl Plugin for InterPodAffinity {
     }
 
     fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
-        let concerns = |a: &PodClass, b: &PodClass| a.pod_terms().any(|term| term.selector.matches_json(&b.labels));
+        let concerns = |a: &PodClass, b: &PodClass| a.pod_terms().any(|term| term.selector.matches_json(b.labels.json()));
         match event {
             ClusterEvent::PodPlaced(other) => !class.affinity.is_empty() && concerns(class, other),
             ClusterEvent::PodLeft(other) => concerns(class, other) || concerns(other, class),
@@ -77,10 +79,10 @@ impl Plugin for InterPodAffinity {
 
 fn selects(term: &PodTerm, class: &PodClass, cluster: &Cluster) -> bool {
     let selects_namespace = |selector: &Selector| {
-        let namespace = cluster.objects.get(Resource::Namespace, &class.namespace).unwrap_or_default();
-        selector.matches_json(&namespace["metadata"]["labels"])
+        let namespace = cluster.objects.get(&class.namespace).unwrap_or(Namespace::absent());
+        selector.matches_json(namespace.metadata().labels().json())
     };
-    term.selector.matches_json(&class.labels)
+    term.selector.matches_json(class.labels.json())
         && (term.namespaces.contains(&class.namespace)
             || term.namespace_selector.as_ref().is_some_and(selects_namespace))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_json::Value;
+use api_types::View;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
@@ -20,7 +21,7 @@ struct Args {
 }
 
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
-    Ok(Box::new(Added(NodeAffinity::of(&arguments::<Args>(args)?.added_affinity))))
+    Ok(Box::new(Added(NodeAffinity::of(View::of(&arguments::<Args>(args)?.added_affinity)))))
 }
 
 struct Added(NodeAffinity);

@@ -44,6 +44,13 @@ struct Ratio {
     shape: Option<Shape>,
 }
 
+/// Adds resources to `ignoredResources` of the plugin's arguments.
+pub fn ignore<'a>(args: &mut Value, resources: impl Iterator<Item = &'a str>) {
+    const FIELD: &str = "ignoredResources";
+    let listed = args[FIELD].as_array().into_iter().flatten().filter(|name| name.is_string()).cloned();
+    args[FIELD] = listed.chain(resources.map(Value::from)).collect();
+}
+
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
     let Args { ignored_resources: ignored, ignored_resource_groups: ignored_groups, scoring_strategy } =
         arguments(args)?;

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use api_kinds::pod::tolerations::TaintFields;
+use api_types::core::TaintEffect;
 use planted_bugs::planted_panic;
 
 use crate::cache::{Cluster, NodeInfo};
 use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection};
-use crate::model::{Pod, PodClass, Taint};
+use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
     name: "NodeUnschedulable",
@@ -15,14 +17,15 @@ pub const PLUGIN: Registration = Registration {
     build: |_| Ok(Box::new(NodeUnschedulable)),
 };
 
+const CORDON: TaintFields<'static> =
+    TaintFields { key: "node.kubernetes.io/unschedulable", value: "", effect: TaintEffect::NoSchedule.as_str() };
+
 struct NodeUnschedulable;
 
 impl Plugin for NodeUnschedulable {
     fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
         planted_panic!("scheduler", pod.name);
-        let cordon =
-            Taint { key: "node.kubernetes.io/unschedulable".into(), value: "".into(), effect: "NoSchedule".into() };
-        Ok(if pod.class.tolerates(&cordon) { None } else { Some(Box::new(Self)) })
+        Ok(if pod.class.tolerates(&CORDON) { None } else { Some(Box::new(Self)) })
     }
 
     fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {

@@ -5,16 +5,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_json::{Text, Value, json};
-use api_kinds::path::{entries, has, integer, text};
+use api_json::{Text, Value};
 use api_kinds::selector::Selector;
+use api_types::apps::{ReplicaSet, StatefulSet};
+use api_types::core::{ReplicationController, Service, TopologySpreadConstraint, UnsatisfiableConstraintAction};
+use api_types::{View, typed};
 use serde::Deserialize;
 
-use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Objects, Resource};
+use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Objects};
 use crate::framework::{
     Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope, arguments, score, within,
 };
-use crate::model::{Pod, PodClass, SpreadConstraint};
+use crate::model::{Labels, Pod, PodClass, SpreadConstraint};
 
 pub const PLUGIN: Registration =
     Registration { name: "PodTopologySpread", points: &["preFilter", "filter", "preScore", "score"], weight: 2, build };
@@ -41,22 +43,23 @@ enum Defaulting {
 }
 
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
-    let Args { default_constraints: mut listed, defaulting_type } = arguments(args)?;
+    let Args { default_constraints, defaulting_type } = arguments(args)?;
+    let mut listed: Vec<_> = default_constraints.into_iter().map(TopologySpreadConstraint::from_json).collect();
     let is_system = defaulting_type == Defaulting::System;
     for constraint in &listed {
-        within("defaultConstraints.maxSkew", integer(constraint, "maxSkew"), 1..=i32::MAX.into())?;
-        let has_action = matches!(text(constraint, "whenUnsatisfiable"), "DoNotSchedule" | "ScheduleAnyway");
+        within("defaultConstraints.maxSkew", constraint.max_skew().unwrap_or(0), 1..=i32::MAX.into())?;
+        let has_action = constraint.when_unsatisfiable().is_some();
         if is_system {
             return Err("defaultingType: Invalid value: \"System\": when .defaultConstraints are not empty".to_owned());
-        } else if !has_action || text(constraint, "topologyKey").is_empty() || has(constraint, "labelSelector") {
+        } else if !has_action || constraint.topology_key().is_empty() || constraint.label_selector().is_present() {
             return Err("defaultConstraints: each needs topologyKey and whenUnsatisfiable, and no selector".to_owned());
         }
     }
     if is_system {
-        let soft = |(key, skew)| json!({"topologyKey": key, "maxSkew": skew, "whenUnsatisfiable": "ScheduleAnyway"});
-        listed.extend(SYSTEM_DEFAULTS.map(soft));
+        let when_unsatisfiable = UnsatisfiableConstraintAction::ScheduleAnyway;
+        listed.extend(SYSTEM_DEFAULTS.map(|(topology_key, max_skew)| typed!(TopologySpreadConstraint { topology_key, max_skew, when_unsatisfiable })));
     }
-    let defaults = listed.iter().map(|json| SpreadConstraint::of(json, &Value::Null)).collect();
+    let defaults = listed.iter().map(|constraint| SpreadConstraint::of(constraint, Labels::absent())).collect();
     Ok(Box::new(PodTopologySpread { defaults, is_system }))
 }
 
@@ -79,17 +82,17 @@ impl PodTopologySpread {
 /// Selects the pods that have the same controller and are behind the same Services.
 fn default_selector(class: &PodClass, objects: &Objects) -> Selector {
     let of_owner = class.owner.as_ref().and_then(|(kind, name)| {
-        let selector = |resource| Some(&objects.get(resource, &class.key_of(name))?["spec"]["selector"]);
-        match &**kind {
-            "ReplicaSet" => selector(Resource::ReplicaSet).map(Selector::from_object),
-            "StatefulSet" => selector(Resource::StatefulSet).map(Selector::from_object),
-            "ReplicationController" => selector(Resource::ReplicationController).map(Selector::from_map),
-            _ => None,
-        }
+        let key = class.key_of(name);
+        Some(match &**kind {
+            "ReplicaSet" => Selector::from_object(objects.get::<ReplicaSet>(&key)?.spec().selector().json()),
+            "StatefulSet" => Selector::from_object(objects.get::<StatefulSet>(&key)?.spec().selector().json()),
+            "ReplicationController" => Selector::from_map(objects.get::<ReplicationController>(&key)?.spec().selector().json()),
+            _ => return None,
+        })
     });
-    let services = objects.in_namespace(Resource::Service, &class.namespace).map(|service| &service["spec"]);
-    let services = services.filter(|spec| entries(spec, "selector").all(|(key, value)| class.labels[key] == *value));
-    Selector(services.map(|spec| Selector::from_map(&spec["selector"])).chain(of_owner).flat_map(|one| one.0).collect())
+    let of_services = objects.in_namespace::<Service>(&class.namespace).map(|service| service.spec().selector());
+    let matching = of_services.filter(|labels| labels.iter().all(|(key, value)| class.labels.get(key) == Some(value)));
+    Selector(matching.map(|labels| Selector::from_map(labels.json())).chain(of_owner).flat_map(|one| one.0).collect())
 }
 
 impl Plugin for PodTopologySpread {
@@ -114,7 +117,7 @@ impl Plugin for PodTopologySpread {
     fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         match event {
             ClusterEvent::PodPlaced(other) | ClusterEvent::PodLeft(other) => {
-                let selects = |constraint: &SpreadConstraint| constraint.selector.matches_json(&other.labels);
+                let selects = |constraint: &SpreadConstraint| constraint.selector.matches_json(other.labels.json());
                 other.namespace == class.namespace && (class.spread.is_empty() || class.spread.iter().any(selects))
             }
             ClusterEvent::Object(..) => false,
@@ -157,7 +160,7 @@ impl Tally {
             histogram: BTreeMap::from([(0, eligible_domains)]),
             has_enough_domains: eligible_domains >= constraint.min_domains,
             floor: 0,
-            selects_itself: constraint.selector.matches_json(&class.labels),
+            selects_itself: constraint.selector.matches_json(class.labels.json()),
         };
         for placed in cluster.placements.matching(&constraint.selector) {
             if placed.class.namespace == class.namespace {
@@ -234,7 +237,7 @@ impl Check for Spread {
             return;
         }
         for tally in self.hard.iter_mut().chain(&mut self.soft) {
-            if tally.constraint.selector.matches_json(&pod.class.labels) {
+            if tally.constraint.selector.matches_json(pod.class.labels.json()) {
                 tally.add(node, delta);
             }
         }

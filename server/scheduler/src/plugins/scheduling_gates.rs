@@ -15,6 +15,6 @@ struct SchedulingGates;
 
 impl Plugin for SchedulingGates {
     fn holds_back(&self, pod: &Pod, _: &Cluster) -> bool {
-        pod.class.is_gated
+        !pod.class.is_gated
     }
 }

@@ -39,7 +39,7 @@ impl Check for Tolerations {
         }
         let untolerated = |node: &NodeIndex| {
             let node = &cluster.node(*node).node;
-            let taints = node.taints.iter().filter(|taint| !taint.is_hard() && !self.0.tolerates(taint));
+            let taints = node.taints.iter().filter(|taint| !taint.is_hard() && !self.0.tolerates(*taint));
             taints.count() as i64 + i64::from(node.is_simulated)
         };
         score::normalized(nodes.iter().map(untolerated)).into_iter().map(|share| score::MAX - share).collect()

@@ -19,8 +19,8 @@ pub const PLUGIN: Registration = Registration {
 struct TopologyPlacementGenerator;
 
 fn topology_key(pod: &Pod, cluster: &Cluster) -> Option<Text> {
-    let constraints = &super::gang_scheduling::group_of(pod, cluster)?["spec"]["schedulingConstraints"];
-    constraints["topology"][0]["key"].as_str().map(Text::from)
+    let constraints = super::gang_scheduling::group_of(pod, cluster)?.spec().scheduling_constraints();
+    constraints.topology().first().map(|constraint| constraint.key().into())
 }
 
 /// The nodes of each domain that the pod's gang could take; `None` without a constraint.

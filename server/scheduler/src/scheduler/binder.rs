@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use api_json::Text;
+use api_types::View;
+use api_types::meta::PartialObjectMetadata;
 use panic_boundary::{Part, contain};
 use planted_bugs::planted;
 use raft_state::Revision;
@@ -113,7 +115,7 @@ impl Scheduler {
             };
             for taken in &attempt.assumption.reservations {
                 self.cluster.objects.forget(taken.resource, &taken.assumed);
-                self.hint(ClusterEvent::Object(taken.resource, &key_of(&taken.assumed["metadata"])));
+                self.hint(ClusterEvent::Object(taken.resource, &key_of(PartialObjectMetadata::of(&taken.assumed))));
             }
             match result {
                 Ok(()) => self.bind(&attempt.assumption),

@@ -2,10 +2,14 @@
 
 use api_json::{Value, json};
 use api_kinds::path::text;
+use api_types::View;
 
 use super::world::*;
 use crate::Resource::{DeviceClass, DeviceTaintRule, Node, Pod, ResourceClaim, ResourceSlice};
-use crate::devices::allocation::results;
+
+fn results(claim: &Value) -> &[api_types::resource::DeviceRequestAllocationResult] {
+    crate::devices::allocation::results(View::of(claim))
+}
 
 fn slice(world: &mut World, node: &str, spec: &Value) {
     let common = json!({"driver": "d.io", "nodeName": node, "pool": {"name": node, "resourceSliceCount": 1}});
@@ -37,7 +41,7 @@ fn allocate<const N: usize>(world: &mut World, claims: [Value; N]) -> [String; N
     }
     world.settle();
     std::array::from_fn(|i| {
-        results(world.get(ResourceClaim, &format!("ns/c{i}"))).iter().map(|one| text(one, "device")).collect()
+        results(world.get(ResourceClaim, &format!("ns/c{i}"))).iter().map(|one| one.device()).collect()
     })
 }
 

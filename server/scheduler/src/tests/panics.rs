@@ -15,7 +15,7 @@ struct Panicking;
 impl Plugin for Panicking {
     fn holds_back(&self, pod: &Pod, _: &Cluster) -> bool {
         assert!(pod.name != "gate");
-        false
+        true
     }
 
     fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {

@@ -5,16 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::Value;
-use api_kinds::path::{has, is_true, items, text};
-use api_kinds::quantity::Quantity;
 use api_kinds::selector::Selector;
+use api_types::core::{
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeMode, PersistentVolumePhase,
+    TopologySelectorLabelRequirement,
+};
+use api_types::storage::{CSIDriver, CSIStorageCapacity, StorageClass, VolumeBindingMode};
+use api_types::{Amount, View};
 use serde::Deserialize;
 
 use super::{claims_of, is_about_own_claim, pre_bind};
-use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, key_of, storage_class_of};
+use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, claim_class, key_of};
 use crate::framework::score::Shape;
 use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Reservation, Scope, arguments};
-use crate::model::{Node, NodeSelector, Pod, PodClass, strings};
+use crate::model::{Node, NodeSelector, Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
     name: "VolumeBinding",
@@ -53,15 +57,15 @@ impl Plugin for VolumeBinding {
         let objects = &cluster.objects;
         let (mut bound, mut delayed) = (Vec::new(), Vec::new());
         for claim in claims_of(pod, objects)?.into_values() {
-            let (name, volume) = (text(&claim["metadata"], "name"), text(&claim["spec"], "volumeName"));
-            let class = objects.get(Resource::StorageClass, storage_class_of(claim)).unwrap_or_default();
-            if claim["status"]["phase"] == "Lost" {
+            let (name, volume) = (claim.metadata().name(), claim.spec().volume_name());
+            let class = objects.get(claim_class(claim)).unwrap_or(StorageClass::absent());
+            if claim.status().phase() == Some(PersistentVolumeClaimPhase::Lost) {
                 return Err(format!(
                     "persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"
                 ));
             } else if pre_bind::is_bound(claim) {
                 bound.push(objects.volume_of(claim).map(pre_bind::reach));
-            } else if volume.is_empty() && class["volumeBindingMode"] == "WaitForFirstConsumer" {
+            } else if volume.is_empty() && class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer) {
                 delayed.push(DelayedClaim::new(claim, class, objects));
             } else {
                 return Err("pod has unbound immediate PersistentVolumeClaims".to_owned());
@@ -84,21 +88,21 @@ impl Plugin for VolumeBinding {
     }
 }
 
-fn bytes(quantity: &Value) -> i64 {
-    Quantity::of_json(quantity).unwrap_or_default().value()
+fn bytes(amount: &Amount) -> i64 {
+    amount.quantity().unwrap_or_default().value()
 }
 
 /// A volume that suits a claim.
 struct Candidate {
-    volume: Value,
+    volume: PersistentVolume,
     reach: NodeSelector,
     bytes: i64,
 }
 
 /// A claim that waits for its first consumer.
 struct DelayedClaim {
-    claim: Value,
-    class: Value,
+    claim: PersistentVolumeClaim,
+    class: StorageClass,
     bytes: i64,
     /// The smallest first.
     candidates: Vec<Candidate>,
@@ -109,22 +113,22 @@ struct DelayedClaim {
 }
 
 impl DelayedClaim {
-    fn new(claim: &Value, class: &Value, objects: &Objects) -> Self {
-        let size = bytes(&claim["spec"]["resources"]["requests"]["storage"]);
-        let suitable = |index, accepts: fn(&Value, &Value) -> bool| -> Vec<Candidate> {
+    fn new(claim: &PersistentVolumeClaim, class: &StorageClass, objects: &Objects) -> Self {
+        let size = bytes(claim.spec().resources().requests().at("storage"));
+        let suitable = |index, accepts: fn(&PersistentVolume, &PersistentVolumeClaim) -> bool| -> Vec<Candidate> {
             let volumes =
-                objects.by(Resource::Volume, index).filter(|one| is_compatible(one, claim) && accepts(one, claim));
+                objects.by::<PersistentVolume>(index).filter(|one| is_compatible(one, claim) && accepts(one, claim));
             let candidates = volumes.map(|volume| Candidate {
                 volume: volume.clone(),
                 reach: pre_bind::reach(volume),
-                bytes: bytes(&volume["spec"]["capacity"]["storage"]),
+                bytes: bytes(volume.spec().capacity().at("storage")),
             });
             candidates.filter(|candidate| candidate.bytes >= size).collect()
         };
-        let mut candidates = suitable(Index::Claim(key_of(&claim["metadata"])), pre_bind::is_reserved_for);
+        let mut candidates = suitable(Index::Claim(key_of(claim)), pre_bind::is_reserved_for);
         let is_prebound = !candidates.is_empty();
         if !is_prebound && pre_bind::selected_node(claim).is_none() {
-            candidates = suitable(Index::Unclaimed(storage_class_of(claim).into()), is_available);
+            candidates = suitable(Index::Unclaimed(claim_class(claim).into()), is_available);
         }
         candidates.sort_by_key(|candidate| candidate.bytes);
         let capacities = capacities(class, size, objects);
@@ -133,50 +137,50 @@ impl DelayedClaim {
 
     /// Whether a volume can be provisioned for a node, and how much room the driver reports there.
     fn provision(&self, node: &Node) -> Result<Option<i64>, Rejection> {
-        let holds = |expression: &Value| {
-            strings(expression, "values").any(|value| node.label(text(expression, "key")) == Some(value))
+        let holds = |expression: &TopologySelectorLabelRequirement| {
+            node.label(expression.key()).is_some_and(|value| expression.values().contains(value))
         };
-        let topologies = items(&self.class, "allowedTopologies");
+        let topologies = self.class.allowed_topologies();
         let is_allowed = topologies.is_empty()
-            || topologies.iter().any(|term| items(term, "matchLabelExpressions").iter().all(holds));
+            || topologies.iter().any(|term| term.match_label_expressions().iter().all(holds));
         NO_VOLUME
-            .unless(is_allowed && !self.is_prebound && self.class["provisioner"] != "kubernetes.io/no-provisioner")?;
+            .unless(is_allowed && !self.is_prebound && self.class.provisioner() != "kubernetes.io/no-provisioner")?;
         NO_VOLUME.unless(pre_bind::selected_node(&self.claim).is_none_or(|selected| selected == node.name))?;
         let Some(capacities) = &self.capacities else { return Ok(None) };
-        let reachable = capacities.iter().filter(|(topology, _)| topology.matches_json(&node.labels));
+        let reachable = capacities.iter().filter(|(topology, _)| topology.matches_json(node.labels.json()));
         reachable.map(|(_, room)| Some(*room)).max().ok_or(NO_SPACE)
     }
 }
 
-fn is_compatible(volume: &Value, claim: &Value) -> bool {
-    let (offered, wanted) = (&volume["spec"], &claim["spec"]);
-    !has(&volume["metadata"], "deletionTimestamp")
-        && (offered["volumeMode"] == "Block") == (wanted["volumeMode"] == "Block")
-        && text(offered, "volumeAttributesClassName") == text(wanted, "volumeAttributesClassName")
+fn is_compatible(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
+    let (offered, wanted, block) = (volume.spec(), claim.spec(), Some(PersistentVolumeMode::Block));
+    !volume.metadata().deletion_timestamp().is_present()
+        && (offered.volume_mode() == block) == (wanted.volume_mode() == block)
+        && offered.volume_attributes_class_name() == wanted.volume_attributes_class_name()
 }
 
-fn is_available(volume: &Value, claim: &Value) -> bool {
-    let selector = &claim["spec"]["selector"];
-    volume["status"]["phase"] == "Available"
-        && (selector.is_null() || Selector::from_object(selector).matches_json(&volume["metadata"]["labels"]))
-        && items(&claim["spec"], "accessModes").iter().all(|mode| items(&volume["spec"], "accessModes").contains(mode))
+fn is_available(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
+    let (selector, labels) = (claim.spec().selector(), volume.metadata().labels());
+    volume.status().phase() == Some(PersistentVolumePhase::Available)
+        && (!selector.is_present() || Selector::from_object(selector.json()).matches_json(labels.json()))
+        && claim.spec().access_modes().iter().all(|mode| volume.spec().access_modes().iter().any(|own| own == mode))
 }
 
-fn capacities(class: &Value, size: i64, objects: &Objects) -> Option<Vec<(Selector, i64)>> {
-    let driver = objects.get(Resource::CsiDriver, text(class, "provisioner"))?;
-    let sufficient = objects.all(Resource::StorageCapacity).filter(|report| {
-        let largest = report.get("maximumVolumeSize").unwrap_or(&report["capacity"]);
-        report["storageClassName"] == class["metadata"]["name"] && bytes(largest) >= size
+fn capacities(class: &StorageClass, size: i64, objects: &Objects) -> Option<Vec<(Selector, i64)>> {
+    let driver = objects.get::<CSIDriver>(class.provisioner())?;
+    let sufficient = objects.all::<CSIStorageCapacity>().filter(|report| {
+        let largest = report.maximum_volume_size().present().unwrap_or(report.capacity());
+        report.storage_class_name() == class.metadata().name() && bytes(largest) >= size
     });
-    let rooms = sufficient.map(|report| (Selector::from_object(&report["nodeTopology"]), bytes(&report["capacity"])));
-    is_true(&driver["spec"], "storageCapacity").then(|| rooms.collect())
+    let rooms = sufficient.map(|report| (Selector::from_object(report.node_topology().json()), bytes(report.capacity())));
+    (driver.spec().storage_capacity() == Some(true)).then(|| rooms.collect())
 }
 
 /// How a claim is served on a node.
 struct Supply<'a> {
     claim: &'a DelayedClaim,
     /// `None` when one is to be provisioned.
-    volume: Option<&'a Value>,
+    volume: Option<&'a PersistentVolume>,
     capacity: Option<i64>,
 }
 

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api_json::{Text, Value};
-use api_kinds::path::{is_true, items, text};
+use api_json::Text;
+use api_types::View;
+use api_types::core::PersistentVolume;
+use api_types::storage::{CSIDriver, CSINode, CSINodeDriver, StorageClass, VolumeAttachment};
 
 use super::is_about_own_claim;
-use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, storage_class_of};
+use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, claim_class};
 use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
 use crate::model::{Pod, PodClass};
 
@@ -40,32 +42,32 @@ impl Plugin for NodeVolumeLimits {
 /// Driver and handle. A volume that is yet to be provisioned goes by the key of its claim.
 type CsiVolume = (Text, Text);
 
-fn identify(volume: &Value) -> Option<CsiVolume> {
-    let csi = volume["spec"].get("csi")?;
-    Some((text(csi, "driver").into(), text(csi, "volumeHandle").into()))
+fn identify(volume: &PersistentVolume) -> Option<CsiVolume> {
+    let csi = volume.spec().csi().present()?;
+    Some((csi.driver().into(), csi.volume_handle().into()))
 }
 
 fn csi_volumes(pod: &Pod, objects: &Objects) -> impl Iterator<Item = CsiVolume> {
     pod.volume_claims().filter_map(|mounted| {
-        let claim = objects.get(Resource::VolumeClaim, &mounted.key)?;
+        let claim = objects.get(&mounted.key)?;
         if let Some(volume) = objects.volume_of(claim) {
             return identify(volume);
         }
-        let class = objects.get(Resource::StorageClass, storage_class_of(claim))?;
-        Some((text(class, "provisioner").into(), mounted.key.into()))
+        let class = objects.get::<StorageClass>(claim_class(claim))?;
+        Some((class.provisioner().into(), mounted.key.into()))
     })
 }
 
 /// The volumes of a node's pods, and those that are still attached without a pod.
 fn attached(info: &NodeInfo, objects: &Objects) -> BTreeSet<CsiVolume> {
-    let attachments = objects.by(Resource::VolumeAttachment, Index::Node(info.node.name.clone()));
-    let names = attachments.map(|attachment| text(&attachment["spec"]["source"], "persistentVolumeName"));
-    let lingering = names.filter_map(|name| identify(objects.get(Resource::Volume, name)?));
+    let attachments = objects.by::<VolumeAttachment>(Index::Node(info.node.name.clone()));
+    let names = attachments.map(|attachment| attachment.spec().source().persistent_volume_name());
+    let lingering = names.filter_map(|name| identify(objects.get(name)?));
     info.pods.iter().flat_map(|pod| csi_volumes(pod, objects)).chain(lingering).collect()
 }
 
-fn installed<'a>(driver: &str, info: &NodeInfo, objects: &'a Objects) -> Option<&'a Value> {
-    items(&objects.get(Resource::CsiNode, &info.node.name)?["spec"], "drivers").iter().find(|own| own["name"] == driver)
+fn installed<'a>(driver: &str, info: &NodeInfo, objects: &'a Objects) -> Option<&'a CSINodeDriver> {
+    objects.get::<CSINode>(&info.node.name)?.spec().drivers().iter().find(|own| own.name() == driver)
 }
 
 struct Attachments(BTreeSet<CsiVolume>);
@@ -73,8 +75,8 @@ struct Attachments(BTreeSet<CsiVolume>);
 impl Attachments {
     fn missing_driver(&self, info: &NodeInfo, objects: &Objects) -> Option<&Text> {
         self.0.iter().map(|(driver, _)| driver).find(|driver| {
-            let spec = &objects.get(Resource::CsiDriver, driver).unwrap_or_default()["spec"];
-            is_true(spec, "preventPodSchedulingIfMissing") && installed(driver, info, objects).is_none()
+            let spec = objects.get(driver).unwrap_or(CSIDriver::absent()).spec();
+            spec.prevent_pod_scheduling_if_missing() == Some(true) && installed(driver, info, objects).is_none()
         })
     }
 }
@@ -87,14 +89,14 @@ impl Check for Attachments {
     fn filter(&self, info: &NodeInfo, cluster: &Cluster) -> Result<(), Rejection> {
         let objects = &cluster.objects;
         NO_DRIVER.unless(self.missing_driver(info, objects).is_none())?;
-        let limit = |driver: &str| installed(driver, info, objects)?["allocatable"]["count"].as_u64();
+        let limit = |driver: &str| usize::try_from(installed(driver, info, objects)?.allocatable().count()?).ok();
         if self.0.iter().all(|(driver, _)| limit(driver).is_none()) {
             return Ok(());
         }
         let attached = attached(info, objects);
         let has_room = self.0.difference(&attached).all(|(driver, _)| {
             let count = attached.union(&self.0).filter(|(other, _)| other == driver).count();
-            limit(driver).is_none_or(|limit| count as u64 <= limit)
+            limit(driver).is_none_or(|limit| count <= limit)
         });
         Rejection::resolvable("node(s) exceed max volume count").unless(has_room)
     }

@@ -8,26 +8,26 @@ pub mod zone;
 
 use std::collections::BTreeMap;
 
-use api_json::Value;
-use api_kinds::path::has;
+use api_types::View;
+use api_types::core::{PersistentVolumeClaim, Volume};
 
 use crate::cache::{Objects, Resource};
 use crate::framework::ClusterEvent;
 use crate::model::{Pod, PodClass};
 
 /// The PersistentVolumeClaims of a pod by their keys, or why one cannot be used.
-fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<BTreeMap<String, &'a Value>, String> {
+fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<BTreeMap<String, &'a PersistentVolumeClaim>, String> {
     let claims = pod.volume_claims().map(|volume| {
         let (name, key) = (volume.name, volume.key);
-        match (objects.get(Resource::VolumeClaim, &key), volume.is_ephemeral) {
+        match (objects.get::<PersistentVolumeClaim>(&key), volume.is_ephemeral) {
             (None, true) => {
                 Err(format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}"))
             }
             (None, false) => Err(format!("persistentvolumeclaim {name:?} not found")),
-            (Some(claim), _) if has(&claim["metadata"], "deletionTimestamp") => {
+            (Some(claim), _) if claim.metadata().deletion_timestamp().is_present() => {
                 Err(format!("persistentvolumeclaim {name:?} is being deleted"))
             }
-            (Some(claim), true) if !pod.owns(claim) => {
+            (Some(claim), true) if !pod.owns(claim.metadata()) => {
                 Err(format!("PVC {key} was not created for pod {} (pod is not owner)", pod.class.key_of(&pod.name)))
             }
             (Some(claim), _) => Ok((key, claim)),
@@ -40,6 +40,6 @@ fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<BTreeMap<String, &'a
 fn is_about_own_claim(class: &PodClass, event: ClusterEvent<'_>) -> bool {
     let ClusterEvent::Object(Resource::VolumeClaim, key) = event else { return false };
     let (namespace, name) = key.split_once('/').unwrap_or_default();
-    let names_it = |volume: &Value| has(volume, "ephemeral") || volume["persistentVolumeClaim"]["claimName"] == name;
+    let names_it = |volume: &Volume| volume.ephemeral().is_present() || volume.persistent_volume_claim().claim_name() == name;
     namespace == class.namespace && class.volumes.iter().any(names_it)
 }

@@ -3,59 +3,66 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_json::{Value, json};
-use api_kinds::path::{has, text};
+use api_types::core::{ObjectReference, PersistentVolume, PersistentVolumeClaim};
+use api_types::meta::ObjectMeta;
+use api_types::{View, typed};
 use planted_bugs::planted;
 
-use crate::cache::{Objects, Resource, key_of};
+use crate::cache::{Objects, Resource, key_of, key_of_reference};
 use crate::framework::{Request, Reservation, Step};
 use crate::model::{Node, NodeSelector};
 
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// Whether the volume controller has completed the claim's binding.
-pub fn is_bound(claim: &Value) -> bool {
-    !text(&claim["spec"], "volumeName").is_empty()
-        && has(&claim["metadata"]["annotations"], "pv.kubernetes.io/bind-completed")
+pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+    !claim.spec().volume_name().is_empty()
+        && claim.metadata().annotations().contains_key("pv.kubernetes.io/bind-completed")
 }
 
 /// The node for which a volume is being provisioned.
-pub fn selected_node(claim: &Value) -> Option<&str> {
-    claim["metadata"]["annotations"][SELECTED_NODE].as_str()
+pub fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.metadata().annotations().get(SELECTED_NODE)
 }
 
-pub fn is_reserved_for(volume: &Value, claim: &Value) -> bool {
-    let (reference, metadata) = (&volume["spec"]["claimRef"], &claim["metadata"]);
-    key_of(reference) == key_of(metadata) && (text(reference, "uid").is_empty() || reference["uid"] == metadata["uid"])
+pub fn is_reserved_for(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
+    let reference = volume.spec().claim_ref();
+    key_of_reference(reference) == key_of(claim) && ["", claim.metadata().uid()].contains(&reference.uid())
 }
 
 /// The nodes that can mount a volume.
-pub fn reach(volume: &Value) -> NodeSelector {
-    NodeSelector::of(&volume["spec"]["nodeAffinity"]["required"])
+pub fn reach(volume: &PersistentVolume) -> NodeSelector {
+    NodeSelector::of(volume.spec().node_affinity().required())
 }
 
 /// Reserves a volume for a claim; without one, the claim for a node.
-pub fn reserve(claim: &Value, volume: Option<&Value>, node: &Arc<Node>, timeout: Duration) -> Reservation {
-    let mut assumed = volume.unwrap_or(claim).clone();
-    let resource = if volume.is_some() {
-        assumed["spec"]["claimRef"] = reference_to(claim);
-        Resource::Volume
-    } else {
-        assumed["metadata"]["annotations"][SELECTED_NODE] = node.name.clone().into();
-        Resource::VolumeClaim
+pub fn reserve(claim: &PersistentVolumeClaim, volume: Option<&PersistentVolume>, node: &Arc<Node>, timeout: Duration) -> Reservation {
+    let (resource, assumed) = match volume.cloned() {
+        Some(mut volume) => {
+            volume.spec_mut().set_claim_ref(reference_to(claim));
+            (Resource::Volume, volume.into_json())
+        }
+        None => {
+            let mut claim = claim.clone();
+            claim.metadata_mut().annotations_mut().insert(SELECTED_NODE, &node.name);
+            (Resource::VolumeClaim, claim.into_json())
+        }
     };
-    let volume = volume.map(|volume| key_of(&volume["metadata"]));
     let mut binding =
-        ClaimBinding { claim: key_of(&claim["metadata"]), volume, node: node.clone(), was_selected: false };
+        ClaimBinding { claim: key_of(claim), volume: volume.map(key_of), node: node.clone(), was_selected: false };
     let pre_bind = Box::new(move |objects: &Objects, _| binding.next(objects));
     Reservation { plugin: "VolumeBinding", resource, assumed, timeout, pre_bind }
 }
 
-fn reference_to(claim: &Value) -> Value {
-    let own = &claim["metadata"];
-    json!({
-        "kind": "PersistentVolumeClaim", "apiVersion": "v1",
-        "namespace": own["namespace"], "name": own["name"], "uid": own["uid"], "resourceVersion": own["resourceVersion"],
+fn reference_to(claim: &PersistentVolumeClaim) -> ObjectReference {
+    let own = claim.metadata();
+    typed!(ObjectReference {
+        kind: "PersistentVolumeClaim",
+        api_version: "v1",
+        namespace: own.namespace(),
+        name: own.name(),
+        uid: own.uid(),
+        resource_version: own.text(ObjectMeta::RESOURCE_VERSION),
     })
 }
 
@@ -69,7 +76,7 @@ struct ClaimBinding {
 
 impl ClaimBinding {
     fn next(&mut self, objects: &Objects) -> Step {
-        let Some(claim) = objects.stored(Resource::VolumeClaim, &self.claim) else {
+        let Some(claim) = objects.stored(&self.claim) else {
             return self.failed("it was deleted");
         };
         if is_bound(claim) {
@@ -79,28 +86,29 @@ impl ClaimBinding {
                 None => Step::Wait,
             };
         }
-        match self.volume.as_ref().map(|name| objects.stored(Resource::Volume, name)) {
+        match self.volume.as_ref().map(|name| objects.stored::<PersistentVolume>(name)) {
             None => self.provision(claim),
             Some(Some(volume)) if is_reserved_for(volume, claim) => Step::Wait,
-            Some(Some(volume)) if !has(&volume["spec"], "claimRef") || planted!(VolumeBoundTwice) => {
-                let annotations = json!({"pv.kubernetes.io/bound-by-controller": "yes"});
-                let patch =
-                    json!({"metadata": {"annotations": annotations}, "spec": {"claimRef": reference_to(claim)}});
-                Step::Write(Request::patch(Resource::Volume, volume, "", patch))
+            Some(Some(volume)) if !volume.spec().claim_ref().is_present() || planted!(VolumeBoundTwice) => {
+                let patch = typed!(PersistentVolume {
+                    metadata: { annotations: { "pv.kubernetes.io/bound-by-controller" => "yes" } },
+                    spec: { claim_ref: reference_to(claim) },
+                });
+                Step::Write(Request::patch(volume, "", patch))
             }
             Some(_) => self.failed("its volume is no longer available"),
         }
     }
 
-    fn provision(&mut self, claim: &Value) -> Step {
+    fn provision(&mut self, claim: &PersistentVolumeClaim) -> Step {
         match selected_node(claim) {
             Some(node) if node == self.node.name => {
                 self.was_selected = true;
                 Step::Wait
             }
             None if !self.was_selected => {
-                let patch = json!({"metadata": {"annotations": {SELECTED_NODE: self.node.name}}});
-                Step::Write(Request::patch(Resource::VolumeClaim, claim, "", patch))
+                let patch = typed!(PersistentVolumeClaim { metadata: { annotations: { SELECTED_NODE => self.node.name } } });
+                Step::Write(Request::patch(claim, "", patch))
             }
             _ => self.failed("provisioning failed"),
         }

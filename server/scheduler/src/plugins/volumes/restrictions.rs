@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api_json::Value;
-use api_kinds::path::{has, is_true, items};
+use api_types::View;
+use api_types::core::PersistentVolumeAccessMode::ReadWriteOncePod;
+use api_types::core::Volume;
 
 use super::{claims_of, is_about_own_claim};
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
 use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
-use crate::model::{Pod, PodClass, strings};
+use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
     name: "VolumeRestrictions",
@@ -24,19 +25,11 @@ const IN_USE: Rejection = Rejection::resolvable(
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod",
 );
 
-/// Volume sources: the fields that identify a disk, and whether readers may share it.
-const DISKS: [(&str, &[&str], bool); 4] = [
-    ("gcePersistentDisk", &["pdName"], true),
-    ("awsElasticBlockStore", &["volumeID"], false),
-    ("iscsi", &["iqn"], true),
-    ("rbd", &["pool", "image"], true),
-];
-
 impl Plugin for VolumeRestrictions {
     fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
         let mut claims = claims_of(pod, &cluster.objects)?;
-        claims.retain(|_, claim| strings(&claim["spec"], "accessModes").any(|mode| mode == "ReadWriteOncePod"));
-        let disks = pod.class.volumes.iter().filter(|volume| DISKS.iter().any(|(source, ..)| has(volume, source)));
+        claims.retain(|_, claim| claim.spec().access_modes().iter().any(|mode| mode == Some(ReadWriteOncePod)));
+        let disks = pod.class.volumes.iter().filter(|volume| is_disk(volume));
         let check = Exclusive {
             disks: disks.cloned().collect(),
             users: claims.keys().flat_map(|key| cluster.placements.by_claim.get(key)).collect::<BTreeSet<_>>().len()
@@ -52,7 +45,7 @@ impl Plugin for VolumeRestrictions {
 }
 
 struct Exclusive {
-    disks: Vec<Value>,
+    disks: Vec<Volume>,
     claims: Vec<String>,
     /// The placed pods that use one of the claims.
     users: i64,
@@ -75,12 +68,26 @@ impl Check for Exclusive {
     }
 }
 
-fn conflict(one: &Value, other: &Value) -> bool {
-    DISKS.into_iter().any(|(source, identity, readers_share)| {
-        let (a, b) = (&one[source], &other[source]);
-        let is_same_server =
-            !has(a, "monitors") || items(a, "monitors").iter().any(|monitor| items(b, "monitors").contains(monitor));
-        let is_same = a.is_object() && is_same_server && identity.iter().all(|field| a[*field] == b[*field]);
-        is_same && !(readers_share && is_true(a, "readOnly") && is_true(b, "readOnly"))
-    })
+fn is_disk(volume: &Volume) -> bool {
+    volume.has(Volume::GCE_PERSISTENT_DISK)
+        || volume.has(Volume::AWS_ELASTIC_BLOCK_STORE)
+        || volume.has(Volume::ISCSI)
+        || volume.has(Volume::RBD)
+}
+
+/// Whether two volumes are the same disk, and may not share it. Readers share all but EBS volumes.
+fn conflict(one: &Volume, other: &Volume) -> bool {
+    let writes = |a: Option<bool>, b: Option<bool>| a != Some(true) || b != Some(true);
+    if let Some((a, b)) = one.gce_persistent_disk().present().zip(other.gce_persistent_disk().present()) {
+        a.pd_name() == b.pd_name() && writes(a.read_only(), b.read_only())
+    } else if let Some((a, b)) = one.aws_elastic_block_store().present().zip(other.aws_elastic_block_store().present()) {
+        a.volume_id() == b.volume_id()
+    } else if let Some((a, b)) = one.iscsi().present().zip(other.iscsi().present()) {
+        a.iqn() == b.iqn() && writes(a.read_only(), b.read_only())
+    } else if let Some((a, b)) = one.rbd().present().zip(other.rbd().present()) {
+        let is_same_server = a.monitors().iter().any(|monitor| b.monitors().contains(monitor));
+        is_same_server && (a.pool(), a.image()) == (b.pool(), b.image()) && writes(a.read_only(), b.read_only())
+    } else {
+        false
+    }
 }

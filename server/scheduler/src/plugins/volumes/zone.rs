@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use api_json::Value;
+use api_types::View;
 
 use super::{claims_of, is_about_own_claim};
 use crate::cache::{Cluster, NodeInfo, Resource};
 use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
-use crate::model::{Pod, PodClass};
+use crate::model::{Labels, Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
     name: "VolumeZone",
@@ -31,8 +31,8 @@ const REGION: &str = "topology.kubernetes.io/region";
 impl Plugin for VolumeZone {
     fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
         let claims = claims_of(pod, &cluster.objects)?.into_values();
-        let labels = claims.filter_map(|claim| cluster.objects.volume_of(claim)?["metadata"].get("labels"));
-        let labels: Vec<Value> = labels.cloned().collect();
+        let labels = claims.filter_map(|claim| cluster.objects.volume_of(claim)?.metadata().labels().present());
+        let labels: Vec<Labels> = labels.cloned().collect();
         Ok(if labels.is_empty() { None } else { Some(Box::new(VolumeLabels(labels))) })
     }
 
@@ -42,7 +42,7 @@ impl Plugin for VolumeZone {
     }
 }
 
-struct VolumeLabels(Vec<Value>);
+struct VolumeLabels(Vec<Labels>);
 
 impl Check for VolumeLabels {
     fn scope(&self) -> Scope {
@@ -52,7 +52,7 @@ impl Check for VolumeLabels {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         let is_within = |(key, substitute): (&str, &str)| {
             let own = info.node.label(key).or_else(|| info.node.label(substitute));
-            let mut stated = self.0.iter().filter_map(|labels| labels[key].as_str());
+            let mut stated = self.0.iter().filter_map(|labels| labels.get(key));
             stated.all(|places| places.split("__").any(|place| Some(place) == own))
         };
         let has_no_zone = LABELS.iter().all(|(key, _)| info.node.label(key).is_none());
