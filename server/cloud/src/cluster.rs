@@ -5,14 +5,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::core::event::EVENT;
 use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
-use api_kinds::path::{items, text};
 use api_rest::loopback::{Address, Caller, Verb};
 use api_rest::{Api, Identity};
+use api_types::core::Event;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{Time, View, typed};
 use futures::future::select_all;
 use memchr::memmem::Finder;
 use raft_state::store::Store;
@@ -49,11 +51,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// The objects of a selection in a namespace; in all when it is empty.
-    pub fn list(&self, selection: Selection, namespace: &str) -> Vec<Value> {
+    pub fn list<T: View>(&self, selection: Selection, namespace: &str) -> Vec<T> {
         let (snapshot, matches) = (self.store.snapshot(), selection.matcher());
         let prefix = if namespace.is_empty() { selection.0.key_prefix() } else { selection.0.key(namespace, "") };
         let selected = snapshot.range(prefix.as_bytes(), None).filter(|entry| matches(entry));
-        selected.filter_map(|entry| api_json::from_slice(&entry.value).ok()).collect()
+        selected.filter_map(|entry| api_json::from_slice(&entry.value).ok()).map(T::from_json).collect()
     }
 
     /// Returns when an object of some selections may have changed after a revision.
@@ -69,42 +71,53 @@ impl Cluster {
     }
 
     /// Merges a patch into an object that is still as it was read, and reads it again.
-    pub async fn patch(&self, kind: &'static Kind, object: &mut Value, patch: Value) -> Result<()> {
-        let subresource = if patch["status"].is_object() { "status" } else { "" };
-        self.call(kind, object, Verb::Merge { subresource, patch, at: revision(object) }).await?;
-        let key = kind.key(text(&object["metadata"], "namespace"), text(&object["metadata"], "name"));
+    pub async fn patch<T: View>(&self, kind: &'static Kind, object: &mut T, patch: T) -> Result<()> {
+        self.merge(kind, "", object.json_mut(), patch.into_json()).await
+    }
+
+    /// As [`Cluster::patch`], for the status.
+    pub async fn patch_status<T: View>(&self, kind: &'static Kind, object: &mut T, patch: T) -> Result<()> {
+        self.merge(kind, "status", object.json_mut(), patch.into_json()).await
+    }
+
+    async fn merge(
+        &self,
+        kind: &'static Kind,
+        subresource: &'static str,
+        object: &mut Value,
+        patch: Value,
+    ) -> Result<()> {
+        let metadata = PartialObjectMetadata::of(object).metadata();
+        self.call(kind, metadata, Verb::Merge { subresource, patch, at: revision(metadata) }).await?;
+        let key = kind.key(metadata.namespace(), metadata.name());
         let stored =
             self.store.snapshot().get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value).ok());
         *object = stored.unwrap_or_default();
         Ok(())
     }
 
-    pub async fn delete(&self, kind: &'static Kind, object: &Value) -> Result<()> {
+    pub async fn delete(&self, kind: &'static Kind, object: &ObjectMeta) -> Result<()> {
         let delete = Verb::Delete { uid: None, at: revision(object), grace_period_s: None, propagation: None };
         self.call(kind, object, delete).await
     }
 
     /// Records a warning about an object.
-    pub async fn warn(&self, kind: &'static Kind, object: &Value, reason: &str, message: &str) {
-        let [namespace, name, uid] = ["namespace", "name", "uid"].map(|field| text(&object["metadata"], field));
-        let event = json!({
-            "metadata": {"generateName": format!("{name}-"), "namespace": if kind.namespaced() { namespace } else { "default" }},
-            "involvedObject": {"apiVersion": "v1", "kind": kind.kind, "namespace": namespace, "name": name, "uid": uid},
-            "type": "Warning", "reason": reason, "message": message, "source": {"component": COMPONENT},
-            "count": 1, "firstTimestamp": self.now(), "lastTimestamp": self.now(),
+    pub async fn warn(&self, kind: &'static Kind, object: &ObjectMeta, reason: &str, message: &str) {
+        let (namespace, name, now) = (object.namespace(), object.name(), Time::at(self.api.now_us()));
+        let event = typed!(Event {
+            metadata: { generate_name: format!("{name}-"), namespace: if kind.namespaced() { namespace } else { "default" } },
+            involved_object: { api_version: "v1", kind: kind.kind, namespace, name, uid: object.uid() },
+            type: "Warning", reason, message, source: { component: COMPONENT },
+            count: 1, first_timestamp: now, last_timestamp: now,
         });
-        if self.call(&EVENT, &event, Verb::Create(event.clone())).await.is_err() {
+        if self.call(&EVENT, event.metadata(), Verb::Create(event.json().clone())).await.is_err() {
             tracing::warn!(namespace, name, reason, "{message}");
         }
     }
 
-    pub fn now(&self) -> String {
-        api_kinds::time::rfc3339(self.api.now_us())
-    }
-
     /// A conflict is `Aborted`.
-    async fn call(&self, kind: &'static Kind, object: &Value, verb: Verb) -> Result<()> {
-        let [namespace, name] = ["namespace", "name"].map(|field| text(&object["metadata"], field).to_owned());
+    async fn call(&self, kind: &'static Kind, object: &ObjectMeta, verb: Verb) -> Result<()> {
+        let (namespace, name) = (object.namespace().to_owned(), object.name().to_owned());
         let caller = Caller {
             identity: Identity::component(COMPONENT),
             manager: COMPONENT.to_owned(),
@@ -120,10 +133,6 @@ impl Cluster {
     }
 }
 
-fn revision(object: &Value) -> Option<Revision> {
-    text(&object["metadata"], "resourceVersion").parse().ok()
-}
-
-pub fn texts(object: &Value, list: &str) -> Vec<String> {
-    items(object, list).iter().filter_map(Value::as_str).map(str::to_owned).collect()
+fn revision(object: &ObjectMeta) -> Option<Revision> {
+    object.resource_version().parse().ok()
 }

@@ -1,27 +1,20 @@
-//! What the controllers read of Nodes, and of conditions.
+//! What the controllers read of Nodes.
 
-use api_json::Value;
-use api_kinds::path::{items, text};
+use api_types::core;
 
 use crate::provider::{Node, NodeAddress};
 
-pub fn describe(node: &Value) -> Node {
-    let address = |it| NodeAddress { r#type: text(it, "type").to_owned(), address: text(it, "address").to_owned() };
+/// A Node as a provider sees it.
+pub fn describe(node: &core::Node) -> Node {
+    let address =
+        |own: &core::NodeAddress| NodeAddress { r#type: own.type_().to_owned(), address: own.address().to_owned() };
     Node {
-        name: text(&node["metadata"], "name").to_owned(),
-        provider_id: text(&node["spec"], "providerID").to_owned(),
-        addresses: items(&node["status"], "addresses").iter().map(address).collect(),
+        name: node.metadata().name().to_owned(),
+        provider_id: node.spec().provider_id().to_owned(),
+        addresses: node.status().addresses().iter().map(address).collect(),
     }
 }
 
-pub fn has_condition(object: &Value, kind: &str, status: &str) -> bool {
-    items(&object["status"], "conditions").iter().any(|it| it["type"] == kind && it["status"] == status)
-}
-
-pub fn conditions_except(object: &Value, kind: &str) -> Vec<Value> {
-    items(&object["status"], "conditions").iter().filter(|condition| condition["type"] != kind).cloned().collect()
-}
-
-pub fn is_ready(node: &Value) -> bool {
-    has_condition(node, "Ready", "True")
+pub fn is_ready(node: &core::Node) -> bool {
+    node.status().conditions().is_true("Ready")
 }

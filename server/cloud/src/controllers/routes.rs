@@ -1,20 +1,21 @@
 //! The route controller: a route in the cloud for each subnet of each of its nodes, and the condition `NetworkUnavailable`.
 
-use api_json::{Value, json};
 use api_kinds::core::node::NODE;
+use api_types::core::{Node, NodeCondition, NodeSpec};
+use api_types::{ConditionStatus, View, typed};
 use panic_boundary::{Part, contain_future};
 use tonic::{Result, Status};
 
 use super::attempts::{Attempts, RESYNC_PERIOD};
-use super::objects::{conditions_except, describe, has_condition};
-use crate::cluster::{Cluster, MACHINES, texts};
+use super::objects::describe;
+use crate::cluster::{Cluster, MACHINES};
 use crate::provider::{Provider, Route};
 
 const CONDITION: &str = "NetworkUnavailable";
 
 pub async fn pass(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Attempts<Vec<Route>>) {
-    let mut nodes = cluster.list(MACHINES, "");
-    nodes.retain(|node| node["spec"]["providerID"].is_string() && node["spec"]["podCIDR"].is_string());
+    let mut nodes = cluster.list::<Node>(MACHINES, "");
+    nodes.retain(|node| node.spec().has(NodeSpec::PROVIDER_ID) && node.spec().has(NodeSpec::POD_CIDR));
     let wanted = nodes.iter().flat_map(routes_of).collect();
     if attempts.is_due("", &wanted) {
         let result = contain_future(Part::Controller, Box::pin(reconcile(cluster, provider, nodes, &wanted))).await;
@@ -26,7 +27,7 @@ pub async fn pass(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Att
 }
 
 /// Goes on after a failure, and returns the first.
-async fn reconcile(cluster: &Cluster, provider: &dyn Provider, nodes: Vec<Value>, wanted: &[Route]) -> Result<()> {
+async fn reconcile(cluster: &Cluster, provider: &dyn Provider, nodes: Vec<Node>, wanted: &[Route]) -> Result<()> {
     let (present, mut result) = (provider.routes().await?, Ok(()));
     for route in missing(present.clone(), wanted) {
         result = result.and(provider.delete_route(route).await);
@@ -42,23 +43,22 @@ async fn reconcile(cluster: &Cluster, provider: &dyn Provider, nodes: Vec<Value>
     result
 }
 
-async fn report(cluster: &Cluster, node: &mut Value, created: &Result<()>) -> Result<()> {
+async fn report(cluster: &Cluster, node: &mut Node, created: &Result<()>) -> Result<()> {
     let (status, reason, message) = match created {
-        Ok(()) => ("False", "RouteCreated", "RouteController created a route"),
-        Err(error) => ("True", "NoRouteCreated", error.message()),
+        Ok(()) => (ConditionStatus::False, "RouteCreated", "RouteController created a route"),
+        Err(error) => (ConditionStatus::True, "NoRouteCreated", error.message()),
     };
-    if has_condition(node, CONDITION, status) {
+    if node.status().conditions().status_of(CONDITION) == Some(status) {
         return Ok(());
     }
-    let (mut conditions, now) = (conditions_except(node, CONDITION), cluster.now());
-    conditions.push(
-        json!({"type": CONDITION, "status": status, "reason": reason, "message": message, "lastTransitionTime": now}),
-    );
-    cluster.patch(&NODE, node, json!({"status": {"conditions": conditions}})).await
+    let mut conditions = node.status().conditions().clone();
+    conditions.remove_condition(CONDITION);
+    conditions.set_condition(typed!(NodeCondition { type: CONDITION, status, reason, message }), cluster.api.now_us());
+    cluster.patch_status(&NODE, node, typed!(Node { status: { conditions } })).await
 }
 
-fn routes_of(node: &Value) -> Vec<Route> {
-    let subnets = texts(&node["spec"], "podCIDRs").into_iter();
+fn routes_of(node: &Node) -> Vec<Route> {
+    let subnets = node.spec().pod_cidrs().iter().map(str::to_owned);
     subnets.map(|destination_cidr| Route { destination_cidr, node: Some(describe(node)) }).collect()
 }
 

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
 use api_kinds::core::service::{SERVICE, has_health_check};
 use api_kinds::networking::cidr::ANNOUNCED_CONDITION;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use api_kinds::path::{entries, has, items, text};
+use api_types::core::{self, LoadBalancerIngress, Service, ServicePort, ServiceSpec, ServiceStatus, ServiceType};
+use api_types::discovery::EndpointSlice;
+use api_types::meta::Condition;
+use api_types::{ConditionStatus, ListOf, View, typed};
 use tonic::{Code, Result};
 
 use super::attempts::{Attempts, RESYNC_PERIOD};
-use super::objects::{conditions_except, describe, has_condition, is_ready};
+use super::objects::{describe, is_ready};
 use super::set_aside::SetAside;
-use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection, texts};
+use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::load_balancer_status::Delivery;
 use crate::provider::{LoadBalancer, LoadBalancerStatus, Node, Port, Provider};
 
@@ -25,25 +27,30 @@ const PROXY_HEALTH_PORT: u32 = 10256;
 static SLICES: Selection = Selection(&ENDPOINT_SLICE, &[SERVICE_NAME]);
 
 /// The load balancer that a Service wants, and the status that it has.
-type Question = (Option<LoadBalancer>, Value);
+type Inputs = (Option<LoadBalancer>, ServiceStatus);
 
 /// Returns what the outcome depends on; `None` when no Service has a load balancer.
 pub async fn pass(
     cluster: &Cluster,
     provider: &dyn Provider,
-    attempts: &mut Attempts<Question>,
+    attempts: &mut Attempts<Inputs>,
     set_aside: &mut SetAside,
 ) -> Option<Vec<Selection>> {
     attempts.prune();
-    let mut services = cluster.list(BALANCED_SERVICES, "");
-    services.retain(|service| !has(&service["spec"], "loadBalancerClass"));
+    let mut services = cluster.list::<Service>(BALANCED_SERVICES, "");
+    services.retain(|service| !service.spec().has(ServiceSpec::LOAD_BALANCER_CLASS));
     services.first()?;
-    let slices = services.iter().any(has_health_check).then_some(SLICES);
+    let slices = services.iter().any(|service| has_health_check(service.json())).then_some(SLICES);
     let mut nodes = cluster.list(MACHINES, "");
-    nodes.retain(|node| is_ready(node) && !has(&node["metadata"]["labels"], EXCLUDED));
+    nodes.retain(|node| is_ready(node) && !node.metadata().labels().contains_key(EXCLUDED));
     for service in services {
         set_aside
-            .run(cluster, &SERVICE, &service, Box::pin(attempt(cluster, provider, attempts, service.clone(), &nodes)))
+            .run(
+                cluster,
+                &SERVICE,
+                service.metadata(),
+                Box::pin(attempt(cluster, provider, attempts, service.clone(), &nodes)),
+            )
             .await;
     }
     Some([BALANCED_SERVICES, MACHINES].into_iter().chain(slices).collect())
@@ -52,29 +59,35 @@ pub async fn pass(
 async fn attempt(
     cluster: &Cluster,
     provider: &dyn Provider,
-    attempts: &mut Attempts<Question>,
-    mut service: Value,
-    nodes: &[Value],
+    attempts: &mut Attempts<Inputs>,
+    mut service: Service,
+    nodes: &[core::Node],
 ) {
     let balancer = load_balancer(&service, backends(cluster, &service, nodes));
-    let is_wanted = service["spec"]["type"] == "LoadBalancer" && !has(&service["metadata"], "deletionTimestamp");
+    let is_wanted = service.spec().type_() == Some(ServiceType::LoadBalancer)
+        && !service.metadata().deletion_timestamp().is_present();
     let (uid, wanted) = (balancer.uid.clone(), is_wanted.then(|| balancer.clone()));
-    if attempts.is_due(&uid, &(wanted.clone(), service["status"].clone())) {
+    if attempts.is_due(&uid, &(wanted.clone(), service.status().clone())) {
         let result = match is_wanted {
             true => ensure(cluster, provider, &mut service, balancer).await,
             false => release(cluster, provider, &mut service, balancer).await,
         };
-        if let Some(failure) = attempts.record(&uid, (wanted, service["status"].clone()), result, RESYNC_PERIOD) {
-            cluster.warn(&SERVICE, &service, "SyncLoadBalancerFailed", &failure).await;
+        if let Some(failure) = attempts.record(&uid, (wanted, service.status().clone()), result, RESYNC_PERIOD) {
+            cluster.warn(&SERVICE, service.metadata(), "SyncLoadBalancerFailed", &failure).await;
         }
     }
 }
 
-async fn ensure(cluster: &Cluster, provider: &dyn Provider, service: &mut Value, balancer: LoadBalancer) -> Result<()> {
-    let mut finalizers = texts(&service["metadata"], "finalizers");
+async fn ensure(
+    cluster: &Cluster,
+    provider: &dyn Provider,
+    service: &mut Service,
+    balancer: LoadBalancer,
+) -> Result<()> {
+    let mut finalizers = service.metadata().finalizers().to_vec();
     if provider.has_resources() && !finalizers.iter().any(|name| name == FINALIZER) {
         finalizers.push(FINALIZER.to_owned());
-        cluster.patch(&SERVICE, service, json!({"metadata": {"finalizers": finalizers}})).await?;
+        cluster.patch(&SERVICE, service, typed!(Service { metadata: { finalizers } })).await?;
     }
     match provider.ensure_load_balancer(balancer).await {
         Ok(status) => publish(cluster, service, &status).await,
@@ -88,75 +101,76 @@ async fn ensure(cluster: &Cluster, provider: &dyn Provider, service: &mut Value,
 async fn release(
     cluster: &Cluster,
     provider: &dyn Provider,
-    service: &mut Value,
+    service: &mut Service,
     balancer: LoadBalancer,
 ) -> Result<()> {
     publish(cluster, service, &LoadBalancerStatus::default()).await?;
     let (ours, others): (Vec<_>, Vec<_>) =
-        texts(&service["metadata"], "finalizers").into_iter().partition(|it| it == FINALIZER);
+        service.metadata().finalizers().to_vec().into_iter().partition(|it| it == FINALIZER);
     if ours.is_empty() {
         return Ok(());
     }
     match provider.delete_load_balancer(balancer).await {
         Err(failure) if failure.code() != Code::Unimplemented => Err(failure),
-        _ => cluster.patch(&SERVICE, service, json!({"metadata": {"finalizers": others}})).await,
+        _ => cluster.patch(&SERVICE, service, typed!(Service { metadata: { finalizers: others } })).await,
     }
 }
 
-async fn publish(cluster: &Cluster, service: &mut Value, status: &LoadBalancerStatus) -> Result<()> {
+async fn publish(cluster: &Cluster, service: &mut Service, status: &LoadBalancerStatus) -> Result<()> {
     let mode = if status.delivery() == Delivery::Proxied { "Proxy" } else { "VIP" };
-    let ips = status.ips.iter().map(|ip| json!({"ip": ip, "ipMode": mode}));
-    let ingress: Vec<_> = ips.chain(status.hostnames.iter().map(|name| json!({"hostname": name}))).collect();
+    let ips = status.ips.iter().map(|ip| typed!(LoadBalancerIngress { ip, ip_mode: mode }));
+    let hostnames = status.hostnames.iter().map(|hostname| typed!(LoadBalancerIngress { hostname }));
+    let ingress: Vec<_> = ips.chain(hostnames).collect();
     let is_announced = status.delivery() == Delivery::Announced;
-    let was_announced = has_condition(service, ANNOUNCED_CONDITION, "True");
-    if items(&service["status"]["loadBalancer"], "ingress") == ingress && was_announced == is_announced {
+    let earlier = service.status().conditions();
+    if service.status().load_balancer().ingress().as_slice() == ingress
+        && earlier.is_true(ANNOUNCED_CONDITION) == is_announced
+    {
         return Ok(());
     }
-    let mut conditions = conditions_except(service, ANNOUNCED_CONDITION);
-    conditions.extend(is_announced.then(|| {
-        json!({
-            "type": ANNOUNCED_CONDITION, "status": "True", "lastTransitionTime": cluster.now(),
-            "reason": "LoadBalancerPool", "message": "a node announces the address by ARP",
-        })
-    }));
+    let mut conditions: ListOf<Condition> =
+        earlier.iter().filter(|other| other.type_() != ANNOUNCED_CONDITION).collect();
+    if is_announced {
+        let (reason, message) = ("LoadBalancerPool", "a node announces the address by ARP");
+        let announced = typed!(Condition { type: ANNOUNCED_CONDITION, status: ConditionStatus::True, reason, message });
+        conditions.set_condition(announced, cluster.api.now_us());
+    }
     cluster
-        .patch(&SERVICE, service, json!({"status": {"loadBalancer": {"ingress": ingress}, "conditions": conditions}}))
+        .patch_status(&SERVICE, service, typed!(Service { status: { load_balancer: { ingress }, conditions } }))
         .await
 }
 
-fn backends(cluster: &Cluster, service: &Value, nodes: &[Value]) -> Vec<Node> {
-    let (mut nodes, metadata): (Vec<_>, _) = (nodes.iter().map(describe).collect(), &service["metadata"]);
-    if has_health_check(service) {
-        let slices = cluster.list(SLICES, text(metadata, "namespace"));
-        let own = slices.iter().filter(|slice| slice["metadata"]["labels"][SERVICE_NAME] == metadata["name"]);
-        let ready = own.flat_map(|slice| items(slice, "endpoints")).filter(|it| it["conditions"]["ready"] != false);
-        let hosts: BTreeSet<_> = ready.map(|endpoint| text(endpoint, "nodeName")).collect();
+fn backends(cluster: &Cluster, service: &Service, nodes: &[core::Node]) -> Vec<Node> {
+    let (mut nodes, metadata): (Vec<_>, _) = (nodes.iter().map(describe).collect(), service.metadata());
+    if has_health_check(service.json()) {
+        let slices = cluster.list::<EndpointSlice>(SLICES, metadata.namespace());
+        let own = slices.iter().filter(|slice| slice.metadata().labels().at(SERVICE_NAME) == metadata.name());
+        let ready =
+            own.flat_map(EndpointSlice::endpoints).filter(|endpoint| endpoint.conditions().ready() != Some(false));
+        let hosts: BTreeSet<_> = ready.map(|endpoint| endpoint.node_name()).collect();
         nodes.retain(|node| hosts.is_empty() || hosts.contains(&*node.name));
     }
     nodes
 }
 
-fn load_balancer(service: &Value, nodes: Vec<Node>) -> LoadBalancer {
-    let (metadata, spec) = (&service["metadata"], &service["spec"]);
-    let [uid, namespace, name] = ["uid", "namespace", "name"].map(|field| text(metadata, field).to_owned());
-    let number = |value: &Value| u32::try_from(value.as_u64()?).ok();
-    let port = |port: &Value| Port {
-        protocol: text(port, "protocol").to_owned(),
-        port: number(&port["port"]).unwrap_or_default(),
-        node_port: number(&port["nodePort"]).unwrap_or_default(),
+fn load_balancer(service: &Service, nodes: Vec<Node>) -> LoadBalancer {
+    let (metadata, spec) = (service.metadata(), service.spec());
+    let number = |value: Option<i64>| u32::try_from(value?).ok();
+    let port = |port: &ServicePort| Port {
+        protocol: port.text(ServicePort::PROTOCOL).unwrap_or_default().to_owned(),
+        port: number(port.port()).unwrap_or_default(),
+        node_port: number(port.node_port()).unwrap_or_default(),
     };
-    let annotations =
-        entries(metadata, "annotations").filter_map(|(key, value)| Some((key.into(), value.as_str()?.into())));
     LoadBalancer {
-        uid,
-        namespace,
-        name,
-        annotations: annotations.collect(),
-        ports: items(spec, "ports").iter().map(port).collect(),
-        ip_families: texts(spec, "ipFamilies"),
-        requested_ip: text(spec, "loadBalancerIP").to_owned(),
-        source_ranges: texts(spec, "loadBalancerSourceRanges"),
+        uid: metadata.uid().to_owned(),
+        namespace: metadata.namespace().to_owned(),
+        name: metadata.name().to_owned(),
+        annotations: metadata.annotations().iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        ports: spec.ports().iter().map(port).collect(),
+        ip_families: spec.ip_families().iter().flatten().map(|family| family.to_string()).collect(),
+        requested_ip: spec.load_balancer_ip().to_owned(),
+        source_ranges: spec.load_balancer_source_ranges().to_vec(),
         nodes,
-        health_check_port: number(&spec["healthCheckNodePort"]).unwrap_or(PROXY_HEALTH_PORT),
+        health_check_port: number(spec.health_check_node_port()).unwrap_or(PROXY_HEALTH_PORT),
     }
 }

@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
-use api_json::Value;
 use api_kinds::Kind;
-use api_kinds::path::text;
+use api_types::meta::ObjectMeta;
 use panic_boundary::{Backoff, EVENT_REASON, Part, contain_future};
 
 use super::attempts::RESYNC_PERIOD;
@@ -21,10 +20,10 @@ impl SetAside {
         &mut self,
         cluster: &Cluster,
         kind: &'static Kind,
-        object: &Value,
+        object: &ObjectMeta,
         work: impl Future<Output = ()>,
     ) {
-        let uid = text(&object["metadata"], "uid");
+        let uid = object.uid();
         if self.0.get(uid).is_some_and(|(_, again)| *again > Instant::now()) {
             return;
         }

@@ -7,10 +7,10 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use api_json::Value;
 use api_kinds::networking::cidr::{Family, IpNet};
-use api_kinds::path::{entries, items, text};
 use api_kinds::pod::POD;
+use api_types::View;
+use api_types::core::{ContainerPort, LoadBalancerIngress, Pod, PodPhase, Protocol, Service, ServicePort, ServiceSpec};
 use tonic::{Result, Status, async_trait};
 
 use crate::cluster::{BALANCED_SERVICES, Cluster, Selection};
@@ -56,8 +56,8 @@ impl Provider for Local {
         if balancer.nodes.is_empty() {
             return Err(Status::unimplemented("no node runs containers"));
         }
-        let services = self.cluster.list(BALANCED_SERVICES, "").into_iter();
-        let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service["metadata"]["uid"] == *balancer.uid);
+        let services = self.cluster.list::<Service>(BALANCED_SERVICES, "").into_iter();
+        let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.metadata().uid() == balancer.uid);
         let (ips, delivery) = match self.pool.is_empty() {
             true => {
                 (node_addresses(&balancer, &own, &others, &self.cluster.list(HOST_PORT_PODS, ""))?, Delivery::Routed)
@@ -69,12 +69,12 @@ impl Provider for Local {
 }
 
 impl Local {
-    fn pool_address(&self, balancer: &LoadBalancer, own: &[Value], others: &[Value]) -> Result<Ipv4Addr> {
+    fn pool_address(&self, balancer: &LoadBalancer, own: &[Service], others: &[Service]) -> Result<Ipv4Addr> {
         if !has_family(balancer, Family::V4) {
             return Err(Status::failed_precondition("--load-balancer-pool has IPv4 addresses only"));
         }
-        let held = |services: &[Value]| -> BTreeSet<Ipv4Addr> {
-            services.iter().flat_map(ingress).filter_map(|point| text(point, "ip").parse().ok()).collect()
+        let held = |services: &[Service]| -> BTreeSet<Ipv4Addr> {
+            services.iter().flat_map(ingress).filter_map(|point| point.ip().parse().ok()).collect()
         };
         let (taken, requested) = (held(others), &balancer.requested_ip);
         let is_free = |ip: &Ipv4Addr| !taken.contains(ip) && self.pool.iter().any(|range| range.0.contains(ip));
@@ -89,7 +89,7 @@ impl Local {
 }
 
 /// The addresses of the nodes on which no other Service, and no pod but the Service's own, has one of its ports.
-fn node_addresses(balancer: &LoadBalancer, own: &[Value], others: &[Value], pods: &[Value]) -> Result<Vec<String>> {
+fn node_addresses(balancer: &LoadBalancer, own: &[Service], others: &[Service], pods: &[Pod]) -> Result<Vec<String>> {
     for port in &balancer.ports {
         if let Some(holder) = holder(port, others) {
             let Port { port, protocol, .. } = port;
@@ -98,7 +98,7 @@ fn node_addresses(balancer: &LoadBalancer, own: &[Value], others: &[Value], pods
         }
     }
     let rivals = pods.iter().filter(|pod| has_host_port(pod, balancer) && !own.iter().any(|it| selects(it, pod)));
-    let taken: BTreeSet<_> = rivals.map(|pod| text(&pod["spec"], "nodeName")).collect();
+    let taken: BTreeSet<_> = rivals.map(|pod| pod.spec().node_name()).collect();
     let free: Vec<_> = balancer.nodes.iter().filter(|node| !taken.contains(&*node.name)).collect();
     if free.is_empty() {
         return Err(Status::failed_precondition(
@@ -110,35 +110,40 @@ fn node_addresses(balancer: &LoadBalancer, own: &[Value], others: &[Value], pods
     Ok(fitting.map(|it| it.address.clone()).collect())
 }
 
-fn has_host_port(pod: &Value, balancer: &LoadBalancer) -> bool {
-    let containers = ["initContainers", "containers"].into_iter().flat_map(|list| items(&pod["spec"], list));
+fn is_same_port(port: &Port, number: Option<i64>, protocol: Option<Protocol>) -> bool {
+    number == Some(port.port.into()) && protocol.is_some_and(|protocol| protocol.as_str() == port.protocol)
+}
+
+fn has_host_port(pod: &Pod, balancer: &LoadBalancer) -> bool {
+    let containers = pod.spec().init_containers().iter().chain(pod.spec().containers());
     let is_balanced =
-        |own: &Value| balancer.ports.iter().any(|it| own["hostPort"] == it.port && own["protocol"] == *it.protocol);
-    !matches!(text(&pod["status"], "phase"), "Succeeded" | "Failed")
-        && containers.flat_map(|container| items(container, "ports")).any(is_balanced)
+        |own: &ContainerPort| balancer.ports.iter().any(|port| is_same_port(port, own.host_port(), own.protocol()));
+    !matches!(pod.status().phase(), Some(PodPhase::Succeeded | PodPhase::Failed))
+        && containers.flat_map(|container| container.ports()).any(is_balanced)
 }
 
-fn selects(service: &Value, pod: &Value) -> bool {
-    let mut selector = entries(&service["spec"], "selector").peekable();
-    service["metadata"]["namespace"] == pod["metadata"]["namespace"]
-        && selector.peek().is_some()
-        && selector.all(|(key, value)| pod["metadata"]["labels"][key] == *value)
+fn selects(service: &Service, pod: &Pod) -> bool {
+    let selector = service.spec().selector();
+    service.metadata().namespace() == pod.metadata().namespace()
+        && !selector.is_empty()
+        && selector.iter().all(|(key, value)| pod.metadata().labels().get(key) == Some(value))
 }
 
-fn holder(port: &Port, services: &[Value]) -> Option<String> {
+fn holder(port: &Port, services: &[Service]) -> Option<String> {
     if RESERVED_PORTS.iter().any(|reserved| reserved.contains(&port.port)) {
         return Some("the machines".to_owned());
     }
-    let is_same = |other: &Value| other["port"] == port.port && other["protocol"] == *port.protocol;
-    let mut served = services.iter().filter(|it| !ingress(it).is_empty() && it["spec"]["loadBalancerClass"].is_null());
-    let metadata = &served.find(|service| items(&service["spec"], "ports").iter().any(is_same))?["metadata"];
-    Some(format!("the Service {}/{}", text(metadata, "namespace"), text(metadata, "name")))
+    let is_same = |other: &ServicePort| is_same_port(port, other.port(), other.protocol());
+    let mut served =
+        services.iter().filter(|it| !ingress(it).is_empty() && !it.spec().has(ServiceSpec::LOAD_BALANCER_CLASS));
+    let metadata = served.find(|service| service.spec().ports().iter().any(is_same))?.metadata();
+    Some(format!("the Service {}/{}", metadata.namespace(), metadata.name()))
 }
 
 fn has_family(balancer: &LoadBalancer, family: Family) -> bool {
     balancer.ip_families.iter().any(|name| name == family.name())
 }
 
-fn ingress(service: &Value) -> &[Value] {
-    items(&service["status"]["loadBalancer"], "ingress")
+fn ingress(service: &Service) -> &[LoadBalancerIngress] {
+    service.status().load_balancer().ingress()
 }
