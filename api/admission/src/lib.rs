@@ -15,4 +15,5 @@ mod review;
 mod tests;
 
 pub use chain::{Chain, ChainError};
+pub use pod::mounted_secrets;
 pub use review::{Cluster, Operation, Outcome, Permission, Refusal, Review};

@@ -62,8 +62,8 @@ fn secrets_of(volume: &Volume) -> impl Iterator<Item = &str> {
     names.into_iter().chain(references.map(|reference| reference.text(LocalObjectReference::NAME))).flatten()
 }
 
-/// The Secrets of volumes and of the environment.
-pub(crate) fn mounted_secrets(pod: &Pod) -> impl Iterator<Item = &str> {
+/// The Secrets that the volumes and the environment of a pod name.
+pub fn mounted_secrets(pod: &Pod) -> impl Iterator<Item = &str> {
     let projected = projections(pod, VolumeProjection::SECRET).filter_map(|source| source.text(SecretProjection::NAME));
     let of_environment = environment_sources(
         pod,

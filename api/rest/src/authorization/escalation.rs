@@ -4,8 +4,10 @@
 use std::collections::{BTreeSet, HashSet};
 
 use api_json::Value;
-use api_kinds::path::{entries, items, text};
 use api_kinds::rbac::{CLUSTER_ROLE, ROLE};
+use api_types::meta::ObjectMeta;
+use api_types::rbac::{ClusterRole, RoleBinding};
+use api_types::{MapOf, View};
 
 use super::attributes::Attributes;
 use super::chain::{authorize, with_policy};
@@ -31,29 +33,35 @@ pub(crate) async fn prevent(api: &Api, context: &Context, object: &Value, old: O
         return Ok(());
     }
     match context.kind.plural {
-        "roles" | "clusterroles" => Box::pin(check_role(api, context, object, old)).await,
-        _ => Box::pin(check_binding(api, context, object)).await,
+        "roles" | "clusterroles" => {
+            Box::pin(check_role(api, context, ClusterRole::of(object), old.map(ClusterRole::of))).await
+        }
+        _ => Box::pin(check_binding(api, context, RoleBinding::of(object))).await,
     }
 }
 
 /// Garbage collectors change owners and finalizers of roles whose rights they do not hold.
 fn differs_in_ownership_only(new: &Value, old: &Value) -> bool {
-    let is_same_list = |field| items(new, field) == items(old, field);
-    let is_same_map = |field| entries(&new["metadata"], field).eq(entries(&old["metadata"], field));
-    ["rules", "subjects"].into_iter().all(is_same_list)
-        && ["roleRef", "aggregationRule"].into_iter().all(|field| new[field] == old[field])
-        && ["labels", "annotations"].into_iter().all(is_same_map)
+    let (new_role, old_role) = (ClusterRole::of(new), ClusterRole::of(old));
+    let (new_binding, old_binding) = (RoleBinding::of(new), RoleBinding::of(old));
+    let is_same_map =
+        |field| new_role.metadata().get::<MapOf<String>>(field).iter().eq(old_role.metadata().get(field).iter());
+    new_role.rules().as_slice() == old_role.rules().as_slice()
+        && new_role.aggregation_rule() == old_role.aggregation_rule()
+        && new_binding.subjects().as_slice() == old_binding.subjects().as_slice()
+        && new_binding.role_ref() == old_binding.role_ref()
+        && [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS].into_iter().all(is_same_map)
 }
 
-async fn check_role(api: &Api, context: &Context, role: &Value, old: Option<&Value>) -> Result<(), Status> {
-    let name = text(&role["metadata"], "name");
+async fn check_role(api: &Api, context: &Context, role: &ClusterRole, old: Option<&ClusterRole>) -> Result<(), Status> {
+    let name = role.metadata().name();
     let escalate = Attributes::of_kind("escalate", context.kind, "", &context.namespace, name);
     if authorize(api, &context.identity, escalate, context.deadline).await.allowed {
         return Ok(());
     }
-    check_held(api, context, name, &Rule::all_of(role))?;
+    check_held(api, context, name, &Rule::all_of(role.json()))?;
     // Selectors can gather any rule of the cluster.
-    let aggregates = |role: &Value| !items(&role["aggregationRule"], "clusterRoleSelectors").is_empty();
+    let aggregates = |role: &ClusterRole| !role.aggregation_rule().cluster_role_selectors().is_empty();
     if (aggregates(role) || old.is_some_and(aggregates)) && check_held(api, context, name, &Rule::everything()).is_err()
     {
         let why = "must have cluster-admin privileges to use the aggregationRule";
@@ -62,7 +70,7 @@ async fn check_role(api: &Api, context: &Context, role: &Value, old: Option<&Val
     Ok(())
 }
 
-async fn check_binding(api: &Api, context: &Context, binding: &Value) -> Result<(), Status> {
+async fn check_binding(api: &Api, context: &Context, binding: &RoleBinding) -> Result<(), Status> {
     let role = RoleRef::of(binding);
     let kind = if role.is_cluster_wide { &CLUSTER_ROLE } else { &ROLE };
     let bind = Attributes::of_kind("bind", kind, "", &context.namespace, &role.name);
@@ -71,7 +79,7 @@ async fn check_binding(api: &Api, context: &Context, binding: &Value) -> Result<
     }
     let rules = with_policy(api, |rbac| rbac.role(&context.namespace, &role).map(<[Rule]>::to_vec));
     let rules = rules.ok_or_else(|| Status::not_found(kind, &role.name))?;
-    check_held(api, context, text(&binding["metadata"], "name"), &rules)
+    check_held(api, context, binding.metadata().name(), &rules)
 }
 
 fn check_held(api: &Api, context: &Context, name: &str, granted: &[Rule]) -> Result<(), Status> {

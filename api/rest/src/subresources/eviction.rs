@@ -3,12 +3,15 @@
 //! An eviction is written into the budget's status first, over the revision that allows it. So two evictions at once, through any
 //! masters, cannot take the same allowance.
 
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::policy::POD_DISRUPTION_BUDGET;
 use api_kinds::selector::Selector;
-use api_kinds::time;
+use api_types::core::{Pod, PodCondition, PodPhase};
+use api_types::meta::Condition;
+use api_types::policy::{Eviction, PodDisruptionBudget, PodDisruptionBudgetStatus, UnhealthyPodEvictionPolicyType};
+use api_types::{AnyCondition, ConditionStatus, Time, View, fill, typed};
 use axum::response::Response;
-use http::{Method, StatusCode};
+use http::Method;
 use planted_bugs::planted;
 use raft_state::Snapshot;
 use raft_state::store::ReadLevel;
@@ -18,7 +21,6 @@ use crate::handlers::decode;
 use crate::handlers::delete::{self, DeleteOptions};
 use crate::handlers::update::{self, Change};
 use crate::request::{Context, RequestBody};
-use crate::response::json as respond;
 use crate::storage::codec;
 use crate::{Api, Identity, Status, StatusReason};
 
@@ -39,17 +41,20 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let eviction = decode::of_type("io.k8s.api.policy.v1.Eviction", body)?;
-    if eviction["metadata"]["name"].as_str().unwrap_or_default() != name {
+    let eviction = Eviction::from_json(decode::of_type("io.k8s.api.policy.v1.Eviction", body)?);
+    if eviction.metadata().name() != name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
-    let options = DeleteOptions::of(&eviction["deleteOptions"])?;
+    let options = DeleteOptions::of(eviction.delete_options().json())?;
     let context = &Context { dry_run: context.dry_run || options.dry_run, ..context.clone() };
-    let warnings =
-        admission::review(api, &Request::subresource(context, Operation::Create, name, "eviction"), eviction).await?;
+    let warnings = admission::review(
+        api,
+        &Request::subresource(context, Operation::Create, name, "eviction"),
+        eviction.into_json(),
+    )
+    .await?;
     evict(api, context, name, &options).await?;
-    let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
-    Ok(respond(StatusCode::CREATED, status.to_string(), &warnings))
+    Ok(super::created(&warnings))
 }
 
 /// Evicts a pod, or refuses with the reason.
@@ -60,16 +65,16 @@ pub(crate) async fn evict(api: &Api, context: &Context, name: &str, options: &De
         let read = api.store.read(ReadLevel::Linearizable, context.deadline).await;
         let snapshot = read.map_err(|error| Status::reading(&error, None))?;
         let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
-        let pod = codec::decode(context.kind, entry)?;
-        let is_leaving = pod["metadata"]["deletionTimestamp"].is_string();
-        match pod["status"]["phase"].as_str() {
+        let pod = Pod::from_json(codec::decode(context.kind, entry)?);
+        let is_leaving = pod.metadata().deletion_timestamp().is_present();
+        match pod.status().phase() {
             // A finished pod counts for no budget.
-            Some("Succeeded" | "Failed") => return delete_pod(api, context, name, options).await,
+            Some(PodPhase::Succeeded | PodPhase::Failed) => return delete_pod(api, context, name, options).await,
             _ if is_leaving => return delete_pod(api, context, name, options).await,
             // Neither does a pending one, at the revision at which it is pending.
-            Some("Pending") => {
+            Some(PodPhase::Pending) => {
                 let outcome = delete_pod(api, context, name, &pinned(options, entry.mod_revision)).await;
-                let is_asked = |wanted: &str| pod["metadata"]["uid"] == wanted;
+                let is_asked = |wanted: &str| pod.metadata().uid() == wanted;
                 let has_moved = options.resource_version.is_none() && options.uid.as_deref().is_none_or(is_asked);
                 match outcome {
                     Err(status) if status.reason == StatusReason::Conflict && has_moved && attempt < ATTEMPTS => {}
@@ -93,7 +98,7 @@ async fn by_budget(
     name: &str,
     options: &DeleteOptions,
     snapshot: &Snapshot,
-    pod: &Value,
+    pod: &Pod,
     revision: u64,
 ) -> Result<(), Status> {
     let budgets = budgets(snapshot, context, pod)?;
@@ -106,8 +111,8 @@ async fn by_budget(
             return Err(Status::unknown(message));
         }
     };
-    let budget_name = budget["metadata"]["name"].as_str().unwrap_or_default();
-    if !is_ready(pod) && allows_unready(budget) {
+    let budget_name = budget.metadata().name();
+    if !pod.status().conditions().is_true("Ready") && allows_unready(budget) {
         // It takes nothing from the budget, at the revision at which it is not ready.
         return match delete_pod(api, context, name, &pinned(options, revision)).await {
             Err(status) if status.reason == StatusReason::Conflict && options.resource_version.is_none() => {
@@ -117,10 +122,9 @@ async fn by_budget(
         };
     }
     let own = Context { kind: &POD_DISRUPTION_BUDGET, identity: Identity::component("eviction"), ..context.clone() };
-    let now = time::rfc3339(api.now_us());
     // A pod that is newer than its entry counts as a successor of the same name, and this master's clock may be behind.
-    let since = now.as_str().max(pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default());
-    let make = |budget: &Value| take(budget, name, since);
+    let since_us = api.now_us().max(pod.metadata().creation_timestamp().us().unwrap_or(i64::MIN));
+    let make = |budget: &Value| take(PodDisruptionBudget::of(budget), name, since_us).map(View::into_json);
     for attempt in 1.. {
         let change = Change { subresource: "status", make: &make, tracked: false, is_patch: false };
         match update::run(api, &own, budget_name, change).await {
@@ -136,67 +140,63 @@ async fn by_budget(
 }
 
 /// The budgets that select a pod.
-fn budgets(snapshot: &Snapshot, context: &Context, pod: &Value) -> Result<Vec<Value>, Status> {
+fn budgets(snapshot: &Snapshot, context: &Context, pod: &Pod) -> Result<Vec<PodDisruptionBudget>, Status> {
     let kind = &POD_DISRUPTION_BUDGET;
     let prefix = Context { kind, ..context.clone() }.prefix();
     let mut all = Vec::new();
     for entry in snapshot.range(prefix.as_bytes(), None) {
-        let budget = codec::decode(kind, entry)?;
-        if Selector::from_object(&budget["spec"]["selector"]).matches_json(&pod["metadata"]["labels"]) {
+        let budget = PodDisruptionBudget::from_json(codec::decode(kind, entry)?);
+        if Selector::from_object(budget.spec().selector().json()).matches_json(pod.metadata().labels().json()) {
             all.push(budget);
         }
     }
     Ok(all)
 }
 
-fn is_ready(pod: &Value) -> bool {
-    let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+/// Whether pods that are not ready may be evicted without being counted (`unhealthyPodEvictionPolicy`).
+fn allows_unready(budget: &PodDisruptionBudget) -> bool {
+    let (healthy, wanted) = health(budget);
+    budget.spec().unhealthy_pod_eviction_policy() == Some(UnhealthyPodEvictionPolicyType::AlwaysAllow)
+        || (healthy >= wanted && wanted > 0)
 }
 
-/// Whether pods that are not ready may be evicted without being counted (`unhealthyPodEvictionPolicy`).
-fn allows_unready(budget: &Value) -> bool {
-    let count = |field: &str| budget["status"][field].as_i64().unwrap_or(0);
-    let is_healthy = count("currentHealthy") >= count("desiredHealthy") && count("desiredHealthy") > 0;
-    budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow" || is_healthy
+/// The healthy pods that a budget has, and those that it needs.
+fn health(budget: &PodDisruptionBudget) -> (i64, i64) {
+    (budget.status().current_healthy().unwrap_or(0), budget.status().desired_healthy().unwrap_or(0))
 }
 
 /// The budget with the pod among its disrupted ones, and one disruption less to allow.
-fn take(budget: &Value, pod: &str, now: &str) -> Result<Value, Status> {
-    let (metadata, status) = (&budget["metadata"], &budget["status"]);
-    let name = metadata["name"].as_str().unwrap_or_default();
-    let count = |field: &str| status[field].as_i64().unwrap_or(0);
-    if count("observedGeneration") < metadata["generation"].as_i64().unwrap_or(0) {
+fn take(budget: &PodDisruptionBudget, pod: &str, now_us: i64) -> Result<PodDisruptionBudget, Status> {
+    let (name, status) = (budget.metadata().name(), budget.status());
+    if status.observed_generation().unwrap_or(0) < budget.metadata().generation().unwrap_or(0) {
         return Err(being_processed(name));
     }
-    let allowed = count("disruptionsAllowed");
+    let allowed = status.disruptions_allowed().unwrap_or(0);
     if allowed <= 0 {
         return Err(exhausted(budget, name));
     }
     if planted!(EvictionNotCharged) {
         return Ok(budget.clone());
     }
-    let mut disrupted = status["disruptedPods"].as_object().cloned().unwrap_or_default();
-    if disrupted.len() > DISRUPTED_MAX {
+    if status.disrupted_pods().len() > DISRUPTED_MAX {
         let why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         let message = format!(
             "The disruption budget {name} does not allow evicting pods currently: too many pending evictions not confirmed by PDB controller"
         );
         return Err(Status::forbidden(&POD_DISRUPTION_BUDGET, name, why).cause(CAUSE, &message, ""));
     }
-    disrupted.insert(pod.to_owned(), now.into());
     let mut new = budget.clone();
-    new["status"]["disruptedPods"] = disrupted.into();
-    new["status"]["disruptionsAllowed"] = (allowed - 1).into();
-    let conditions = new["status"].get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten();
-    for condition in conditions.filter(|condition| allowed == 1 && condition["type"] == "DisruptionAllowed") {
-        condition["status"] = "False".into();
-        condition["reason"] = "InsufficientPods".into();
-        condition["lastTransitionTime"] = now.into();
+    fill!(new, status: { disrupted_pods: { pod => Time::at(now_us) }, disruptions_allowed: allowed - 1 });
+    let conditions = new.status_mut().get_mut(PodDisruptionBudgetStatus::CONDITIONS).into_iter().flatten();
+    for condition in conditions.filter(|condition| allowed == 1 && condition.type_() == ALLOWED) {
+        fill!(condition, status: ConditionStatus::False, reason: "InsufficientPods");
+        condition.stamp_transition(None, now_us);
     }
     Ok(new)
 }
 
+/// The condition of a budget that says whether it allows a disruption.
+const ALLOWED: &str = "DisruptionAllowed";
 /// The cause by which clients know the refusal by a budget.
 const CAUSE: &str = "DisruptionBudget";
 const REFUSED: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
@@ -208,16 +208,12 @@ fn being_processed(budget: &str) -> Status {
 }
 
 /// 429: the budget allows no disruption.
-fn exhausted(budget: &Value, name: &str) -> Status {
-    let status = &budget["status"];
-    let count = |field: &str| status[field].as_i64().unwrap_or(0);
-    let conditions = status["conditions"].as_array().into_iter().flatten();
-    let said = conditions
-        .filter(|condition| condition["type"] == "DisruptionAllowed" && condition["status"] == "False")
-        .find_map(|condition| Some((condition["reason"].as_str()?, condition["message"].as_str()?)))
-        .filter(|(_, message)| !message.is_empty());
-    let (healthy, wanted) = (count("currentHealthy"), count("desiredHealthy"));
-    let message = match said {
+fn exhausted(budget: &PodDisruptionBudget, name: &str) -> Status {
+    let is_explained =
+        |condition: &&Condition| condition.status() == Some(ConditionStatus::False) && !condition.message().is_empty();
+    let condition = budget.status().conditions().condition(ALLOWED).filter(is_explained);
+    let (healthy, wanted) = health(budget);
+    let message = match condition.map(|condition| (condition.reason(), condition.message())) {
         Some(("SyncFailed", why)) => {
             format!("The disruption budget {name} does not allow evicting pods currently because it failed sync: {why}")
         }
@@ -236,10 +232,10 @@ fn exhausted(budget: &Value, name: &str) -> Status {
 async fn delete_pod(api: &Api, context: &Context, name: &str, options: &DeleteOptions) -> Result<(), Status> {
     let mut options = options.clone();
     if !context.dry_run {
-        let now = time::rfc3339(api.now_us());
+        let now_us = api.now_us();
         let make = |old: &Value| {
             delete::check_preconditions(context, name, old, &options)?;
-            Ok(with_disruption_target(old, &now))
+            Ok(with_disruption_target(Pod::of(old), now_us).into_json())
         };
         let written = update::run(
             api,
@@ -254,16 +250,14 @@ async fn delete_pod(api: &Api, context: &Context, name: &str, options: &DeleteOp
 }
 
 /// The pod with the condition `DisruptionTarget`.
-fn with_disruption_target(pod: &Value, now: &str) -> Value {
+fn with_disruption_target(pod: &Pod, now_us: i64) -> Pod {
+    let target = typed!(PodCondition {
+        type: "DisruptionTarget", status: ConditionStatus::True, reason: "EvictionByEvictionAPI",
+        message: "Eviction API: evicting", last_probe_time: null,
+    });
     let mut new = pod.clone();
-    let mut conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    let is_target = |condition: &&Value| condition["type"] == "DisruptionTarget" && condition["status"] == "True";
-    let since = conditions.iter().find(is_target).map_or_else(|| now.into(), |old| old["lastTransitionTime"].clone());
-    conditions.retain(|condition| condition["type"] != "DisruptionTarget");
-    conditions.push(json!({
-        "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
-        "message": "Eviction API: evicting", "lastProbeTime": null, "lastTransitionTime": since,
-    }));
-    new["status"]["conditions"] = conditions.into();
+    let conditions = new.status_mut().conditions_mut();
+    conditions.remove_condition(target.type_());
+    conditions.push(pod.status().conditions().successor(target, now_us));
     new
 }

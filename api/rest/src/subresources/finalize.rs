@@ -1,6 +1,8 @@
 //! `namespaces/finalize`: sets the finalizers of a namespace's spec. A namespace that is being deleted goes with the last one.
 
 use api_json::Value;
+use api_types::core::Namespace;
+use api_types::{ListOf, View};
 use axum::response::Response;
 use http::{Method, StatusCode};
 
@@ -22,16 +24,16 @@ pub(super) async fn serve(
         return Err(Status::method_not_allowed());
     }
     let sent = decode::of_type("io.k8s.api.core.v1.Namespace", body)?;
-    let written = finalize(api, context, name, sent["spec"]["finalizers"].clone()).await?;
+    let written = finalize(api, context, name, Namespace::of(&sent).spec().finalizers().json().clone()).await?;
     Ok(json(StatusCode::OK, written.bytes, &[]))
 }
 
 /// Sets the finalizers of a namespace's spec.
 pub(crate) async fn finalize(api: &Api, context: &Context, name: &str, finalizers: Value) -> Result<Written, Status> {
     let make = |old: &Value| {
-        let mut new = old.clone();
-        new["spec"]["finalizers"] = if finalizers.is_array() { finalizers.clone() } else { Value::Array(Vec::new()) };
-        Ok(new)
+        let mut new = Namespace::of(old).clone();
+        new.spec_mut().set_finalizers(ListOf::<String>::of(&finalizers).to_vec());
+        Ok(new.into_json())
     };
     update::run(api, context, name, Change { subresource: "finalize", make: &make, tracked: false, is_patch: false })
         .await

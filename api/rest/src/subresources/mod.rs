@@ -12,8 +12,9 @@ pub(crate) use eviction::evict;
 pub(crate) use finalize::finalize;
 pub(crate) use scale::patch_scale;
 
+use api_types::{View, meta, typed};
 use axum::response::Response;
-use http::Method;
+use http::{Method, StatusCode};
 
 use crate::request::{Context, Query, RequestBody};
 use crate::{Api, Status};
@@ -40,4 +41,10 @@ pub(crate) async fn serve(
         "finalize" => finalize::serve(api, &context, method, name, body).await,
         _ => Err(Status::no_such_path()),
     }
+}
+
+/// The answer to a binding or an eviction that was carried out.
+fn created(warnings: &[String]) -> Response {
+    let status = typed!(meta::Status { kind: "Status", api_version: "v1", metadata: {}, status: "Success", code: 201 });
+    crate::response::json(StatusCode::CREATED, status.json().to_string(), warnings)
 }

@@ -3,6 +3,8 @@
 use api_json::Value;
 use api_kinds::scale::SCALE;
 use api_schema::apply::{Builtin, Writer, show_managers, take_managers, track_update};
+use api_types::View;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use axum::response::Response;
 use http::{Method, StatusCode};
 
@@ -107,8 +109,9 @@ fn scaled(
     }
     let mut new = old.clone();
     ty.set_scale(&mut new, &after).map_err(Status::bad_request)?;
-    for field in ["uid", "resourceVersion"] {
-        new["metadata"][field] = after["metadata"][field].clone();
+    for field in [ObjectMeta::UID, ObjectMeta::RESOURCE_VERSION] {
+        let precondition = PartialObjectMetadata::of(&after).metadata().text(field);
+        PartialObjectMetadata::of_mut(&mut new).metadata_mut().set(field, precondition);
     }
     take_managers(&mut new, ty.replicas_path(), &after, &context.kind.api_version());
     Ok((new, warnings))

@@ -1,11 +1,14 @@
 //! `serviceaccounts/token`: TokenRequest, a token for an account that may be bound to a pod, Secret or node.
 
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::core::node::NODE;
 use api_kinds::core::secret::SECRET;
-use api_kinds::path::integer;
 use api_kinds::pod::POD;
 use api_kinds::{Cause, Kind, Reason};
+use api_types::authentication::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus};
+use api_types::core::Pod;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{Null, Time, View, fill, typed};
 use axum::response::Response;
 use http::{Method, StatusCode};
 use raft_state::Snapshot;
@@ -34,37 +37,36 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let mut request = decode::of_type("io.k8s.api.authentication.v1.TokenRequest", body)?;
+    let mut request = TokenRequest::from_json(decode::of_type("io.k8s.api.authentication.v1.TokenRequest", body)?);
     let snapshot = read::fresh(api, context, &Query { resource_version: None, ..query.clone() }).await?;
-    let account = look_up(&snapshot, context.kind, &context.namespace, name)?;
-    request["apiVersion"] = format!("{GROUP}/v1").into();
-    request["kind"] = "TokenRequest".into();
+    let account = reference(&look_up(&snapshot, context.kind, &context.namespace, name)?);
+    fill!(request, api_version: format!("{GROUP}/v1"), kind: "TokenRequest");
     let warnings =
-        admission::admit(api, &Request::subresource(context, Operation::Create, name, "token"), &mut request).await?;
+        admission::admit(api, &Request::subresource(context, Operation::Create, name, "token"), request.json_mut())
+            .await?;
     let (issuer, own_audiences) = api.config.issuer.of_new(api.config.tokens.all_know_es256());
-    complete(context, name, &account, &own_audiences, &mut request)?;
-    let seconds = request["spec"]["expirationSeconds"].as_i64().unwrap_or(DEFAULT_S);
+    complete(context, name, &account.uid, &own_audiences, &mut request)?;
+    let seconds = request.spec().expiration_seconds().unwrap_or(DEFAULT_S);
     let now_us = api.now_us();
-    let audiences = request["spec"]["audiences"].as_array().into_iter().flatten();
     let mut claims = Claims {
         issuer,
-        audiences: audiences.filter_map(|audience| audience.as_str().map(str::to_owned)).collect(),
+        audiences: request.spec().audiences().to_vec(),
         issued_at_s: now_us / 1_000_000,
         expires_at_s: now_us / 1_000_000 + seconds,
         id: api.config.uid(),
         namespace: context.namespace.clone(),
-        account: reference(&account),
+        account,
         pod: None,
         secret: None,
         node: None,
     };
-    bind(context, &snapshot, name, &request["spec"]["boundObjectRef"], &mut claims)?;
-    request["metadata"]["creationTimestamp"] = api_kinds::time::rfc3339(now_us).into();
-    request["status"] = json!({
-        "token": claims.sign(&*api.config.tokens),
-        "expirationTimestamp": api_kinds::time::rfc3339(now_us + seconds * 1_000_000),
-    });
-    Ok(respond(StatusCode::CREATED, request.to_string(), &warnings))
+    bind(context, &snapshot, name, request.spec().bound_object_ref(), &mut claims)?;
+    request.metadata_mut().set_creation_timestamp(Time::at(now_us));
+    request.set_status(typed!(TokenRequestStatus {
+        token: claims.sign(&*api.config.tokens),
+        expiration_timestamp: Time::at(now_us + seconds * 1_000_000),
+    }));
+    Ok(respond(StatusCode::CREATED, request.json().to_string(), &warnings))
 }
 
 fn look_up(snapshot: &Snapshot, kind: &'static Kind, namespace: &str, name: &str) -> Result<Value, Status> {
@@ -73,49 +75,41 @@ fn look_up(snapshot: &Snapshot, kind: &'static Kind, namespace: &str, name: &str
 }
 
 fn reference(object: &Value) -> Reference {
-    let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-    Reference { name: text("name"), uid: text("uid") }
+    let metadata = PartialObjectMetadata::of(object).metadata();
+    Reference { name: metadata.name().to_owned(), uid: metadata.uid().to_owned() }
 }
 
 /// Defaults and validation of a TokenRequest.
 fn complete(
     context: &Context,
     name: &str,
-    account: &Value,
+    uid: &str,
     audiences: &[String],
-    request: &mut Value,
+    request: &mut TokenRequest,
 ) -> Result<(), Status> {
-    for (field, wanted) in [("name", name), ("namespace", &context.namespace)] {
-        let given = request["metadata"][field].as_str().unwrap_or_default();
+    for (field, wanted) in [(ObjectMeta::NAME, name), (ObjectMeta::NAMESPACE, &context.namespace)] {
+        let given = request.metadata().get(field);
         if !given.is_empty() && given != wanted {
             let message = format!("Invalid value: {given:?}: must match the service account {field} if specified");
             return Err(invalid(name, vec![(format!("metadata.{field}"), message)]));
         }
-        request["metadata"][field] = wanted.into();
+        request.metadata_mut().set(field, wanted);
     }
-    let uid = account["metadata"]["uid"].clone();
-    match request["metadata"]["uid"].as_str() {
-        Some(given) if !given.is_empty() && uid != given => {
-            let why = format!(
-                "the UID in the token request ({given}) does not match the UID of the service account ({})",
-                uid.as_str().unwrap_or_default()
-            );
-            let message = format!("Operation cannot be fulfilled on TokenRequest.{GROUP} {name:?}: {why}");
-            return Err(Status::new(409, StatusReason::Conflict, message));
-        }
-        _ => request["metadata"]["uid"] = uid,
+    let given = request.metadata().uid();
+    if !given.is_empty() && given != uid {
+        let why =
+            format!("the UID in the token request ({given}) does not match the UID of the service account ({uid})");
+        let message = format!("Operation cannot be fulfilled on TokenRequest.{GROUP} {name:?}: {why}");
+        return Err(Status::new(409, StatusReason::Conflict, message));
     }
-    let spec = &mut request["spec"];
-    if spec["audiences"].as_array().is_none_or(Vec::is_empty) {
-        spec["audiences"] = json!(audiences);
+    request.metadata_mut().set_uid(uid);
+    let spec = request.spec_mut();
+    if spec.audiences().is_empty() {
+        spec.set_audiences(audiences);
     }
-    if spec["expirationSeconds"].is_null() {
-        spec["expirationSeconds"] = DEFAULT_S.into();
-    }
-    let seconds = integer(spec, "expirationSeconds");
-    if spec.get("boundObjectRef").is_none() {
-        spec["boundObjectRef"] = Value::Null;
-    }
+    spec.set_default(TokenRequestSpec::EXPIRATION_SECONDS, DEFAULT_S);
+    spec.set_default(TokenRequestSpec::BOUND_OBJECT_REF, Null);
+    let seconds = spec.expiration_seconds().unwrap_or(0);
     let refused = match seconds {
         ..SHORTEST_S => "may not specify a duration less than 10 minutes",
         SHORTEST_S..=LONGEST_S => return Ok(()),
@@ -135,19 +129,18 @@ fn bind(
     context: &Context,
     snapshot: &Snapshot,
     account: &str,
-    wanted: &Value,
+    wanted: &BoundObjectReference,
     claims: &mut Claims,
 ) -> Result<(), Status> {
-    let text = |field: &str| wanted[field].as_str().unwrap_or_default();
     let node = context.identity.node();
     let refuse = |why: String| Err(Status::forbidden(context.kind, account, &why));
-    if wanted.is_null() {
+    if !wanted.is_present() {
         return match node {
             Some(node) => refuse(format!("node {node:?} requested a token not bound to a pod")),
             None => Ok(()),
         };
     }
-    let kind = match (text("apiVersion"), text("kind")) {
+    let kind = match (wanted.api_version(), wanted.kind()) {
         ("" | "v1", "Pod") => &POD,
         ("" | "v1", "Secret") => &SECRET,
         ("" | "v1", "Node") => &NODE,
@@ -159,16 +152,16 @@ fn bind(
         }
     };
     let namespace = if kind.namespaced() { &*claims.namespace } else { "" };
-    let found = look_up(snapshot, kind, namespace, text("name"))?;
+    let found = look_up(snapshot, kind, namespace, wanted.name())?;
     let bound = reference(&found);
-    if !text("uid").is_empty() && text("uid") != bound.uid {
+    if !wanted.uid().is_empty() && wanted.uid() != bound.uid {
         let why = format!(
             "the UID in the bound object reference ({}) does not match the UID in record. The object might have been deleted and then recreated",
-            text("uid")
+            wanted.uid()
         );
-        return Err(Status::conflict(kind, text("name"), &why));
+        return Err(Status::conflict(kind, wanted.name(), &why));
     }
-    let runs_on = found["spec"]["nodeName"].as_str().unwrap_or_default();
+    let runs_on = Pod::of(&found).spec().node_name();
     match node {
         Some(node) if kind.kind != "Pod" => {
             return refuse(format!("node {node:?} requested a token not bound to a pod"));
@@ -180,7 +173,7 @@ fn bind(
     }
     match kind.kind {
         "Pod" => {
-            if found["spec"]["serviceAccountName"] != account {
+            if Pod::of(&found).spec().service_account_name() != account {
                 return Err(Status::bad_request(format!(
                     "cannot bind token for serviceaccount {account:?} to pod running with different serviceaccount name."
                 )));

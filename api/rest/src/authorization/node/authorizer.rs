@@ -3,6 +3,11 @@
 use std::sync::LazyLock;
 
 use api_json::Value;
+use api_types::View;
+use api_types::certificates::PodCertificateRequest;
+use api_types::core::Pod;
+use api_types::resource::ResourceSlice;
+use api_types::storage::VolumeAttachment;
 use raft_state::Snapshot;
 
 use super::graph::Graph;
@@ -101,12 +106,22 @@ pub(crate) fn decide(graph: &LazyIndex<Graph>, snapshot: &Snapshot, node: &str, 
         Condition::Never(reason) => return Decision::no_opinion(reason),
         _ if a.name.is_empty() => return Decision::no_opinion("No Object name found"),
         Condition::NeededByPod => graph.read(snapshot).connects(node, a.plural, a.namespace, a.name),
-        Condition::Assigned => stored(snapshot, a).is_some_and(|object| object["spec"]["nodeName"] == node),
+        Condition::Assigned => stored(snapshot, a).is_some_and(|object| assigned_node(a.plural, &object) == Some(node)),
     };
     if is_related {
         return Decision::allow("");
     }
     Decision::no_opinion(format!("no relationship found between node '{node}' and this object"))
+}
+
+fn assigned_node<'a>(plural: &str, object: &'a Value) -> Option<&'a str> {
+    Some(match plural {
+        "pods" => Pod::of(object).spec().node_name(),
+        "podcertificaterequests" => PodCertificateRequest::of(object).spec().node_name(),
+        "resourceslices" => ResourceSlice::of(object).spec().node_name(),
+        "volumeattachments" => VolumeAttachment::of(object).spec().node_name(),
+        _ => return None,
+    })
 }
 
 fn stored(snapshot: &Snapshot, a: Attributes<'_>) -> Option<Value> {

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::Occupied;
 
 use api_json::Value;
-use api_kinds::path::{has, text};
+use api_types::View;
+use api_types::core::{PersistentVolume, Pod};
 use raft_state::Entry;
 
 use super::references;
@@ -44,7 +45,7 @@ impl Index for Graph {
         let counts = if prefix == PODS { &mut self.to_nodes } else { &mut self.to_claims };
         let edges = |entry: Option<&Entry>| {
             let object: Value = entry.and_then(|entry| api_json::from_slice(&entry.value).ok()).unwrap_or_default();
-            if prefix == PODS { edges_of_pod(&object) } else { edges_of_volume(&object) }
+            if prefix == PODS { edges_of_pod(Pod::of(&object)) } else { edges_of_volume(PersistentVolume::of(&object)) }
         };
         for edge in edges(new) {
             *counts.entry(edge).or_default() += 1;
@@ -63,23 +64,23 @@ fn vertex(plural: &str, namespace: &str, name: &str) -> Vertex {
     format!("{plural}/{namespace}/{name}").into()
 }
 
-fn edges_of_pod(pod: &Value) -> Vec<Edge> {
-    let (node, namespace) = (text(&pod["spec"], "nodeName"), text(&pod["metadata"], "namespace"));
+fn edges_of_pod(pod: &Pod) -> Vec<Edge> {
+    let (node, namespace) = (pod.spec().node_name(), pod.metadata().namespace());
     // Nodes write mirror pods themselves, and could name anything in them.
-    if node.is_empty() || has(&pod["metadata"]["annotations"], "kubernetes.io/config.mirror") {
+    if node.is_empty() || pod.metadata().annotations().contains_key("kubernetes.io/config.mirror") {
         return Vec::new();
     }
     let named = references::of_pod(pod).into_iter().filter(|(_, name)| !name.is_empty());
     named.map(|(plural, name)| (vertex(plural, namespace, &name), node.into())).collect()
 }
 
-fn edges_of_volume(volume: &Value) -> Vec<Edge> {
-    let Some(claim) = volume["spec"].get("claimRef") else { return Vec::new() };
-    let home = text(claim, "namespace");
-    let claim = vertex("persistentvolumeclaims", home, text(claim, "name"));
-    references::secrets_of_volume(&volume["spec"])
+fn edges_of_volume(volume: &PersistentVolume) -> Vec<Edge> {
+    let Some(claim) = volume.spec().claim_ref().present() else { return Vec::new() };
+    let home = claim.namespace();
+    let claim = vertex("persistentvolumeclaims", home, claim.name());
+    references::secrets_of_volume(volume.spec())
         .map(|(namespace, name)| vertex("secrets", if namespace.is_empty() { home } else { namespace }, name))
-        .chain([vertex("persistentvolumes", "", text(&volume["metadata"], "name"))])
+        .chain([vertex("persistentvolumes", "", volume.metadata().name())])
         .map(|object| (object, claim.clone()))
         .collect()
 }

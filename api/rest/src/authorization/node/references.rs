@@ -1,51 +1,54 @@
 //! The objects that pods and PersistentVolumes refer to.
 
-use api_json::Value;
-use api_kinds::path::{has, items, text};
+use api_types::View;
+use api_types::core::{EphemeralContainer, PersistentVolumeSpec, Pod};
 
 /// Resource and name of every object that a pod needs of its namespace. Names may be empty or repeated.
-pub(super) fn of_pod(pod: &Value) -> Vec<(&'static str, String)> {
-    let (spec, status) = (&pod["spec"], &pod["status"]);
+pub(super) fn of_pod(pod: &Pod) -> Vec<(&'static str, String)> {
+    let (spec, status) = (pod.spec(), pod.status());
     let mut found = Vec::new();
     let mut add = |plural, name: &str| found.push((plural, name.to_owned()));
-    add("serviceaccounts", text(spec, "serviceAccountName"));
-    items(spec, "imagePullSecrets").iter().for_each(|secret| add("secrets", text(secret, "name")));
-    for container in ["initContainers", "containers", "ephemeralContainers"].iter().flat_map(|list| items(spec, list)) {
-        for source in items(container, "envFrom") {
-            add("secrets", text(&source["secretRef"], "name"));
-            add("configmaps", text(&source["configMapRef"], "name"));
+    add("serviceaccounts", spec.service_account_name());
+    spec.image_pull_secrets().iter().for_each(|secret| add("secrets", secret.name()));
+    api_admission::mounted_secrets(pod).for_each(|name| add("secrets", name));
+    let ephemeral = spec.ephemeral_containers().iter().map(EphemeralContainer::as_container);
+    for container in spec.init_containers().iter().chain(spec.containers()).chain(ephemeral) {
+        for source in container.env_from() {
+            add("configmaps", source.config_map_ref().name());
         }
-        for source in items(container, "env").iter().filter_map(|variable| variable.get("valueFrom")) {
-            add("secrets", text(&source["secretKeyRef"], "name"));
-            add("configmaps", text(&source["configMapKeyRef"], "name"));
+        for key in container.env().iter().filter_map(|variable| variable.value_from().config_map_key_ref().present()) {
+            add("configmaps", key.name());
         }
     }
-    for volume in items(spec, "volumes") {
-        add("configmaps", text(&volume["configMap"], "name"));
-        add("persistentvolumeclaims", text(&volume["persistentVolumeClaim"], "claimName"));
-        if has(volume, "ephemeral") {
-            add("persistentvolumeclaims", &format!("{}-{}", text(&pod["metadata"], "name"), text(volume, "name")));
+    for volume in spec.volumes() {
+        add("configmaps", volume.config_map().name());
+        add("persistentvolumeclaims", volume.persistent_volume_claim().claim_name());
+        if volume.ephemeral().is_present() {
+            add("persistentvolumeclaims", &format!("{}-{}", pod.metadata().name(), volume.name()));
         }
-        for source in items(&volume["projected"], "sources") {
-            add("secrets", text(&source["secret"], "name"));
-            add("configmaps", text(&source["configMap"], "name"));
-        }
-        secrets_of_volume(volume).for_each(|(_, name)| add("secrets", name));
+        volume.projected().sources().iter().for_each(|source| add("configmaps", source.config_map().name()));
     }
-    let claims = items(spec, "resourceClaims").iter().chain(items(status, "resourceClaimStatuses"));
-    for claim in claims.chain(status.get("extendedResourceClaimStatus")) {
-        add("resourceclaims", text(claim, "resourceClaimName"));
-    }
+    spec.resource_claims().iter().for_each(|claim| add("resourceclaims", claim.resource_claim_name()));
+    status.resource_claim_statuses().iter().for_each(|claim| add("resourceclaims", claim.resource_claim_name()));
+    add("resourceclaims", status.extended_resource_claim_status().resource_claim_name());
     found
 }
 
-/// Namespace (or nothing) and name of the Secrets that a node needs to mount a pod's volume or a PersistentVolume's spec.
-pub(super) fn secrets_of_volume(volume: &Value) -> impl Iterator<Item = (&str, &str)> {
-    const REFERENCES: [&str; 4] = ["secretRef", "nodePublishSecretRef", "nodeStageSecretRef", "nodeExpandSecretRef"];
-    let sources = volume.as_object().into_iter().flat_map(|fields| fields.values());
-    let by_reference = sources.flat_map(|source| REFERENCES.iter().filter_map(|field| source.get(*field)));
-    let by_name = ["secret", "azureFile"].iter().filter_map(|source| volume.get(*source));
-    by_reference
-        .map(|secret| (text(secret, "namespace"), text(secret, "name")))
-        .chain(by_name.map(|source| (text(source, "secretNamespace"), text(source, "secretName"))))
+/// Namespace (or nothing) and name of the Secrets that a node needs to mount a PersistentVolume.
+pub(super) fn secrets_of_volume(spec: &PersistentVolumeSpec) -> impl Iterator<Item = (&str, &str)> {
+    let references = [
+        spec.cephfs().secret_ref(),
+        spec.cinder().secret_ref(),
+        spec.csi().node_expand_secret_ref(),
+        spec.csi().node_publish_secret_ref(),
+        spec.csi().node_stage_secret_ref(),
+        spec.flex_volume().secret_ref(),
+        spec.iscsi().secret_ref(),
+        spec.rbd().secret_ref(),
+        spec.scale_io().secret_ref(),
+    ];
+    let (azure, storageos) = (spec.azure_file(), spec.storageos().secret_ref());
+    let others = [(azure.secret_namespace(), azure.secret_name()), (storageos.namespace(), storageos.name())];
+    let all = references.into_iter().map(|secret| (secret.namespace(), secret.name())).chain(others);
+    all.filter(|(_, name)| !name.is_empty())
 }

@@ -4,10 +4,12 @@
 //! `into=<its name>`; `role=<name>` names the role of a binding, where that is not the binding's own name. Indented lines
 //! follow: subjects, `<kind> [<namespace>/]<name>`, or rules, `<verbs> <paths>` or `<verbs> <groups> <resources> [<names>]`.
 
-use api_json::{Value, json};
-use api_kinds::path::{entries, items, text};
+use api_json::Value;
 use api_kinds::rbac::ROLE;
 use api_kinds::selector::aggregated_rules;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::rbac::{AggregationRule, ClusterRole, PolicyRule, RoleBinding, Subject};
+use api_types::{Field, ListOf, View, fill, typed};
 
 use super::policy::DEFAULT_LABEL;
 use super::rule::{Rule, uncovered};
@@ -27,7 +29,7 @@ pub(crate) fn objects() -> Vec<Value> {
     // Backwards, for view is a part of edit, and edit of admin.
     for index in (0..objects.len()).rev() {
         if let Some(rules) = aggregated_rules(&objects[index], objects.iter()) {
-            objects[index]["rules"] = rules.into();
+            ClusterRole::of_mut(&mut objects[index]).set_rules(ListOf::<PolicyRule>::from_json(rules.into()));
         }
     }
     objects
@@ -42,91 +44,100 @@ pub(crate) fn rules_of(cluster_role: &str) -> Vec<Rule> {
 
 fn object<'a>(head: &str, body: impl Iterator<Item = &'a str>) -> Value {
     let mut words = head.split(' ');
-    let (kind, mut metadata) = (words.next().unwrap_or_default(), named(words.next().unwrap_or_default()));
-    let name = text(&metadata, "name").to_owned();
-    metadata["labels"] = json!({DEFAULT_LABEL: "rbac-defaults"});
-    metadata["annotations"] = json!({AUTOUPDATE: "true"});
-    let mut object = json!({"kind": kind, "metadata": metadata});
-    match kind.strip_suffix("Binding") {
-        Some(role_kind) => {
-            object["roleRef"] = json!({"apiGroup": ROLE.group, "kind": role_kind, "name": name.as_str()});
-            object["subjects"] = body.map(subject).collect();
-        }
-        None => object["rules"] = body.map(rule).collect(),
+    let (kind, (namespace, name)) = (words.next().unwrap_or_default(), split_name(words.next().unwrap_or_default()));
+    let mut object = typed!(PartialObjectMetadata { kind, metadata: { name } });
+    if let Some(namespace) = namespace {
+        object.metadata_mut().set_namespace(namespace);
     }
+    fill!(object, metadata: { labels: { DEFAULT_LABEL => "rbac-defaults" }, annotations: { AUTOUPDATE => "true" } });
+    let mut options = words.map(|option| option.split_once('='));
+    if let Some(role_kind) = kind.strip_suffix("Binding") {
+        let role = options.find_map(|option| option).map_or(name, |(_, role)| role);
+        let (mut binding, subjects) = (RoleBinding::from_json(object.into_json()), Vec::from_iter(body.map(subject)));
+        fill!(binding, role_ref: { api_group: ROLE.group, kind: role_kind, name: role }, subjects);
+        return binding.into_json();
+    }
+    let mut role = ClusterRole::from_json(object.into_json());
+    role.set_rules(Vec::from_iter(body.map(rule)));
     let label = |role: &str| format!("{}/aggregate-to-{role}", ROLE.group);
-    for option in words {
-        match option.split_once('=') {
-            Some(("into", role)) => object["metadata"]["labels"][label(role)] = "true".into(),
-            Some((_, role)) => object["roleRef"]["name"] = role.into(),
+    for option in options {
+        match option {
+            Some((_, gathering)) => role.metadata_mut().labels_mut().insert(label(gathering), "true"),
             None => {
-                object["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {label(&name): "true"}}]})
+                fill!(role, aggregation_rule: { cluster_role_selectors: [{ match_labels: { label(name) => "true" } }] });
             }
         }
     }
-    object
+    role.into_json()
 }
 
-fn named(word: &str) -> Value {
-    word.split_once('/').map_or_else(|| json!({"name": word}), |(home, name)| json!({"name": name, "namespace": home}))
+/// The parts of `[<namespace>/]<name>`.
+fn split_name(word: &str) -> (Option<&str>, &str) {
+    word.split_once('/').map_or((None, word), |(namespace, name)| (Some(namespace), name))
 }
 
-fn subject(line: &str) -> Value {
-    let (kind, name) = line.split_once(' ').unwrap_or_default();
-    let mut subject = named(name);
-    subject["kind"] = kind.into();
+fn subject(line: &str) -> Subject {
+    let (kind, word) = line.split_once(' ').unwrap_or_default();
+    let (namespace, name) = split_name(word);
+    let mut subject = typed!(Subject { name });
+    if let Some(namespace) = namespace {
+        subject.set_namespace(namespace);
+    }
+    subject.set_kind(kind);
     if kind != "ServiceAccount" {
-        subject["apiGroup"] = ROLE.group.into();
+        subject.set_api_group(ROLE.group);
     }
     subject
 }
 
-fn rule(line: &str) -> Value {
-    let fields: &[&str] = match line.split(' ').count() {
-        2 => &["verbs", "nonResourceURLs"],
-        _ => &["verbs", "apiGroups", "resources", "resourceNames"],
+fn rule(line: &str) -> PolicyRule {
+    let fields: &[_] = match line.split(' ').count() {
+        2 => &[PolicyRule::VERBS, PolicyRule::NON_RESOURCE_URLS],
+        _ => &[PolicyRule::VERBS, PolicyRule::API_GROUPS, PolicyRule::RESOURCES, PolicyRule::RESOURCE_NAMES],
     };
-    let mut rule = json!({});
+    let mut rule = PolicyRule::default();
     for (field, list) in fields.iter().zip(line.split(' ')) {
-        rule[*field] = list.split(',').map(|item| Value::from(if item == "core" { "" } else { item })).collect();
+        rule.entry(*field).extend(list.split(',').map(|item| if item == "core" { "" } else { item }));
     }
     rule
 }
 
 /// A stored object with the rules, subjects and labels that it lacks of its default; `None` when it stays as it is.
 pub(crate) fn reconciled(stored: &Value, default: &Value) -> Option<Value> {
-    if stored["metadata"]["annotations"][AUTOUPDATE] == "false" || stored["roleRef"] != default["roleRef"] {
+    let (mut binding, wanted) = (RoleBinding::of(stored).clone(), RoleBinding::of(default));
+    if binding.metadata().annotations().at(AUTOUPDATE) == "false" || binding.role_ref() != wanted.role_ref() {
         return None;
     }
-    let mut object = stored.clone();
-    for field in ["labels", "annotations"] {
-        for (key, value) in
-            entries(&default["metadata"], field).filter(|(key, _)| stored["metadata"][field][*key].is_null())
-        {
-            object["metadata"][field][key] = value.clone();
+    for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
+        for (key, value) in wanted.metadata().get(field).iter() {
+            if !binding.metadata().get(field).contains_key(key) {
+                binding.metadata_mut().entry(field).insert(key, value);
+            }
         }
     }
-    add(&mut object, "subjects", items(default, "subjects"));
-    if let Some(rule) = default.get("aggregationRule") {
-        add(&mut object["aggregationRule"], "clusterRoleSelectors", items(rule, "clusterRoleSelectors"));
+    add(&mut binding, RoleBinding::SUBJECTS, wanted.subjects());
+    let mut role = ClusterRole::from_json(binding.into_json());
+    if let Some(rule) = ClusterRole::of(default).aggregation_rule().present() {
+        add(role.aggregation_rule_mut(), AggregationRule::CLUSTER_ROLE_SELECTORS, rule.cluster_role_selectors());
     } else {
         let missing = uncovered(&Rule::all_of(stored), &Rule::all_of(default));
-        add(&mut object, "rules", &missing.iter().map(Rule::to_json).collect::<Vec<_>>());
+        add(&mut role, ClusterRole::RULES, &missing.iter().map(Rule::to_view).collect::<Vec<_>>());
     }
-    (object != *stored).then_some(object)
+    (role.json() != stored).then(|| role.into_json())
 }
 
 /// Appends the items that a list lacks.
-fn add(object: &mut Value, field: &str, wanted: &[Value]) {
-    let present = items(object, field);
-    let missing: Vec<&Value> = wanted.iter().filter(|item| !present.contains(item)).collect();
+fn add<S: View, T: View>(object: &mut S, field: Field<S, ListOf<T>>, wanted: &[T]) {
+    let missing: Vec<&T> = wanted.iter().filter(|item| !object.get(field).as_slice().contains(item)).collect();
     if !missing.is_empty() {
-        object[field] = present.iter().chain(missing).cloned().collect();
+        object.entry(field).extend(missing);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

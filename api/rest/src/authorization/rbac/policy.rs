@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_json::Value;
-use api_kinds::path::{items, text};
+use api_types::View;
+use api_types::rbac::RoleBinding;
 use raft_state::Entry;
 
 use super::rule::Rule;
@@ -18,9 +19,9 @@ pub(crate) struct RoleRef {
 }
 
 impl RoleRef {
-    pub(crate) fn of(binding: &Value) -> Self {
-        let role = &binding["roleRef"];
-        Self { is_cluster_wide: text(role, "kind") == "ClusterRole", name: text(role, "name").into() }
+    pub(crate) fn of(binding: &RoleBinding) -> Self {
+        let role = binding.role_ref();
+        Self { is_cluster_wide: role.kind() == "ClusterRole", name: role.name().into() }
     }
 }
 
@@ -54,29 +55,30 @@ pub(super) const DEFAULT_LABEL: &str = "kubernetes.io/bootstrapping";
 
 impl Policy {
     pub(super) fn insert(&mut self, object: &Value) {
-        let metadata = &object["metadata"];
-        let (namespace, name) = (text(metadata, "namespace"), text(metadata, "name"));
+        let (binding, metadata) = (RoleBinding::of(object), RoleBinding::of(object).metadata());
+        let (namespace, name) = (metadata.namespace(), metadata.name());
         let scope = self.scope_mut(namespace);
-        if object["roleRef"].is_null() {
+        if !binding.role_ref().is_present() {
             scope.roles.insert(name.into(), Rule::all_of(object));
             self.has_defaults |=
-                (namespace, name) == ("", LAST_DEFAULT) && metadata["labels"][DEFAULT_LABEL].is_string();
+                (namespace, name) == ("", LAST_DEFAULT) && metadata.labels().contains_key(DEFAULT_LABEL);
             return;
         }
-        for subject in subjects(object) {
+        for subject in subjects(binding) {
             let of_kind = if subject.is_group { &mut scope.groups } else { &mut scope.users };
-            of_kind.entry(subject.name).or_default().entry(RoleRef::of(object)).or_default().insert(subject.reason);
+            of_kind.entry(subject.name).or_default().entry(RoleRef::of(binding)).or_default().insert(subject.reason);
         }
     }
 
     fn remove(&mut self, object: &Value) {
-        let namespace = text(&object["metadata"], "namespace");
+        let binding = RoleBinding::of(object);
+        let namespace = binding.metadata().namespace();
         let scope = self.scope_mut(namespace);
-        if object["roleRef"].is_null() {
-            scope.roles.remove(text(&object["metadata"], "name"));
+        if !binding.role_ref().is_present() {
+            scope.roles.remove(binding.metadata().name());
         }
-        let role = RoleRef::of(object);
-        for subject in subjects(object) {
+        let role = RoleRef::of(binding);
+        for subject in subjects(binding) {
             let of_kind = if subject.is_group { &mut scope.groups } else { &mut scope.users };
             let Some(grants) = of_kind.get_mut(&subject.name) else { continue };
             if grants.get_mut(&role).is_some_and(|reasons| reasons.remove(&subject.reason) && reasons.is_empty()) {
@@ -149,16 +151,16 @@ struct Subject {
     reason: Box<str>,
 }
 
-fn subjects(binding: &Value) -> impl Iterator<Item = Subject> {
-    let (namespace, name) = (text(&binding["metadata"], "namespace"), text(&binding["metadata"], "name"));
+fn subjects(binding: &RoleBinding) -> impl Iterator<Item = Subject> {
+    let (namespace, name) = (binding.metadata().namespace(), binding.metadata().name());
     let by = match namespace {
         "" => format!("ClusterRoleBinding {name:?}"),
         _ => format!("RoleBinding \"{name}/{namespace}\""),
     };
-    let (role_kind, role) = (text(&binding["roleRef"], "kind"), text(&binding["roleRef"], "name"));
-    items(binding, "subjects").iter().map(move |subject| {
-        let (kind, name) = (text(subject, "kind"), text(subject, "name"));
-        let home = Some(text(subject, "namespace")).filter(|own| !own.is_empty()).unwrap_or(namespace);
+    let (role_kind, role) = (binding.role_ref().kind(), binding.role_ref().name());
+    binding.subjects().iter().map(move |subject| {
+        let (kind, name) = (subject.kind(), subject.name());
+        let home = Some(subject.namespace()).filter(|own| !own.is_empty()).unwrap_or(namespace);
         let (name, shown) = match kind {
             "ServiceAccount" => (format!("system:serviceaccount:{home}:{name}"), format!("{name}/{home}")),
             _ => (name.to_owned(), name.to_owned()),

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use api_json::{Value, json};
-use api_kinds::path::items;
+use api_json::Value;
+use api_types::rbac::{ClusterRole, PolicyRule};
+use api_types::{ListOf, View};
 
 use crate::authorization::attributes::Attributes;
 
@@ -22,17 +23,15 @@ pub(crate) struct Rule {
 impl Rule {
     /// The rules of a Role or ClusterRole.
     pub(crate) fn all_of(role: &Value) -> Vec<Self> {
-        let read = |rule| {
-            let list = |field| items(rule, field).iter().filter_map(Value::as_str).map(Box::from).collect();
-            Self {
-                verbs: list("verbs"),
-                groups: list("apiGroups"),
-                resources: list("resources"),
-                names: list("resourceNames"),
-                paths: list("nonResourceURLs"),
-            }
+        let list = |names: &ListOf<String>| names.iter().map(Box::from).collect();
+        let read = |rule: &PolicyRule| Self {
+            verbs: list(rule.verbs()),
+            groups: list(rule.api_groups()),
+            resources: list(rule.resources()),
+            names: list(rule.resource_names()),
+            paths: list(rule.non_resource_urls()),
         };
-        items(role, "rules").iter().map(read).collect()
+        ClusterRole::of(role).rules().iter().map(read).collect()
     }
 
     /// The rules that allow everything.
@@ -82,12 +81,19 @@ impl Rule {
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let mut rule = json!({});
-        let fields = ["verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs"];
-        let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths];
-        for (field, list) in fields.into_iter().zip(lists).filter(|(_, list)| !list.is_empty()) {
-            rule[field] = list.iter().map(|item| Value::from(&**item)).collect();
-        }
+        self.to_view().into_json()
+    }
+
+    pub(super) fn to_view(&self) -> PolicyRule {
+        let lists = [
+            (PolicyRule::VERBS, &self.verbs),
+            (PolicyRule::API_GROUPS, &self.groups),
+            (PolicyRule::RESOURCES, &self.resources),
+            (PolicyRule::RESOURCE_NAMES, &self.names),
+            (PolicyRule::NON_RESOURCE_URLS, &self.paths),
+        ];
+        let mut rule = PolicyRule::default();
+        lists.into_iter().filter(|(_, list)| !list.is_empty()).for_each(|(field, list)| rule.set(field, list));
         rule
     }
 
