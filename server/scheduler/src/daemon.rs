@@ -71,8 +71,9 @@ fn with_defaults(spec: &PodSpec) -> Vec<Toleration> {
         let (key, operator) = (format!("node.kubernetes.io/{name}"), TolerationOperator::Exists);
         let toleration = typed!(Toleration { key, operator, effect });
         // It replaces one of the template that has a time limit.
-        let is_same =
-            |own: &&mut Toleration| own.key() == key && own.operator() == Some(operator) && own.effect() == Some(effect);
+        let is_same = |own: &&mut Toleration| {
+            own.key() == key && own.operator() == Some(operator) && own.effect() == Some(effect)
+        };
         match all.iter_mut().find(is_same) {
             Some(own) => *own = toleration,
             None => all.push(toleration),

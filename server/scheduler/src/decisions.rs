@@ -17,8 +17,8 @@ pub struct Decisions {
     pub failures: Vec<Failure>,
     /// Writes that must precede a binding, each answered by [`Outcome::Written`].
     pub writes: Vec<Writes>,
-    /// A question to extenders. No pod is scheduled until [`Outcome::Advised`].
-    pub consultation: Option<Consultation>,
+    /// A call of extenders. No pod is scheduled until [`Outcome::ExtendersAnswered`].
+    pub extender_call: Option<ExtenderCall>,
     /// Conditions for PodGroups.
     pub gangs: Vec<GangStatus>,
 }
@@ -72,23 +72,23 @@ pub struct GangStatus {
     /// `namespace/name`
     pub key: String,
     /// Why the gang is not scheduled; `None` when it is.
-    pub obstacle: Option<String>,
+    pub unschedulable_reason: Option<String>,
 }
 
-/// A question to extenders.
+/// A call of extenders.
 #[derive(Debug)]
-pub struct Consultation {
+pub struct ExtenderCall {
     /// The pod.
     pub pod: Arc<Pod>,
     /// Their positions in the configuration.
     pub extenders: Vec<usize>,
     /// What they are to judge.
-    pub question: Question,
+    pub args: ExtenderArgs,
 }
 
 /// What extenders judge.
 #[derive(Debug)]
-pub enum Question {
+pub enum ExtenderArgs {
     /// Feasible nodes.
     Nodes(Vec<Text>),
     /// The candidates of a preemption.
@@ -97,15 +97,15 @@ pub enum Question {
 
 /// The answer of extenders.
 #[derive(Debug)]
-pub enum Advice {
-    /// To [`Question::Nodes`].
+pub enum ExtenderResult {
+    /// To [`ExtenderArgs::Nodes`].
     Nodes {
         /// The nodes that passed, with the weighted sum of their scores.
         scores: BTreeMap<Text, i64>,
         /// The others, with the reasons.
         rejected: BTreeMap<Text, String>,
     },
-    /// To [`Question::Preemptions`]: the UIDs of the victims on each node that remains.
+    /// To [`ExtenderArgs::Preemptions`]: the UIDs of the victims on each node that remains.
     Victims(BTreeMap<Text, Vec<Text>>),
 }
 
@@ -135,5 +135,5 @@ pub enum Outcome {
         error: Option<WriteError>,
     },
     /// The extenders answered, or one that must not be ignored failed.
-    Advised(Result<Advice, String>),
+    ExtendersAnswered(Result<ExtenderResult, String>),
 }

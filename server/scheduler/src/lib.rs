@@ -23,7 +23,7 @@ pub use cache::Resource;
 pub use config::{Config, Extender, ExtenderTls};
 pub use daemon::{Daemon, Fit, tolerations};
 pub use decisions::{
-    Advice, Binding, Consultation, Decisions, Failure, GangStatus, Outcome, Question, WriteError, Writes,
+    Binding, Decisions, ExtenderArgs, ExtenderCall, ExtenderResult, Failure, GangStatus, Outcome, WriteError, Writes,
 };
 pub use framework::{Action, Preemption, Request};
 pub use model::{Node, Pod};

@@ -69,7 +69,7 @@ pub struct PodQueueDepths {
 pub struct Queue {
     backoff_s: (i64, i64),
     pods: HashMap<PodKey, QueuedPod>,
-    active: BTreeSet<(plugins::priority_sort::Rank, PodKey)>,
+    active: BTreeSet<(plugins::priority_sort::SortKey, PodKey)>,
     timers: BTreeSet<(i64, PodKey)>,
     unschedulable: MultiMap<(ClassId, PluginSet), PodKey>,
     by_group: MultiMap<String, PodKey>,
@@ -134,8 +134,8 @@ impl Queue {
     }
 
     /// Lets a pod wait for a hint of these plugins, without counting a failure.
-    pub fn hold(&mut self, pod: &Pod, holding: PluginSet) {
-        self.transition(&pod.key, |_| State::Gated(holding));
+    pub fn gate(&mut self, pod: &Pod, gating: PluginSet) {
+        self.transition(&pod.key, |_| State::Gated(gating));
     }
 
     /// Counts a failure. The pod waits for a hint of the rejecting plugins; without any, for its backoff.
@@ -196,7 +196,7 @@ impl Queue {
         let depth = match state {
             State::InFlight => &mut self.depths.in_flight,
             State::Active => {
-                set(&mut self.active, (plugins::priority_sort::rank(pod), key()), is_present);
+                set(&mut self.active, (plugins::priority_sort::sort_key(pod), key()), is_present);
                 &mut self.depths.active
             }
             State::Backoff { until_us } => {
@@ -208,8 +208,8 @@ impl Queue {
                 self.unschedulable.set((pod.class.id, rejecting), key(), is_present);
                 &mut self.depths.unschedulable
             }
-            State::Gated(holding) => {
-                self.unschedulable.set((pod.class.id, holding), key(), is_present);
+            State::Gated(gating) => {
+                self.unschedulable.set((pod.class.id, gating), key(), is_present);
                 &mut self.depths.gated
             }
         };

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use api_json::{Value, json};
-use api_kinds::path::{items, text};
 use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
+use api_types::core::{self, PodCondition};
+use api_types::meta::{Condition, ObjectMeta, PartialObjectMetadata};
+use api_types::scheduling::PodGroup;
+use api_types::{AnyCondition, ConditionStatus, ListOf, View, typed};
 use futures::future::{join, join_all};
 use panic_boundary::{Part, contain_future};
 use raft_state::Revision;
 use server_scheduler::{
-    Action, Binding, Consultation, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes,
+    Action, Binding, ExtenderCall, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes,
 };
 use tokio::sync::mpsc;
 
@@ -79,10 +81,11 @@ impl Dispatcher {
     async fn fail(&self, failure: &Failure) {
         let Failure { pod, message, nominated, .. } = failure;
         let reason = if failure.is_error { "SchedulerError" } else { "Unschedulable" };
-        let patch = |stored: &Value| {
-            let conditions = self.with_condition(stored, "PodScheduled", "False", reason, message);
-            let is_pending = is_pod(stored, pod) && text(&stored["spec"], "nodeName").is_empty();
-            is_pending.then(|| json!({"conditions": conditions, "nominatedNodeName": nominated}))
+        let condition = typed!(PodCondition { type: "PodScheduled", status: ConditionStatus::False, reason, message });
+        let patch = |stored: &core::Pod| {
+            let conditions = self.with_pod_condition(stored, &condition);
+            let is_pending = is_pod(stored, pod) && stored.spec().node_name().is_empty();
+            is_pending.then(|| typed!(core::Pod { status: { conditions, nominated_node_name: nominated } }))
         };
         drop(self.patch_status(Resource::Pod, &key_of(pod), patch).await);
         let evictions = join_all(failure.victims.iter().map(|victim| self.evict(victim, failure))).await;
@@ -96,9 +99,11 @@ impl Dispatcher {
 
     async fn evict(&self, victim: &Pod, Failure { pod, nominated, .. }: &Failure) -> Result<(), Status> {
         let message = format!("{}: preempting to accommodate a higher priority pod", pod.scheduler_name());
-        let patch = |stored: &Value| {
-            let conditions = self.with_condition(stored, "DisruptionTarget", "True", "PreemptionByScheduler", &message);
-            is_pod(stored, victim).then(|| json!({"conditions": conditions}))
+        let (status, reason) = (ConditionStatus::True, "PreemptionByScheduler");
+        let condition = typed!(PodCondition { type: "DisruptionTarget", status, reason, message });
+        let patch = |stored: &core::Pod| {
+            let conditions = self.with_pod_condition(stored, &condition);
+            is_pod(stored, victim).then(|| typed!(core::Pod { status: { conditions } }))
         };
         self.patch_status(Resource::Pod, &key_of(victim), patch).await?;
         let verb =
@@ -121,21 +126,24 @@ impl Dispatcher {
         self.complete(Completion::Scheduler(Outcome::Written { id, revision, error }));
     }
 
-    pub(super) async fn consult(self: Arc<Self>, consultation: Consultation) {
-        let advice = contain_future(Part::Scheduler, Box::pin(extenders::consult(&self.options, consultation))).await;
-        let advice = advice.unwrap_or_else(|panic| Err(panic.to_string()));
-        self.complete(Completion::Scheduler(Outcome::Advised(advice)));
+    pub(super) async fn call_extenders(self: Arc<Self>, extender_call: ExtenderCall) {
+        let result =
+            contain_future(Part::Scheduler, Box::pin(extenders::call_extenders(&self.options, extender_call))).await;
+        let result = result.unwrap_or_else(|panic| Err(panic.to_string()));
+        self.complete(Completion::Scheduler(Outcome::ExtendersAnswered(result)));
     }
 
     /// Once true, the condition stays so.
-    pub(super) async fn mark_gang(self: Arc<Self>, GangStatus { key, obstacle }: GangStatus) {
+    pub(super) async fn mark_gang(self: Arc<Self>, GangStatus { key, unschedulable_reason }: GangStatus) {
         const TYPE: &str = "PodGroupInitiallyScheduled";
-        let (status, reason) = if obstacle.is_some() { ("False", "Unschedulable") } else { ("True", "Scheduled") };
-        let patch = |stored: &Value| {
-            let is_final =
-                items(&stored["status"], "conditions").iter().any(|one| one["type"] == TYPE && one["status"] == "True");
-            let conditions = self.with_condition(stored, TYPE, status, reason, obstacle.as_deref().unwrap_or_default());
-            (!is_final).then(|| json!({"conditions": conditions}))
+        let status = ConditionStatus::from(unschedulable_reason.is_none());
+        let reason = if unschedulable_reason.is_some() { "Unschedulable" } else { "Scheduled" };
+        let message = unschedulable_reason.unwrap_or_default();
+        let patch = |stored: &PodGroup| {
+            let (earlier, observed_generation) = (stored.status().conditions(), stored.metadata().generation());
+            let condition = typed!(Condition { type: TYPE, status, reason, message, observed_generation });
+            let conditions = self.with_condition(earlier, condition);
+            (!earlier.is_true(TYPE)).then(|| typed!(PodGroup { status: { conditions } }))
         };
         drop(contain_future(Part::Scheduler, self.patch_status(Resource::PodGroup, &key, patch)).await);
     }
@@ -156,19 +164,19 @@ impl Dispatcher {
         (revision, None)
     }
 
-    /// Merges into the status what `fields` makes of the stored object, if anything.
-    async fn patch_status(
+    /// Merges into the status the patch that `patch_for` makes for the stored object, if any.
+    async fn patch_status<T: View>(
         &self,
         resource: Resource,
         key: &str,
-        fields: impl Fn(&Value) -> Option<Value>,
+        patch_for: impl Fn(&T) -> Option<T>,
     ) -> Result<(), Status> {
         let mut retries = 0..CONFLICTS_MAX;
         while let Some(stored) = extenders::read(&self.options, resource, key)
-            && let Some(status) = fields(&stored)
+            && let Some(mut patch) = patch_for(T::of(&stored)).map(T::into_json)
         {
-            let patch =
-                json!({"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "status": status});
+            let version = PartialObjectMetadata::of(&stored).metadata().text(ObjectMeta::RESOURCE_VERSION);
+            PartialObjectMetadata::of_mut(&mut patch).metadata_mut().set_resource_version(version);
             match self.call(resource, key, Verb::Merge { subresource: "status", patch, at: None }).await {
                 Err(status) if status.reason == StatusReason::Conflict && retries.next().is_some() => {}
                 result => return result.map(drop),
@@ -177,16 +185,17 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// The object's conditions with one set. Its time stays while its status does.
-    fn with_condition(&self, object: &Value, kind: &str, status: &str, reason: &str, message: &str) -> Vec<Value> {
-        let (old, mut all): (Vec<_>, Vec<_>) =
-            items(&object["status"], "conditions").iter().cloned().partition(|one| one["type"] == kind);
-        let since = old.iter().find(|old| old["status"] == status).and_then(|old| old["lastTransitionTime"].as_str());
-        let now = api_kinds::time::rfc3339(self.executor.runtime.now_us());
-        all.push(json!({
-            "type": kind, "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": since.unwrap_or(&now), "observedGeneration": object["metadata"]["generation"],
-        }));
+    fn with_pod_condition(&self, pod: &core::Pod, condition: &PodCondition) -> ListOf<PodCondition> {
+        let mut condition = condition.clone();
+        condition.set_observed_generation(pod.metadata().generation());
+        self.with_condition(pod.status().conditions(), condition)
+    }
+
+    /// The conditions of other types, and then this one.
+    fn with_condition<C: AnyCondition>(&self, earlier: &ListOf<C>, condition: C) -> ListOf<C> {
+        let mut all = earlier.clone();
+        all.remove_condition(condition.common().type_());
+        all.push(earlier.successor(condition, self.executor.runtime.now_us()));
         all
     }
 
@@ -229,6 +238,6 @@ fn key_of(pod: &Pod) -> String {
     format!("{}/{}", pod.namespace(), pod.name)
 }
 
-fn is_pod(stored: &Value, pod: &Pod) -> bool {
-    text(&stored["metadata"], "uid") == pod.uid
+fn is_pod(stored: &core::Pod, pod: &Pod) -> bool {
+    stored.metadata().uid() == pod.uid
 }

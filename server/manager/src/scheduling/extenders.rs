@@ -2,32 +2,86 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::{Text, Value, json};
-use api_kinds::path::text;
-use server_scheduler::{Advice, Consultation, Extender, Pod, Preemption, Question, Resource};
+use api_json::{Text, Value};
+use api_types::{View, core, typed};
+use serde::Serialize;
+use server_scheduler::{Extender, ExtenderArgs, ExtenderCall, ExtenderResult, Pod, Preemption, Resource};
 
 use crate::options::Options;
 
+/// The body of `filter` and `prioritize`. An extender with a cache gets names, another objects.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeArgs<'a> {
+    pod: &'a Value,
+    nodes: Option<Value>,
+    node_names: Option<&'a [Text]>,
+}
+
+/// The body of `preempt`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PreemptionArgs<'a> {
+    pod: &'a Value,
+    #[serde(flatten)]
+    by_node: VictimsByNode<'a>,
+}
+
+#[derive(Serialize)]
+enum VictimsByNode<'a> {
+    NodeNameToVictims(BTreeMap<&'a str, Victims<Value>>),
+    NodeNameToMetaVictims(BTreeMap<&'a str, Victims<MetaPod<'a>>>),
+}
+
+#[derive(Serialize)]
+struct Victims<P> {
+    #[serde(rename = "Pods")]
+    pods: Vec<P>,
+    #[serde(rename = "NumPDBViolations")]
+    violations: usize,
+}
+
+#[derive(Serialize)]
+struct MetaPod<'a> {
+    #[serde(rename = "UID")]
+    uid: &'a str,
+}
+
+/// The body of `bind`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct BindingArgs<'a> {
+    pod_name: &'a str,
+    pod_namespace: &'a str,
+    #[serde(rename = "PodUID")]
+    pod_uid: &'a str,
+    node: &'a str,
+}
+
 /// Asks the extenders in order: each judges what the earlier ones have left.
-pub(super) async fn consult(
+pub(super) async fn call_extenders(
     options: &Options,
-    Consultation { pod, extenders, question }: Consultation,
-) -> Result<Advice, String> {
+    ExtenderCall { pod, extenders, args }: ExtenderCall,
+) -> Result<ExtenderResult, String> {
     let pod = read_pod(options, &pod);
     let clients: Vec<_> = extenders.into_iter().map(|position| Client::new(options, position)).collect();
-    match question {
-        Question::Nodes(nodes) => judge_nodes(&clients, &pod, nodes).await,
-        Question::Preemptions(candidates) => judge_preemptions(&clients, &pod, candidates).await,
+    match args {
+        ExtenderArgs::Nodes(nodes) => filter_and_prioritize(&clients, &pod, nodes).await,
+        ExtenderArgs::Preemptions(candidates) => process_preemption(&clients, &pod, candidates).await,
     }
 }
 
-async fn judge_nodes(clients: &[Client<'_>], pod: &Value, mut nodes: Vec<Text>) -> Result<Advice, String> {
+async fn filter_and_prioritize(
+    clients: &[Client<'_>],
+    pod: &Value,
+    mut nodes: Vec<Text>,
+) -> Result<ExtenderResult, String> {
     let mut rejected = BTreeMap::new();
     for client in clients.iter().filter(|client| !client.config.filter_verb.is_empty()) {
         let Some(answer) = client.ask(&client.config.filter_verb, client.node_args(pod, &nodes)).await? else {
             continue;
         };
-        let objects = list(field(field(&answer, "Nodes"), "items")).map(|node| text(&node["metadata"], "name"));
+        let objects = list(field(field(&answer, "Nodes"), "items")).map(|node| core::Node::of(node).metadata().name());
         let passed: BTreeSet<&str> =
             list(field(&answer, "NodeNames")).filter_map(Value::as_str).chain(objects).collect();
         for node in nodes.extract_if(.., |node| !passed.contains(node.as_str())) {
@@ -50,17 +104,17 @@ async fn judge_nodes(clients: &[Client<'_>], pod: &Value, mut nodes: Vec<Text>) 
             }
         }
     }
-    Ok(Advice::Nodes { scores, rejected })
+    Ok(ExtenderResult::Nodes { scores, rejected })
 }
 
 /// The protocol's scores end at 10, but kube-scheduler takes more and extenders send more. This keeps the sums from overflowing.
 const SCORE_LIMIT: i64 = 1000;
 
-async fn judge_preemptions(
+async fn process_preemption(
     clients: &[Client<'_>],
     pod: &Value,
     mut candidates: Vec<Preemption>,
-) -> Result<Advice, String> {
+) -> Result<ExtenderResult, String> {
     let uids = |candidate: &Preemption| candidate.victims.iter().map(|victim| victim.uid.clone()).collect();
     let mut approved: BTreeMap<Text, Vec<Text>> = candidates.iter().map(|one| (one.node.clone(), uids(one))).collect();
     for client in clients {
@@ -76,13 +130,13 @@ async fn judge_preemptions(
         }
         candidates.retain(|candidate| !approved[&candidate.node].is_empty());
     }
-    Ok(Advice::Victims(approved))
+    Ok(ExtenderResult::Victims(approved))
 }
 
 /// Lets an extender bind a pod.
 pub(super) async fn bind(options: &Options, position: usize, pod: &Pod, node: &str) -> Result<(), String> {
     let client = Client::new(options, position);
-    let args = json!({"PodName": pod.name, "PodNamespace": pod.namespace(), "PodUID": pod.uid, "Node": node});
+    let args = encode(&BindingArgs { pod_name: &pod.name, pod_namespace: pod.namespace(), pod_uid: &pod.uid, node });
     client.post(&client.config.bind_verb, args).await.map(drop)
 }
 
@@ -98,20 +152,20 @@ impl<'a> Client<'a> {
     }
 
     /// `None` when an ignorable extender fails.
-    async fn ask(&self, verb: &str, args: Value) -> Result<Option<Value>, String> {
+    async fn ask(&self, verb: &str, args: Vec<u8>) -> Result<Option<Value>, String> {
         match self.post(verb, args).await {
             Err(_) if self.config.ignorable => Ok(None),
             answer => answer.map(Some),
         }
     }
 
-    async fn post(&self, verb: &str, args: Value) -> Result<Value, String> {
+    async fn post(&self, verb: &str, args: Vec<u8>) -> Result<Value, String> {
         let failed = |why: &dyn std::fmt::Display| {
             tracing::warn!(url = self.config.url_prefix, verb, %why, "a scheduler extender failed");
             format!("failed {verb} with extender at URL {}: {why}", self.config.url_prefix)
         };
         let endpoint = self.options.scheduler.endpoint(self.position, verb);
-        let body = endpoint.post_json(&self.options.api, args.to_string().into_bytes(), self.config.timeout).await;
+        let body = endpoint.post_json(&self.options.api, args, self.config.timeout).await;
         let answer: Value =
             api_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
         match field(&answer, "Error").as_str() {
@@ -120,26 +174,38 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn node_args(&self, pod: &Value, nodes: &[Text]) -> Value {
+    fn node_args(&self, pod: &Value, nodes: &[Text]) -> Vec<u8> {
         if self.config.node_cache_capable {
-            return json!({"Pod": pod, "Nodes": null, "NodeNames": nodes});
+            return encode(&NodeArgs { pod, nodes: None, node_names: Some(nodes) });
         }
-        let objects: Value = nodes.iter().filter_map(|name| read(self.options, Resource::Node, name)).collect();
-        json!({"Pod": pod, "Nodes": {"metadata": {}, "items": objects}, "NodeNames": null})
+        let objects = nodes.iter().filter_map(|name| read(self.options, Resource::Node, name));
+        let items: Vec<_> = objects.map(core::Node::from_json).collect();
+        let list = typed!(core::NodeList { metadata: {}, items });
+        encode(&NodeArgs { pod, nodes: Some(list.into_json()), node_names: None })
     }
 
-    fn preemption_args(&self, pod: &Value, candidates: &[Preemption]) -> Value {
-        let has_cache = self.config.node_cache_capable;
-        let describe =
-            |victim: &Pod| if has_cache { json!({"UID": victim.uid}) } else { read_pod(self.options, victim) };
-        let by_node = candidates.iter().map(|candidate| {
-            let pods: Value = candidate.victims.iter().map(|victim| describe(victim)).collect();
-            (candidate.node.clone(), json!({"Pods": pods, "NumPDBViolations": candidate.violations}))
-        });
-        let mut args = json!({"Pod": pod});
-        args[if has_cache { "NodeNameToMetaVictims" } else { "NodeNameToVictims" }] = by_node.collect();
-        args
+    fn preemption_args(&self, pod: &Value, candidates: &[Preemption]) -> Vec<u8> {
+        let by_node = if self.config.node_cache_capable {
+            VictimsByNode::NodeNameToMetaVictims(victims(candidates, |victim| MetaPod { uid: &victim.uid }))
+        } else {
+            VictimsByNode::NodeNameToVictims(victims(candidates, |victim| read_pod(self.options, victim)))
+        };
+        encode(&PreemptionArgs { pod, by_node })
     }
+}
+
+fn victims<'a, P>(candidates: &'a [Preemption], describe: impl Fn(&'a Pod) -> P) -> BTreeMap<&'a str, Victims<P>> {
+    let of_candidate = |Preemption { node, victims, violations }: &'a Preemption| {
+        let pods = victims.iter().map(|victim| describe(victim)).collect();
+        (node.as_str(), Victims { pods, violations: *violations })
+    };
+    candidates.iter().map(of_candidate).collect()
+}
+
+fn encode(args: &impl Serialize) -> Vec<u8> {
+    let mut body = Vec::new();
+    api_json::to_writer(&mut body, args).expect("all keys are strings");
+    body
 }
 
 /// The current form of an object.
@@ -150,7 +216,9 @@ pub(super) fn read(options: &Options, resource: Resource, key: &str) -> Option<V
 /// Of a pod that is gone by now, its names: extenders do not expect null.
 fn read_pod(options: &Options, pod: &Pod) -> Value {
     let stored = read(options, Resource::Pod, &format!("{}/{}", pod.namespace(), pod.name));
-    stored.unwrap_or_else(|| json!({"metadata": {"name": pod.name, "namespace": pod.namespace(), "uid": pod.uid}}))
+    stored.unwrap_or_else(|| {
+        typed!(core::Pod { metadata: { name: pod.name, namespace: pod.namespace(), uid: pod.uid } }).into_json()
+    })
 }
 
 /// A field in any case: Go reads JSON so, and extenders rely on it.

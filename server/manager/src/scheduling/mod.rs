@@ -43,9 +43,9 @@ impl Scheduling {
         }
         let Executor { runtime, metrics, .. } = &*self.dispatcher.executor;
         let (start, now, mut turns) = (runtime.now(), self.dispatcher.executor.moment(), 0..REQUESTS_MAX);
-        let may_go_on = || turns.next().is_some_and(|turn| turn == 0 || runtime.now() < start + RUN_MAX);
-        let Decisions { bindings, failures, writes, consultation, gangs } =
-            self.scheduler.schedule(now.steady_us, now.wall_us, may_go_on);
+        let may_continue = || turns.next().is_some_and(|turn| turn == 0 || runtime.now() < start + RUN_MAX);
+        let Decisions { bindings, failures, writes, extender_call, gangs } =
+            self.scheduler.schedule(now.steady_us, now.wall_us, may_continue);
         let dispatcher = || self.dispatcher.clone();
         if !(bindings.is_empty() && failures.is_empty()) {
             let unschedulable = failures.iter().filter(|failure| !failure.is_error).count();
@@ -56,8 +56,8 @@ impl Scheduling {
         }
         writes.into_iter().for_each(|writes| runtime.spawn(Box::pin(dispatcher().write(writes))));
         gangs.into_iter().for_each(|status| runtime.spawn(Box::pin(dispatcher().mark_gang(status))));
-        if let Some(consultation) = consultation {
-            runtime.spawn(Box::pin(dispatcher().consult(consultation)));
+        if let Some(extender_call) = extender_call {
+            runtime.spawn(Box::pin(dispatcher().call_extenders(extender_call)));
         }
     }
 

@@ -11,7 +11,7 @@ use super::placements::Placements;
 use super::{Domains, NodeIndex, NodeInfo, Objects};
 use crate::model::{Node, Pod, PodKey};
 
-/// The length of the journal. Replaying more would cost as much as preparing a class anew.
+/// The length of the journal. Replaying more would cost as much as preparing a class again.
 const JOURNAL_MAX: usize = 4096;
 
 /// An entry of the journal: a pod came to a node (1) or left it (-1).
@@ -139,7 +139,7 @@ impl Cluster {
 
     fn vacate_if_unused(&mut self, index: NodeIndex) {
         let info = &self.nodes[index];
-        if !info.exists && info.pods.is_empty() && info.nominees.is_empty() {
+        if !info.exists && info.pods.is_empty() && info.nominated_pods.is_empty() {
             self.by_name.remove(&info.node.name);
             self.vacant.push(index);
         }
@@ -182,11 +182,11 @@ impl Cluster {
         }
         let before = self.nominations.remove(&pod.key);
         if let Some(index) = before {
-            self.nodes[index].nominees.retain(|other| other.key != pod.key);
+            self.nodes[index].nominated_pods.retain(|other| other.key != pod.key);
             self.vacate_if_unused(index);
         }
         if let Some(index) = node.map(|name| self.slot(name)) {
-            self.nodes[index].nominees.push(pod.clone());
+            self.nodes[index].nominated_pods.push(pod.clone());
             self.nominations.insert(pod.key.clone(), index);
         }
         self.break_journal();

@@ -17,25 +17,25 @@ pub struct NodeInfo {
     pub exists: bool,
     pub pods: Vec<Arc<Pod>>,
     /// Pods for which victims make room here.
-    pub nominees: Vec<Arc<Pod>>,
+    pub nominated_pods: Vec<Arc<Pod>>,
     pub requested: Resources,
-    pub nominally_requested: Resources,
+    pub non_zero_requested: Resources,
 }
 
 impl NodeInfo {
     pub fn add(&mut self, pod: Arc<Pod>) {
         self.requested.add(&pod.class.request);
-        self.nominally_requested.add(&pod.class.nominal_request);
+        self.non_zero_requested.add(&pod.class.non_zero_request);
         self.pods.push(pod);
     }
 
-    /// The sums are made anew: one that has saturated cannot be subtracted from.
+    /// The sums are computed again: one that has saturated cannot be subtracted from.
     pub fn remove(&mut self, pod: &Arc<Pod>) {
         self.pods.retain(|other| !Arc::ptr_eq(other, pod));
-        (self.requested, self.nominally_requested) = Default::default();
+        (self.requested, self.non_zero_requested) = Default::default();
         for other in &self.pods {
             self.requested.add(&other.class.request);
-            self.nominally_requested.add(&other.class.nominal_request);
+            self.non_zero_requested.add(&other.class.non_zero_request);
         }
     }
 }

@@ -85,7 +85,7 @@ impl Extender {
         managed.is_empty() || managed.iter().any(|resource| class.request.extended.contains_key(&*resource.name))
     }
 
-    pub(crate) fn judges_nodes(&self) -> bool {
+    pub(crate) fn filters_or_scores(&self) -> bool {
         !(self.filter_verb.is_empty() && self.prioritize_verb.is_empty())
     }
 

@@ -105,9 +105,9 @@ impl Document {
         Ok(Enabled {
             name: row.name,
             plugin: (row.build)(&args).map_err(|error| format!("args of {}: {error}", row.name))?,
-            gates: self.weight(row, "preEnqueue").is_some(),
-            filters: self.weight(row, "filter").is_some(),
-            remedies: self.weight(row, "postFilter").is_some(),
+            has_pre_enqueue: self.weight(row, "preEnqueue").is_some(),
+            has_filter: self.weight(row, "filter").is_some(),
+            has_post_filter: self.weight(row, "postFilter").is_some(),
             weight: self.weight(row, "score").unwrap_or(0),
         })
     }

@@ -2,12 +2,13 @@
 
 use api_types::core::{NodeSelectorOperator, NodeSelectorTerm};
 use api_types::resource::{
-    AllocationConfigSource, AllocationResult, DeviceAllocationConfiguration, DeviceRequestAllocationResult, ResourceClaim,
+    AllocationConfigSource, AllocationResult, DeviceAllocationConfiguration, DeviceRequestAllocationResult,
+    ResourceClaim,
 };
 use api_types::{View, fill, typed};
 
 use super::allocator::Choice;
-use super::demand::Demand;
+use super::requests::UnallocatedClaim;
 use crate::model::Node;
 
 /// The devices of a claim.
@@ -16,8 +17,8 @@ pub fn results(claim: &ResourceClaim) -> &[DeviceRequestAllocationResult] {
 }
 
 /// The claim with the chosen devices.
-pub(super) fn allocated(demand: &Demand, choices: &[&Choice<'_>], node: &Node) -> ResourceClaim {
-    let mut claim = demand.claim.clone();
+pub(super) fn allocated(unallocated: &UnallocatedClaim, choices: &[&Choice<'_>], node: &Node) -> ResourceClaim {
+    let mut claim = unallocated.claim.clone();
     let results: Vec<_> = choices.iter().map(|choice| result(&claim, choice)).collect();
     let mut allocation = typed!(AllocationResult { devices: { results, config: config(&claim, choices) } });
     if let Some(term) = node_term(choices, node) {
@@ -27,7 +28,10 @@ pub(super) fn allocated(demand: &Demand, choices: &[&Choice<'_>], node: &Node) -
     claim
 }
 
-fn result(claim: &ResourceClaim, Choice { request, device, consumed, .. }: &Choice<'_>) -> DeviceRequestAllocationResult {
+fn result(
+    claim: &ResourceClaim,
+    Choice { request, device, consumed, .. }: &Choice<'_>,
+) -> DeviceRequestAllocationResult {
     let mut result = typed!(DeviceRequestAllocationResult {
         request: request.name,
         driver: device.driver,
@@ -81,7 +85,9 @@ fn node_term(choices: &[&Choice<'_>], node: &Node) -> Option<NodeSelectorTerm> {
     let devices = || choices.iter().map(|choice| choice.device);
     if devices().any(|device| !device.access.node_name.is_empty() || device.spec.binds_to_node() == Some(true)) {
         let operator = NodeSelectorOperator::In;
-        return Some(typed!(NodeSelectorTerm { match_fields: [{ key: "metadata.name", operator, values: [node.name] }] }));
+        return Some(
+            typed!(NodeSelectorTerm { match_fields: [{ key: "metadata.name", operator, values: [node.name] }] }),
+        );
     }
     let mut terms: Vec<_> = devices().flat_map(|device| device.access.node_selector.node_selector_terms()).collect();
     terms.dedup();

@@ -5,8 +5,8 @@ use api_types::View;
 use api_types::quantity::Quantity;
 use api_types::resource::{DeviceAllocationMode, DeviceConstraint, DeviceRequestAllocationResult, ResourceClaim};
 
-use super::demand::{Alternative, Demand};
 use super::inventory::{Device, Inventory};
+use super::requests::{Alternative, UnallocatedClaim};
 use crate::cache::Objects;
 use crate::model::Node;
 
@@ -22,20 +22,20 @@ const DEVICES_MAX: usize = 512;
 pub struct Solution {
     pub claims: Vec<ResourceClaim>,
     /// The sum of the ranks of the chosen alternatives.
-    pub compromise: usize,
+    pub rank_sum: usize,
 }
 
 /// Allocates all claims on a node, or says why not.
-pub fn allocate(demands: &[Demand], node: &Node, objects: &Objects) -> Result<Solution, String> {
+pub fn allocate(claims: &[UnallocatedClaim], node: &Node, objects: &Objects) -> Result<Solution, String> {
     let inventory = Inventory::of(node, objects);
     let mut requests = Vec::new();
-    for demand in demands {
-        for alternatives in &demand.requests {
-            let offers = alternatives.iter().map(|alternative| Offer::new(demand, alternative, &inventory));
+    for unallocated in claims {
+        for alternatives in &unallocated.requests {
+            let offers = alternatives.iter().map(|alternative| Candidates::new(unallocated, alternative, &inventory));
             requests.push(offers.collect::<Result<Vec<_>, _>>()?);
         }
     }
-    let mut search = Search { inventory: &inventory, chosen: Vec::new(), steps: 0, compromise: 0 };
+    let mut search = Search { inventory: &inventory, chosen: Vec::new(), steps: 0, rank_sum: 0 };
     if !search.satisfy(&requests) {
         let reason = if search.steps > STEPS_MAX {
             "timed out trying to allocate devices"
@@ -44,33 +44,39 @@ pub fn allocate(demands: &[Demand], node: &Node, objects: &Objects) -> Result<So
         };
         return Err(reason.to_owned());
     }
-    let allocated = |demand| super::allocation::allocated(demand, &search.chosen_for(demand).collect::<Vec<_>>(), node);
-    Ok(Solution { claims: demands.iter().map(allocated).collect(), compromise: search.compromise })
+    let allocated = |unallocated| {
+        super::allocation::allocated(unallocated, &search.chosen_for(unallocated).collect::<Vec<_>>(), node)
+    };
+    Ok(Solution { claims: claims.iter().map(allocated).collect(), rank_sum: search.rank_sum })
 }
 
 /// A device for a request.
 pub(super) struct Choice<'a> {
-    demand: &'a Demand,
+    unallocated: &'a UnallocatedClaim,
     pub request: &'a Alternative,
     pub device: &'a Device<'a>,
     pub consumed: super::capacity::Amounts<'a>,
 }
 
 /// The devices that suit an alternative, and how many it needs.
-struct Offer<'a> {
+struct Candidates<'a> {
     choices: Vec<Choice<'a>>,
     needed: usize,
     rank: usize,
 }
 
-impl<'a> Offer<'a> {
-    fn new(demand: &'a Demand, request: &'a Alternative, inventory: &'a Inventory<'a>) -> Result<Self, String> {
+impl<'a> Candidates<'a> {
+    fn new(
+        unallocated: &'a UnallocatedClaim,
+        request: &'a Alternative,
+        inventory: &'a Inventory<'a>,
+    ) -> Result<Self, String> {
         let mut choices = Vec::new();
         for device in inventory.devices.iter().filter(|device| device.is_reachable) {
             if let Some(consumed) = super::capacity::consumed(&request.spec, device.spec)
                 && is_selected(request, device)?
             {
-                choices.push(Choice { demand, request, device, consumed });
+                choices.push(Choice { unallocated, request, device, consumed });
             }
         }
         let needed = match request.spec.allocation_mode() {
@@ -79,7 +85,8 @@ impl<'a> Offer<'a> {
             _ => request.spec.count().unwrap_or(0) as usize,
         };
         choices.retain(|Choice { device, .. }| {
-            let is_shared = device.is_shareable() && device.allocations.iter().all(|result| result.has(DeviceRequestAllocationResult::SHARE_ID));
+            let is_shared = device.is_shareable()
+                && device.allocations.iter().all(|result| result.has(DeviceRequestAllocationResult::SHARE_ID));
             (device.allocations.is_empty() || is_shared || request.is_administrative())
                 && device.taints.iter().all(|taint| request.spec.tolerations().iter().any(|own| own.tolerates(*taint)))
         });
@@ -97,19 +104,19 @@ struct Search<'a> {
     inventory: &'a Inventory<'a>,
     chosen: Vec<&'a Choice<'a>>,
     steps: usize,
-    compromise: usize,
+    rank_sum: usize,
 }
 
 impl<'a> Search<'a> {
-    fn satisfy(&mut self, requests: &'a [Vec<Offer<'a>>]) -> bool {
+    fn satisfy(&mut self, requests: &'a [Vec<Candidates<'a>>]) -> bool {
         let Some((offers, later)) = requests.split_first() else { return true };
-        let taken = offers.iter().find(|offer| self.pick(&offer.choices, offer.needed, later));
-        self.compromise += taken.map_or(0, |offer| offer.rank);
+        let taken = offers.iter().find(|candidates| self.pick(&candidates.choices, candidates.needed, later));
+        self.rank_sum += taken.map_or(0, |candidates| candidates.rank);
         taken.is_some()
     }
 
     /// Picks so many choices, in their order, such that the later requests can be satisfied too.
-    fn pick(&mut self, mut choices: &'a [Choice<'a>], needed: usize, later: &'a [Vec<Offer<'a>>]) -> bool {
+    fn pick(&mut self, mut choices: &'a [Choice<'a>], needed: usize, later: &'a [Vec<Candidates<'a>>]) -> bool {
         if needed == 0 {
             return self.satisfy(later);
         }
@@ -130,8 +137,8 @@ impl<'a> Search<'a> {
         false
     }
 
-    fn chosen_for(&self, demand: &Demand) -> impl Iterator<Item = &'a Choice<'a>> {
-        self.chosen.iter().copied().filter(move |other| std::ptr::eq(other.demand, demand))
+    fn chosen_for(&self, unallocated: &UnallocatedClaim) -> impl Iterator<Item = &'a Choice<'a>> {
+        self.chosen.iter().copied().filter(move |other| std::ptr::eq(other.unallocated, unallocated))
     }
 
     fn users(&self, device: &Device<'a>) -> impl Iterator<Item = &'a Choice<'a>> {
@@ -148,7 +155,7 @@ impl<'a> Search<'a> {
     fn is_available(&self, choice: &Choice<'a>) -> bool {
         let device = choice.device;
         if choice.request.is_administrative() {
-            !self.chosen_for(choice.demand).any(|other| std::ptr::eq(other.device, device))
+            !self.chosen_for(choice.unallocated).any(|other| std::ptr::eq(other.device, device))
         } else if self.is_in_use(device) {
             device.is_shareable() && self.has_capacity(choice)
         } else {
@@ -179,11 +186,12 @@ impl<'a> Search<'a> {
             let must_match = constraint.has(DeviceConstraint::MATCH_ATTRIBUTE);
             let name = if must_match { constraint.match_attribute() } else { constraint.distinct_attribute() };
             let own = choice.device.attribute(name);
-            let mut others = self.chosen_for(choice.demand).filter(|other| other.request.is_among(constraint.requests()));
+            let mut others =
+                self.chosen_for(choice.unallocated).filter(|other| other.request.is_among(constraint.requests()));
             own.is_some() && others.all(|other| (other.device.attribute(name) == own) == must_match)
         };
-        let constraints = choice.demand.claim.spec().devices().constraints().iter();
-        self.chosen_for(choice.demand).count() < RESULTS_MAX
+        let constraints = choice.unallocated.claim.spec().devices().constraints().iter();
+        self.chosen_for(choice.unallocated).count() < RESULTS_MAX
             && constraints.filter(|constraint| choice.request.is_among(constraint.requests())).all(holds)
     }
 }

@@ -45,7 +45,11 @@ pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedCl
         let mut later: Vec<(String, i64)> = Vec::new();
         for (position, container) in pod.class.containers.iter().enumerate().rev() {
             let mut map = |name: &str| {
-                mappings.push(typed!(ContainerExtendedResourceRequest { container_name: container.name, resource_name: resource, request_name: name }))
+                mappings.push(typed!(ContainerExtendedResourceRequest {
+                    container_name: container.name,
+                    resource_name: resource,
+                    request_name: name
+                }))
             };
             let mut count = container.request.get(resource);
             for (name, lent) in later.iter().filter(|_| !container.keeps_running) {
@@ -65,7 +69,10 @@ pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedCl
     }
     (!requests.is_empty()).then(|| ExtendedClaim {
         claim: claim(pod, &requests),
-        pod_status: typed!(PodExtendedResourceClaimStatus { resource_claim_name: claim_name(pod), request_mappings: mappings }),
+        pod_status: typed!(PodExtendedResourceClaimStatus {
+            resource_claim_name: claim_name(pod),
+            request_mappings: mappings
+        }),
     })
 }
 

@@ -74,7 +74,9 @@ fn counters<'a>(
     [driver, pool, set]: [&'a str; 3],
     counters: &'a MapOf<resource::Counter>,
 ) -> impl Iterator<Item = (Counter<'a>, Quantity)> {
-    counters.iter().map(move |(name, counter)| ([driver, pool, set, name], counter.value().quantity().unwrap_or_default()))
+    counters
+        .iter()
+        .map(move |(name, counter)| ([driver, pool, set, name], counter.value().quantity().unwrap_or_default()))
 }
 
 /// All devices of the pools that a node has a part of.
@@ -137,8 +139,10 @@ fn taints<'a>(driver: &str, pool: &str, device: &'a resource::Device, objects: &
     ];
     let rules = objects.all().map(DeviceTaintRule::spec).filter(|rule| {
         let selector = rule.device_selector();
-        selector.is_present() && identity.into_iter().all(|(field, own)| selector.text(field).is_none_or(|name| name == own))
+        selector.is_present()
+            && identity.into_iter().all(|(field, own)| selector.text(field).is_none_or(|name| name == own))
     });
     let all = device.taints().iter().chain(rules.map(|rule| rule.taint()));
-    all.filter(|taint| matches!(taint.effect(), Some(DeviceTaintEffect::NoSchedule | DeviceTaintEffect::NoExecute))).collect()
+    all.filter(|taint| matches!(taint.effect(), Some(DeviceTaintEffect::NoSchedule | DeviceTaintEffect::NoExecute)))
+        .collect()
 }

@@ -3,7 +3,7 @@
 pub mod allocation;
 pub mod allocator;
 mod capacity;
-pub mod demand;
 pub mod extended;
 mod inventory;
 pub mod pre_bind;
+pub mod requests;

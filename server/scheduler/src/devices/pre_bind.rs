@@ -18,10 +18,21 @@ use crate::model::Pod;
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
 
 /// Reserves an allocated claim for a pod. With `pod_status` it is the claim for extended resources, which may not exist yet.
-pub fn reserve(claim: ResourceClaim, pod: &Arc<Pod>, pod_status: Option<PodExtendedResourceClaimStatus>, timeout: Duration) -> Reservation {
+pub fn reserve(
+    claim: ResourceClaim,
+    pod: &Arc<Pod>,
+    pod_status: Option<PodExtendedResourceClaimStatus>,
+    timeout: Duration,
+) -> Reservation {
     let mut binding = ClaimBinding { wanted: claim.clone(), pod: pod.clone(), pod_status, timeout };
     let pre_bind = Box::new(move |objects: &Objects, wall_us| binding.next(objects, wall_us));
-    Reservation { plugin: "DynamicResources", resource: Resource::ResourceClaim, assumed: claim.into_json(), timeout, pre_bind }
+    Reservation {
+        plugin: "DynamicResources",
+        resource: Resource::ResourceClaim,
+        assumed: claim.into_json(),
+        timeout,
+        pre_bind,
+    }
 }
 
 pub fn is_allocated(claim: &ResourceClaim) -> bool {
@@ -89,7 +100,11 @@ impl ClaimBinding {
         if let Some(status) = self.pod_status.take() {
             let patch = typed!(core::Pod { metadata: { uid: self.pod.uid }, status: { extended_resource_claim_status: status } });
             let key = self.pod.class.key_of(&self.pod.name);
-            return Step::Write(Request { resource: Resource::Pod, key, action: Action::Patch("status", patch.into_json()) });
+            return Step::Write(Request {
+                resource: Resource::Pod,
+                key,
+                action: Action::Patch("status", patch.into_json()),
+            });
         }
         if has_failed(claim) {
             return Step::Failed(format!("resourceclaim {key}: device binding failed"));

@@ -5,21 +5,21 @@
 
 use std::sync::Arc;
 
-use super::{Check, Diagnosis, PluginSet, Profile, Rejection, Reservation, Scope};
+use super::{Diagnosis, PluginSet, PluginState, Profile, Rejection, Reservation, Scope};
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
 use crate::model::Pod;
 
 struct Stage {
-    check: Box<dyn Check>,
+    state: Box<dyn PluginState>,
     /// The plugin's position in the profile.
     position: usize,
     filters: bool,
     weight: i64,
 }
 
-/// What is known of a node, from the checks that look at no other.
+/// What is known of a node, from the plugins that look at no other.
 #[derive(Clone, Copy)]
-enum Memo {
+enum CachedResult {
     Unknown,
     Rejected,
     Score(i64),
@@ -33,7 +33,7 @@ pub struct Cycle {
     topological: Vec<usize>,
     /// The only nodes to look at, with the position and the name of the plugin that says so.
     narrowed: Option<(Vec<NodeIndex>, usize, &'static str)>,
-    memos: Vec<Memo>,
+    cached_results: Vec<CachedResult>,
     /// Set while no node is feasible.
     diagnosis: Option<Arc<Diagnosis>>,
     sample_size: usize,
@@ -48,30 +48,30 @@ impl Cycle {
         let sample_size = profile.sample_size(cluster.order().len());
         let mut cycle = Self { sample_size, position: cluster.position(), ..Self::default() };
         for (position, enabled) in profile.plugins.iter().enumerate() {
-            let (filters, weight) = (enabled.filters, enabled.weight);
-            match enabled.plugin.prepare(pod, cluster) {
-                Ok(Some(check)) => cycle.push(Stage { check, position, filters, weight }, enabled.name, cluster),
+            let (filters, weight) = (enabled.has_filter, enabled.weight);
+            match enabled.plugin.pre_filter(pod, cluster) {
+                Ok(Some(state)) => cycle.push(Stage { state, position, filters, weight }, enabled.name, cluster),
                 Err(reason) if filters => {
-                    let (general, plugins) = (Some(reason), PluginSet::default().with(position));
-                    cycle.diagnosis = Some(Arc::new(Diagnosis { general, plugins, ..Diagnosis::default() }));
+                    let (pre_filter_message, plugins) = (Some(reason), PluginSet::default().with(position));
+                    cycle.diagnosis = Some(Arc::new(Diagnosis { pre_filter_message, plugins, ..Diagnosis::default() }));
                     return cycle;
                 }
                 Ok(None) | Err(_) => {}
             }
         }
-        cycle.memos = vec![Memo::Unknown; cluster.slots()];
+        cycle.cached_results = vec![CachedResult::Unknown; cluster.slots()];
         cycle.is_reusable = cycle.narrowed.is_none()
             && pod.class.volumes.is_empty()
-            && cycle.stages.iter().all(|stage| stage.check.scope() != Scope::Pod);
+            && cycle.stages.iter().all(|stage| stage.state.scope() != Scope::Pod);
         cycle
     }
 
     fn push(&mut self, stage: Stage, name: &'static str, cluster: &Cluster) {
-        if let Some(names) = stage.check.only_nodes().filter(|_| stage.filters) {
+        if let Some(names) = stage.state.node_names().filter(|_| stage.filters) {
             let nodes = names.into_iter().filter_map(|name| cluster.find(name));
             self.narrowed = Some((nodes.collect(), stage.position, name));
         }
-        if stage.filters && stage.check.scope() == Scope::Topology {
+        if stage.filters && stage.state.scope() == Scope::Topology {
             self.topological.push(self.stages.len());
         }
         self.stages.push(stage);
@@ -82,19 +82,19 @@ impl Cycle {
         self.position
     }
 
-    /// Applies the journal; `None` when the class has to be prepared anew.
+    /// Applies the journal; `None` when the class has to be prepared again.
     pub fn caught_up(mut self, cluster: &Cluster) -> Option<Self> {
         for entry in cluster.moves_since(self.position)? {
-            self.count(&entry.pod, entry.node, entry.delta, cluster);
-            self.memos[entry.node] = Memo::Unknown;
+            self.update_with_pod(&entry.pod, entry.node, entry.delta, cluster);
+            self.cached_results[entry.node] = CachedResult::Unknown;
             self.diagnosis = None;
         }
         self.position = cluster.position();
         Some(self)
     }
 
-    fn count(&mut self, pod: &Pod, node: NodeIndex, delta: i64, cluster: &Cluster) {
-        self.stages.iter_mut().for_each(|stage| stage.check.count(pod, node, delta, cluster));
+    fn update_with_pod(&mut self, pod: &Pod, node: NodeIndex, delta: i64, cluster: &Cluster) {
+        self.stages.iter_mut().for_each(|stage| stage.state.update_with_pod(pod, node, delta, cluster));
     }
 
     /// The pod's nominated node if it is feasible, else a sample of the feasible nodes.
@@ -110,7 +110,7 @@ impl Cycle {
 
     /// A sample of the feasible ones among some nodes.
     pub fn feasible_among(&mut self, nodes: &[NodeIndex], pod: &Pod, cluster: &Cluster) -> Vec<NodeIndex> {
-        if nodes.is_empty() || self.diagnosis.as_ref().is_some_and(|diagnosis| diagnosis.general.is_some()) {
+        if nodes.is_empty() || self.diagnosis.as_ref().is_some_and(|diagnosis| diagnosis.pre_filter_message.is_some()) {
             return Vec::new();
         }
         let (before, after) = nodes.split_at(cluster.draw(pod, nodes.len()));
@@ -122,24 +122,26 @@ impl Cycle {
 
     fn fits(&mut self, pod: &Pod, node: NodeIndex, cluster: &Cluster) -> bool {
         let info = cluster.node(node);
-        self.topological.iter().all(|stage| self.stages[*stage].check.filter(info, cluster).is_ok())
+        self.topological.iter().all(|stage| self.stages[*stage].state.filter(info, cluster).is_ok())
             && self.local_score(node, cluster).is_some()
-            && (!cluster.has_nominations() || self.rejection_with_nominees(pod, info, cluster).is_none())
+            && (!cluster.has_nominations() || self.rejection_with_nominated_pods(pod, info, cluster).is_none())
     }
 
     /// `None` when the node is rejected for what it is or holds.
     fn local_score(&mut self, node: NodeIndex, cluster: &Cluster) -> Option<i64> {
-        if matches!(self.memos[node], Memo::Unknown) {
+        if matches!(self.cached_results[node], CachedResult::Unknown) {
             let info = cluster.node(node);
             let mut filters =
-                self.stages.iter().filter(|stage| stage.filters && stage.check.scope() != Scope::Topology);
-            self.memos[node] = if filters.all(|stage| stage.check.filter(info, cluster).is_ok()) {
-                Memo::Score(self.stages.iter().map(|stage| stage.weight * stage.check.score(info, cluster)).sum())
+                self.stages.iter().filter(|stage| stage.filters && stage.state.scope() != Scope::Topology);
+            self.cached_results[node] = if filters.all(|stage| stage.state.filter(info, cluster).is_ok()) {
+                CachedResult::Score(
+                    self.stages.iter().map(|stage| stage.weight * stage.state.score(info, cluster)).sum(),
+                )
             } else {
-                Memo::Rejected
+                CachedResult::Rejected
             };
         }
-        if let Memo::Score(score) = self.memos[node] { Some(score) } else { None }
+        if let CachedResult::Score(score) = self.cached_results[node] { Some(score) } else { None }
     }
 
     /// The feasible node with the highest sum of weighted scores and `bonus`; of equal ones the first.
@@ -155,7 +157,7 @@ impl Cycle {
         let mut totals: Vec<i64> =
             nodes.iter().map(|node| self.local_score(*node, cluster).unwrap_or(0) + bonus(*node)).collect();
         for stage in self.stages.iter().filter(|stage| stage.weight > 0) {
-            for (total, score) in totals.iter_mut().zip(stage.check.rank(nodes, cluster)) {
+            for (total, score) in totals.iter_mut().zip(stage.state.normalize_score(nodes, cluster)) {
                 *total += stage.weight * score;
             }
         }
@@ -165,7 +167,7 @@ impl Cycle {
     /// What the pod takes with a feasible node.
     pub fn reserve(&self, node: NodeIndex, cluster: &Cluster) -> Vec<Reservation> {
         let filters = self.stages.iter().filter(|stage| stage.filters);
-        filters.flat_map(|stage| stage.check.reserve(cluster.node(node), cluster)).collect()
+        filters.flat_map(|stage| stage.state.reserve(cluster.node(node), cluster)).collect()
     }
 
     /// Asks every node why it is not feasible. If none is, the answer serves the class until the cluster changes.
@@ -179,10 +181,10 @@ impl Cycle {
             found.plugins = found.plugins.with(position);
             nodes
         });
-        let mut is_hopeless = true;
+        let mut fits_nowhere = true;
         for info in narrowed.as_deref().unwrap_or(cluster.order()).iter().map(|node| cluster.node(*node)) {
             let Some(rejected) = self.rejection(pod, info, cluster) else {
-                is_hopeless = false;
+                fits_nowhere = false;
                 continue;
             };
             found.plugins = found.plugins.with(rejected.position);
@@ -190,30 +192,30 @@ impl Cycle {
             rejected.reasons.into_iter().for_each(|reason| found.add(reason, 1));
         }
         let found = Arc::new(found);
-        self.diagnosis = is_hopeless.then(|| found.clone());
+        self.diagnosis = fits_nowhere.then(|| found.clone());
         found
     }
 
-    /// A pod must fit with the nominees and without them: they take room, but may never come to satisfy an affinity.
+    /// A pod must fit with the nominated pods and without them: they take room, but may never come to satisfy an affinity.
     fn rejection(&mut self, pod: &Pod, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
-        self.rejection_with_nominees(pod, info, cluster).or_else(|| self.first_rejection(info, cluster))
+        self.rejection_with_nominated_pods(pod, info, cluster).or_else(|| self.first_rejection(info, cluster))
     }
 
-    fn rejection_with_nominees(&mut self, pod: &Pod, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
+    fn rejection_with_nominated_pods(&mut self, pod: &Pod, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
         let goes_first = |other: &&Arc<Pod>| {
             other.key != pod.key && other.class.priority >= pod.class.priority && cluster.pod(&other.key).is_none()
         };
-        let mut nominees = info.nominees.iter().filter(goes_first).peekable();
-        nominees.peek()?;
-        let mut trial = Trial::new(self, info, cluster);
-        nominees.for_each(|nominee| trial.add(nominee));
-        trial.cycle.first_rejection(&trial.info, cluster)
+        let mut nominated_pods = info.nominated_pods.iter().filter(goes_first).peekable();
+        nominated_pods.peek()?;
+        let mut dry_run = DryRun::new(self, info, cluster);
+        nominated_pods.for_each(|nominated| dry_run.add(nominated));
+        dry_run.cycle.first_rejection(&dry_run.info, cluster)
     }
 
     fn first_rejection(&self, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
         self.stages.iter().filter(|stage| stage.filters).find_map(|stage| {
-            let rejection @ Rejection { is_resolvable, .. } = stage.check.filter(info, cluster).err()?;
-            let reasons = stage.check.explain(rejection, info, cluster);
+            let rejection @ Rejection { is_resolvable, .. } = stage.state.filter(info, cluster).err()?;
+            let reasons = stage.state.reasons(rejection, info, cluster);
             Some(Rejected { position: stage.position, is_resolvable, reasons })
         })
     }
@@ -227,14 +229,14 @@ struct Rejected {
 }
 
 /// A node as it would be with other pods. Dropping it restores the cycle.
-pub struct Trial<'a> {
+pub struct DryRun<'a> {
     cycle: &'a mut Cycle,
     cluster: &'a Cluster,
     info: NodeInfo,
     counted: Vec<(Arc<Pod>, i64)>,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> DryRun<'a> {
     pub fn new(cycle: &'a mut Cycle, info: &NodeInfo, cluster: &'a Cluster) -> Self {
         Self { cycle, cluster, info: info.clone(), counted: Vec::new() }
     }
@@ -250,24 +252,24 @@ impl<'a> Trial<'a> {
     }
 
     fn count(&mut self, pod: &Arc<Pod>, delta: i64) {
-        self.cycle.count(pod, self.info.index, delta, self.cluster);
+        self.cycle.update_with_pod(pod, self.info.index, delta, self.cluster);
         self.counted.push((pod.clone(), delta));
     }
 
     /// Why the pod would not fit; `None` when it would.
-    pub fn obstacles(&mut self, pod: &Pod) -> Option<Vec<String>> {
+    pub fn rejection_reasons(&mut self, pod: &Pod) -> Option<Vec<String>> {
         self.cycle.rejection(pod, &self.info, self.cluster).map(|rejected| rejected.reasons)
     }
 }
 
-impl Drop for Trial<'_> {
+impl Drop for DryRun<'_> {
     fn drop(&mut self) {
         // The cycle is dropped after a panic, and a second one would abort the process.
         if std::thread::panicking() {
             return;
         }
         for (pod, delta) in self.counted.iter().rev() {
-            self.cycle.count(pod, self.info.index, -delta, self.cluster);
+            self.cycle.update_with_pod(pod, self.info.index, -delta, self.cluster);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::cache::NodeIndex;
 #[derive(Clone, Default)]
 pub struct Diagnosis {
     /// A reason that holds for every node.
-    pub general: Option<String>,
+    pub pre_filter_message: Option<String>,
     pub nodes_by_reason: BTreeMap<String, usize>,
     pub plugins: PluginSet,
     /// The nodes on which evicting pods could help.
@@ -26,7 +26,7 @@ impl Diagnosis {
     /// `0/5 nodes are available: 2 …, 3 ….`
     pub fn message(&self, nodes: usize) -> String {
         let counted = self.nodes_by_reason.iter().map(|(reason, count)| format!("{count} {reason}"));
-        let mut parts: Vec<String> = counted.chain(self.general.clone()).collect();
+        let mut parts: Vec<String> = counted.chain(self.pre_filter_message.clone()).collect();
         parts.sort();
         format!("0/{nodes} nodes are available: {}.", parts.join(", "))
     }

@@ -8,11 +8,11 @@ mod profile;
 mod reservation;
 pub mod score;
 
-pub use cycle::{Cycle, Trial};
+pub use cycle::{Cycle, DryRun};
 pub use diagnosis::Diagnosis;
 pub use plugin::{
-    Check, ClusterEvent, Plugin, Preemption, Prepared, Registration, Rejection, Remedy, Scope, arguments, duration,
-    within,
+    ClusterEvent, Plugin, PluginState, PostFilterResult, PreFilterResult, Preemption, Registration, Rejection, Scope,
+    arguments, duration, within,
 };
 pub use plugin_set::PluginSet;
 pub use profile::{Enabled, Profile};

@@ -1,4 +1,6 @@
-//! The interface of plugins. A [`Plugin`] lives as long as its profile; it prepares a [`Check`] for each class of pods.
+//! The interface of plugins, with kube-scheduler's extension points.
+//!
+//! A [`Plugin`] lives as long as its profile; its PreFilter makes a [`PluginState`] for each class of pods.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -25,32 +27,38 @@ pub struct Registration {
 }
 
 /// A state; `None` when the plugin has nothing to say about the pod; or why no node can take it.
-pub type Prepared = Result<Option<Box<dyn Check>>, String>;
+pub type PreFilterResult = Result<Option<Box<dyn PluginState>>, String>;
 
 /// A configured plugin.
 pub trait Plugin: Send + Sync {
     /// PreEnqueue: whether the pod may be tried. One that may not waits for a queueing hint, and gets no event.
-    fn holds_back(&self, _pod: &Pod, _cluster: &Cluster) -> bool {
+    fn pre_enqueue(&self, _pod: &Pod, _cluster: &Cluster) -> bool {
         true
     }
 
     /// PreFilter, and PreScore with it: the state that Filter and Score work on.
-    fn prepare(&self, _pod: &Arc<Pod>, _cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, _pod: &Arc<Pod>, _cluster: &Cluster) -> PreFilterResult {
         Ok(None)
     }
 
     /// PostFilter: what would let a pod fit that fits nowhere.
-    fn remedy(&self, _pod: &Pod, _cycle: &mut Cycle, _diagnosis: &Diagnosis, _cluster: &Cluster) -> Option<Remedy> {
+    fn post_filter(
+        &self,
+        _pod: &Pod,
+        _cycle: &mut Cycle,
+        _diagnosis: &Diagnosis,
+        _cluster: &Cluster,
+    ) -> Option<PostFilterResult> {
         None
     }
 
     /// The queueing hint: whether an event may help pods that this plugin has rejected. A new node needs no hint.
-    fn may_help(&self, _class: &PodClass, _event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, _class: &PodClass, _event: ClusterEvent<'_>) -> bool {
         false
     }
 }
 
-/// What the results of [`Check::filter`] depend on, and so how long they hold.
+/// What the results of [`PluginState::filter`] depend on, and so how long they hold.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// The class, the node and its pods.
@@ -62,13 +70,13 @@ pub enum Scope {
 }
 
 /// The state of a plugin for one class of pods.
-pub trait Check: Send {
+pub trait PluginState: Send {
     fn scope(&self) -> Scope {
         Scope::Node
     }
 
     /// `NodeNames` of PreFilter: the only nodes that are worth filtering.
-    fn only_nodes(&self) -> Option<BTreeSet<&str>> {
+    fn node_names(&self) -> Option<BTreeSet<&str>> {
         None
     }
 
@@ -78,7 +86,7 @@ pub trait Check: Send {
     }
 
     /// The reasons of a rejection for `FailedScheduling`.
-    fn explain(&self, rejection: Rejection, _info: &NodeInfo, _cluster: &Cluster) -> Vec<String> {
+    fn reasons(&self, rejection: Rejection, _info: &NodeInfo, _cluster: &Cluster) -> Vec<String> {
         vec![rejection.reason.to_owned()]
     }
 
@@ -88,12 +96,12 @@ pub trait Check: Send {
     }
 
     /// Score with NormalizeScore: a score for each feasible node, relative to the others; none when all are equal.
-    fn rank(&self, _nodes: &[NodeIndex], _cluster: &Cluster) -> Vec<i64> {
+    fn normalize_score(&self, _nodes: &[NodeIndex], _cluster: &Cluster) -> Vec<i64> {
         Vec::new()
     }
 
     /// AddPod (1) and RemovePod (-1).
-    fn count(&mut self, _pod: &Pod, _node: NodeIndex, _delta: i64, _cluster: &Cluster) {}
+    fn update_with_pod(&mut self, _pod: &Pod, _node: NodeIndex, _delta: i64, _cluster: &Cluster) {}
 
     /// Reserve: what the pod takes beside the node, which has passed the filter.
     fn reserve(&self, _info: &NodeInfo, _cluster: &Cluster) -> Vec<Reservation> {
@@ -125,7 +133,7 @@ impl Rejection {
 }
 
 /// The result of PostFilter.
-pub enum Remedy {
+pub enum PostFilterResult {
     /// Any of these makes room.
     Preempt(Vec<Preemption>),
     /// The victims of an earlier preemption are still leaving.

@@ -19,9 +19,9 @@ pub struct Profile {
 pub struct Enabled {
     pub name: &'static str,
     pub plugin: Box<dyn Plugin>,
-    pub gates: bool,
-    pub filters: bool,
-    pub remedies: bool,
+    pub has_pre_enqueue: bool,
+    pub has_filter: bool,
+    pub has_post_filter: bool,
     /// 0 when it does not score.
     pub weight: i64,
 }
@@ -36,8 +36,8 @@ impl Profile {
     }
 
     /// The first plugin whose PreEnqueue rejects a pod.
-    pub fn holding_back(&self, pod: &Pod, cluster: &Cluster) -> Option<PluginSet> {
-        self.first(|enabled| enabled.gates && !enabled.plugin.holds_back(pod, cluster))
+    pub fn gating_plugin(&self, pod: &Pod, cluster: &Cluster) -> Option<PluginSet> {
+        self.first(|enabled| enabled.has_pre_enqueue && !enabled.plugin.pre_enqueue(pod, cluster))
     }
 
     fn first(&self, is_meant: impl Fn(&Enabled) -> bool) -> Option<PluginSet> {
@@ -52,9 +52,10 @@ impl Profile {
     }
 
     /// Whether an event may help pods that these plugins have rejected.
-    pub fn may_help(&self, rejecting: PluginSet, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    pub fn queueing_hint(&self, rejecting: PluginSet, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         let mut plugins =
             self.plugins.iter().enumerate().filter(|(position, _)| rejecting.with(*position) == rejecting);
-        matches!(event, ClusterEvent::NodeAdded) || plugins.any(|(_, enabled)| enabled.plugin.may_help(class, event))
+        matches!(event, ClusterEvent::NodeAdded)
+            || plugins.any(|(_, enabled)| enabled.plugin.queueing_hint(class, event))
     }
 }

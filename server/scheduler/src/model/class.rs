@@ -6,7 +6,8 @@ use api_kinds::pod::tolerations::{AnyTaint, AnyToleration};
 use api_kinds::selector::Selector;
 use api_types::View;
 use api_types::core::{
-    self, ContainerPort, PodResourceClaim, PodResourceClaimStatus, PodSchedulingGroup, PreemptionPolicy, Protocol, Volume,
+    self, ContainerPort, PodResourceClaim, PodResourceClaimStatus, PodSchedulingGroup, PreemptionPolicy, Protocol,
+    Volume,
 };
 use panic_boundary::Panic;
 
@@ -31,7 +32,7 @@ pub struct PodClass {
     pub group: Option<String>,
     pub request: Resources,
     /// The request for scores: see [`Resources::non_zero_requested_by`].
-    pub nominal_request: Resources,
+    pub non_zero_request: Resources,
     /// Init containers first.
     pub containers: Vec<Container>,
     pub host_ports: Vec<HostPort>,
@@ -81,7 +82,8 @@ impl PodClass {
         let owner = metadata.owner_references().iter().find(|owner| owner.controller() == Some(true));
         let (affinity, anti_affinity) = (spec.affinity().pod_affinity(), spec.affinity().pod_anti_affinity());
         let preferred = PodTerm::preferred(affinity.preferred_during_scheduling_ignored_during_execution(), metadata);
-        let avoided = PodTerm::preferred(anti_affinity.preferred_during_scheduling_ignored_during_execution(), metadata);
+        let avoided =
+            PodTerm::preferred(anti_affinity.preferred_during_scheduling_ignored_during_execution(), metadata);
         let init = spec.init_containers().iter().map(|container| (container, is_sidecar(container)));
         let containers = init.chain(spec.containers().iter().map(|container| (container, true)));
         let ports = containers.clone().filter(|(_, runs)| *runs).flat_map(|(container, _)| container.ports());
@@ -98,14 +100,17 @@ impl PodClass {
             never_preempts: spec.preemption_policy() == Some(PreemptionPolicy::Never),
             group: group.map(|name| format!("{namespace}/{name}")),
             request: Resources::requested_by(pod),
-            nominal_request: Resources::non_zero_requested_by(pod),
+            non_zero_request: Resources::non_zero_requested_by(pod),
             containers: containers.map(|(container, keeps_running)| Container::of(container, keeps_running)).collect(),
             host_ports: ports.filter_map(HostPort::of).collect(),
             node_selector: Selector::from_map(spec.node_selector().json()),
             node_affinity: NodeAffinity::of(spec.affinity().node_affinity()),
             tolerations: spec.tolerations().iter().map(Toleration::of).collect(),
             affinity: PodTerm::required(affinity.required_during_scheduling_ignored_during_execution(), metadata),
-            anti_affinity: PodTerm::required(anti_affinity.required_during_scheduling_ignored_during_execution(), metadata),
+            anti_affinity: PodTerm::required(
+                anti_affinity.required_during_scheduling_ignored_during_execution(),
+                metadata,
+            ),
             preferences: preferred.chain(avoided.map(|(weight, term)| (-weight, term))).collect(),
             spread: spread.map(|constraint| SpreadConstraint::of(constraint, labels)).collect(),
             volumes: spec.volumes().as_slice().to_vec(),

@@ -146,7 +146,12 @@ mod tests {
     #[test]
     fn every_field_is_read_under_its_name_in_the_api() {
         let container = typed!(core::Container {
-            name: "c", image: "i", resources: {}, ports: [], restart_policy: "Always", restart_policy_rules: [],
+            name: "c",
+            image: "i",
+            resources: {},
+            ports: [],
+            restart_policy: "Always",
+            restart_policy_rules: [],
         });
         let status = typed!(core::ContainerStatus { name: "c", resources: {}, allocated_resources: {} });
         let shared = typed!(core::Pod {
@@ -180,8 +185,14 @@ mod tests {
         api_json::to_writer(&mut of_class, &read).unwrap();
         assert_eq!(&api_json::from_slice::<Value>(&of_class).unwrap(), shared.json());
         let PodJson { metadata, spec, status } = read;
-        let own =
-            [metadata.name, metadata.uid, metadata.deletion_timestamp, spec.node_name, status.phase, status.nominated_node_name];
+        let own = [
+            metadata.name,
+            metadata.uid,
+            metadata.deletion_timestamp,
+            spec.node_name,
+            status.phase,
+            status.nominated_node_name,
+        ];
         assert_eq!(own.map(word), ["p", "u", "t", "n1", "Running", "n2"]);
     }
 }

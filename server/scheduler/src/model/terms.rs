@@ -125,7 +125,8 @@ impl PodTerm {
 
     fn of(term: &PodAffinityTerm, metadata: &ObjectMeta) -> Self {
         let mut namespaces: Vec<Text> = term.namespaces().iter().map(Text::from).collect();
-        let namespace_selector = term.namespace_selector().present().map(|selector| Selector::from_object(selector.json()));
+        let namespace_selector =
+            term.namespace_selector().present().map(|selector| Selector::from_object(selector.json()));
         if namespaces.is_empty() && namespace_selector.is_none() {
             namespaces.push(metadata.namespace().into());
         }
@@ -157,7 +158,12 @@ impl SpreadConstraint {
             max_skew: constraint.max_skew().unwrap_or(0),
             topology_key: constraint.topology_key().into(),
             is_hard: constraint.when_unsatisfiable() != Some(UnsatisfiableConstraintAction::ScheduleAnyway),
-            selector: pod_selector(constraint.label_selector(), constraint.match_label_keys(), ListOf::absent(), labels),
+            selector: pod_selector(
+                constraint.label_selector(),
+                constraint.match_label_keys(),
+                ListOf::absent(),
+                labels,
+            ),
             min_domains: constraint.min_domains().unwrap_or(0),
             honors_affinity: constraint.node_affinity_policy() != Some(NodeInclusionPolicy::Ignore),
             honors_taints: constraint.node_taints_policy() == Some(NodeInclusionPolicy::Honor),

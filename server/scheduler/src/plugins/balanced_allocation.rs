@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeInfo};
 use crate::framework::score::ResourceWeight;
-use crate::framework::{Check, Plugin, Prepared, Registration, arguments, score};
+use crate::framework::{Plugin, PluginState, PreFilterResult, Registration, arguments, score};
 use crate::model::Pod;
 
 pub const PLUGIN: Registration =
@@ -26,7 +26,7 @@ fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
 struct BalancedAllocation(Vec<ResourceWeight>);
 
 impl Plugin for BalancedAllocation {
-    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
         let amounts = self.0.iter().map(|resource| (resource.name.clone(), pod.class.request.get(&resource.name)));
         let amounts: Vec<_> = amounts.filter(|(name, amount)| *amount > 0 || !name.contains('/')).collect();
         Ok(if amounts.iter().all(|(_, amount)| *amount == 0) { None } else { Some(Box::new(Amounts(amounts))) })
@@ -48,7 +48,7 @@ impl Amounts {
     }
 }
 
-impl Check for Amounts {
+impl PluginState for Amounts {
     fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
         score::MAX * 3 / 4 + (self.deviation(info, 0) - self.deviation(info, 1)) / 2
     }

@@ -11,7 +11,9 @@ use api_types::policy::PodDisruptionBudget;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, key_of};
-use crate::framework::{Cycle, Diagnosis, Plugin, Preemption, Registration, Remedy, Trial, arguments, within};
+use crate::framework::{
+    Cycle, Diagnosis, DryRun, Plugin, PostFilterResult, Preemption, Registration, arguments, within,
+};
 use crate::model::Pod;
 
 pub const PLUGIN: Registration = Registration {
@@ -44,21 +46,27 @@ struct DefaultPreemption {
 }
 
 impl Plugin for DefaultPreemption {
-    fn remedy(&self, pod: &Pod, cycle: &mut Cycle, diagnosis: &Diagnosis, cluster: &Cluster) -> Option<Remedy> {
+    fn post_filter(
+        &self,
+        pod: &Pod,
+        cycle: &mut Cycle,
+        diagnosis: &Diagnosis,
+        cluster: &Cluster,
+    ) -> Option<PostFilterResult> {
         if pod.class.never_preempts {
-            return Some(Remedy::Impossible("not eligible due to preemptionPolicy=Never.".to_owned()));
+            return Some(PostFilterResult::Impossible("not eligible due to preemptionPolicy=Never.".to_owned()));
         }
         let nodes = &diagnosis.resolvable;
         let is_leaving = |other: &Arc<Pod>| other.is_deleting && other.class.priority < pod.class.priority;
         if cluster.nomination(pod).is_some_and(|info| nodes.contains(&info.index) && info.pods.iter().any(is_leaving)) {
-            return Some(Remedy::Wait);
+            return Some(PostFilterResult::Wait);
         }
         Some(self.search(pod, cycle, nodes, cluster).map_or_else(
             |mut obstacles| {
                 obstacles.add("Preemption is not helpful for scheduling", cluster.order().len() - nodes.len());
-                Remedy::Impossible(obstacles.message(cluster.order().len()))
+                PostFilterResult::Impossible(obstacles.message(cluster.order().len()))
             },
-            Remedy::Preempt,
+            PostFilterResult::Preempt,
         ))
     }
 }
@@ -99,21 +107,21 @@ fn select_victims(pod: &Pod, cycle: &mut Cycle, info: &NodeInfo, cluster: &Clust
     if lower.is_empty() {
         return Err(vec![NO_VICTIMS.to_owned()]);
     }
-    let mut trial = Trial::new(cycle, info, cluster);
-    lower.iter().for_each(|other| trial.remove(other));
-    if let Some(reasons) = trial.obstacles(pod) {
+    let mut dry_run = DryRun::new(cycle, info, cluster);
+    lower.iter().for_each(|other| dry_run.remove(other));
+    if let Some(reasons) = dry_run.rejection_reasons(pod) {
         return Err(reasons);
     }
-    lower.sort_by_key(|other| (other.is_deleting, super::priority_sort::rank(other)));
+    lower.sort_by_key(|other| (other.is_deleting, super::priority_sort::sort_key(other)));
     let mut allowances = BTreeMap::new();
     let mut lower: Vec<_> =
         lower.into_iter().map(|other| (other, exceeds_budget(other, &mut allowances, &cluster.objects))).collect();
     lower.sort_by_key(|(_, is_protected)| !is_protected);
     let mut preemption = Preemption { node: info.node.name.clone(), victims: Vec::new(), violations: 0 };
     for (other, is_protected) in lower {
-        trial.add(other);
-        if trial.obstacles(pod).is_some() {
-            trial.remove(other);
+        dry_run.add(other);
+        if dry_run.rejection_reasons(pod).is_some() {
+            dry_run.remove(other);
             preemption.victims.push(other.clone());
             preemption.violations += usize::from(is_protected);
         }
@@ -138,12 +146,12 @@ fn exceeds_budget(pod: &Pod, allowances: &mut BTreeMap<String, i64>, objects: &O
 
 /// The candidate that does the least harm: by violated budgets, the highest priority of a victim, the sum of priorities, the
 /// number of victims, and their youth.
-pub fn least_harmful(candidates: Vec<Preemption>) -> Option<Preemption> {
+pub fn select_candidate(candidates: Vec<Preemption>) -> Option<Preemption> {
     candidates.into_iter().filter(|candidate| !candidate.victims.is_empty()).min_by_key(|candidate| {
         let priorities = candidate.victims.iter().map(|victim| victim.class.priority);
         // The offset makes each term positive, so that a victim of negative priority counts too.
         let sum: i64 = priorities.clone().map(|priority| priority - i64::from(i32::MIN)).sum();
-        let foremost = candidate.victims.iter().map(|victim| super::priority_sort::rank(victim)).min();
+        let foremost = candidate.victims.iter().map(|victim| super::priority_sort::sort_key(victim)).min();
         (candidate.violations, priorities.max(), sum, candidate.victims.len(), Reverse(foremost))
     })
 }

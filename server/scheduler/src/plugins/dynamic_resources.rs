@@ -12,11 +12,11 @@ use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, Resource, key_of};
 use crate::devices::allocator::{Solution, allocate};
-use crate::devices::demand::Demand;
+use crate::devices::requests::UnallocatedClaim;
 use crate::devices::{extended, pre_bind};
 use crate::framework::{
-    Check, ClusterEvent, Cycle, Diagnosis, Plugin, Prepared, Registration, Rejection, Remedy, Reservation, Scope,
-    arguments, duration, score,
+    ClusterEvent, Cycle, Diagnosis, Plugin, PluginState, PostFilterResult, PreFilterResult, Registration, Rejection,
+    Reservation, Scope, arguments, duration, score,
 };
 use crate::model::{Node, NodeSelector, Pod, PodClass};
 
@@ -80,11 +80,11 @@ fn is_usable_on(claim: &ResourceClaim, node: &Node) -> bool {
 }
 
 impl Plugin for DynamicResources {
-    fn holds_back(&self, pod: &Pod, cluster: &Cluster) -> bool {
+    fn pre_enqueue(&self, pod: &Pod, cluster: &Cluster) -> bool {
         claims_of(pod, &cluster.objects).is_ok()
     }
 
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let objects = &cluster.objects;
         let claims = claims_of(pod, objects)?;
         if claims.is_empty()
@@ -92,13 +92,20 @@ impl Plugin for DynamicResources {
         {
             return Ok(None);
         }
-        let mut check = Claims { pod: pod.clone(), timeout: self.timeout, allocated: Vec::new(), demands: Vec::new() };
-        claims.into_iter().try_for_each(|claim| check.add(claim, objects))?;
-        Ok(Some(Box::new(check)))
+        let mut state =
+            Claims { pod: pod.clone(), timeout: self.timeout, allocated: Vec::new(), unallocated: Vec::new() };
+        claims.into_iter().try_for_each(|claim| state.add(claim, objects))?;
+        Ok(Some(Box::new(state)))
     }
 
     /// A claim that ties the pod to nodes where it does not fit is allocated again, before any pod is preempted.
-    fn remedy(&self, pod: &Pod, _: &mut Cycle, diagnosis: &Diagnosis, cluster: &Cluster) -> Option<Remedy> {
+    fn post_filter(
+        &self,
+        pod: &Pod,
+        _: &mut Cycle,
+        diagnosis: &Diagnosis,
+        cluster: &Cluster,
+    ) -> Option<PostFilterResult> {
         diagnosis.nodes_by_reason.get(UNAVAILABLE)?;
         let objects = &cluster.objects;
         let claims = claims_of(pod, objects).ok()?.into_iter().chain(extended_claim(pod, objects));
@@ -106,10 +113,12 @@ impl Plugin for DynamicResources {
             let is_stored = objects.stored(&key_of(*claim)) == Some(*claim);
             is_stored && cluster.order().iter().any(|node| !is_usable_on(claim, &cluster.node(*node).node))
         });
-        binding.find_map(|claim| pre_bind::deallocate(claim, pod)).map(|request| Remedy::Release(vec![request]))
+        binding
+            .find_map(|claim| pre_bind::deallocate(claim, pod))
+            .map(|request| PostFilterResult::Release(vec![request]))
     }
 
-    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
         use Resource::{DeviceClass, DeviceTaintRule, ResourceClaim, ResourceSlice};
         matches!(
             event,
@@ -124,13 +133,13 @@ struct Claims {
     pod: Arc<Pod>,
     timeout: Duration,
     allocated: Vec<ResourceClaim>,
-    demands: Vec<Demand>,
+    unallocated: Vec<UnallocatedClaim>,
 }
 
 impl Claims {
     fn add(&mut self, claim: &ResourceClaim, objects: &Objects) -> Result<(), String> {
         if !pre_bind::is_allocated(claim) {
-            self.demands.push(Demand::of(claim, objects)?);
+            self.unallocated.push(UnallocatedClaim::of(claim, objects)?);
         } else if pre_bind::consumers(claim).len() < CONSUMERS_MAX || pre_bind::is_reserved_for(claim, &self.pod) {
             self.allocated.push(claim.clone());
         } else {
@@ -152,13 +161,13 @@ impl Claims {
         if !all.allocated.iter().all(|claim| is_usable_on(claim, node)) {
             return Err(UNAVAILABLE.to_owned());
         }
-        let mut solution = allocate(&all.demands, node, objects)?;
+        let mut solution = allocate(&all.unallocated, node, objects)?;
         solution.claims.extend_from_slice(&all.allocated);
         Ok(solution)
     }
 }
 
-impl Check for Claims {
+impl PluginState for Claims {
     fn scope(&self) -> Scope {
         Scope::Pod
     }
@@ -167,17 +176,17 @@ impl Check for Claims {
         Rejection::unresolvable(UNAVAILABLE).unless(self.solve(&info.node, &cluster.objects).is_ok())
     }
 
-    fn explain(&self, _: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
+    fn reasons(&self, _: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
         self.solve(&info.node, &cluster.objects).err().into_iter().collect()
     }
 
-    fn rank(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
-        if self.demands.iter().flat_map(|demand| &demand.requests).all(|alternatives| alternatives.len() == 1) {
+    fn normalize_score(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
+        if self.unallocated.iter().flat_map(|claim| &claim.requests).all(|alternatives| alternatives.len() == 1) {
             return Vec::new();
         }
         let solutions = nodes.iter().map(|node| self.solve(&cluster.node(*node).node, &cluster.objects));
-        let compromises = score::normalized(solutions.map(|found| found.map_or(0, |found| found.compromise as i64)));
-        compromises.into_iter().map(|share| score::MAX - share).collect()
+        let rank_sums = score::normalized(solutions.map(|found| found.map_or(0, |found| found.rank_sum as i64)));
+        rank_sums.into_iter().map(|share| score::MAX - share).collect()
     }
 
     fn reserve(&self, info: &NodeInfo, cluster: &Cluster) -> Vec<Reservation> {

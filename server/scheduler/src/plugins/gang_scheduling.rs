@@ -19,11 +19,11 @@ pub const PLUGIN: Registration = Registration {
 struct GangScheduling;
 
 impl Plugin for GangScheduling {
-    fn holds_back(&self, pod: &Pod, cluster: &Cluster) -> bool {
+    fn pre_enqueue(&self, pod: &Pod, cluster: &Cluster) -> bool {
         pod.class.group.is_none() || group_of(pod, cluster).is_some()
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::Object(Resource::PodGroup, key) if class.group.as_deref() == Some(key))
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::cache::{Cluster, NodeInfo};
-use crate::framework::{Check, Plugin, Prepared, Registration, score};
+use crate::framework::{Plugin, PluginState, PreFilterResult, Registration, score};
 use crate::model::Pod;
 
 /// Less than this is pulled too quickly to matter, as in kube-scheduler.
@@ -17,7 +17,7 @@ pub const PLUGIN: Registration =
 struct ImageLocality;
 
 impl Plugin for ImageLocality {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let with_spread = |image: &str| {
             let has_tag = image.rfind(':') > image.rfind('/');
             let name = if has_tag { image.to_owned() } else { format!("{image}:latest") };
@@ -32,7 +32,7 @@ impl Plugin for ImageLocality {
 /// Names, each with the share of nodes that have it.
 struct Images(Vec<(String, f64)>);
 
-impl Check for Images {
+impl PluginState for Images {
     fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
         let present = self.0.iter().filter_map(|(name, spread)| Some(*info.node.images.get(&**name)? as f64 * spread));
         let bytes = present.sum::<f64>() as i64;

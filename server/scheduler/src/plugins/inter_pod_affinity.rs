@@ -11,16 +11,17 @@ use serde::Deserialize;
 
 use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Resource};
 use crate::framework::{
-    Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope, arguments, score, within,
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope, arguments, score, within,
 };
 use crate::model::{Pod, PodClass, PodTerm};
 
 pub const PLUGIN: Registration =
     Registration { name: "InterPodAffinity", points: &["preFilter", "filter", "preScore", "score"], weight: 2, build };
 
-const NOT_NEAR: Rejection = Rejection::unresolvable("node(s) didn't match pod affinity rules");
-const NOT_APART: Rejection = Rejection::resolvable("node(s) didn't match pod anti-affinity rules");
-const UNWANTED: Rejection = Rejection::resolvable("node(s) didn't satisfy existing pods anti-affinity rules");
+const AFFINITY_MISMATCH: Rejection = Rejection::unresolvable("node(s) didn't match pod affinity rules");
+const ANTI_AFFINITY_MISMATCH: Rejection = Rejection::resolvable("node(s) didn't match pod anti-affinity rules");
+const EXISTING_ANTI_AFFINITY: Rejection =
+    Rejection::resolvable("node(s) didn't satisfy existing pods anti-affinity rules");
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -45,29 +46,30 @@ struct InterPodAffinity {
 }
 
 impl Plugin for InterPodAffinity {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
-        let mut check = Neighbours {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
+        let mut state = AffinityCounts {
             plugin: *self,
             class: pod.class.clone(),
             wants_itself: pod.class.affinity.iter().all(|term| selects(term, &pod.class, cluster)),
             tallies: Default::default(),
         };
         for term in &pod.class.affinity {
-            check.tally(Relation::Wanted, &term.topology_key, cluster);
+            state.tally(Relation::Wanted, &term.topology_key, cluster);
         }
         let selected = pod.class.pod_terms().flat_map(|term| cluster.placements.matching(&term.selector));
         let related = selected.chain(cluster.placements.with_pod_terms());
         for placed in related.map(|placed| (placed.class.id, placed)).collect::<BTreeMap<_, _>>().into_values() {
-            for (relation, key, weight) in check.relations(&placed.class, cluster) {
-                let tally = check.tally(relation, &key, cluster);
+            for (relation, key, weight) in state.relations(&placed.class, cluster) {
+                let tally = state.tally(relation, &key, cluster);
                 placed.nodes.iter().for_each(|(node, count)| tally.add(*node, weight * count.all));
             }
         }
-        Ok(Some(Box::new(check)))
+        Ok(Some(Box::new(state)))
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
-        let concerns = |a: &PodClass, b: &PodClass| a.pod_terms().any(|term| term.selector.matches_json(b.labels.json()));
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+        let concerns =
+            |a: &PodClass, b: &PodClass| a.pod_terms().any(|term| term.selector.matches_json(b.labels.json()));
         match event {
             ClusterEvent::PodPlaced(other) => !class.affinity.is_empty() && concerns(class, other),
             ClusterEvent::PodLeft(other) => concerns(class, other) || concerns(other, class),
@@ -101,14 +103,14 @@ enum Relation {
 }
 
 /// Sums by the domains of one topology key.
-struct Tally {
+struct DomainCounts {
     key: Text,
     domains: Arc<Domains>,
     sums: Vec<i64>,
     total: i64,
 }
 
-impl Tally {
+impl DomainCounts {
     fn add(&mut self, node: NodeIndex, amount: i64) {
         if let Some(domain) = self.domains.of(node) {
             self.sums[domain] += amount;
@@ -121,16 +123,16 @@ impl Tally {
     }
 }
 
-struct Neighbours {
+struct AffinityCounts {
     plugin: InterPodAffinity,
     class: Arc<PodClass>,
     /// Whether the pod matches its own affinity: then the first of its kind may go anywhere.
     wants_itself: bool,
     /// By [`Relation`].
-    tallies: [Vec<Tally>; 4],
+    tallies: [Vec<DomainCounts>; 4],
 }
 
-impl Neighbours {
+impl AffinityCounts {
     /// What each pod of another class adds, and under which topology key.
     fn relations(&self, other: &PodClass, cluster: &Cluster) -> Vec<(Relation, Text, i64)> {
         let own = &*self.class;
@@ -153,18 +155,18 @@ impl Neighbours {
         found
     }
 
-    fn tally(&mut self, relation: Relation, key: &Text, cluster: &Cluster) -> &mut Tally {
+    fn tally(&mut self, relation: Relation, key: &Text, cluster: &Cluster) -> &mut DomainCounts {
         let tallies = &mut self.tallies[relation as usize];
         let position = tallies.iter().position(|tally| tally.key == *key).unwrap_or_else(|| {
             let domains = cluster.domains(key);
-            tallies.push(Tally { key: key.clone(), sums: vec![0; domains.count], domains, total: 0 });
+            tallies.push(DomainCounts { key: key.clone(), sums: vec![0; domains.count], domains, total: 0 });
             tallies.len() - 1
         });
         &mut tallies[position]
     }
 }
 
-impl Check for Neighbours {
+impl PluginState for AffinityCounts {
     fn scope(&self) -> Scope {
         Scope::Topology
     }
@@ -172,14 +174,14 @@ impl Check for Neighbours {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         let [wanted, avoided, avoiding, _] = &self.tallies;
         let is_first = self.wants_itself && wanted.iter().all(|tally| tally.total == 0);
-        let is_clear = |tally: &Tally| tally.around(info.index).is_none_or(|pods| pods == 0);
-        NOT_NEAR
+        let is_clear = |tally: &DomainCounts| tally.around(info.index).is_none_or(|pods| pods == 0);
+        AFFINITY_MISMATCH
             .unless(wanted.iter().all(|tally| tally.around(info.index).is_some_and(|pods| pods > 0 || is_first)))?;
-        NOT_APART.unless(avoided.iter().all(is_clear))?;
-        UNWANTED.unless(avoiding.iter().all(is_clear))
+        ANTI_AFFINITY_MISMATCH.unless(avoided.iter().all(is_clear))?;
+        EXISTING_ANTI_AFFINITY.unless(avoiding.iter().all(is_clear))
     }
 
-    fn rank(&self, nodes: &[NodeIndex], _: &Cluster) -> Vec<i64> {
+    fn normalize_score(&self, nodes: &[NodeIndex], _: &Cluster) -> Vec<i64> {
         let weighted = &self.tallies[Relation::Weighted as usize];
         if weighted.is_empty() {
             return Vec::new();
@@ -189,7 +191,7 @@ impl Check for Neighbours {
         score::normalized(sums.map(|sum| sum - least))
     }
 
-    fn count(&mut self, pod: &Pod, node: NodeIndex, delta: i64, cluster: &Cluster) {
+    fn update_with_pod(&mut self, pod: &Pod, node: NodeIndex, delta: i64, cluster: &Cluster) {
         for (relation, key, weight) in self.relations(&pod.class, cluster) {
             self.tally(relation, &key, cluster).add(node, weight * delta);
         }

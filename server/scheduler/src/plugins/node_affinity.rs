@@ -8,7 +8,7 @@ use api_types::View;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, arguments, score};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, arguments, score};
 use crate::model::{Node, NodeAffinity, Pod, PodClass};
 
 pub const PLUGIN: Registration =
@@ -27,11 +27,11 @@ fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
 struct Added(NodeAffinity);
 
 impl Plugin for Added {
-    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
         Ok(Some(Box::new(Terms { class: pod.class.clone(), added: self.0.clone() })))
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::NodeChanged(node) if class.admits(node))
     }
 }
@@ -41,8 +41,8 @@ struct Terms {
     added: NodeAffinity,
 }
 
-impl Check for Terms {
-    fn only_nodes(&self) -> Option<BTreeSet<&str>> {
+impl PluginState for Terms {
+    fn node_names(&self) -> Option<BTreeSet<&str>> {
         self.class.node_affinity.required.names()
     }
 
@@ -53,7 +53,7 @@ impl Check for Terms {
             .unless(self.class.admits(&info.node))
     }
 
-    fn rank(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
+    fn normalize_score(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
         let preferred = || self.class.node_affinity.preferred.iter().chain(&self.added.preferred);
         if preferred().next().is_none() {
             return Vec::new();

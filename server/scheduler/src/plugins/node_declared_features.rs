@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_json::Text;
 
 use crate::cache::{Cluster, NodeInfo};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -18,7 +18,7 @@ pub const PLUGIN: Registration = Registration {
 struct NodeDeclaredFeatures;
 
 impl Plugin for NodeDeclaredFeatures {
-    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
         let features = [
             (
                 "RestartAllContainersOnContainerExits",
@@ -31,14 +31,14 @@ impl Plugin for NodeDeclaredFeatures {
         Ok(if needed.is_empty() { None } else { Some(Box::new(Needed(needed))) })
     }
 
-    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::NodeChanged(node) if !node.declared_features.is_empty())
     }
 }
 
 struct Needed(Vec<Text>);
 
-impl Check for Needed {
+impl PluginState for Needed {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         let has_all = self.0.iter().all(|feature| info.node.declared_features.contains(feature));
         Rejection::unresolvable("node(s) didn't match Pod's required features").unless(has_all)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::cache::{Cluster, NodeInfo};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration =
@@ -12,18 +12,18 @@ pub const PLUGIN: Registration =
 struct NodePorts;
 
 impl Plugin for NodePorts {
-    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
         Ok(if pod.class.host_ports.is_empty() { None } else { Some(Box::new(Ports(pod.class.clone()))) })
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::PodLeft(other) if conflict(class, other))
     }
 }
 
 struct Ports(Arc<PodClass>);
 
-impl Check for Ports {
+impl PluginState for Ports {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         let is_taken = info.pods.iter().any(|other| conflict(&self.0, &other.class));
         Rejection::resolvable("node(s) didn't have free ports for the requested pod ports").unless(!is_taken)

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::cache::{Cluster, NodeInfo, Resource};
 use crate::devices::extended;
 use crate::framework::score::{ResourceWeight, Shape};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, arguments};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, arguments};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration =
@@ -79,7 +79,7 @@ impl NodeResourcesFit {
 }
 
 impl Plugin for NodeResourcesFit {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let class = pod.class.clone();
         let needs = class.request.iter().filter(|(name, _)| !self.ignores(name)).map(|(name, amount)| {
             let has_device_class = extended::device_class(name, &cluster.objects).is_some();
@@ -91,7 +91,7 @@ impl Plugin for NodeResourcesFit {
         Ok(Some(Box::new(Needs { class, needs, scored, shape: self.shape.clone() })))
     }
 
-    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
         use ClusterEvent::{NodeChanged, Object, PodLeft};
         matches!(event, NodeChanged(_) | PodLeft(_) | Object(Resource::DeviceClass, _))
     }
@@ -121,7 +121,7 @@ impl Needs {
     }
 }
 
-impl Check for Needs {
+impl PluginState for Needs {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         if self.unmet(info).next().is_none() {
             return Ok(());
@@ -130,7 +130,7 @@ impl Check for Needs {
         Err(Rejection { reason: "Insufficient", is_resolvable })
     }
 
-    fn explain(&self, rejection: Rejection, info: &NodeInfo, _: &Cluster) -> Vec<String> {
+    fn reasons(&self, rejection: Rejection, info: &NodeInfo, _: &Cluster) -> Vec<String> {
         let reason = |need: &Need| match &*need.name {
             "pods" => "Too many pods".to_owned(),
             name => format!("{} {name}", rejection.reason),
@@ -143,7 +143,7 @@ impl Check for Needs {
         for ResourceWeight { name, weight } in &self.scored {
             let allocatable = info.node.allocatable.get(name);
             if allocatable > 0 {
-                let used = info.nominally_requested.get(name).saturating_add(self.class.nominal_request.get(name));
+                let used = info.non_zero_requested.get(name).saturating_add(self.class.non_zero_request.get(name));
                 sum += weight * self.shape.score(used, allocatable);
                 weights += weight;
             }

@@ -7,7 +7,7 @@ use api_types::core::TaintEffect;
 use planted_bugs::planted_panic;
 
 use crate::cache::{Cluster, NodeInfo};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -23,17 +23,17 @@ const CORDON: TaintFields<'static> =
 struct NodeUnschedulable;
 
 impl Plugin for NodeUnschedulable {
-    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
         planted_panic!("scheduler", pod.name);
         Ok(if pod.class.tolerates(&CORDON) { None } else { Some(Box::new(Self)) })
     }
 
-    fn may_help(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::NodeChanged(node) if !node.is_cordoned)
     }
 }
 
-impl Check for NodeUnschedulable {
+impl PluginState for NodeUnschedulable {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         Rejection::unresolvable("node(s) were unschedulable").unless(!info.node.is_cordoned)
     }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Objects};
 use crate::framework::{
-    Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope, arguments, score, within,
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope, arguments, score, within,
 };
 use crate::model::{Labels, Pod, PodClass, SpreadConstraint};
 
@@ -57,7 +57,9 @@ fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
     }
     if is_system {
         let when_unsatisfiable = UnsatisfiableConstraintAction::ScheduleAnyway;
-        listed.extend(SYSTEM_DEFAULTS.map(|(topology_key, max_skew)| typed!(TopologySpreadConstraint { topology_key, max_skew, when_unsatisfiable })));
+        listed.extend(SYSTEM_DEFAULTS.map(|(topology_key, max_skew)| {
+            typed!(TopologySpreadConstraint { topology_key, max_skew, when_unsatisfiable })
+        }));
     }
     let defaults = listed.iter().map(|constraint| SpreadConstraint::of(constraint, Labels::absent())).collect();
     Ok(Box::new(PodTopologySpread { defaults, is_system }))
@@ -86,7 +88,9 @@ fn default_selector(class: &PodClass, objects: &Objects) -> Selector {
         Some(match &**kind {
             "ReplicaSet" => Selector::from_object(objects.get::<ReplicaSet>(&key)?.spec().selector().json()),
             "StatefulSet" => Selector::from_object(objects.get::<StatefulSet>(&key)?.spec().selector().json()),
-            "ReplicationController" => Selector::from_map(objects.get::<ReplicationController>(&key)?.spec().selector().json()),
+            "ReplicationController" => {
+                Selector::from_map(objects.get::<ReplicationController>(&key)?.spec().selector().json())
+            }
             _ => return None,
         })
     });
@@ -96,7 +100,7 @@ fn default_selector(class: &PodClass, objects: &Objects) -> Selector {
 }
 
 impl Plugin for PodTopologySpread {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let class = &pod.class;
         let constraints = self.constraints(class, &cluster.objects);
         if constraints.is_empty() {
@@ -108,13 +112,13 @@ impl Plugin for PodTopologySpread {
             let chosen = || constraints.iter().filter(move |constraint| constraint.is_hard == is_hard);
             let keys: Vec<_> =
                 chosen().filter(|_| needs_all_keys).map(|one| cluster.domains(&one.topology_key)).collect();
-            chosen().map(|constraint| Tally::new(constraint, &keys, class, cluster)).collect()
+            chosen().map(|constraint| DomainCounts::new(constraint, &keys, class, cluster)).collect()
         };
         let namespace = class.namespace.clone();
         Ok(Some(Box::new(Spread { namespace, hard: tallies(true), soft: tallies(false), needs_all_keys })))
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         match event {
             ClusterEvent::PodPlaced(other) | ClusterEvent::PodLeft(other) => {
                 let selects = |constraint: &SpreadConstraint| constraint.selector.matches_json(other.labels.json());
@@ -127,7 +131,7 @@ impl Plugin for PodTopologySpread {
 }
 
 /// The pods that one constraint selects, by domain.
-struct Tally {
+struct DomainCounts {
     constraint: SpreadConstraint,
     domains: Arc<Domains>,
     /// Whether the pods of a node count.
@@ -141,7 +145,7 @@ struct Tally {
     selects_itself: bool,
 }
 
-impl Tally {
+impl DomainCounts {
     fn new(constraint: &SpreadConstraint, needed_keys: &[Arc<Domains>], class: &PodClass, cluster: &Cluster) -> Self {
         let domains = cluster.domains(&constraint.topology_key);
         let is_eligible = |index| {
@@ -192,13 +196,13 @@ fn count_domains(domains: &Domains, nodes: impl Iterator<Item = NodeIndex>) -> i
 
 struct Spread {
     namespace: Text,
-    hard: Vec<Tally>,
-    soft: Vec<Tally>,
+    hard: Vec<DomainCounts>,
+    soft: Vec<DomainCounts>,
     /// Whether a node that lacks a topology key gets the worst score.
     needs_all_keys: bool,
 }
 
-impl Check for Spread {
+impl PluginState for Spread {
     fn scope(&self) -> Scope {
         if self.hard.is_empty() { Scope::Node } else { Scope::Topology }
     }
@@ -210,7 +214,7 @@ impl Check for Spread {
         })
     }
 
-    fn rank(&self, nodes: &[NodeIndex], _: &Cluster) -> Vec<i64> {
+    fn normalize_score(&self, nodes: &[NodeIndex], _: &Cluster) -> Vec<i64> {
         if self.soft.is_empty() {
             return Vec::new();
         }
@@ -232,7 +236,7 @@ impl Check for Spread {
         crowding.iter().map(|sum| sum.map_or(0, |sum| score::MAX - ((sum - least) * scale) as i64)).collect()
     }
 
-    fn count(&mut self, pod: &Pod, node: NodeIndex, delta: i64, _: &Cluster) {
+    fn update_with_pod(&mut self, pod: &Pod, node: NodeIndex, delta: i64, _: &Cluster) {
         if pod.is_deleting || pod.class.namespace != self.namespace {
             return;
         }

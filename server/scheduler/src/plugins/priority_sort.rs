@@ -13,9 +13,9 @@ struct PrioritySort;
 impl Plugin for PrioritySort {}
 
 /// The lower goes first.
-pub type Rank = (Reverse<i64>, raft_state::Revision);
+pub type SortKey = (Reverse<i64>, raft_state::Revision);
 
 /// By priority, then by age.
-pub fn rank(pod: &Pod) -> Rank {
+pub fn sort_key(pod: &Pod) -> SortKey {
     (Reverse(pod.class.priority), pod.created)
 }

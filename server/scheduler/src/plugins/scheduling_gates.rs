@@ -14,7 +14,7 @@ pub const PLUGIN: Registration = Registration {
 struct SchedulingGates;
 
 impl Plugin for SchedulingGates {
-    fn holds_back(&self, pod: &Pod, _: &Cluster) -> bool {
+    fn pre_enqueue(&self, pod: &Pod, _: &Cluster) -> bool {
         !pod.class.is_gated
     }
 }

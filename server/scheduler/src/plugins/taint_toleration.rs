@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, score};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, score};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -17,23 +17,23 @@ pub const PLUGIN: Registration = Registration {
 struct TaintToleration;
 
 impl Plugin for TaintToleration {
-    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
         Ok(Some(Box::new(Tolerations(pod.class.clone()))))
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::NodeChanged(node) if class.tolerates_node(node))
     }
 }
 
 struct Tolerations(Arc<PodClass>);
 
-impl Check for Tolerations {
+impl PluginState for Tolerations {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         Rejection::unresolvable("node(s) had untolerated taint(s)").unless(self.0.tolerates_node(&info.node))
     }
 
-    fn rank(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
+    fn normalize_score(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
         if !cluster.has_soft_taints() {
             return Vec::new();
         }

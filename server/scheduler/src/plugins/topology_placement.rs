@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api_json::Text;
 
 use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -36,7 +36,7 @@ pub fn placements(pod: &Pod, cluster: &Cluster) -> Option<Vec<Vec<NodeIndex>>> {
 }
 
 impl Plugin for TopologyPlacementGenerator {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let Some(key) = topology_key(pod, cluster) else { return Ok(None) };
         let domains = cluster.domains(&key);
         let chosen = super::gang_scheduling::placed_members(pod, cluster)
@@ -44,7 +44,7 @@ impl Plugin for TopologyPlacementGenerator {
         Ok(Some(Box::new(SameDomain { domains, chosen })))
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::NodeChanged(_))
             || matches!(event, ClusterEvent::PodLeft(other) if other.group == class.group)
     }
@@ -56,7 +56,7 @@ struct SameDomain {
     chosen: Option<usize>,
 }
 
-impl Check for SameDomain {
+impl PluginState for SameDomain {
     fn scope(&self) -> Scope {
         Scope::Pod
     }

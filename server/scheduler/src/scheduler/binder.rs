@@ -81,7 +81,7 @@ impl Scheduler {
     }
 
     /// Undoes [`Scheduler::assume`] before any other pod has been tried.
-    pub(super) fn retract(&mut self, assumption: &Assumption) {
+    pub(super) fn forget(&mut self, assumption: &Assumption) {
         assumption.reservations.iter().for_each(|taken| self.cluster.objects.forget(taken.resource, &taken.assumed));
         self.cluster.unplace(&assumption.pod.key);
     }

@@ -56,8 +56,8 @@ impl Scheduler {
     pub(super) fn hint(&mut self, event: ClusterEvent<'_>) {
         let config = &self.config;
         self.queue.wake(|class, rejecting| {
-            let may_help = || config.profile(class).is_some_and(|own| own.may_help(rejecting, class, event));
-            contain(Part::Scheduler, may_help).unwrap_or(true)
+            let queueing_hint = || config.profile(class).is_some_and(|own| own.queueing_hint(rejecting, class, event));
+            contain(Part::Scheduler, queueing_hint).unwrap_or(true)
         });
     }
 

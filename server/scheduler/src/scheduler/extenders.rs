@@ -1,4 +1,4 @@
-//! Consults extenders, about one pod at a time: they keep accounts of their own. Events go on meanwhile, so their advice is
+//! Calls extenders, about one pod at a time: they keep accounts of their own. Events go on meanwhile, so their answer is
 //! checked against the cache as it is when it arrives.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use api_json::Text;
 use super::Scheduler;
 use crate::cache::NodeIndex;
 use crate::config::Extender;
-use crate::decisions::{Advice, Consultation, Failure, Question};
+use crate::decisions::{ExtenderArgs, ExtenderCall, ExtenderResult, Failure};
 use crate::framework::{Diagnosis, PluginSet, Preemption, score};
 use crate::model::Pod;
 use crate::plugins;
@@ -17,7 +17,7 @@ use crate::plugins;
 /// The best score that an extender gives.
 const SCORE_MAX: i64 = 10;
 
-/// The attempt that waits for advice.
+/// The attempt that waits for extenders.
 pub(super) struct Pending {
     /// The pod; for a preemption, with the reason why it does not fit.
     failure: Failure,
@@ -26,19 +26,19 @@ pub(super) struct Pending {
 
 impl Scheduler {
     /// Returns whether there is an extender to wait for.
-    pub(super) fn consult_about_nodes(&mut self, pod: &Arc<Pod>, nodes: &[NodeIndex]) -> bool {
-        let extenders = self.config.extenders_for(pod, Extender::judges_nodes);
+    pub(super) fn call_extenders_for_nodes(&mut self, pod: &Arc<Pod>, nodes: &[NodeIndex]) -> bool {
+        let extenders = self.config.extenders_for(pod, Extender::filters_or_scores);
         if extenders.is_empty() || nodes.is_empty() {
             return false;
         }
-        let question = Question::Nodes(nodes.iter().map(|node| self.cluster.node(*node).node.name.clone()).collect());
-        self.decisions.consultation = Some(Consultation { pod: pod.clone(), extenders, question });
-        self.consulting = Some(Pending { failure: Failure::new(pod, String::new()), candidates: Vec::new() });
+        let args = ExtenderArgs::Nodes(nodes.iter().map(|node| self.cluster.node(*node).node.name.clone()).collect());
+        self.decisions.extender_call = Some(ExtenderCall { pod: pod.clone(), extenders, args });
+        self.awaiting_extenders = Some(Pending { failure: Failure::new(pod, String::new()), candidates: Vec::new() });
         true
     }
 
     /// Preempts, after asking the extenders that want a say.
-    pub(super) fn consult_about_victims(
+    pub(super) fn call_extenders_for_victims(
         &mut self,
         failure: Failure,
         candidates: Vec<Preemption>,
@@ -46,39 +46,49 @@ impl Scheduler {
     ) {
         let extenders = self.config.extenders_for(&failure.pod, |extender| !extender.preempt_verb.is_empty());
         if extenders.is_empty() {
-            return self.preempt_least(failure, candidates, Some(rejecting));
+            return self.preempt_best_candidate(failure, candidates, Some(rejecting));
         }
-        let question = Question::Preemptions(candidates.clone());
-        self.decisions.consultation = Some(Consultation { pod: failure.pod.clone(), extenders, question });
-        self.consulting = Some(Pending { failure, candidates });
+        let args = ExtenderArgs::Preemptions(candidates.clone());
+        self.decisions.extender_call = Some(ExtenderCall { pod: failure.pod.clone(), extenders, args });
+        self.awaiting_extenders = Some(Pending { failure, candidates });
     }
 
-    fn preempt_least(&mut self, mut failure: Failure, candidates: Vec<Preemption>, rejecting: Option<PluginSet>) {
-        match plugins::default_preemption::least_harmful(candidates) {
+    fn preempt_best_candidate(
+        &mut self,
+        mut failure: Failure,
+        candidates: Vec<Preemption>,
+        rejecting: Option<PluginSet>,
+    ) {
+        match plugins::default_preemption::select_candidate(candidates) {
             Some(chosen) => self.preempt(&mut failure, chosen),
             None => failure.message += " preemption: no candidate node for preemption",
         }
-        self.park(failure, rejecting);
+        self.handle_failure(failure, rejecting);
     }
 
-    pub(super) fn follow(&mut self, advice: Result<Advice, String>) {
-        let Some(pending) = self.consulting.take() else { return };
+    pub(super) fn resume_after_extenders(&mut self, result: Result<ExtenderResult, String>) {
+        let Some(pending) = self.awaiting_extenders.take() else { return };
         let Some(pod) = self.queue.entry(&pending.failure.pod).map(|queued| queued.pod.clone()) else { return };
-        self.contained(&pod, |this| this.resume(&pod, pending, advice));
+        self.contained(&pod, |this| this.resume(&pod, pending, result));
     }
 
-    fn resume(&mut self, pod: &Arc<Pod>, Pending { failure, mut candidates }: Pending, advice: Result<Advice, String>) {
-        match advice {
+    fn resume(
+        &mut self,
+        pod: &Arc<Pod>,
+        Pending { failure, mut candidates }: Pending,
+        result: Result<ExtenderResult, String>,
+    ) {
+        match result {
             Err(message) => self.abort(pod, message),
-            Ok(Advice::Nodes { scores, rejected }) => self.choose_among(pod, &scores, rejected),
-            Ok(Advice::Victims(approved)) => {
+            Ok(ExtenderResult::Nodes { scores, rejected }) => self.choose_among(pod, &scores, rejected),
+            Ok(ExtenderResult::Victims(approved)) => {
                 for candidate in &mut candidates {
                     let uids = approved.get(&candidate.node).map(Vec::as_slice).unwrap_or_default();
                     let pods =
                         self.cluster.find(&candidate.node).into_iter().flat_map(|node| &self.cluster.node(node).pods);
                     candidate.victims = pods.filter(|other| uids.contains(&other.uid)).cloned().collect();
                 }
-                self.preempt_least(failure, candidates, None);
+                self.preempt_best_candidate(failure, candidates, None);
             }
         }
     }
@@ -99,7 +109,7 @@ impl Scheduler {
             rejected.into_values().for_each(|reason| diagnosis.add(reason, 1));
             this.reject(pod, profile, cycle, &diagnosis);
             // No event tells when an extender changes its mind: the pod is tried again after its backoff.
-            if this.consulting.is_none() {
+            if this.awaiting_extenders.is_none() {
                 this.queue.fail(pod, None, this.now_us);
             }
         });

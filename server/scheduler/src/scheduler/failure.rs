@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Scheduler;
 use crate::decisions::Failure;
-use crate::framework::{Cycle, Diagnosis, PluginSet, Preemption, Profile, Remedy};
+use crate::framework::{Cycle, Diagnosis, PluginSet, PostFilterResult, Preemption, Profile};
 use crate::model::Pod;
 use crate::plugins::gang_scheduling;
 
@@ -15,50 +15,53 @@ impl Scheduler {
     pub(super) fn reject(&mut self, pod: &Arc<Pod>, profile: &Profile, cycle: &mut Cycle, diagnosis: &Diagnosis) {
         let nodes = self.cluster.order().len();
         if nodes == 0 {
-            return self
-                .park(Failure::new(pod, "no nodes available to schedule pods".to_owned()), Some(diagnosis.plugins));
+            return self.handle_failure(
+                Failure::new(pod, "no nodes available to schedule pods".to_owned()),
+                Some(diagnosis.plugins),
+            );
         }
         let mut failure = Failure::new(pod, diagnosis.message(nodes));
-        match self.remedy(pod, profile, cycle, diagnosis) {
+        match self.post_filter(pod, profile, cycle, diagnosis) {
             None => {}
-            Some(Remedy::Impossible(why)) => failure.message += &format!(" preemption: {why}"),
-            Some(Remedy::Wait) => {
+            Some(PostFilterResult::Impossible(why)) => failure.message += &format!(" preemption: {why}"),
+            Some(PostFilterResult::Wait) => {
                 failure.message += " preemption: not eligible due to a terminating pod on the nominated node.";
                 failure.nominated = self.cluster.nomination(pod).map(|info| info.node.name.clone());
             }
-            Some(Remedy::Release(requests)) => {
+            Some(PostFilterResult::Release(requests)) => {
                 failure.message += " deallocation of ResourceClaim completed";
                 failure.releases = requests;
             }
-            Some(Remedy::Preempt(candidates)) => {
-                return self.consult_about_victims(failure, candidates, diagnosis.plugins);
+            Some(PostFilterResult::Preempt(candidates)) => {
+                return self.call_extenders_for_victims(failure, candidates, diagnosis.plugins);
             }
         }
-        self.park(failure, Some(diagnosis.plugins));
+        self.handle_failure(failure, Some(diagnosis.plugins));
     }
 
-    pub(super) fn remedy(
+    pub(super) fn post_filter(
         &mut self,
         pod: &Pod,
         profile: &Profile,
         cycle: &mut Cycle,
         diagnosis: &Diagnosis,
-    ) -> Option<Remedy> {
+    ) -> Option<PostFilterResult> {
         // Until the cache shows the evictions, a second search could choose further victims.
         let is_untouched = |victim: &Arc<Pod>| {
             self.cluster.pod(&victim.key).is_some_and(|(known, _)| known.uid == victim.uid && !known.is_deleting)
         };
         if self.queue.entry(pod)?.victims.iter().any(is_untouched) {
-            return Some(Remedy::Wait);
+            return Some(PostFilterResult::Wait);
         }
-        let mut plugins = profile.plugins.iter().filter(|enabled| enabled.remedies);
-        plugins.find_map(|enabled| enabled.plugin.remedy(pod, cycle, diagnosis, &self.cluster))
+        let mut plugins = profile.plugins.iter().filter(|enabled| enabled.has_post_filter);
+        plugins.find_map(|enabled| enabled.plugin.post_filter(pod, cycle, diagnosis, &self.cluster))
     }
 
-    /// Adds a preemption to a failure. Nominees of lower priority lose the node.
+    /// Adds a preemption to a failure. Nominated pods of lower priority lose the node.
     pub(super) fn preempt(&mut self, failure: &mut Failure, Preemption { node, victims, .. }: Preemption) {
-        let nominees = self.cluster.find(&node).map(|index| self.cluster.node(index).nominees.clone());
-        for nominee in nominees.iter().flatten().filter(|other| other.class.priority < failure.pod.class.priority) {
+        let nominated_pods = self.cluster.find(&node).map(|index| self.cluster.node(index).nominated_pods.clone());
+        for nominee in nominated_pods.iter().flatten().filter(|other| other.class.priority < failure.pod.class.priority)
+        {
             self.nominate(nominee, None);
         }
         let staying = victims.iter().filter(|victim| !victim.is_deleting);
@@ -87,12 +90,12 @@ impl Scheduler {
     pub(super) fn abort(&mut self, pod: &Arc<Pod>, message: String) {
         if self.queue.entry(pod).is_some() {
             self.unplace(&pod.key);
-            self.park(Failure { is_error: true, ..Failure::new(pod, message) }, None);
+            self.handle_failure(Failure { is_error: true, ..Failure::new(pod, message) }, None);
         }
     }
 
     /// Lets a pod wait for a hint of the rejecting plugins, or for its backoff; reports the failure if it is news.
-    pub(super) fn park(&mut self, failure: Failure, rejecting: Option<PluginSet>) {
+    pub(super) fn handle_failure(&mut self, failure: Failure, rejecting: Option<PluginSet>) {
         self.nominate(&failure.pod, failure.nominated.as_deref());
         self.cluster.retries += 1;
         self.queue.fail(&failure.pod, rejecting, self.now_us);

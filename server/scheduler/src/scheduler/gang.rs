@@ -1,4 +1,4 @@
-//! Places a gang in one step: its pods are assumed one after the other, and all are retracted if too few fit. No node is held
+//! Places a gang in one step: its pods are assumed one after the other, and all are forgotten if too few fit. No node is held
 //! while a gang waits, so two gangs cannot block each other.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use super::binder::Assumption;
 use crate::cache::{NodeIndex, NodeInfo};
 use crate::config::Extender;
 use crate::decisions::{Failure, GangStatus};
-use crate::framework::{Cycle, PluginSet, Preemption, Profile, Remedy};
+use crate::framework::{Cycle, PluginSet, PostFilterResult, Preemption, Profile};
 use crate::model::Pod;
 use crate::plugins;
 use crate::plugins::gang_scheduling::Gang;
@@ -18,7 +18,7 @@ use crate::plugins::{gang_scheduling, topology_placement};
 impl Scheduler {
     pub(super) fn attempt_gang(&mut self, pod: &Arc<Pod>, gang: &Gang, profile: &Profile) {
         let Some(members) = self.quorum(pod, gang, profile) else {
-            return self.queue.hold(pod, profile.set_of(gang_scheduling::PLUGIN.name));
+            return self.queue.gate(pod, profile.set_of(gang_scheduling::PLUGIN.name));
         };
         members.iter().for_each(|member| self.queue.begin(member));
         let has_filter = |extender: &Extender| !extender.filter_verb.is_empty();
@@ -35,7 +35,7 @@ impl Scheduler {
         if assumed.len() >= gang.missing {
             assumed.into_iter().for_each(|assumption| self.commit(assumption));
             left.iter().for_each(|member| self.queue.fail(member, None, self.now_us));
-            return self.decisions.gangs.push(GangStatus { key: gang.key.clone(), obstacle: None });
+            return self.decisions.gangs.push(GangStatus { key: gang.key.clone(), unschedulable_reason: None });
         }
         let diagnosis = self.with_cycle(&left[0], profile, |this, cycle| cycle.diagnose(&left[0], &this.cluster));
         let why =
@@ -46,7 +46,7 @@ impl Scheduler {
             let in_place = |one: &Assumption| Preemption { node: one.node.clone(), victims: Vec::new(), violations: 0 };
             plan.extend(assumed.iter().map(|one| (one.pod.clone(), in_place(one))));
         }
-        assumed.iter().for_each(|assumption| self.retract(assumption));
+        assumed.iter().for_each(|assumption| self.forget(assumption));
         self.reject_gang(gang, &members, &message, plan);
     }
 
@@ -56,10 +56,10 @@ impl Scheduler {
         let ready = queued.filter(|member| {
             member.scheduler_name() == pod.scheduler_name()
                 && self.cluster.pod(&member.key).is_none()
-                && profile.holding_back(member, &self.cluster).is_none()
+                && profile.gating_plugin(member, &self.cluster).is_none()
         });
         let mut members: Vec<_> = ready.cloned().collect();
-        members.sort_by_key(|member| plugins::priority_sort::rank(member));
+        members.sort_by_key(|member| plugins::priority_sort::sort_key(member));
         (members.len() >= gang.missing).then_some(members)
     }
 
@@ -94,7 +94,7 @@ impl Scheduler {
         let (mut most, mut best) = (0, None);
         for nodes in domains.filter(|_| profile.has(topology_placement::PLUGIN.name))? {
             let (assumed, _) = self.assume_all(members, Some(&nodes), profile);
-            assumed.iter().for_each(|assumption| self.retract(assumption));
+            assumed.iter().for_each(|assumption| self.forget(assumption));
             if assumed.len() > most {
                 (most, best) = (assumed.len(), Some(nodes));
             }
@@ -136,10 +136,10 @@ impl Scheduler {
             return Some(without_victims(self.cluster.node(*node)));
         }
         let diagnosis = cycle.diagnose(pod, &self.cluster);
-        match self.remedy(pod, profile, cycle, &diagnosis)? {
-            Remedy::Preempt(candidates) => plugins::default_preemption::least_harmful(candidates),
-            Remedy::Wait => self.cluster.nomination(pod).map(without_victims),
-            Remedy::Release(_) | Remedy::Impossible(_) => None,
+        match self.post_filter(pod, profile, cycle, &diagnosis)? {
+            PostFilterResult::Preempt(candidates) => plugins::default_preemption::select_candidate(candidates),
+            PostFilterResult::Wait => self.cluster.nomination(pod).map(without_victims),
+            PostFilterResult::Release(_) | PostFilterResult::Impossible(_) => None,
         }
     }
 
@@ -156,8 +156,8 @@ impl Scheduler {
             if let Some(queued) = self.queue.entry(member).filter(|_| !victims.is_empty()) {
                 queued.victims = victims.clone();
             }
-            self.park(failure, Some(PluginSet::ALL));
+            self.handle_failure(failure, Some(PluginSet::ALL));
         }
-        self.decisions.gangs.push(GangStatus { key: gang.key.clone(), obstacle: Some(message.to_owned()) });
+        self.decisions.gangs.push(GangStatus { key: gang.key.clone(), unschedulable_reason: Some(message.to_owned()) });
     }
 }

@@ -30,7 +30,7 @@ pub struct Scheduler {
     queue: Queue,
     cycles: BTreeMap<ClassId, Cycle>,
     binder: binder::Binder,
-    consulting: Option<extenders::Pending>,
+    awaiting_extenders: Option<extenders::Pending>,
     /// Gathered for the next [`Scheduler::schedule`].
     decisions: Decisions,
     /// The pods that a plugin has panicked on in this attempt. The attempt first gives back what it has assumed.
@@ -51,7 +51,7 @@ impl Scheduler {
             config,
             cycles: BTreeMap::new(),
             binder: binder::Binder::default(),
-            consulting: None,
+            awaiting_extenders: None,
             decisions: Decisions::default(),
             panicked: BTreeMap::new(),
             revision: snapshot.revision(),
@@ -64,12 +64,12 @@ impl Scheduler {
     }
 
     /// Tries pods while `may_go_on` says so. Timers run on the steady clock; the wall clock stamps objects.
-    pub fn schedule(&mut self, steady_us: i64, wall_us: i64, mut may_go_on: impl FnMut() -> bool) -> Decisions {
+    pub fn schedule(&mut self, steady_us: i64, wall_us: i64, mut may_continue: impl FnMut() -> bool) -> Decisions {
         self.now_us = steady_us;
         self.queue.advance(steady_us);
         let config = self.config.clone();
-        while self.consulting.is_none()
-            && may_go_on()
+        while self.awaiting_extenders.is_none()
+            && may_continue()
             && let Some(pod) = self.queue.pop()
         {
             self.contained(&pod, |this| {
@@ -87,13 +87,13 @@ impl Scheduler {
             Outcome::Failed(pod, message) => self.abort(&pod, message),
             Outcome::NotEvicted(pod) => self.retry_preemption(&pod),
             Outcome::Written { id, revision, error } => self.binder.written(id, revision, error),
-            Outcome::Advised(advice) => self.follow(advice),
+            Outcome::ExtendersAnswered(result) => self.resume_after_extenders(result),
         }
     }
 
     /// When [`Scheduler::schedule`] has work without an event or an outcome, by the steady clock; it may be in the past.
     pub fn next_wake(&self) -> Option<i64> {
-        let of_queue = self.queue.next_wake().filter(|_| self.consulting.is_none());
+        let of_queue = self.queue.next_wake().filter(|_| self.awaiting_extenders.is_none());
         of_queue.into_iter().chain(self.binder.next_deadline()).min()
     }
 
@@ -118,8 +118,8 @@ impl Scheduler {
     }
 
     fn attempt(&mut self, pod: &Arc<Pod>, profile: &Profile) {
-        if let Some(holding) = profile.holding_back(pod, &self.cluster) {
-            return self.queue.hold(pod, holding);
+        if let Some(gating) = profile.gating_plugin(pod, &self.cluster) {
+            return self.queue.gate(pod, gating);
         }
         if let Some(gang) = gang_scheduling::incomplete_gang(pod, &self.cluster)
             && profile.has(gang_scheduling::PLUGIN.name)
@@ -128,7 +128,7 @@ impl Scheduler {
         }
         self.with_cycle(pod, profile, |this, cycle| {
             let nodes = cycle.feasible(pod, &this.cluster);
-            if this.consult_about_nodes(pod, &nodes) {
+            if this.call_extenders_for_nodes(pod, &nodes) {
                 return;
             }
             if let Some(node) = cycle.best(&nodes, |_| 0, &this.cluster) {

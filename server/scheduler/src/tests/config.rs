@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api_json::{Value, json};
 
 use super::world::*;
-use crate::{Advice, Outcome};
+use crate::{ExtenderResult, Outcome};
 
 #[test]
 fn errors_name_the_field() {
@@ -48,10 +48,10 @@ fn the_advice_of_extenders_is_checked_against_the_cache() {
     );
     assert_eq!(world.schedule("plain", &json!({"nodeSelector": {"zone": "b"}})), "n3");
     world.pod("a", &asks(json!({"cpu": "1", "x.io/fpga": "1"})));
-    assert!(world.decide().consultation.is_some());
+    assert!(world.decide().extender_call.is_some());
     world.bound("meanwhile", "n1", &cpu(1, 0));
     let scores = BTreeMap::from([("n1".into(), 10), ("n2".into(), 0), ("n3".into(), 5)]);
-    world.finish(Outcome::Advised(Ok(Advice::Nodes { scores, rejected: BTreeMap::new() })));
+    world.finish(Outcome::ExtendersAnswered(Ok(ExtenderResult::Nodes { scores, rejected: BTreeMap::new() })));
     let binding = world.decide().bindings.remove(0);
     assert_eq!((&*binding.node, binding.extender), ("n3", Some(0)));
 }

@@ -7,18 +7,18 @@ use api_json::json;
 use super::world::*;
 use crate::Resource::PodGroup;
 use crate::cache::Cluster;
-use crate::framework::{Enabled, Plugin, Prepared};
+use crate::framework::{Enabled, Plugin, PreFilterResult};
 use crate::model::Pod;
 
 struct Panicking;
 
 impl Plugin for Panicking {
-    fn holds_back(&self, pod: &Pod, _: &Cluster) -> bool {
+    fn pre_enqueue(&self, pod: &Pod, _: &Cluster) -> bool {
         assert!(pod.name != "gate");
         true
     }
 
-    fn prepare(&self, pod: &Arc<Pod>, _: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
         assert!(pod.name != "prepare");
         Ok(None)
     }
@@ -29,9 +29,9 @@ fn world() -> World {
     let plugin = Enabled {
         name: "Panicking",
         plugin: Box::new(Panicking),
-        gates: true,
-        filters: true,
-        remedies: false,
+        has_pre_enqueue: true,
+        has_filter: true,
+        has_post_filter: false,
         weight: 0,
     };
     config.profiles[0].plugins.push(plugin);

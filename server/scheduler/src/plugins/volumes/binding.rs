@@ -17,7 +17,9 @@ use serde::Deserialize;
 use super::{claims_of, is_about_own_claim, pre_bind};
 use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, claim_class, key_of};
 use crate::framework::score::Shape;
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Reservation, Scope, arguments};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Reservation, Scope, arguments,
+};
 use crate::model::{Node, NodeSelector, Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -53,7 +55,7 @@ struct VolumeBinding {
 }
 
 impl Plugin for VolumeBinding {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let objects = &cluster.objects;
         let (mut bound, mut delayed) = (Vec::new(), Vec::new());
         for claim in claims_of(pod, objects)?.into_values() {
@@ -64,8 +66,9 @@ impl Plugin for VolumeBinding {
                     "persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"
                 ));
             } else if pre_bind::is_bound(claim) {
-                bound.push(objects.volume_of(claim).map(pre_bind::reach));
-            } else if volume.is_empty() && class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer) {
+                bound.push(objects.volume_of(claim).map(pre_bind::node_affinity));
+            } else if volume.is_empty() && class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer)
+            {
                 delayed.push(DelayedClaim::new(claim, class, objects));
             } else {
                 return Err("pod has unbound immediate PersistentVolumeClaims".to_owned());
@@ -78,7 +81,7 @@ impl Plugin for VolumeBinding {
         Ok(Some(Box::new(Claims { plugin: self.clone(), bound, delayed })))
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         use Resource::{CsiDriver, StorageCapacity, StorageClass, Volume};
         match event {
             ClusterEvent::NodeChanged(_) => true,
@@ -95,7 +98,7 @@ fn bytes(amount: &Amount) -> i64 {
 /// A volume that suits a claim.
 struct Candidate {
     volume: PersistentVolume,
-    reach: NodeSelector,
+    node_affinity: NodeSelector,
     bytes: i64,
 }
 
@@ -120,7 +123,7 @@ impl DelayedClaim {
                 objects.by::<PersistentVolume>(index).filter(|one| is_compatible(one, claim) && accepts(one, claim));
             let candidates = volumes.map(|volume| Candidate {
                 volume: volume.clone(),
-                reach: pre_bind::reach(volume),
+                node_affinity: pre_bind::node_affinity(volume),
                 bytes: bytes(volume.spec().capacity().at("storage")),
             });
             candidates.filter(|candidate| candidate.bytes >= size).collect()
@@ -141,8 +144,8 @@ impl DelayedClaim {
             node.label(expression.key()).is_some_and(|value| expression.values().contains(value))
         };
         let topologies = self.class.allowed_topologies();
-        let is_allowed = topologies.is_empty()
-            || topologies.iter().any(|term| term.match_label_expressions().iter().all(holds));
+        let is_allowed =
+            topologies.is_empty() || topologies.iter().any(|term| term.match_label_expressions().iter().all(holds));
         NO_VOLUME
             .unless(is_allowed && !self.is_prebound && self.class.provisioner() != "kubernetes.io/no-provisioner")?;
         NO_VOLUME.unless(pre_bind::selected_node(&self.claim).is_none_or(|selected| selected == node.name))?;
@@ -172,12 +175,13 @@ fn capacities(class: &StorageClass, size: i64, objects: &Objects) -> Option<Vec<
         let largest = report.maximum_volume_size().present().unwrap_or(report.capacity());
         report.storage_class_name() == class.metadata().name() && bytes(largest) >= size
     });
-    let rooms = sufficient.map(|report| (Selector::from_object(report.node_topology().json()), bytes(report.capacity())));
+    let rooms =
+        sufficient.map(|report| (Selector::from_object(report.node_topology().json()), bytes(report.capacity())));
     (driver.spec().storage_capacity() == Some(true)).then(|| rooms.collect())
 }
 
 /// How a claim is served on a node.
-struct Supply<'a> {
+struct VolumeMatch<'a> {
     claim: &'a DelayedClaim,
     /// `None` when one is to be provisioned.
     volume: Option<&'a PersistentVolume>,
@@ -192,40 +196,44 @@ struct Claims {
 }
 
 impl Claims {
-    fn supplies(&self, node: &Node) -> Result<Vec<Supply<'_>>, Rejection> {
-        let mut supplies: Vec<Supply<'_>> = Vec::new();
+    fn volume_matches(&self, node: &Node) -> Result<Vec<VolumeMatch<'_>>, Rejection> {
+        let mut volume_matches: Vec<VolumeMatch<'_>> = Vec::new();
         for claim in &self.delayed {
-            let is_free = |volume| supplies.iter().all(|supply| supply.volume != Some(volume));
-            let supply = match claim.candidates.iter().find(|one| one.reach.matches(node) && is_free(&one.volume)) {
-                Some(found) => Supply { claim, volume: Some(&found.volume), capacity: Some(found.bytes) },
-                None => Supply { claim, volume: None, capacity: claim.provision(node)? },
-            };
-            supplies.push(supply);
+            let is_free = |volume| volume_matches.iter().all(|matched| matched.volume != Some(volume));
+            let matched =
+                match claim.candidates.iter().find(|one| one.node_affinity.matches(node) && is_free(&one.volume)) {
+                    Some(found) => VolumeMatch { claim, volume: Some(&found.volume), capacity: Some(found.bytes) },
+                    None => VolumeMatch { claim, volume: None, capacity: claim.provision(node)? },
+                };
+            volume_matches.push(matched);
         }
-        Ok(supplies)
+        Ok(volume_matches)
     }
 }
 
-impl Check for Claims {
+impl PluginState for Claims {
     fn scope(&self) -> Scope {
         Scope::Pod
     }
 
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
-        for reach in &self.bound {
-            UNREACHABLE.unless(reach.as_ref().ok_or(GONE)?.matches(&info.node))?;
+        for node_affinity in &self.bound {
+            UNREACHABLE.unless(node_affinity.as_ref().ok_or(GONE)?.matches(&info.node))?;
         }
-        self.supplies(&info.node).map(drop)
+        self.volume_matches(&info.node).map(drop)
     }
 
     fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
-        let supplies = self.supplies(&info.node).unwrap_or_default();
-        let scores = supplies.iter().filter_map(|one| Some(self.plugin.shape.score(one.claim.bytes, one.capacity?)));
-        scores.sum::<i64>() / supplies.len().max(1) as i64
+        let volume_matches = self.volume_matches(&info.node).unwrap_or_default();
+        let scores =
+            volume_matches.iter().filter_map(|one| Some(self.plugin.shape.score(one.claim.bytes, one.capacity?)));
+        scores.sum::<i64>() / volume_matches.len().max(1) as i64
     }
 
     fn reserve(&self, info: &NodeInfo, _: &Cluster) -> Vec<Reservation> {
-        let supplies = self.supplies(&info.node).unwrap_or_default().into_iter();
-        supplies.map(|one| pre_bind::reserve(&one.claim.claim, one.volume, &info.node, self.plugin.timeout)).collect()
+        let volume_matches = self.volume_matches(&info.node).unwrap_or_default().into_iter();
+        volume_matches
+            .map(|one| pre_bind::reserve(&one.claim.claim, one.volume, &info.node, self.plugin.timeout))
+            .collect()
     }
 }

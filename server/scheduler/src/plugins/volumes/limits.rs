@@ -10,7 +10,7 @@ use api_types::storage::{CSIDriver, CSINode, CSINodeDriver, StorageClass, Volume
 
 use super::is_about_own_claim;
 use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, claim_class};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -25,12 +25,12 @@ struct NodeVolumeLimits;
 const NO_DRIVER: Rejection = Rejection::unresolvable("CSI driver is not installed on the node");
 
 impl Plugin for NodeVolumeLimits {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let volumes: BTreeSet<_> = csi_volumes(pod, &cluster.objects).collect();
         Ok(if volumes.is_empty() { None } else { Some(Box::new(Attachments(volumes))) })
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         match event {
             ClusterEvent::PodLeft(other) => !other.volumes.is_empty(),
             ClusterEvent::Object(Resource::CsiNode | Resource::CsiDriver | Resource::VolumeAttachment, _) => true,
@@ -81,7 +81,7 @@ impl Attachments {
     }
 }
 
-impl Check for Attachments {
+impl PluginState for Attachments {
     fn scope(&self) -> Scope {
         Scope::Pod
     }
@@ -101,7 +101,7 @@ impl Check for Attachments {
         Rejection::resolvable("node(s) exceed max volume count").unless(has_room)
     }
 
-    fn explain(&self, rejection: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
+    fn reasons(&self, rejection: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
         let driver = self.missing_driver(info, &cluster.objects).map(|driver| format!("{driver} "));
         vec![driver.unwrap_or_default() + rejection.reason]
     }

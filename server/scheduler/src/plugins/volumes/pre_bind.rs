@@ -31,12 +31,17 @@ pub fn is_reserved_for(volume: &PersistentVolume, claim: &PersistentVolumeClaim)
 }
 
 /// The nodes that can mount a volume.
-pub fn reach(volume: &PersistentVolume) -> NodeSelector {
+pub fn node_affinity(volume: &PersistentVolume) -> NodeSelector {
     NodeSelector::of(volume.spec().node_affinity().required())
 }
 
 /// Reserves a volume for a claim; without one, the claim for a node.
-pub fn reserve(claim: &PersistentVolumeClaim, volume: Option<&PersistentVolume>, node: &Arc<Node>, timeout: Duration) -> Reservation {
+pub fn reserve(
+    claim: &PersistentVolumeClaim,
+    volume: Option<&PersistentVolume>,
+    node: &Arc<Node>,
+    timeout: Duration,
+) -> Reservation {
     let (resource, assumed) = match volume.cloned() {
         Some(mut volume) => {
             volume.spec_mut().set_claim_ref(reference_to(claim));
@@ -81,7 +86,7 @@ impl ClaimBinding {
         };
         if is_bound(claim) {
             return match objects.volume_of(claim) {
-                Some(volume) if reach(volume).matches(&self.node) => Step::Done,
+                Some(volume) if node_affinity(volume).matches(&self.node) => Step::Done,
                 Some(_) => self.failed("the node affinity of its volume does not match the node"),
                 None => Step::Wait,
             };
@@ -107,7 +112,8 @@ impl ClaimBinding {
                 Step::Wait
             }
             None if !self.was_selected => {
-                let patch = typed!(PersistentVolumeClaim { metadata: { annotations: { SELECTED_NODE => self.node.name } } });
+                let patch =
+                    typed!(PersistentVolumeClaim { metadata: { annotations: { SELECTED_NODE => self.node.name } } });
                 Step::Write(Request::patch(claim, "", patch))
             }
             _ => self.failed("provisioning failed"),

@@ -9,7 +9,7 @@ use api_types::core::Volume;
 
 use super::{claims_of, is_about_own_claim};
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -26,20 +26,20 @@ const IN_USE: Rejection = Rejection::resolvable(
 );
 
 impl Plugin for VolumeRestrictions {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let mut claims = claims_of(pod, &cluster.objects)?;
         claims.retain(|_, claim| claim.spec().access_modes().iter().any(|mode| mode == Some(ReadWriteOncePod)));
         let disks = pod.class.volumes.iter().filter(|volume| is_disk(volume));
-        let check = Exclusive {
+        let state = Exclusive {
             disks: disks.cloned().collect(),
             users: claims.keys().flat_map(|key| cluster.placements.by_claim.get(key)).collect::<BTreeSet<_>>().len()
                 as i64,
             claims: claims.into_keys().collect(),
         };
-        Ok(if check.disks.is_empty() && check.claims.is_empty() { None } else { Some(Box::new(check)) })
+        Ok(if state.disks.is_empty() && state.claims.is_empty() { None } else { Some(Box::new(state)) })
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::PodLeft(other) if !other.volumes.is_empty()) || is_about_own_claim(class, event)
     }
 }
@@ -51,7 +51,7 @@ struct Exclusive {
     users: i64,
 }
 
-impl Check for Exclusive {
+impl PluginState for Exclusive {
     fn scope(&self) -> Scope {
         Scope::Pod
     }
@@ -63,7 +63,7 @@ impl Check for Exclusive {
         IN_USE.unless(self.users == 0)
     }
 
-    fn count(&mut self, pod: &Pod, _: NodeIndex, delta: i64, _: &Cluster) {
+    fn update_with_pod(&mut self, pod: &Pod, _: NodeIndex, delta: i64, _: &Cluster) {
         self.users += delta * i64::from(pod.volume_claims().any(|claim| self.claims.contains(&claim.key)));
     }
 }
@@ -80,7 +80,8 @@ fn conflict(one: &Volume, other: &Volume) -> bool {
     let writes = |a: Option<bool>, b: Option<bool>| a != Some(true) || b != Some(true);
     if let Some((a, b)) = one.gce_persistent_disk().present().zip(other.gce_persistent_disk().present()) {
         a.pd_name() == b.pd_name() && writes(a.read_only(), b.read_only())
-    } else if let Some((a, b)) = one.aws_elastic_block_store().present().zip(other.aws_elastic_block_store().present()) {
+    } else if let Some((a, b)) = one.aws_elastic_block_store().present().zip(other.aws_elastic_block_store().present())
+    {
         a.volume_id() == b.volume_id()
     } else if let Some((a, b)) = one.iscsi().present().zip(other.iscsi().present()) {
         a.iqn() == b.iqn() && writes(a.read_only(), b.read_only())

@@ -6,7 +6,7 @@ use api_types::View;
 
 use super::{claims_of, is_about_own_claim};
 use crate::cache::{Cluster, NodeInfo, Resource};
-use crate::framework::{Check, ClusterEvent, Plugin, Prepared, Registration, Rejection, Scope};
+use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
 use crate::model::{Labels, Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -29,14 +29,14 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
 
 impl Plugin for VolumeZone {
-    fn prepare(&self, pod: &Arc<Pod>, cluster: &Cluster) -> Prepared {
+    fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let claims = claims_of(pod, &cluster.objects)?.into_values();
         let labels = claims.filter_map(|claim| cluster.objects.volume_of(claim)?.metadata().labels().present());
         let labels: Vec<Labels> = labels.cloned().collect();
         Ok(if labels.is_empty() { None } else { Some(Box::new(VolumeLabels(labels))) })
     }
 
-    fn may_help(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
+    fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         matches!(event, ClusterEvent::NodeChanged(_) | ClusterEvent::Object(Resource::Volume, _))
             || is_about_own_claim(class, event)
     }
@@ -44,7 +44,7 @@ impl Plugin for VolumeZone {
 
 struct VolumeLabels(Vec<Labels>);
 
-impl Check for VolumeLabels {
+impl PluginState for VolumeLabels {
     fn scope(&self) -> Scope {
         Scope::Pod
     }

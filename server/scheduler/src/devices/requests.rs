@@ -7,7 +7,7 @@ use crate::cache::Objects;
 
 /// An unallocated claim.
 #[derive(Clone)]
-pub struct Demand {
+pub struct UnallocatedClaim {
     pub claim: ResourceClaim,
     /// For each request its alternatives, the preferred first (KEP-4816).
     pub requests: Vec<Vec<Alternative>>,
@@ -26,7 +26,7 @@ pub struct Alternative {
     pub selectors: Vec<api_cel::DeviceSelector>,
 }
 
-impl Demand {
+impl UnallocatedClaim {
     pub fn of(claim: &ResourceClaim, objects: &Objects) -> Result<Self, String> {
         let alternatives = |request: &DeviceRequest| {
             let name = request.name();
