@@ -107,3 +107,38 @@ pub(crate) fn referenced_resource(pod: &Pod) -> Option<&'static str> {
     ];
     references.into_iter().find_map(|(resource, is_referenced)| is_referenced.then_some(resource))
 }
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    /// The names and types of the fields of a type of the core group.
+    fn fields(type_: &str) -> Vec<(&'static str, &'static str)> {
+        let head = format!("T {type_}");
+        let lines = api_types::DEFINITIONS.lines().skip_while(|line| line.trim_end_matches(" atomic") != head).skip(1);
+        let rows = lines.take_while(|line| !line.starts_with("T ")).filter_map(|line| line.strip_prefix("f "));
+        rows.map(|row| Vec::from_iter(row.split(' ')))
+            .map(|words| (words[0], words[1].trim_start_matches('@')))
+            .collect()
+    }
+
+    #[test]
+    fn each_secret_that_a_volume_can_name_is_found() {
+        let mut checked = 0;
+        for (source, type_) in fields("a/core.v1.Volume") {
+            for (field, _) in fields(type_) {
+                let value = match field {
+                    "secretName" => json!("s"),
+                    _ if field.to_lowercase().ends_with("secretref") => json!({"name": "s"}),
+                    _ => continue,
+                };
+                let pod = Pod::from_json(json!({"spec": {"volumes": [{source: {field: value}}]}}));
+                assert_eq!(Vec::from_iter(mounted_secrets(&pod)), ["s"], "{source}.{field}");
+                checked += 1;
+            }
+        }
+        assert_eq!(checked, 10);
+    }
+}

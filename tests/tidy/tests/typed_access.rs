@@ -10,7 +10,9 @@ const TYPED: &[&str] = &[
     "api/admission",
     "api/kinds",
     "api/rest/src/admission",
+    "api/rest/src/authorization",
     "api/rest/src/extension_controllers",
+    "api/rest/src/subresources",
     "server/cloud",
     "server/controllers",
     "server/manager",
@@ -32,18 +34,15 @@ const OTHER_JSON: &[(&str, &str)] = &[
 ];
 
 const PENDING: &[&str] = &[
-    "api/admission",
     //
     "api/kinds",
     //
     //
-    "server/cloud",
     //
     "server/controllers",
     //
     "server/manager",
     //
-    "server/scheduler",
 ];
 
 #[test]

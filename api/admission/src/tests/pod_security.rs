@@ -83,3 +83,15 @@ fn workloads_and_existing_pods_get_warnings() {
     assert_eq!(outcome.warnings[1..], ["a (and 1 other pod): host namespaces"]);
     scene.with("namespaces/ns", namespace("baseline", "latest")).expect("pods/a", pod, "");
 }
+
+#[test]
+fn the_template_of_each_workload_is_checked() {
+    let holder = json!({"template": pod(json!({"hostPID": true}), json!({}))});
+    let plurals = ["daemonsets", "deployments", "jobs", "replicasets", "replicationcontrollers", "statefulsets"];
+    let workloads = plurals.map(|plural| (plural, json!({"spec": holder})));
+    let others = [("cronjobs", json!({"spec": {"jobTemplate": {"spec": holder}}})), ("podtemplates", holder)];
+    for (plural, object) in workloads.into_iter().chain(others) {
+        let (_, outcome) = enforcing("baseline", "latest").send(&format!("{plural}/w"), object).unwrap();
+        assert_eq!(outcome.warnings.len(), 1, "{plural}");
+    }
+}

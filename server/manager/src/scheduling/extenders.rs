@@ -230,3 +230,29 @@ fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
 fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn bodies_have_the_field_names_of_the_protocol() {
+        let sent = |body: Vec<u8>| api_json::from_slice::<Value>(&body).unwrap();
+        let pod = &json!({"kind": "Pod"});
+        assert_eq!(
+            sent(encode(&NodeArgs { pod, nodes: None, node_names: Some(&["n".into()]) })),
+            json!({"Pod": pod, "Nodes": null, "NodeNames": ["n"]})
+        );
+        let victims = BTreeMap::from([("n", Victims { pods: vec![pod.clone()], violations: 1 })]);
+        assert_eq!(
+            sent(encode(&PreemptionArgs { pod, by_node: VictimsByNode::NodeNameToVictims(victims) })),
+            json!({"Pod": pod, "NodeNameToVictims": {"n": {"Pods": [pod], "NumPDBViolations": 1}}})
+        );
+        assert_eq!(
+            sent(encode(&BindingArgs { pod_name: "p", pod_namespace: "ns", pod_uid: "u", node: "n" })),
+            json!({"PodName": "p", "PodNamespace": "ns", "PodUID": "u", "Node": "n"})
+        );
+    }
+}

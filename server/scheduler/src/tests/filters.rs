@@ -97,6 +97,20 @@ fn a_shrinking_pod_holds_its_resources_until_the_node_agrees() {
 }
 
 #[test]
+fn a_refused_resize_of_a_whole_pod_takes_no_room() {
+    let mut world = World::new();
+    let requests = |cpu| json!({"resources": {"requests": {"cpu": cpu}}});
+    world.bound("old", "n3", &requests("900m"));
+    world.put(Pod, "ns/old", json!({"status": requests("100m")}));
+    let new = merged(cpu(500, 0), &json!({"nodeSelector": {"zone": "b"}}));
+    assert!(world.schedule("new", &new).starts_with("1 Insufficient cpu"));
+    let refused = json!({"type": "PodResizePending", "reason": "Infeasible"});
+    world.put(Pod, "ns/old", json!({"status": {"conditions": [refused]}}));
+    world.settle();
+    assert_eq!(world.fate("new"), "n3");
+}
+
+#[test]
 fn host_ports() {
     let port =
         |ip, protocol| json!({"containers": [{"ports": [{"hostPort": 80, "hostIP": ip, "protocol": protocol}]}]});

@@ -147,3 +147,21 @@ fn restrictions() {
     assert_eq!(["r", "s"].map(|name| world.schedule(name, &disk(true))), ["n3", "n3"]);
     assert!(world.schedule("t", &disk(false)).starts_with("1 node(s) had no available disk"));
 }
+
+#[test]
+fn only_readers_share_a_disk_and_none_an_ebs_volume() {
+    for (source, disk, is_shared_by_readers) in [
+        ("gcePersistentDisk", json!({"pdName": "d"}), true),
+        ("awsElasticBlockStore", json!({"volumeID": "d"}), false),
+        ("rbd", json!({"monitors": ["m"], "pool": "p", "image": "d"}), true),
+    ] {
+        let mounts = |read_only: bool| {
+            let disk = merged(disk.clone(), &json!({"readOnly": read_only}));
+            json!({"nodeSelector": {"zone": "b"}, "volumes": [{source: disk}]})
+        };
+        let mut world = World::new();
+        assert_eq!(world.schedule("first", &mounts(true)), "n3");
+        assert_eq!(world.schedule("reader", &mounts(true)) == "n3", is_shared_by_readers, "{source}");
+        assert!(world.schedule("writer", &mounts(false)).contains("no available disk"), "{source}");
+    }
+}
