@@ -1,6 +1,7 @@
 //! Usage, scopes and charges of quotas.
 
 use api_json::{Value, json};
+use api_types::View;
 
 use super::{kind, pod};
 use crate::Refusal;
@@ -11,7 +12,7 @@ fn cpu(amount: &str) -> Value {
 }
 
 fn used(spec: &Value, plural: &str, object: &Value, name: &str) -> String {
-    let hard = Resources::of(&[(name, "9")].into_iter().collect());
+    let hard = Resources::from(&[(name, "9")].into_iter().collect());
     usage(&json!({"spec": spec}), &hard, kind(plural), object, 0).get(name).unwrap_or_default().to_string()
 }
 
@@ -86,7 +87,7 @@ fn a_write_is_charged_what_it_adds() {
         let (old, new) = (old.map(|old| pod(json!({}), old)), &pod(json!({}), new));
         let outcome = match charge(&quota, &Write { kind: kind("pods"), subresource: "", new, old: old.as_ref() }, 0) {
             Err(Refusal::Forbidden(message)) => message,
-            other => other.unwrap().map(|used| used.to_json().to_string()).unwrap_or_default(),
+            other => other.unwrap().map(|used| used.to_list().json().to_string()).unwrap_or_default(),
         };
         assert_eq!(outcome, expected);
     }

@@ -13,7 +13,7 @@ use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use api_kinds::quantity::Quantity;
 use api_types::core::{ResourceQuota, ResourceQuotaStatus};
-use api_types::{MapOf, View as _, typed};
+use api_types::{View as _, typed};
 use raft_state::{Entry, Revision};
 
 use crate::intent::merge_patch;
@@ -94,7 +94,7 @@ struct Count {
 
 impl Count {
     fn of(view: &View, quota: ResourceQuota, last: Option<&Self>, now: &Now) -> Self {
-        let (namespace, hard) = (quota.metadata().namespace().to_owned(), Resources::of(quota.spec().hard().json()));
+        let (namespace, hard) = (quota.metadata().namespace().to_owned(), Resources::from(quota.spec().hard()));
         let mut count = Self { quota, hard, pause_until_us: now.steady_us, ..Self::default() };
         for kind in view.kinds() {
             let counted = count.hard.iter().filter(|(name, _)| counts(kind, name));
@@ -127,10 +127,10 @@ impl Count {
 
     fn status_update(&self, key: &Key) -> Option<Intent> {
         let status = self.quota.status();
-        if Resources::of(status.hard().json()) == self.hard && Resources::of(status.used().json()) == self.used {
+        if Resources::from(status.hard()) == self.hard && Resources::from(status.used()) == self.used {
             return None;
         }
-        let [hard, used] = [&self.hard, &self.used].map(|resources| MapOf::from_json(resources.to_json()));
+        let [hard, used] = [&self.hard, &self.used].map(Resources::to_list);
         let wanted = typed!(ResourceQuotaStatus { hard, used });
         let status = ResourceQuotaStatus::from_json(merge_patch(status.json(), wanted.json())?);
         let at = self.quota.metadata().resource_version().parse().ok();

@@ -6,8 +6,8 @@ use api_admission::Refusal;
 use api_admission::quota::{Write, charge};
 use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
+use api_types::View;
 use api_types::core::ResourceQuota;
-use api_types::{MapOf, View};
 use planted_bugs::planted;
 use raft_state::{Action, Entry, Expect, ObjectCommand, Snapshot};
 
@@ -50,7 +50,7 @@ impl Ledger {
             self.0.iter().map(|(own, _)| charge(own.quota.json(), write, now_us)).collect::<Result<_, _>>()?;
         for ((own, has_changed), used) in self.0.iter_mut().zip(usages) {
             if let Some(used) = used {
-                own.quota.status_mut().set_used(MapOf::from_json(used.to_json()));
+                own.quota.status_mut().set_used(used.to_list());
                 *has_changed = true;
             }
         }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Text, Value};
+use api_json::Text;
 use api_types::core::{Container, ContainerStatus, Pod, PodSpec, PodStatus};
 use api_types::quantity::Quantity;
 use api_types::{Amount, MapOf, View};
@@ -19,16 +19,6 @@ pub type ResourceList = MapOf<Amount>;
 pub struct Resources(BTreeMap<Text, Quantity>);
 
 impl Resources {
-    /// Reads a `ResourceList` from JSON; `from` reads its view.
-    pub fn of(list: &Value) -> Self {
-        ResourceList::of(list).into()
-    }
-
-    /// Writes a `ResourceList` as JSON.
-    pub fn to_json(&self) -> Value {
-        self.to_list().into_json()
-    }
-
     /// Writes a `ResourceList`.
     pub fn to_list(&self) -> ResourceList {
         self.iter().collect()
@@ -248,106 +238,4 @@ fn non_empty(list: &ResourceList) -> Option<&ResourceList> {
 }
 
 #[cfg(test)]
-mod tests {
-    use api_json::json;
-
-    use super::*;
-
-    /// A container or its status, with the same request and limit of CPU.
-    fn cpu(name: &str, amount: u32) -> Value {
-        json!({"name": name, "resources": {"requests": {"cpu": amount}, "limits": {"cpu": amount}}})
-    }
-
-    fn with(mut object: Value, field: &str, value: Value) -> Value {
-        object[field] = value;
-        object
-    }
-
-    /// `requests / limits`
-    fn effective(spec: &Value, status: &Value, options: Options<'_>) -> String {
-        let pod = Pod::from_json(json!({"spec": spec, "status": status}));
-        let show = |list: Resources| {
-            list.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(",")
-        };
-        format!("{} / {}", show(pod_requests(&pod, options)), show(pod_limits(&pod, options)))
-    }
-
-    #[test]
-    fn a_spec_needs_its_peak_and_its_overhead() {
-        let sidecar = |amount| with(cpu("s", amount), "restartPolicy", "Always".into());
-        let (one, overhead) = (json!([cpu("a", 1)]), json!({"cpu": "250m", "memory": "1Mi"}));
-        let whole = json!({"requests": {"cpu": 4, "example.com/gpu": 1}, "limits": {"memory": "1Gi"}});
-        for (spec, expected) in [
-            (json!({"containers": [{"name": "a"}]}), " / "),
-            (json!({"containers": [cpu("a", 1), cpu("b", 2), {"name": "c"}]}), "cpu=3 / cpu=3"),
-            (json!({"containers": one, "initContainers": [cpu("i", 5), cpu("j", 4)]}), "cpu=5 / cpu=5"),
-            (json!({"containers": one, "initContainers": [sidecar(2), sidecar(3)]}), "cpu=6 / cpu=6"),
-            (json!({"containers": one, "initContainers": [sidecar(2), cpu("i", 5)]}), "cpu=7 / cpu=7"),
-            (json!({"containers": one, "initContainers": [cpu("i", 5), sidecar(2)]}), "cpu=5 / cpu=5"),
-            (json!({"containers": one, "ephemeralContainers": [cpu("e", 5)]}), "cpu=1 / cpu=1"),
-            (json!({"containers": one, "overhead": overhead}), "cpu=1250m,memory=1Mi / cpu=1250m"),
-            (json!({"containers": [cpu("a", 0)], "overhead": overhead}), "cpu=250m,memory=1Mi / cpu=0"),
-            (json!({"containers": one, "resources": whole}), "cpu=4 / cpu=1,memory=1Gi"),
-        ] {
-            assert_eq!(effective(&spec, &Value::Null, Options::default()), expected, "{spec}");
-        }
-        let without = Options { exclude_overhead: true, ..Options::default() };
-        assert_eq!(
-            effective(&json!({"containers": one, "overhead": overhead}), &Value::Null, without),
-            "cpu=1 / cpu=1"
-        );
-    }
-
-    #[test]
-    fn defaults_stand_in_for_missing_requests_only() {
-        let defaults = Resources::from_iter([("cpu", Quantity::from_milli(100))]);
-        let options = Options { default_requests: Some(&defaults), ..Options::default() };
-        let spec = json!({"containers": [cpu("a", 1), cpu("b", 0), {"name": "c"}]});
-        assert_eq!(effective(&spec, &Value::Null, options), "cpu=1100m / cpu=1");
-    }
-
-    #[test]
-    fn a_resize_holds_the_largest_sum_unless_infeasible() {
-        let spec = json!({"containers": [cpu("a", 4), cpu("b", 1)]});
-        let pending = |reason| json!([{"type": "PodResizePending", "reason": reason}]);
-        let allocated = with(cpu("a", 2), "allocatedResources", json!({"cpu": 7}));
-        let smaller = json!([cpu("a", 2), cpu("b", 1)]);
-        for (status, expected) in [
-            (json!({}), "cpu=5 / cpu=5"),
-            (json!({"containerStatuses": smaller}), "cpu=5 / cpu=5"),
-            (json!({"containerStatuses": [cpu("a", 6)]}), "cpu=7 / cpu=7"),
-            (json!({"containerStatuses": [allocated]}), "cpu=8 / cpu=5"),
-            // What one container hands to another is not counted twice.
-            (json!({"containerStatuses": [cpu("a", 1), cpu("b", 4)]}), "cpu=5 / cpu=5"),
-            (json!({"containerStatuses": smaller, "conditions": pending("Deferred")}), "cpu=5 / cpu=5"),
-            (json!({"containerStatuses": smaller, "conditions": pending("Infeasible")}), "cpu=3 / cpu=3"),
-            (json!({"containerStatuses": [cpu("a", 2)], "conditions": pending("Infeasible")}), "cpu=2 / cpu=2"),
-            (
-                json!({"containerStatuses": smaller, "conditions": [{"type": "Other", "reason": "Infeasible"}]}),
-                "cpu=5 / cpu=5",
-            ),
-        ] {
-            for statuses in [Statuses::OfContainers, Statuses::All] {
-                assert_eq!(effective(&spec, &status, Options { statuses, ..Options::default() }), expected, "{status}");
-            }
-            assert_eq!(effective(&spec, &status, Options::default()), "cpu=5 / cpu=5");
-        }
-    }
-
-    #[test]
-    fn the_status_of_the_whole_pod_counts_when_asked_for() {
-        let containers = json!({"containers": [cpu("a", 1)]});
-        let whole = |amount| with(containers.clone(), "resources", cpu("", amount)["resources"].clone());
-        let status = json!({"resources": cpu("", 3)["resources"], "allocatedResources": {"cpu": 4}});
-        let refused = with(status.clone(), "conditions", json!([{"type": "PodResizePending", "reason": "Infeasible"}]));
-        for (spec, status, statuses, expected) in [
-            (containers.clone(), &status, Statuses::All, "cpu=4 / cpu=3"),
-            (whole(2), &status, Statuses::All, "cpu=4 / cpu=3"),
-            (whole(2), &status, Statuses::OfContainers, "cpu=2 / cpu=2"),
-            (whole(9), &status, Statuses::All, "cpu=9 / cpu=9"),
-            (whole(9), &refused, Statuses::All, "cpu=4 / cpu=3"),
-        ] {
-            assert_eq!(effective(&spec, status, Options { statuses, ..Options::default() }), expected, "{spec}");
-        }
-    }
-}
+mod tests;
