@@ -7,6 +7,8 @@ binary=target/release/trireme
 # containerd, runc and nft for `up --containers`, where the machine has none of its own.
 node_tools=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/node-tools
 PATH=$node_tools/bin:$PATH
+# Python leaves no compiled files in the tree.
+export PYTHONDONTWRITEBYTECODE=1
 
 say() { printf 'trireme: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -151,27 +153,55 @@ for crate in raft-{state,log,backup,node} api-rest server-{controllers,pod-plann
   planted+=(--config "profile.release.package.$crate.opt-level=1" --config "profile.release.package.$crate.debug=false")
 done
 
-cmd_test() { ## test: the whole test suite
+# What tests need from the distribution: a program or a file, and its package. tests/suite/tools.py brings the rest.
+python_packages=(python3:python3 '/usr/lib/python3*/ensurepip:python3-venv')
+node_packages=(
+  "${python_packages[@]}" /usr/lib/python3/dist-packages/grpc:python3-grpcio
+  curl:curl openssl:openssl zstd:zstd ip:iproute2 pgrep:procps
+)
+test_packages=(
+  "${node_packages[@]}" chromium:chromium valgrind:valgrind script:bsdutils systemd-analyze:systemd shellcheck:shellcheck
+  nft:nftables '/usr/lib/*/faketime/libfaketimeMT.so.1:faketime'
+)
+
+# Installs the packages of those rows whose program or file is missing.
+ensure_packages() {
+  local row missing=()
+  for row; do has "${row%:*}" || compgen -G "${row%:*}" >/dev/null || missing+=("${row#*:}"); done
+  [ ${#missing[@]} = 0 ] || apt "${missing[@]}"
+}
+
+test_tools() {
+  (ensure_packages "$@") || say "the tests that need these packages will be skipped"
+  has python3 || die "the tests need Python 3.11 or newer"
+  local exports
+  exports=$(tests/suite/tools.py)
+  eval "$exports"
+}
+
+# A step that fails is recorded, and the next one runs.
+step() { tests/suite/suite.py step "$@"; }
+
+cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=true a skip is a failure
   ensure_toolchain
+  test_tools "${test_packages[@]}"
   compile "${tested[@]}"
-  export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
+  TRIREME_TEST_RESULTS=$(mktemp)
+  trap 'rm -f "$TRIREME_TEST_RESULTS"' EXIT
+  export TRIREME_TEST_RESULTS TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
+  [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
+
   # Futures that are not optimised need more stack.
-  RUST_MIN_STACK=$((16 << 20)) cargo test --release --locked --workspace "$@"
-  say "bugs planted on purpose, and how long the simulator takes to find each"
-  cargo test --locked "${planted[@]}" --test planted -- --nocapture
-  say "the instructions of a create, stage by stage"
-  has valgrind || (apt valgrind) || true
-  target/release/tests-bench instructions
-  say "ten power failures of a whole cluster under load"
-  target/release/tests-bench crash --crashes 10 --check
-  chaos_tools
-  say "real containers and their network, on two nodes"
-  if [ "$(id -u)" = 0 ] && unshare --net --mount true; then cmd_machines test port_forward_curl local_cluster HostGateway
-  else say "SKIPPED: nodes are namespaces, which only root can make"; fi
-  say "half a minute of faults on three masters, and half a minute on five"
-  target/release/chaos --minutes 1 --seed 1
-  say "bugs planted on purpose, and how long the black box takes to find each"
-  cmd_planted
+  RUST_MIN_STACK=$((16 << 20)) step "the tests of all crates" cargo test --release --locked --workspace "$@"
+  step "planted bugs in the simulator" cargo test --locked "${planted[@]}" --test planted -- --nocapture
+
+  step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
+  step "the instructions of a create, stage by stage" target/release/tests-bench instructions
+  step "ten power failures of a whole cluster under load" target/release/tests-bench crash --crashes 10 --check
+  step "real containers and their network, on two nodes" tests/machines/main.py test
+  step "half a minute of faults on three masters, and half a minute on five" target/release/chaos --minutes 1 --seed 1
+  step "planted bugs in the black box" ./x planted
+  tests/suite/suite.py report
 }
 
 cmd_planted() { ## planted: bugs planted on purpose, and how long the black box takes to find each
@@ -186,6 +216,8 @@ cmd_planted() { ## planted: bugs planted on purpose, and how long the black box 
 cmd_verify() { ## verify: formatting, lints, the tree's own rules, licences; never writes
   ensure_toolchain
   cargo fmt --all --check
+  ensure_packages "${python_packages[@]}" shellcheck:shellcheck
+  tests/suite/lint.py
   cargo clippy --release --locked --workspace --all-targets --quiet -- -D warnings
   cargo test --release --locked --quiet -p tests-tidy
   ensure_cargo_deny
@@ -211,6 +243,7 @@ cmd_bench() { ## bench failover|crash|rolling|api|instructions|code-order|store|
 cmd_machines() { ## machines test|conformance|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
   case ${1:-} in test | conformance | up | bench) build ;; esac
+  if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi
   tests/machines/main.py "$@"
 }
 

@@ -141,7 +141,7 @@ fn possible(nemeses: Vec<&'static Nemesis>, site: &dyn Site, disks: bool, named:
             None => kept.push(nemesis),
             // Faults of another kind of site are skipped silently, unless they were named.
             Some(_) if !named && nemesis.requires.is_of_other_site(site) => {}
-            Some(why) => print(&format!("SKIPPED: nemesis {}: {why}", nemesis.name)),
+            Some(why) => tests_skip::skip(format_args!("nemesis {}: {why}", nemesis.name)),
         }
     }
     kept
@@ -151,12 +151,12 @@ fn possible(nemeses: Vec<&'static Nemesis>, site: &dyn Site, disks: bool, named:
 fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static Workload> {
     workloads.retain(|workload| {
         if std::env::var_os("TRIREME_PREVIOUS").is_some() && ["rbac", "quota", "crds"].contains(&workload.name) {
-            print(&format!("SKIPPED: workload {}: the build of TRIREME_PREVIOUS may lack it", workload.name));
+            tests_skip::skip(format_args!("workload {}: the build of TRIREME_PREVIOUS may lack it", workload.name));
             return false;
         }
         let possible = !workload.uses_etcd || etcd;
         if !possible {
-            print(&format!("SKIPPED: workload {}: this binary does not serve etcd's API", workload.name));
+            tests_skip::skip(format_args!("workload {}: this binary does not serve etcd's API", workload.name));
         }
         possible
     });

@@ -3,14 +3,18 @@
 
 import argparse
 import os
+import subprocess
 import sys
-import unittest
+from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
 
 import bench
 import conformance
 import images
+import results
+import unittests
 from cluster import BINARY, TREE, Cluster
 
 
@@ -33,6 +37,8 @@ def arguments():
     verbs.add_parser("images", help="build images").add_argument("names", nargs="+", choices=images.IMAGES)
     test = verbs.add_parser("test", help="run tests, on clusters of their own; SHOW_LOGS=1 prints the logs")
     test.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
+    # Tests mostly wait: for a probe's period, a back-off, a packet that is dropped.
+    test.add_argument("--jobs", type=int, default=3, help="how many classes of tests run at a time")
     measure = verbs.add_parser("bench", help="measure the service proxy")
     measure.add_argument("--services", type=int, nargs="+", default=[10, 10_000])
     measure.add_argument("--changes", type=int, default=300)
@@ -46,6 +52,10 @@ def arguments():
 
 def main():
     args = arguments()
+    if args.verb == "test" and subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True).returncode:
+        results.skip("tests/machines", "nodes are namespaces, which only root can make")
+        # Only the whole suite goes on without them.
+        sys.exit(0 if results.VARIABLE in os.environ else 1)
     if os.geteuid():
         sys.exit("machines are namespaces, which only root can make")
     cluster = Cluster(args.dir)
@@ -63,8 +73,7 @@ def main():
         case "start":
             cluster.start(args.process)
         case "test":
-            chosen = [f"-k{name}" for name in args.names]
-            unittest.main(None, argv=["test", "discover", "-v", f"-s{TREE}/tests/machines", *chosen], warnings="ignore")
+            sys.exit(0 if unittests.run(TREE / "tests/machines", args.names, args.jobs) else 1)
         case "bench":
             bench.main(sorted(args.services), args.changes)
         case "conformance":

@@ -1,6 +1,8 @@
 """The cloud controller manager with the provider of docs/examples/cloud-provider, which makes `lan` the cloud's router."""
 
 import json
+import shutil
+import unittest
 
 from case import PORT, Case
 from cluster import LAN, NODES, TREE, wait_for
@@ -16,6 +18,7 @@ def python_with_grpc(root):
     run("micromamba", "create", "--yes", "--prefix", root / "python", "--channel", "conda-forge", "grpcio-tools")
 
 
+@unittest.skipUnless(shutil.which("micromamba"), "needs micromamba")
 class ProviderOutOfProcess(Case):
     options = {"server_flags": [f"--cloud-provider={SOCKET}"],
                "agent_flags": ["--cloud-provider=external", "--pod-network=routed"]}

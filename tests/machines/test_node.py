@@ -5,6 +5,7 @@ import json
 import os
 import pty
 import re
+import shutil
 import subprocess
 import termios
 import unittest
@@ -38,6 +39,8 @@ def run(script):
 
 def setUpModule():
     global nodes
+    if not shutil.which("kubectl"):
+        raise unittest.SkipTest("kubectl is not installed")
     flags = ["--pod-manifest-path=/run/manifests", "--container-log-max-size=100Ki"]
     nodes = unittest.enterModuleContext(Nodes.running(agent_flags=flags))
 
@@ -74,7 +77,7 @@ class Case(unittest.TestCase):
     def csi_driver(self, node_id, *capabilities):
         """Starts the driver `csi.test` on n1, and waits until it is registered."""
         if subprocess.run([SYSTEM_PYTHON, "-c", "import grpc"], capture_output=True).returncode:
-            self.skipTest("SKIPPED: python3-grpcio is not installed")
+            self.skipTest("python3-grpcio is not installed")
         nodes.kill("csi")
         nodes.define("csi", "n1", SYSTEM_PYTHON, Path(__file__).with_name("csi_driver.py"), node_id, *capabilities)
         nodes.until(f"{STORAGE}/csinodes/n1", lambda found: [it["nodeID"] for it in found["spec"]["drivers"] or []] == [node_id])
@@ -450,32 +453,6 @@ class Node(Case):
         self.assertEqual(self.exec("kept", "hostname"), "kept")
         self.assertEqual(nodes.get("pods/kept")["status"], kept["status"])
 
-    def test_the_pods_of_an_earlier_release_are_adopted(self):
-        if not (previous := os.environ.get("TRIREME_PREVIOUS")):
-            self.skipTest("SKIPPED: TRIREME_PREVIOUS names no earlier binary")
-        self.csi_driver("adopted", Csi.STAGE, Csi.MULTI_WRITER)
-        self.csi_settings()
-        nodes.restart("n1", lambda command: [previous, *command[1:]])
-        nodes.call("POST", "secrets", {"metadata": {"name": "adopted"}, "stringData": {"k": "old"}})
-        mounts, spec = self.csi_volume("adopted")
-        mounts["volumeMounts"] += [mount("scratch"), mount("memory"), mount("secret"), mount("secret", mountPath="/k", subPath="k")]
-        spec["volumes"] += [{"name": "scratch", "emptyDir": {}}, {"name": "memory", "emptyDir": {"medium": "Memory"}},
-                            {"name": "secret", "secret": {"secretName": "adopted"}}]
-        before = self.start("adopted", container(**mounts), **spec)
-        self.exec("adopted", "echo 1 | tee /v/f /scratch/f /memory/f")
-        nodes.restart("n1", lambda command: [BINARY, *command[1:]])
-        nodes.call("PATCH", "secrets/adopted", {"stringData": {"k": "new"}})
-        wait_for("the update", lambda: nodes.kubectl("exec", "adopted", "--", "cat", "/secret/k", "/k").stdout == b"newold", pause=1)
-        self.assertEqual(first(nodes.get("pods/adopted")), first(before))
-        nodes.shell("n1", "cat /var/log/containers/adopted_default_c-*.log")
-        nodes.kubectl("exec", "adopted", "--", "kill", "1")
-        nodes.until("pods/adopted", lambda found: holds(found) and first(found)["restartCount"] == 1)
-        self.assertEqual(self.exec("adopted", "cat /v/f /scratch/f /memory/f /k").split(), ["1", "1", "1", "new"])
-        self.assertEqual(len({json.dumps(call, sort_keys=True) for call in self.csi_calls("adopted", "Publish")}), 1)
-        nodes.call("DELETE", "pods/adopted")
-        self.wait_until_gone(before)
-        self.assertEqual(nodes.shell("n1", "cat /run/csi/adopted/f; grep -c /adopted /proc/self/mountinfo || true"), "1\n0\n")
-
     def test_a_full_disk_takes_finished_containers_before_running_pods(self):
         def renew(script):
             nodes.kill("n2")
@@ -557,3 +534,40 @@ class Node(Case):
         self.assertIn("containerd://", nodes.shell("lan", "unshare --net sh -e", input=script))
         self.assertNotRegex(nodes.shell("lan", "ps -e; cat /proc/mounts"), f" pause\n| containerd\n|{folder}")
         self.assertFalse(folder.exists())
+
+
+class Upgrade(Case):
+    def test_the_pods_of_each_earlier_release_are_adopted(self):
+        releases = [path for name in ("TRIREME_RELEASES", "TRIREME_PREVIOUS") for path in os.environ.get(name, "").split(":") if path]
+        # The first release has no agent for real nodes.
+        releases = [path for path in releases if "--cgroup-root" in subprocess.run([path, "agent", "--help"], capture_output=True, text=True).stdout]
+        if not releases:
+            self.skipTest("no earlier release in TRIREME_RELEASES or TRIREME_PREVIOUS")
+        self.csi_settings()
+        for number, previous in enumerate(releases):
+            self.assertNotEqual(Path(previous).resolve(), BINARY)
+            with self.subTest(previous):
+                self.adopt(previous, f"adopted-{number}")
+
+    def adopt(self, previous, name):
+        self.csi_driver(name, Csi.STAGE, Csi.MULTI_WRITER)
+        nodes.restart("n1", lambda command: [previous, *command[1:]])
+        nodes.call("POST", "secrets", {"metadata": {"name": name}, "stringData": {"k": "old"}})
+        mounts, spec = self.csi_volume(name)
+        mounts["volumeMounts"] += [mount("scratch"), mount("memory"), mount("secret"), mount("secret", mountPath="/k", subPath="k")]
+        spec["volumes"] += [{"name": "scratch", "emptyDir": {}}, {"name": "memory", "emptyDir": {"medium": "Memory"}},
+                            {"name": "secret", "secret": {"secretName": name}}]
+        before = self.start(name, container(**mounts), **spec)
+        self.exec(name, "echo 1 | tee /v/f /scratch/f /memory/f")
+        nodes.restart("n1", lambda command: [BINARY, *command[1:]])
+        nodes.call("PATCH", f"secrets/{name}", {"stringData": {"k": "new"}})
+        wait_for("the update", lambda: nodes.kubectl("exec", name, "--", "cat", "/secret/k", "/k").stdout == b"newold", pause=1)
+        self.assertEqual(first(nodes.get(f"pods/{name}")), first(before))
+        nodes.shell("n1", f"cat /var/log/containers/{name}_default_c-*.log")
+        nodes.kubectl("exec", name, "--", "kill", "1")
+        nodes.until(f"pods/{name}", lambda found: holds(found) and first(found)["restartCount"] == 1)
+        self.assertEqual(self.exec(name, "cat /v/f /scratch/f /memory/f /k").split(), ["1", "1", "1", "new"])
+        self.assertEqual(len({json.dumps(call, sort_keys=True) for call in self.csi_calls(name, "Publish")}), 1)
+        nodes.call("DELETE", f"pods/{name}")
+        self.wait_until_gone(before)
+        self.assertEqual(nodes.shell("n1", f"cat /run/csi/{name}/f; grep -c /{name} /proc/self/mountinfo || true"), "1\n0\n")

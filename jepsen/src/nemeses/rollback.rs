@@ -113,7 +113,7 @@ mod tests {
     fn a_restored_folder_survives_a_power_failure() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let mounted = Disk::mount(&folder.path().join("disk"));
-        let Ok(disk) = mounted.inspect_err(|why| eprintln!("SKIPPED: {why:#}")) else { return Ok(()) };
+        let Ok(disk) = mounted.inspect_err(|why| tests_skip::skip(format_args!("{why:#}"))) else { return Ok(()) };
         let data = disk.folder().join("data");
         fs::create_dir_all(data.join("log"))?;
         fs::write(data.join("log/tail"), "earlier")?;

@@ -72,7 +72,7 @@ pub async fn run(only: Option<&str>, site: CreateSite<'_>, disks: bool) -> Resul
             SearchResult::Found(how) => {
                 print(&format!("{:<28} after {:>4.1} s: {how}", bug.name(), begun.elapsed().as_secs_f64()))
             }
-            SearchResult::Impossible(why) => print(&format!("{:<28} SKIPPED: {why}", bug.name())),
+            SearchResult::Impossible(why) => tests_skip::skip(format_args!("planted bug {}: {why}", bug.name())),
             SearchResult::Missed => missed.push(bug.name()),
         }
     }

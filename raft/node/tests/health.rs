@@ -189,7 +189,7 @@ async fn a_cluster_survives_a_disk_that_is_really_full() {
     const RESERVE: u64 = 128 << 20;
     let folder = tempfile::tempdir().expect("a folder");
     let Some(disk) = SmallDisk::mount(folder.path(), 384 << 20) else {
-        eprintln!("skipped: mounting a small disk takes root");
+        tests_skip::skip("mounting a small disk takes root");
         return;
     };
     let mut cluster = Cluster::in_folder(3, folder.path());

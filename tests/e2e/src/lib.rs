@@ -6,6 +6,7 @@ pub mod client;
 pub mod cluster;
 pub mod docker;
 pub mod etcd;
+pub mod go;
 pub mod golden;
 pub mod pages;
 pub mod ports;

@@ -107,7 +107,7 @@ mod tests {
 
     /// A disk in this folder, or `None` where the machine lets us mount none.
     fn mounted(folder: &Path) -> Option<Disk> {
-        Disk::mount(&folder.join("disk")).inspect_err(|why| eprintln!("SKIPPED: {why:#}")).ok()
+        Disk::mount(&folder.join("disk")).inspect_err(|why| tests_skip::skip(format_args!("{why:#}"))).ok()
     }
 
     /// The kernel keeps its own count of a file's links, and refuses to link a file whose count is zero.

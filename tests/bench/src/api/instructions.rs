@@ -49,8 +49,7 @@ struct Counts {
 /// # Errors
 /// When a stage has become a tenth dearer.
 pub async fn run(args: Args) -> Result<()> {
-    if output("valgrind", &["--version"]).await.is_err() {
-        println!("skipped: valgrind is not installed");
+    if tests_skip::lacks(&["valgrind"]) {
         return Ok(());
     }
     let toolchain = format!("{} {}", output("rustc", &["--version"]).await?.trim(), std::env::consts::ARCH);
@@ -68,7 +67,7 @@ pub async fn run(args: Args) -> Result<()> {
         dearer.extend((now * 10 >= before * 11).then_some(stage));
     }
     if recorded.toolchain != counted.toolchain {
-        println!("comparison skipped: the counts were recorded with {}", recorded.toolchain);
+        tests_skip::skip(format_args!("no comparison: the counts were recorded with {}", recorded.toolchain));
         return Ok(());
     }
     ensure!(dearer.is_empty(), "a tenth dearer: {dearer:?}. If that is meant: ./x bench instructions --record");

@@ -10,13 +10,25 @@ use std::process::Command;
 pub use peer::Etcd;
 pub use script::{Etcdctl, check, compare, record};
 
-/// A binary of etcd or Kubernetes: in the folder that `TRIREME_PEERS` names, or on the path.
+/// A binary of etcd or Kubernetes: in the folder that `TRIREME_PEERS` names, or on the path. etcd and etcdctl are those of 3.7.
 pub fn binary(name: &str) -> Option<PathBuf> {
-    let folders = std::env::var("TRIREME_PEERS").into_iter().chain(std::env::var("PATH"));
-    let folders: Vec<String> =
-        folders.flat_map(|list| list.split(':').map(str::to_owned).collect::<Vec<_>>()).collect();
-    let mut paths = folders.iter().map(|folder| Path::new(folder).join(name));
-    paths.find(|path| path.exists() && has_recorded_version(name, path))
+    binaries(name).find(|path| has_recorded_version(name, path))
+}
+
+/// As [`binary`], of any version. `None` is reported as a skip.
+pub fn required(name: &str) -> Option<PathBuf> {
+    let found = binaries(name).next();
+    if found.is_none() {
+        tests_skip::skip(format_args!("{name} is neither in TRIREME_PEERS nor on the path"));
+    }
+    found
+}
+
+/// Every binary of this name in the folder that `TRIREME_PEERS` names, and then on the path.
+pub fn binaries(name: &str) -> impl Iterator<Item = PathBuf> {
+    let lists = ["TRIREME_PEERS", "PATH"].into_iter().filter_map(std::env::var_os);
+    let folders = lists.flat_map(|list| std::env::split_paths(&list).collect::<Vec<_>>());
+    folders.map(move |folder| folder.join(name)).filter(|path| path.exists())
 }
 
 /// Whether it is of the release whose output is recorded: an older one, such as Debian's, prints something else.

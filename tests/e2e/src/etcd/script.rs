@@ -99,6 +99,14 @@ pub fn check(client: &Etcdctl, script: &Path) -> Result<()> {
     Ok(())
 }
 
+/// A line with the version that Trireme reports in place of that of an etcd 3.4.
+fn with_recorded_version(line: String) -> String {
+    match line.split_once("3.4.") {
+        Some((before, after)) => format!("{before}3.7.3{}", after.trim_start_matches(|c: char| c.is_ascii_digit())),
+        None => line,
+    }
+}
+
 /// Runs a script on two clusters and compares their output with each other, not with the recorded one.
 ///
 /// # Errors
@@ -108,7 +116,7 @@ pub fn compare(first: &Etcdctl, second: &Etcdctl, script: &Path) -> Result<()> {
     let (one, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let mut failures = Vec::new();
     for step in parse(&text) {
-        let expected = first.run(one.path(), &step.command)?;
+        let expected: Vec<_> = first.run(one.path(), &step.command)?.into_iter().map(with_recorded_version).collect();
         let printed = second.run(other.path(), &step.command)?;
         if printed != expected {
             let (printed, expected) = (printed.join("\n"), expected.join("\n"));

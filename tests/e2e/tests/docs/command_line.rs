@@ -77,8 +77,7 @@ fn config_show_names_the_source_of_each_setting() {
 
 #[test]
 fn systemd_analyze_accepts_the_units() {
-    if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: systemd-analyze is not installed");
+    if tests_skip::lacks(&["systemd-analyze"]) {
         return;
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/systemd");

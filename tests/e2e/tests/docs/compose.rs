@@ -85,21 +85,27 @@ fn program(folder: &Path, name: &str, line: &str) {
 
 #[test]
 fn demo_and_docs_commands_work_with_compose() {
-    if !succeeds(Command::new("kubectl").args(["version", "--client"])) {
-        eprintln!("SKIPPED: kubectl is not installed");
+    if tests_skip::lacks(&["kubectl"]) {
         return;
+    }
+    // An engine that the test starts keeps its bridges, rules and sockets out of this machine's.
+    if !succeeds(Command::new("docker").arg("info")) {
+        if tests_skip::lacks(&["docker", "dockerd"]) || !tests_skip::is_in_namespace() {
+            return;
+        }
+        run(Command::new("mount").args(["-t", "tmpfs", "run", "/run"]));
     }
     let engine = match Engine::find() {
         Ok(engine) => engine,
         Err(why) => {
-            eprintln!("SKIPPED: {why}");
+            tests_skip::skip(format_args!("{why}"));
             return;
         }
     };
     let here = engine.composes();
     let lacking = COMPOSES.into_iter().filter(|compose| !here.contains(compose));
     for compose in lacking {
-        eprintln!("SKIPPED: {compose} is not installed");
+        tests_skip::skip(format_args!("{compose} is not installed"));
     }
     if here.is_empty() {
         return;

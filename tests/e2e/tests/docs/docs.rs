@@ -49,7 +49,7 @@ fn has(need: &str) -> bool {
         "python3-kubernetes" => "python3 -c 'import kubernetes'".to_owned(),
         // client-go takes minutes to compile.
         "trireme-test-go" => "command -v go && [ -n \"${TRIREME_TEST_GO:-}\" ]".to_owned(),
-        "trireme-test-clients" => "[ -n \"${TRIREME_TEST_CLIENTS:-}\" ]".to_owned(),
+        "trireme-test-clients" => "command -v npm && command -v mvn && [ -n \"${TRIREME_TEST_CLIENTS:-}\" ]".to_owned(),
         program => format!("command -v {program}"),
     };
     let output = Command::new("sh").args(["-c", &asked]).env("PATH", path_and_peers()).output();
@@ -89,21 +89,17 @@ impl WorkingFolder {
     /// Runs the blocks of a page in one shell.
     fn run(&self, page: &str, blocks: &[Block], kubeconfig: Option<&Path>) {
         let mut script = String::from("set -euo pipefail\nexport KUBECACHEDIR=$PWD/cache\n");
-        let mut skipped = Vec::new();
         for block in blocks {
             let tools = block.needs.iter().map(String::as_str).filter(|need| *need != "apart");
             let missing: Vec<&str> = tools.filter(|need| !has(need)).collect();
             if !missing.is_empty() {
-                skipped.push(format!("{page}:{} needs {}", block.line, missing.join(", ")));
+                tests_skip::skip(format_args!("{page}:{} needs {}", block.line, missing.join(", ")));
                 continue;
             }
             script.push_str(&format!(
                 "echo '--- {page}:{}' >&2\nset -x\n{}{{ set +x; }} 2>/dev/null\n",
                 block.line, block.text
             ));
-        }
-        for skip in &skipped {
-            eprintln!("SKIPPED: {skip}");
         }
         let bin = self.path("target/release");
         let mut command = Command::new("bash");
@@ -134,14 +130,6 @@ impl Drop for WorkingFolder {
     }
 }
 
-fn has_kubectl() -> bool {
-    let here = has("kubectl");
-    if !here {
-        eprintln!("SKIPPED: kubectl is not installed");
-    }
-    here
-}
-
 #[test]
 fn readme_commands_work() {
     check_page("README.md");
@@ -158,7 +146,7 @@ fn membership_commands_work() {
 }
 
 fn check_page(page: &str) {
-    if !has_kubectl() {
+    if tests_skip::lacks(&["kubectl"]) {
         return;
     }
     let ports = Ports::claim();
@@ -190,7 +178,7 @@ fn commands_for_further_clusters_work() {
 
 #[test]
 fn docs_commands_work() {
-    if !has_kubectl() {
+    if tests_skip::lacks(&["kubectl"]) {
         return;
     }
     let cluster = Cluster::up(3, 2).expect("a cluster");

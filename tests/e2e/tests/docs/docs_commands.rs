@@ -11,7 +11,11 @@ use tests_e2e::pages::{self, root};
 
 /// The program that `./x` runs for a command, with its first arguments.
 fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String>)> {
-    let beside = |name: &str| binary().with_file_name(name);
+    // Cargo puts the workspace's programs one folder above those of tests. The binary under test may be of another profile.
+    let beside = |name: &str| {
+        let own = std::env::current_exe().expect("this program").with_file_name("..").join(name);
+        if own.exists() { own } else { binary().with_file_name(name) }
+    };
     match command {
         // Scripts of tests/machines.
         "machines" => None,
@@ -28,7 +32,7 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
 /// Checks that a program accepts this command line: it prints the help for it.
 fn check_help(at: &str, program: &Path, words: &[String]) {
     if !program.exists() {
-        eprintln!("SKIPPED: {at}: {} is not built", program.display());
+        tests_skip::skip(format_args!("{at}: {} is not built", program.display()));
         return;
     }
     let output = Command::new(program).args(words).arg("--help").output().expect("it runs");

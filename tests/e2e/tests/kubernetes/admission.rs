@@ -121,8 +121,7 @@ async fn connect_with(cluster: &Cluster, client: &Client, path: &str) -> Result<
 async fn signed_requests_authenticate_users_and_nodes() -> Result<()> {
     const USERS: &str = "kubernetes.io/kube-apiserver-client";
     const NODES: &str = "kubernetes.io/kube-apiserver-client-kubelet";
-    if Command::new("openssl").arg("version").output().is_err() {
-        eprintln!("SKIPPED: openssl is not installed");
+    if tests_skip::lacks(&["openssl"]) {
         return Ok(());
     }
     let cluster = Cluster::up(1, 0)?;

@@ -16,8 +16,7 @@ fn kubectl_prints_the_recorded_output() {
     }
     scripts.sort();
     assert!(!scripts.is_empty(), "no scripts");
-    if std::process::Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        eprintln!("SKIPPED: kubectl is not installed");
+    if tests_skip::lacks(&["kubectl"]) {
         return;
     }
     let cluster = Cluster::up(1, 3).expect("a cluster");

@@ -43,9 +43,7 @@ fn available(cluster: &Cluster) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn helm_upgrades_and_rolls_back_a_chart_during_failover() -> Result<()> {
-    let has = |program: &str, args: &[&str]| Command::new(program).args(args).output().is_ok();
-    if !has("helm", &["version"]) || !has("kubectl", &["version", "--client"]) {
-        eprintln!("SKIPPED: helm or kubectl is not installed");
+    if tests_skip::lacks(&["helm", "kubectl"]) {
         return Ok(());
     }
     let home = tempfile::tempdir()?;

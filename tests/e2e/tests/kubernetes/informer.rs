@@ -12,23 +12,10 @@ use tests_e2e::{Client, Cluster};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// Builds the informer; `None`, with the reason printed, where Go or its modules are missing.
+/// Builds the informer; `None` is a skip.
 fn informer(folder: &Path) -> Option<PathBuf> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
-    let program = folder.join("informer");
-    let mut go = Command::new("go");
-    go.args(["build", "-mod=readonly", "-o"]).arg(&program).arg(".").current_dir(source);
-    match go.env("GOTOOLCHAIN", "local").output() {
-        Ok(output) if output.status.success() => Some(program),
-        Ok(output) => {
-            eprintln!("SKIPPED: no client-go: {}", String::from_utf8_lossy(&output.stderr));
-            None
-        }
-        Err(error) => {
-            eprintln!("SKIPPED: no Go: {error}");
-            None
-        }
-    }
+    let (module, program) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go"), folder.join("informer"));
+    tests_e2e::go::build(&module, ".", &program).then_some(program)
 }
 
 /// A running informer and its output.

@@ -5,14 +5,6 @@ use std::time::{Duration, Instant};
 
 use tests_e2e::Cluster;
 
-fn has_kubectl() -> bool {
-    let here = Command::new("kubectl").args(["version", "--client"]).output().is_ok_and(|o| o.status.success());
-    if !here {
-        eprintln!("SKIPPED: kubectl is not installed");
-    }
-    here
-}
-
 fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
@@ -80,7 +72,7 @@ stringData: {password: open-sesame-7311}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deployment_scales_and_rolls_after_leader_is_killed() {
-    if !has_kubectl() {
+    if tests_skip::lacks(&["kubectl"]) {
         return;
     }
     let cluster = Cluster::up(3, 5).expect("a cluster");
@@ -138,7 +130,7 @@ async fn deployment_scales_and_rolls_after_leader_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_works_as_with_kubernetes() {
-    if !has_kubectl() {
+    if tests_skip::lacks(&["kubectl"]) {
         return;
     }
     let cluster = Cluster::up(1, 1).expect("a cluster");

@@ -37,8 +37,7 @@ fn curl(cluster: &Cluster, args: &[&str], query: &str) -> String {
 
 #[test]
 fn long_urls_and_headers_are_accepted() {
-    if Command::new("curl").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: curl is not installed");
+    if tests_skip::lacks(&["curl"]) {
         return;
     }
     let cluster = Cluster::up(1, 0).expect("a cluster");

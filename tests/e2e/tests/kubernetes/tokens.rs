@@ -15,23 +15,10 @@ use tests_e2e::{Client, Cluster};
 const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Builds the OpenID Connect client; `None`, with the reason printed, where Go or its modules are missing.
+/// Builds the OpenID Connect client; `None` is a skip.
 fn verifier(folder: &Path) -> Option<PathBuf> {
-    let program = folder.join("oidc");
-    let mut go = Command::new("go");
-    go.args(["build", "-mod=readonly", "-o"]).arg(&program).arg(".");
-    go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/oidc"));
-    match go.env("GOTOOLCHAIN", "local").output() {
-        Ok(output) if output.status.success() => Some(program),
-        Ok(output) => {
-            eprintln!("SKIPPED: no OpenID Connect client: {}", String::from_utf8_lossy(&output.stderr));
-            None
-        }
-        Err(error) => {
-            eprintln!("SKIPPED: no Go: {error}");
-            None
-        }
-    }
+    let (module, program) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/oidc"), folder.join("oidc"));
+    tests_e2e::go::build(&module, ".", &program).then_some(program)
 }
 
 /// A token for another audience, and its signature algorithm.

@@ -174,7 +174,7 @@ impl Drop for S3Server {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_to_s3_upload_in_parts_and_resume_after_errors() -> Result<()> {
     let Some(program) = S3Server::program() else {
-        eprintln!("SKIPPED: versitygw, an S3-compatible store, is neither on the path nor in TRIREME_PEERS");
+        tests_skip::skip("versitygw, an S3-compatible store, is neither on the path nor in TRIREME_PEERS");
         return Ok(());
     };
     let folder = tempfile::tempdir()?;

@@ -109,8 +109,7 @@ fn every_alert_has_a_test_and_a_runbook() {
 #[test]
 fn promtool_accepts_and_tests_the_rules() {
     let run = |args: &[&str]| Command::new("promtool").args(args).current_dir(observability()).output();
-    if run(&["--version"]).is_err() {
-        eprintln!("SKIPPED: promtool is not installed");
+    if tests_skip::lacks(&["promtool"]) {
         return;
     }
     // The files of a cluster need not be there.

@@ -47,11 +47,10 @@ fn save_screenshot(page: &mut Browser, name: &str) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn web_page_follows_a_failover() {
     let Some(program) = browser::find_program() else {
-        eprintln!("SKIPPED: chromium is not installed");
+        tests_skip::skip("chromium is not installed");
         return;
     };
-    if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        eprintln!("SKIPPED: kubectl is not installed");
+    if tests_skip::lacks(&["kubectl"]) {
         return;
     }
     let cluster = Cluster::up(3, 5).expect("a cluster");
@@ -214,26 +213,6 @@ await attempt("socket", () => new Promise((opened, failed) => Object.assign(new 
 window.done = `${name}: ${worked.join(" ")}`;
 </script>"#;
 
-/// Runs a test again in a network namespace of its own, with [`POD_IP`]. True inside of it.
-fn is_in_namespace(test: &str) -> bool {
-    const INSIDE: &str = "TRIREME_TEST_IN_NAMESPACE";
-    if std::env::var_os(INSIDE).is_some() {
-        return true;
-    }
-    let unshared = |then: &str| {
-        let script = format!("ip link set lo up && ip address add {POD_IP}/32 dev lo && {then}");
-        let mut command = Command::new("unshare");
-        command.args(["--net", "sh", "-c", &script]).arg(std::env::current_exe().expect("this program"));
-        command.env(INSIDE, "1").status().is_ok_and(|status| status.success())
-    };
-    if unshared("true") {
-        assert!(unshared(&format!("exec \"$0\" --exact {test} --nocapture")));
-    } else {
-        eprintln!("SKIPPED: a network namespace needs root and iproute2");
-    }
-    false
-}
-
 /// Serves [`CURIOUS_PAGE`] on all addresses of the namespace; returns the port.
 fn serve_curious_page() -> Result<u16> {
     let listener = TcpListener::bind("0.0.0.0:0")?;
@@ -252,14 +231,14 @@ fn serve_curious_page() -> Result<u16> {
 
 #[test]
 fn pages_of_others_get_nothing_of_the_credentials() -> Result<()> {
-    let has_kubectl = Command::new("kubectl").args(["version", "--client"]).output().is_ok();
-    let Some(program) = browser::find_program().filter(|_| has_kubectl) else {
-        eprintln!("SKIPPED: chromium or kubectl is not installed");
+    let Some(program) = browser::find_program() else {
+        tests_skip::skip("chromium is not installed");
         return Ok(());
     };
-    if !is_in_namespace("pages_of_others_get_nothing_of_the_credentials") {
+    if tests_skip::lacks(&["kubectl"]) || !tests_skip::is_in_namespace() {
         return Ok(());
     }
+    assert!(Command::new("ip").args(["address", "add", &format!("{POD_IP}/32"), "dev", "lo"]).status()?.success());
     let (cluster, port) = (Cluster::up(1, 0)?, serve_curious_page()?);
     let status = format!(r#"{{"status":{{"podIP":"{POD_IP}","podIPs":[{{"ip":"{POD_IP}"}}]}}}}"#);
     for args in [

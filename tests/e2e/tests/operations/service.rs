@@ -214,7 +214,7 @@ impl Terminal {
             .stdout(Stdio::piped())
             .spawn();
         let Ok(mut child) = script else {
-            eprintln!("SKIPPED: script, which opens terminals, is not installed");
+            tests_skip::skip("script, which opens terminals, is not installed");
             return None;
         };
         let mut output = child.stdout.take()?;

@@ -121,20 +121,15 @@ async fn trace_covers_a_write_forwarded_to_the_leader() -> Result<()> {
 struct Receiver(Child);
 
 impl Receiver {
-    /// `None`, with the reason printed, where Go or its modules are missing, or nobody asked for it: it takes a minute
+    /// `None`, and a skip, where Go or its modules are missing, or nobody asked for it: it takes a minute
     /// to compile.
     fn start(folder: &Path, address: &str) -> Result<Option<Self>> {
         if std::env::var_os("TRIREME_TEST_GO").is_none_or(|asked| asked.is_empty()) {
-            eprintln!("SKIPPED: TRIREME_TEST_GO does not ask for the OpenTelemetry collector's receiver");
+            tests_skip::skip("TRIREME_TEST_GO does not ask for the OpenTelemetry collector's receiver");
             return Ok(None);
         }
         let program = folder.join("otlp");
-        let mut go = Command::new("go");
-        go.args(["build", "-mod=readonly", "-o"]).arg(&program).arg(".");
-        go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/otlp"));
-        let built = go.env("GOTOOLCHAIN", "local").output()?;
-        if !built.status.success() {
-            eprintln!("SKIPPED: no OpenTelemetry collector: {}", String::from_utf8_lossy(&built.stderr));
+        if !tests_e2e::go::build(&Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/otlp"), ".", &program) {
             return Ok(None);
         }
         Ok(Some(Self(Command::new(program).arg(address).stdout(Stdio::piped()).spawn()?)))

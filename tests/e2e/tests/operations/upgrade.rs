@@ -1,6 +1,6 @@
 //! Rolling upgrade and downgrade under load, without a failed request.
 //!
-//! `TRIREME_PREVIOUS` names a binary of the previous build; without it, the binary under test runs at the previous level.
+//! From each earlier release ([`Build::releases`]) to the binary under test, and one master back.
 
 #![allow(missing_docs)]
 
@@ -156,14 +156,22 @@ async fn compressed(cluster: &Cluster, index: usize) -> Result<f64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_and_downgrade_fail_no_request() -> Result<()> {
-    let (previous, at_previous_level) = (Build::previous(), Build::at_previous_level());
+    for release in Build::releases() {
+        upgrade_and_downgrade(&release).await.with_context(|| format!("from {}", release.binary.display()))?;
+    }
+    Ok(())
+}
+
+async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
+    let at_previous_level = Build::at_previous_level();
     let cluster = Arc::new(Cluster::started_by(&previous.binary, 3, 0, &previous.variables)?);
     let load = Load::start(&cluster);
-    wait_for_level(&cluster, 1).await?;
+    let previous_level = cluster.standing(0).await?["level"].as_u64().context("the release's level")?;
+    wait_for_level(&cluster, previous_level).await?;
     load.wait_for_writes(100).await?;
 
     for name in ["m1", "m2", "m3"] {
-        wait_for_level(&cluster, 1).await?;
+        wait_for_level(&cluster, previous_level).await?;
         cluster.local_by(&binary(), &[], &["stop", name])?;
         cluster.local_by(&binary(), &[], &["start", name])?;
         load.wait_for_writes(50).await?;

@@ -12,30 +12,46 @@ use anyhow::{Context, Result, bail};
 use api_client::{Client, Freshness, Options, Tls};
 use serde_json::{Value, json};
 use tests_e2e::cluster::{Cluster, binary};
+use tests_e2e::etcd;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
-fn peers() -> Option<PathBuf> {
-    let folder = std::env::var_os("TRIREME_PEERS").map(PathBuf::from);
-    let folder = folder.filter(|folder| ["etcd", "etcdctl", "etcdutl"].iter().all(|name| folder.join(name).exists()));
-    if folder.is_none() {
-        eprintln!("SKIPPED: TRIREME_PEERS names no folder with etcd, etcdctl and etcdutl");
+/// etcd's programs.
+#[derive(Clone)]
+struct Peers {
+    etcd: PathBuf,
+    etcdctl: PathBuf,
+    etcdutl: PathBuf,
+}
+
+fn peers() -> Option<Peers> {
+    let (etcd, etcdctl) = (etcd::required("etcd")?, etcd::required("etcdctl")?);
+    // Before 3.5, etcdctl has etcdutl's commands.
+    let etcdutl = etcd::binaries("etcdutl").next().unwrap_or_else(|| etcdctl.clone());
+    Some(Peers { etcd, etcdctl, etcdutl })
+}
+
+impl Peers {
+    /// Checks the count of keys in a snapshot's status. etcdctl 3.4 counts the rows of its own tables as well.
+    #[track_caller]
+    fn check_count(&self, status: &Value, keys: &Value) {
+        let (total, keys) = (status["totalKey"].as_u64().expect("a count"), keys.as_u64().expect("a count"));
+        assert!(if self.etcdutl == self.etcdctl { total > keys } else { total == keys }, "{status}, not {keys}");
     }
-    folder
 }
 
 /// An etcd of one member.
 struct Etcd {
     process: Child,
-    peers: PathBuf,
+    peers: Peers,
     address: String,
 }
 
 impl Etcd {
-    fn start(peers: &Path, data: &Path) -> Result<Self> {
+    fn start(peers: &Peers, data: &Path) -> Result<Self> {
         let free = || Ok::<_, std::io::Error>(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
         let (client, peer) = (format!("http://{}", free()?), format!("http://{}", free()?));
-        let process = Command::new(peers.join("etcd"))
+        let process = Command::new(&peers.etcd)
             .arg("--data-dir")
             .arg(data)
             .args(["--name=e1", "--logger=zap", "--log-level=error", "--initial-cluster-state=new"])
@@ -44,7 +60,7 @@ impl Etcd {
             .arg(format!("--initial-cluster=e1={peer}"))
             .stdout(Stdio::null())
             .spawn()?;
-        let etcd = Self { process, peers: peers.to_owned(), address: client };
+        let etcd = Self { process, peers: peers.clone(), address: client };
         let begun = Instant::now();
         while etcd.ctl(&["endpoint", "health"]).is_err() {
             if begun.elapsed() > Duration::from_secs(30) {
@@ -56,7 +72,7 @@ impl Etcd {
     }
 
     fn ctl(&self, args: &[&str]) -> Result<String> {
-        run(Command::new(self.peers.join("etcdctl")).arg("--endpoints").arg(&self.address).args(args))
+        run(Command::new(&self.peers.etcdctl).arg("--endpoints").arg(&self.address).args(args))
     }
 }
 
@@ -126,18 +142,11 @@ async fn snapshot_restores_from_etcd_to_trireme_and_back() -> Result<()> {
     let dir = cluster.dir().display().to_string();
     trireme(&["save", &at("from-trireme"), "--dir", &dir, "--format", "etcd"])?;
     drop(cluster);
-    let status =
-        run(Command::new(peers.join("etcdutl")).args(["snapshot", "status", &at("from-trireme"), "-w", "json"]))?;
+    let status = run(Command::new(&peers.etcdutl).args(["snapshot", "status", &at("from-trireme"), "-w", "json"]))?;
     let status: Value = serde_json::from_str(&status)?;
     let summary: Value = serde_json::from_str(&trireme(&["inspect", &at("from-trireme"), "-o", "json"])?)?;
-    assert_eq!(status["totalKey"], summary["keys"], "{status}");
-    run(Command::new(peers.join("etcdutl")).args([
-        "snapshot",
-        "restore",
-        &at("from-trireme"),
-        "--data-dir",
-        &at("etcd-2"),
-    ]))?;
+    peers.check_count(&status, &summary["keys"]);
+    run(Command::new(&peers.etcdutl).args(["snapshot", "restore", &at("from-trireme"), "--data-dir", &at("etcd-2")]))?;
     let etcd = Etcd::start(&peers, &folder.path().join("etcd-2"))?;
     assert_eq!(
         etcd.ctl(&["get", "/many/", "--prefix", "--keys-only", "--limit=1000"])?.split_whitespace().count(),
@@ -171,7 +180,7 @@ async fn etcdctl_saves_a_snapshot_of_any_member() -> Result<()> {
     let store = Cluster::store(3, "http")?;
     let ctl = |member: usize, args: &[&str]| {
         let endpoint = format!("http://{}", store.etcd(member));
-        run(Command::new(peers.join("etcdctl")).args(["--endpoints", &endpoint]).args(args))
+        run(Command::new(&peers.etcdctl).args(["--endpoints", &endpoint]).args(args))
     };
     for number in 0..200 {
         ctl(number % 3, &["put", &format!("/many/{number:03}"), &"v".repeat(number * 40)])?;
@@ -182,13 +191,14 @@ async fn etcdctl_saves_a_snapshot_of_any_member() -> Result<()> {
         ctl(member, &["get", "/many/000"])?;
         let name = at(&format!("saved-{member}"));
         assert!(ctl(member, &["snapshot", "save", &name])?.contains("Snapshot saved at"));
-        let status = run(Command::new(peers.join("etcdutl")).args(["snapshot", "status", &name, "-w", "json"]))?;
+        let status = run(Command::new(&peers.etcdutl).args(["snapshot", "status", &name, "-w", "json"]))?;
         let status: Value = serde_json::from_str(&status)?;
-        assert_eq!((&status["totalKey"], &status["revision"]), (&json!(199), &json!(201)), "{status}");
+        peers.check_count(&status, &json!(199));
+        assert_eq!(status["revision"], 201, "{status}");
     }
     drop(store);
     let data = at("etcd");
-    run(Command::new(peers.join("etcdutl")).args(["snapshot", "restore", &at("saved-1"), "--data-dir", &data]))?;
+    run(Command::new(&peers.etcdutl).args(["snapshot", "restore", &at("saved-1"), "--data-dir", &data]))?;
     let etcd = Etcd::start(&peers, Path::new(&data))?;
     assert_eq!(etcd.ctl(&["get", "/many/003", "--print-value-only"])?.trim(), "v".repeat(120));
     assert_eq!(etcd.ctl(&["get", "/many/", "--prefix", "--keys-only"])?.split_whitespace().count(), 199);

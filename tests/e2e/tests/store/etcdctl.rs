@@ -13,13 +13,13 @@ fn endpoints(addresses: &[std::net::SocketAddr], scheme: &str) -> (String, Strin
 /// Runs scripts on a new etcd and on a new store, and compares their output with the recorded one.
 async fn check(scripts: &[&str]) {
     let Some(etcdctl) = etcd::binary("etcdctl") else {
-        eprintln!("SKIPPED: etcdctl is missing (TRIREME_PEERS names no folder with it, nor does PATH)");
+        tests_skip::skip("etcdctl 3.7 is neither in TRIREME_PEERS nor on the path");
         return;
     };
     let scripts: Vec<_> =
         scripts.iter().map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/etcd").join(name)).collect();
     match etcd::binary("etcd") {
-        None => eprintln!("SKIPPED in part: etcd is not installed, so its recorded output is not checked"),
+        None => tests_skip::skip("etcd 3.7 is not installed, so its recorded output is not checked"),
         Some(binary) => {
             let peer = Etcd::start(&binary, None).expect("etcd");
             peer.wait_until_healthy().await.expect("etcd");
@@ -54,15 +54,13 @@ async fn json_gateway_and_users_answer_as_etcds() {
     check(&["gateway.txt", "users.txt"]).await;
 }
 
-/// Debian's etcdctl, linked under that name in a folder: `etcdctl-3.4` in the folder of `TRIREME_PEERS`, or the installed one.
+/// Debian's etcdctl, linked under that name in a folder: `etcdctl-3.4` in the folder of `TRIREME_PEERS`, or the one on the path.
 fn etcdctl_of_debian() -> Option<tempfile::TempDir> {
     let is_it = |path: &Path| {
         let output = std::process::Command::new(path).arg("version").env("ETCDCTL_API", "3").output().ok()?;
         String::from_utf8_lossy(&output.stdout).contains("etcdctl version: 3.4").then(|| path.to_owned())
     };
-    let installed =
-        etcd::binary("etcdctl").and_then(|path| is_it(&path)).or_else(|| is_it(Path::new("/usr/bin/etcdctl")));
-    let path = etcd::binary("etcdctl-3.4").and_then(|path| is_it(&path)).or(installed)?;
+    let path = etcd::binaries("etcdctl-3.4").chain(etcd::binaries("etcdctl")).find_map(|path| is_it(&path))?;
     let folder = tempfile::tempdir().expect("a folder");
     std::os::unix::fs::symlink(path.canonicalize().expect("a path"), folder.path().join("etcdctl")).expect("a link");
     Some(folder)
@@ -71,12 +69,12 @@ fn etcdctl_of_debian() -> Option<tempfile::TempDir> {
 /// The client of etcd 3.4 dials single members by URL, and sends that URL as the authority.
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
-    let (Some(folder), Some(binary)) = (etcdctl_of_debian(), etcd::binary("etcd")) else {
-        eprintln!("SKIPPED: etcdctl 3.4 or etcd is missing (TRIREME_PEERS names no folder with them, nor does PATH)");
-        return;
+    let Some(folder) = etcdctl_of_debian() else {
+        return tests_skip::skip("etcdctl 3.4 is neither in TRIREME_PEERS nor on the path");
     };
+    let Some(binary) = etcd::required("etcd") else { return };
     let etcdctl = folder.path().join("etcdctl");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/etcd/commands.txt");
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/etcd");
     let peer = Etcd::start(&binary, None).expect("etcd");
     peer.wait_until_healthy().await.expect("etcd");
     let store = Cluster::store(3, "http").expect("a store");
@@ -85,7 +83,12 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
         let environment = vec![endpoints(addresses, "http"), ("ETCDCTL_API".to_owned(), "3".to_owned())];
         Etcdctl { name, binary: etcdctl.clone(), environment }
     };
-    etcd::compare(&client("etcd", &peer.addresses()), &client("trireme", &addresses), &script).unwrap();
+    for script in ["commands.txt", "users.txt"] {
+        etcd::compare(&client("etcd", &peer.addresses()), &client("trireme", &addresses), &scripts.join(script))
+            .unwrap();
+    }
+    let store = Cluster::store(1, "http").expect("a store");
+    etcd::check(&client("trireme", &[store.etcd(0)]), &scripts.join("gateway.txt")).unwrap();
     // With client certificates, as most clusters have them.
     let store = Cluster::store(1, "https").expect("a store");
     let at = |name: &str| store.dir().join(name).display().to_string();
@@ -103,10 +106,7 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
 /// On a Kubernetes master: etcd's API asks for a certificate, shows objects as JSON, and refuses to write them.
 #[tokio::test(flavor = "multi_thread")]
 async fn kubernetes_objects_are_read_only_for_etcdctl() {
-    let Some(etcdctl) = etcd::binary("etcdctl") else {
-        eprintln!("SKIPPED: etcdctl is missing (TRIREME_PEERS names no folder with it, nor does PATH)");
-        return;
-    };
+    let Some(etcdctl) = etcd::required("etcdctl") else { return };
     let cluster = Cluster::up(1, 0).expect("a cluster");
     let at = |name: &str| cluster.dir().join(name).display().to_string();
     let run = |with_certificate: bool, args: &[&str]| {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
-use tests_e2e::Cluster;
+use tests_e2e::{Cluster, go};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tests/e2e lies two folders down").to_owned()
@@ -53,7 +53,7 @@ fn python() -> Option<String> {
     let python = std::env::var("TRIREME_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let has_it = works(&python, &["-c", "import grpc, grpc_tools.protoc"]);
     if !has_it {
-        eprintln!("SKIPPED: {python} has no grpcio and grpcio-tools (pip install grpcio grpcio-tools)");
+        tests_skip::skip(format_args!("{python} has no grpcio and grpcio-tools (pip install grpcio grpcio-tools)"));
     }
     has_it.then_some(python)
 }
@@ -91,13 +91,10 @@ fn protoc() -> Option<Vec<String>> {
 
 #[test]
 fn go_example_reads_and_watches() -> Result<()> {
-    let tools = works("go", &["version"])
-        && works("protoc-gen-go", &["--version"])
-        && works("protoc-gen-go-grpc", &["--version"]);
-    let (true, Some(protoc)) = (tools, protoc()) else {
-        eprintln!("SKIPPED: go, protoc, protoc-gen-go and protoc-gen-go-grpc are not all installed");
+    if tests_skip::lacks(&["go", "protoc-gen-go", "protoc-gen-go-grpc"]) {
         return Ok(());
-    };
+    }
+    let Some(protoc) = protoc() else { return Ok(()) };
     let folder = tempfile::tempdir()?;
     fs::create_dir(folder.path().join("objects"))?;
     for name in ["main.go", "objects/main.go", "go.mod", "go.sum"] {
@@ -111,13 +108,13 @@ fn go_example_reads_and_watches() -> Result<()> {
         args.extend(options.map(|option| &*format!("{kind}={option}").leak()));
     }
     run(folder.path(), &protoc[0], &args)?;
-    if let Err(error) = run(folder.path(), "go", &["mod", "download"]) {
-        eprintln!("SKIPPED: the Go modules cannot be downloaded: {error}");
+    let [store, objects] = ["store-example", "objects-example"].map(|name| folder.path().join(name));
+    if !(go::build(folder.path(), ".", &store) && go::build(folder.path(), "./objects", &objects)) {
         return Ok(());
     }
+    let [store, objects] = [store, objects].map(|path| path.display().to_string());
     let cluster = Cluster::up(3, 0)?;
-    let printed =
-        run(folder.path(), "go", &["run", ".", &cluster.api(0).to_string(), &cluster.dir().display().to_string()])?;
+    let printed = run(folder.path(), &store, &[&cluster.api(0).to_string(), &cluster.dir().display().to_string()])?;
     assert_eq!(printed, "read hello\nsaw world\n");
-    run_while_leaders_die(&cluster, folder.path(), "go", &["run", "./objects"])
+    run_while_leaders_die(&cluster, folder.path(), &objects, &[])
 }

@@ -75,10 +75,7 @@ fn config_map(name: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kube_apiserver_works_through_a_failover_of_its_store() {
-    let Some(binary) = etcd::binary("kube-apiserver") else {
-        eprintln!("SKIPPED: kube-apiserver is missing (TRIREME_PEERS names no folder with it, nor does PATH)");
-        return;
-    };
+    let Some(binary) = etcd::required("kube-apiserver") else { return };
     let store = Cluster::store(3, "http").expect("a store");
     let dir = tempfile::tempdir().unwrap();
     let (_process, address) = start(&binary, &store, dir.path());
@@ -134,12 +131,9 @@ async fn kube_apiserver_works_through_a_failover_of_its_store() {
 
 #[test]
 fn etcdctl_check_perf_passes() {
-    let Some(etcdctl) = etcd::binary("etcdctl") else {
-        eprintln!("SKIPPED: etcdctl is missing (TRIREME_PEERS names no folder with it, nor does PATH)");
-        return;
-    };
+    let Some(etcdctl) = etcd::required("etcdctl") else { return };
     if std::env::var_os("TRIREME_CHECK_PERF").is_none() {
-        eprintln!("SKIPPED: etcdctl check perf takes a minute of a quiet machine (TRIREME_CHECK_PERF=1)");
+        tests_skip::skip("etcdctl check perf takes a minute of a quiet machine (TRIREME_CHECK_PERF=1)");
         return;
     }
     let store = Cluster::store(3, "http").expect("a store");

@@ -13,8 +13,7 @@ struct Store(Cluster);
 
 impl Store {
     fn up() -> Option<Self> {
-        if Command::new("curl").arg("--version").output().is_err() {
-            eprintln!("SKIPPED: curl is not installed");
+        if tests_skip::lacks(&["curl"]) {
             return None;
         }
         Some(Self(Cluster::store(3, "http").expect("a store")))

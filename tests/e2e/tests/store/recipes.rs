@@ -10,16 +10,6 @@ use std::process::Command;
 use anyhow::{Result, bail};
 use tests_e2e::Cluster;
 
-fn works(folder: &Path, program: &str, args: &[&str]) -> bool {
-    let output = Command::new(program).args(args).current_dir(folder).output();
-    let works = output.as_ref().is_ok_and(|output| output.status.success());
-    if !works {
-        let why = output.map_or_else(|e| e.to_string(), |o| String::from_utf8_lossy(&o.stderr).into_owned());
-        eprintln!("SKIPPED: {program} {}: {}", args.join(" "), why.trim());
-    }
-    works
-}
-
 /// A copy of the recipes in a language, so that its tools leave no files in the tree.
 fn copy_recipes(language: &str) -> Result<tempfile::TempDir> {
     let folder = tempfile::tempdir()?;
@@ -46,12 +36,12 @@ fn run(folder: &Path, program: &str, args: &[&str]) -> Result<String> {
 #[test]
 fn go_recipes_work() -> Result<()> {
     let folder = copy_recipes("go")?;
-    if !works(folder.path(), "go", &["build", "-o", "recipes", "."]) {
+    let binary = folder.path().join("recipes");
+    if !tests_e2e::go::build(folder.path(), ".", &binary) {
         return Ok(());
     }
-    let binary = folder.path().join("recipes").display().to_string();
     let expected = "counted under a lock: 20\na dead holder let go\nleads: one\nleads: two\nin all accounts: 300\n";
-    assert_eq!(run(folder.path(), &binary, &[])?, expected);
+    assert_eq!(run(folder.path(), &binary.display().to_string(), &[])?, expected);
     Ok(())
 }
 
@@ -59,7 +49,12 @@ fn go_recipes_work() -> Result<()> {
 fn node_recipes_work() -> Result<()> {
     let folder = copy_recipes("node")?;
     let install = ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
-    if !works(folder.path(), "npm", &install) {
+    if tests_skip::lacks(&["npm"]) {
+        return Ok(());
+    }
+    let installed = Command::new("npm").args(install).current_dir(folder.path()).output()?;
+    if !installed.status.success() {
+        tests_skip::skip(format_args!("npm ci: {}", String::from_utf8_lossy(&installed.stderr)));
         return Ok(());
     }
     let expected = "counted under a lock: 20\na held lock was refused: true\nleads: one\nleads: two\n";

@@ -58,7 +58,7 @@ fn packets_go_where_kubernetes_says() {
 #[test]
 fn the_real_kernel_takes_every_transaction() {
     if !Command::new("unshare").args(["--net", "nft", "list", "tables"]).output().is_ok_and(|it| it.status.success()) {
-        return eprintln!("SKIPPED: needs nft, and root for a network namespace");
+        return tests_skip::skip("needs nft, and root for a network namespace");
     }
     let each = r#"while read -rd '' script; do echo "$script" | nft -f - || exit; done"#;
     let mut shell = Command::new("unshare").args(["--net", "bash", "-c", each]).stdin(Stdio::piped()).spawn().unwrap();

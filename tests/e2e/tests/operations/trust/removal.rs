@@ -171,10 +171,16 @@ async fn a_master_that_was_away_follows_one_that_came_back() -> Result<()> {
     Ok(())
 }
 
-/// With `TRIREME_PREVIOUS`, every certificate here is one that the earlier build has issued.
 #[tokio::test(flavor = "multi_thread")]
 async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> {
-    let previous = Build::previous();
+    for release in Build::releases() {
+        revoke_during_an_upgrade(&release).await.with_context(|| format!("from {}", release.binary.display()))?;
+    }
+    Ok(())
+}
+
+/// Every certificate here is one that the earlier release has issued.
+async fn revoke_during_an_upgrade(previous: &Build) -> Result<()> {
     let cluster = Cluster::started_by(&previous.binary, 3, 0, &previous.variables)?;
     let issue = "certs client --authority=pki --user=jane --group=system:masters --out=jane".split(' ');
     assert!(Command::new(&previous.binary).args(issue).current_dir(cluster.dir()).output()?.status.success());
@@ -188,7 +194,7 @@ async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> 
     assert!(said.contains("earlier build"), "{said}");
     refused(&cluster, 0, "jane/jane").await?;
     // The earlier build loads a state with a revocation, and keeps it.
-    for (name, build) in [("m2", &previous), ("m2", &Build::current()), ("m3", &Build::current())] {
+    for (name, build) in [("m2", previous), ("m2", &Build::current()), ("m3", &Build::current())] {
         restart(name, build)?;
     }
     cluster.local(&["stop", "m2"])?;

@@ -1,8 +1,9 @@
 //! Revoked and expired certificates, on every port and on connections that are open.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use api_client::v1;
@@ -24,6 +25,15 @@ use crate::{
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const WATCH: &str = "/api/v1/namespaces/default/configmaps?watch=true";
+/// Connections are closed 0.2 s after a revocation is applied; the rest is for a busy machine.
+const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+
+/// The local ends of this machine's established TCP connections to a port.
+fn connections_to(port: u16) -> Result<BTreeSet<String>> {
+    let (table, remote) = (fs::read_to_string("/proc/net/tcp")?, format!(":{port:04X}"));
+    let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    Ok(rows.filter(|row| row[2].ends_with(&remote) && row[3] == "01").map(|row| row[1].to_owned()).collect())
+}
 
 fn range() -> RangeRequest {
     RangeRequest { key: "k".into(), ..RangeRequest::default() }
@@ -103,11 +113,21 @@ async fn revocations_are_restored_from_a_backup() -> Result<()> {
 async fn a_master_with_a_revoked_certificate_is_sent_nothing() -> Result<()> {
     let cluster = Cluster::up(3, 0)?;
     cluster.ctl(&["transfer", "m1"])?;
+    // A master's peer port is ten above that of etcd's API.
+    let peer_port = cluster.etcd(2).port() + 10;
+    let before = connections_to(peer_port)?;
+    assert!(!before.is_empty(), "the leader sends to m3");
     trireme(&cluster, &format!("certs revoke m3/tls/peer.crt --server={}", cluster.api(0)))?;
-    // The promise is a second. m3 is refused, and so unready, before the connections that send to it are closed.
-    let in_force = tokio::time::sleep(Duration::from_secs(1));
+    let deadline = Instant::now() + CLOSE_LIMIT;
     eventually("m3 is cut off", async || Ok(code(&cluster, 2, "admin", "/readyz").await? != 200)).await?;
-    in_force.await;
+    // m3 is refused, and so unready, before the connections that send to it are closed.
+    eventually("the connections to m3 are closed", async || {
+        let is_late = Instant::now() > deadline;
+        let are_closed = connections_to(peer_port)?.is_disjoint(&before);
+        assert!(are_closed || !is_late, "a connection to m3 is open {CLOSE_LIMIT:?} after the revocation");
+        Ok(are_closed)
+    })
+    .await?;
     let late = format!("{CONFIG_MAPS}/late");
     cluster.client(0).await?.post(CONFIG_MAPS, &json!({"metadata": {"name": "late"}})).await?.ok()?;
     let revision = cluster.standing(0).await?["revision"].as_u64();

@@ -1,0 +1,150 @@
+#!/usr/bin/env python3
+"""Puts the programs that tests need into the user's cache directory, and prints the shell's commands that make them visible.
+
+A program that cannot be had is left out with a warning: the tests that need it report a skip.
+"""
+
+import hashlib
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+TREE = Path(__file__).resolve().parents[2]
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trireme" / "test-tools"
+RELEASED = TREE.parent / "shared" / "released"
+
+# Programs and their packages in conda-forge. Tests compare their output, so the versions are fixed and come first on PATH.
+CONDA = {
+    "kubectl": "kubernetes-client=1.34.3",
+    "kube-apiserver": "kubernetes-server=1.34.3",
+    "helm": "kubernetes-helm=4.2.0",
+    "grpcurl": "grpcurl=1.9.3",
+    "docker-compose": "docker-compose=5.5.1",
+}
+# Programs and their packages in Debian, for those that are still missing then. They are unpacked: installing would start services.
+DEBIAN = {
+    # From Debian 13 on. Debian 12 has kubectl 1.20 under another name, which is too old.
+    "kubectl": "kubectl",
+    "docker": "docker.io",
+    "etcd": "etcd-server",
+    "etcdctl": "etcd-client",
+    "promtool": "prometheus",
+    "protoc-gen-go": "protoc-gen-go",
+    "protoc-gen-go-grpc": "protoc-gen-go-grpc",
+}
+DOCKER_ENGINE = [
+    *("docker.io", "containerd", "runc", "tini", "libdevmapper1.02.1", "iptables", "libip4tc2", "libip6tc2"),
+    *("libxtables12", "libnftnl11", "libmnl0", "libnetfilter-conntrack3", "libnfnetlink0"),
+]
+# What the examples in Python import.
+PYTHON = ["grpcio-tools==1.86.0", "kubernetes==37.0.3"]
+
+
+def run(*command: str | Path, cwd: Path | None = None) -> None:
+    done = subprocess.run(command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise OSError(f"{shlex.join(map(str, command))}: {(done.stderr or done.stdout).strip()}")
+
+
+def cached(name: str, fill: Callable[[Path], None]) -> Path:
+    """The cache's directory of this name. `fill` fills it, unless an earlier call has done so to the end."""
+    folder = CACHE / name
+    if not (folder / "complete").exists():
+        print(f"trireme: installing {name} in {CACHE}", file=sys.stderr)
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(parents=True)
+        fill(folder)
+        (folder / "complete").touch()
+    return folder
+
+
+def from_conda(program: str, package: str, folder: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=folder) as work:
+        prefix = Path(work) / "prefix"
+        run("micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge", "--no-deps", package)
+        shutil.copy(prefix / "bin" / program, folder)
+
+
+def unpack(packages: list[str], root: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=root) as work:
+        try:
+            run("apt-get", "download", *packages, cwd=Path(work))
+        except OSError:
+            run("apt-get", "update")
+            run("apt-get", "download", *packages, cwd=Path(work))
+        for package in Path(work).glob("*.deb"):
+            run("dpkg-deb", "--extract", package, root)
+
+
+def from_debian(program: str, package: str, folder: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=folder) as root:
+        unpack([package], Path(root))
+        shutil.copy(Path(root, "usr/bin", program), folder)
+
+
+def docker_engine(folder: Path) -> None:
+    """Leaves a `dockerd` that alone sees its iptables, containerd and runc."""
+    root = folder / "root"
+    root.mkdir()
+    unpack(DOCKER_ENGINE, root)
+    (root / "usr/sbin/iptables").symlink_to("xtables-nft-multi")
+    libraries = [*root.glob("usr/lib/*-gnu"), *root.glob("lib/*-gnu")]
+    variables = {"LD_LIBRARY_PATH": ":".join(map(str, libraries)), "XTABLES_LIBDIR": f"{libraries[0]}/xtables"}
+    settings = shlex.join(f"{name}={value}" for name, value in variables.items())
+    path = shlex.quote(f"{root}/usr/sbin:{root}/usr/bin")
+    (folder / "dockerd").write_text(f'#!/bin/sh\nexec env {settings} PATH={path}:"$PATH" dockerd "$@"\n')
+    (folder / "dockerd").chmod(0o755)
+
+
+def python_with(packages: list[str]) -> Path:
+    """The `bin` of a virtual environment with these packages."""
+
+    def fill(folder: Path) -> None:
+        run(sys.executable, "-m", "venv", folder)
+        run(folder / "bin/pip", "install", "--quiet", *packages)
+
+    return cached(f"python{sys.version_info.major}.{sys.version_info.minor}-{'-'.join(packages)}".replace("==", "-"), fill) / "bin"
+
+
+def unpack_release(archive: Path) -> Path:
+    def fill(folder: Path) -> None:
+        run("zstd", "--decompress", "--quiet", "-o", folder / "trireme", archive)
+        (folder / "trireme").chmod(0o755)
+
+    digest = hashlib.sha256(archive.read_bytes()).hexdigest()[:8]
+    return cached(f"release-{archive.parent.name}-{digest}", fill) / "trireme"
+
+
+def add_to_path(install: Callable[[], Path]) -> None:
+    try:
+        os.environ["PATH"] = f"{install()}:{os.environ['PATH']}"
+    except OSError as error:
+        print(f"trireme: not installed: {error}", file=sys.stderr)
+
+
+def main() -> None:
+    if shutil.which("micromamba"):
+        for program, package in CONDA.items():
+            add_to_path(partial(cached, package.replace("=", "-"), partial(from_conda, program, package)))
+    for program, package in DEBIAN.items():
+        if not shutil.which(program):
+            add_to_path(partial(cached, f"debian-{package}", partial(from_debian, program, package)))
+    # Only root can start an engine.
+    if not shutil.which("dockerd") and os.geteuid() == 0:
+        add_to_path(partial(cached, "debian-docker-engine", docker_engine))
+    add_to_path(partial(python_with, PYTHON))
+    print(f"export PATH={shlex.quote(os.environ['PATH'])}")
+    # A release that is there and cannot be unpacked is an error.
+    if "TRIREME_RELEASES" not in os.environ:
+        releases = [str(unpack_release(archive)) for archive in sorted(RELEASED.glob("*/trireme.zst"))]
+        print(f"export TRIREME_RELEASES={shlex.quote(':'.join(releases))}")
+
+
+if __name__ == "__main__":
+    main()
