@@ -7,6 +7,8 @@ mod cluster;
 mod controllers;
 mod provider;
 mod providers;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 

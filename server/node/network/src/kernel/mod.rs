@@ -8,3 +8,5 @@ pub mod netlink;
 pub mod nft;
 pub mod nft_monitor;
 pub mod sysctl;
+#[cfg(test)]
+mod tests;
