@@ -1,11 +1,15 @@
 //! APIService (apiregistration.k8s.io/v1): which server answers for a version of a group.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::apiregistration::{
+    APIService, APIServiceCondition, APIServiceSpec as Spec, APIServiceStatus, ServiceReference,
+};
+use api_types::{AnyCondition, ConditionStatus, View, fill, typed};
 
 use crate::findings::Findings;
-use crate::kind::{age, column, set_status, status};
-use crate::path::{Path, default, has, is_true, part, text};
-use crate::validation::{Field, check, conditions, service_reference};
+use crate::kind::{age, column, status};
+use crate::path::Path;
+use crate::validation::{Cursor, findings_at, service_reference};
 use crate::{Causes, Cell, Kind, Scope, Strategy, names, strategy};
 
 /// APIService.
@@ -20,15 +24,18 @@ pub static API_SERVICE: Kind = Kind {
     subresources: &[status("APIService")],
     strategy: Strategy {
         default: |object| {
-            if let Some(service) = part(object, "spec").and_then(|spec| part(spec, "service")) {
-                default(service, "port", || 443.into());
+            let spec = APIService::of_mut(object).get_mut(APIService::SPEC);
+            if let Some(service) = spec.and_then(|spec| spec.get_mut(Spec::SERVICE)) {
+                service.set_default(ServiceReference::PORT, 443);
             }
         },
         prepare_create,
         validate,
         validate_status: |new, _| {
-            check(new, "status.conditions", |list, findings| {
-                list.items().for_each(|item| item.get("status").required_one_of(conditions::STATUSES, findings));
+            findings_at(new, APIService::STATUS, |status, findings| {
+                for condition in status.field(APIServiceStatus::CONDITIONS).items() {
+                    condition.field(APIServiceCondition::STATUS).required_known(findings);
+                }
             })
         },
         unconditional_update: false,
@@ -41,17 +48,21 @@ pub static API_SERVICE: Kind = Kind {
 };
 
 fn prepare_create(object: &mut Value) {
-    let local = json!({"conditions": [{
-        "type": "Available", "status": "True", "lastTransitionTime": object["metadata"]["creationTimestamp"].clone(),
-        "reason": "Local", "message": "Local APIServices are always available",
-    }]});
-    set_status(object, if has(&object["spec"], "service") { json!({}) } else { local });
+    let api = APIService::of_mut(object);
+    let mut status = APIServiceStatus::default();
+    if !api.spec().has(Spec::SERVICE) {
+        let mut available = typed!(APIServiceCondition { type: "Available", status: ConditionStatus::True });
+        available.stamp_transition(None, api.metadata().creation_timestamp().us().unwrap_or_default());
+        fill!(available, reason: "Local", message: "Local APIServices are always available");
+        status.set_conditions([available]);
+    }
+    api.set_status(status);
 }
 
 fn validate(object: &Value) -> Causes {
-    check(object, "spec", |spec, findings| {
-        let (group, version) = (spec.get("group"), spec.get("version"));
-        let (name, wanted) = (text(&object["metadata"], "name"), format!("{}.{}", version.text(), group.text()));
+    findings_at(object, APIService::SPEC, |spec, findings| {
+        let (group, version) = (spec.field(Spec::GROUP), spec.field(Spec::VERSION));
+        let (name, wanted) = (APIService::of(object).metadata().name(), format!("{}.{}", version.text(), group.text()));
         if name != wanted {
             let message = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");
             findings.invalid(Path::root("metadata.name"), name, &message);
@@ -61,7 +72,9 @@ fn validate(object: &Value) -> Causes {
         }
         group.optional_name(names::dns1123_subdomain, findings);
         version.name(names::dns1035_label, findings);
-        for (priority, max) in [(spec.get("groupPriorityMinimum"), 20_000), (spec.get("versionPriority"), 1000)] {
+        for (priority, max) in
+            [(spec.field(Spec::GROUP_PRIORITY_MINIMUM), 20_000), (spec.field(Spec::VERSION_PRIORITY), 1000)]
+        {
             if !(1..=max).contains(&priority.integer()) {
                 findings.invalid(priority.at, priority.integer(), &format!("must be positive and less than {max}"));
             }
@@ -70,31 +83,32 @@ fn validate(object: &Value) -> Causes {
     })
 }
 
-fn validate_backend(spec: Field<'_>, findings: &mut Findings) {
-    let (bundle, insecure) = (spec.get("caBundle"), spec.get("insecureSkipTLSVerify"));
-    let is_insecure = is_true(spec.value, "insecureSkipTLSVerify");
-    if let Some(service) = spec.find("service") {
-        service_reference(service, findings);
-        if is_insecure && !bundle.is_empty() {
+fn validate_backend(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    let (bundle, insecure) = (spec.field(Spec::CA_BUNDLE), spec.field(Spec::INSECURE_SKIP_TLS_VERIFY));
+    if let Some(service) = spec.find(Spec::SERVICE) {
+        service_reference(service.cast::<api_types::admissionregistration::ServiceReference>(), findings);
+        if insecure.is_true() && !bundle.is_blank() {
             insecure.invalid("may not be true if caBundle is present", findings);
         }
         return;
     }
-    if !bundle.is_empty() {
+    if !bundle.is_blank() {
         let size = format!("{} bytes", bundle.text().trim_end_matches('=').len() * 3 / 4);
         findings.invalid(bundle.at, size.as_str(), "local APIServices may not have a caBundle");
     }
-    if is_insecure {
+    if insecure.is_true() {
         insecure.invalid("local APIServices may not have insecureSkipTLSVerify", findings);
     }
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let service = match &object["spec"]["service"] {
-        service if service.is_null() => "Local".to_owned(),
-        service => format!("{}/{}", text(service, "namespace"), text(service, "name")),
+    let api = APIService::of(object);
+    let service = match api.spec().service().present() {
+        None => "Local".to_owned(),
+        Some(service) => format!("{}/{}", service.namespace(), service.name()),
     };
-    let available = match conditions::find(object, "Available").map(|c| (text(c, "status"), text(c, "reason"))) {
+    let condition = api.status().conditions().condition("Available");
+    let available = match condition.map(|c| (c.text(APIServiceCondition::STATUS).unwrap_or_default(), c.reason())) {
         None => "Unknown".to_owned(),
         Some((status @ "True", _) | (status, "")) => status.to_owned(),
         Some((status, reason)) => format!("{status} ({reason})"),

@@ -2,12 +2,18 @@
 
 pub mod v1;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::autoscaling::{
+    CrossVersionObjectReference as Reference, HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler as Autoscaler,
+    HorizontalPodAutoscalerSpec as Spec, HorizontalPodAutoscalerStatus as Status, MetricSpec, MetricStatus,
+    MetricTarget, ResourceMetricSource,
+};
+use api_types::{Amount, Assign, Field, View, typed};
 
 use crate::findings::Findings;
-use crate::kind::{age, column, set_generation, set_status, status};
-use crate::path::{Path, default, each_mut, has, integer, items, part, text};
-use crate::quantity::{Quantity, canonicalize};
+use crate::kind::{age, column, set_generation, status};
+use crate::quantity::canonicalize;
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Kind, Strategy, names};
 
 /// HorizontalPodAutoscaler.
@@ -25,7 +31,7 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             set_generation(object, 1);
-            set_status(object, json!({"desiredReplicas": 0, "currentMetrics": null}));
+            Autoscaler::of_mut(object).set_status(typed!(Status { desired_replicas: 0, current_metrics: null }));
         },
         validate,
         ..Strategy::SPEC_AND_STATUS
@@ -42,187 +48,170 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
-/// Where metrics come from, and the field that says so.
-const SOURCES: &[(&str, &str)] = &[
-    ("ContainerResource", "containerResource"),
-    ("External", "external"),
-    ("Object", "object"),
-    ("Pods", "pods"),
-    ("Resource", "resource"),
+/// Where metrics come from, and the field that says so. Each source has the `target` of a [`ResourceMetricSource`].
+const SOURCES: [(&str, Field<MetricSpec, Value>); 5] = [
+    ("ContainerResource", MetricSpec::CONTAINER_RESOURCE.untyped()),
+    ("External", MetricSpec::EXTERNAL.untyped()),
+    ("Object", MetricSpec::OBJECT.untyped()),
+    ("Pods", MetricSpec::PODS.untyped()),
+    ("Resource", MetricSpec::RESOURCE.untyped()),
 ];
 
+/// The metric of a share of the requested CPU.
+fn cpu_metric(percent: impl Assign<i64>) -> MetricSpec {
+    typed!(MetricSpec {
+        type: "Resource",
+        resource: { name: "cpu", target: { type: "Utilization", average_utilization: percent } },
+    })
+}
+
 fn set_defaults(object: &mut Value) {
-    let Some(spec) = part(object, "spec") else { return };
-    default(spec, "minReplicas", || 1.into());
-    if items(spec, "metrics").is_empty() {
-        let target = json!({"type": "Utilization", "averageUtilization": 80});
-        crate::path::set(spec, "metrics", json!([{"type": "Resource", "resource": {"name": "cpu", "target": target}}]));
+    let Some(spec) = Autoscaler::of_mut(object).get_mut(Autoscaler::SPEC) else { return };
+    spec.set_default(Spec::MIN_REPLICAS, 1);
+    if spec.metrics().is_empty() {
+        spec.set_metrics([cpu_metric(80)]);
     }
-    for metric in each_mut(spec, "metrics") {
+    for metric in spec.metrics_mut() {
         for (_, source) in SOURCES {
-            let Some(target) = part(metric, source).and_then(|s| part(s, "target")) else { continue };
-            for field in ["value", "averageValue"] {
-                if let Some(amount) = part(target, field) {
-                    canonicalize(amount);
+            let source = metric.json_mut().get_mut(source.name()).map(ResourceMetricSource::of_mut);
+            let Some(target) = source.and_then(|source| source.get_mut(ResourceMetricSource::TARGET)) else { continue };
+            for name in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
+                if let Some(amount) = target.get_mut(name) {
+                    canonicalize(amount.json_mut());
                 }
             }
         }
     }
-    let Some(behavior) = part(spec, "behavior") else { return };
-    for direction in ["scaleUp", "scaleDown"] {
-        default(behavior, direction, || json!({}));
-        let rules = &mut behavior[direction];
-        default(rules, "selectPolicy", || "Max".into());
-        if direction == "scaleUp" {
-            default(rules, "stabilizationWindowSeconds", || 0.into());
-        }
-        default(rules, "policies", || match direction {
-            "scaleUp" => {
-                json!([{"type": "Pods", "value": 4, "periodSeconds": 15}, {"type": "Percent", "value": 100, "periodSeconds": 15}])
-            }
-            _ => json!([{"type": "Percent", "value": 100, "periodSeconds": 15}]),
-        });
-    }
+    let Some(behavior) = spec.get_mut(Spec::BEHAVIOR) else { return };
+    let policy = |kind: &str, value: i64| typed!(HPAScalingPolicy { type: kind, value, period_seconds: 15 });
+    let up = behavior.scale_up_mut();
+    up.set_default(HPAScalingRules::SELECT_POLICY, "Max");
+    up.set_default(HPAScalingRules::STABILIZATION_WINDOW_SECONDS, 0);
+    up.set_default(HPAScalingRules::POLICIES, [policy("Pods", 4), policy("Percent", 100)]);
+    let down = behavior.scale_down_mut();
+    down.set_default(HPAScalingRules::SELECT_POLICY, "Max");
+    down.set_default(HPAScalingRules::POLICIES, [policy("Percent", 100)]);
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    let (least, most) = (integer(spec, "minReplicas"), integer(spec, "maxReplicas"));
-    if least < 0 {
-        findings.invalid(SPEC.field("minReplicas"), least, crate::findings::NEGATIVE);
-    }
-    let at = SPEC.field("maxReplicas");
-    if most == 0 {
-        findings.required(at, "");
-    } else if most < 0 {
-        findings.invalid(at, most, "must be greater than or equal to 1");
-    }
-    if most < least {
-        findings.invalid(at, most, "must be greater than or equal to `minReplicas`");
-    }
-    let at = SPEC.field("scaleTargetRef");
-    for field in ["kind", "name"] {
-        match text(&spec["scaleTargetRef"], field) {
-            "" => findings.required(at.field(field), ""),
-            name => findings.names(at.field(field), name, names::path_segment(name)),
+    findings_at(object, Autoscaler::SPEC, |spec, findings| {
+        let (least, most) = (spec.field(Spec::MIN_REPLICAS), spec.field(Spec::MAX_REPLICAS));
+        least.non_negative(findings);
+        if most.integer() == 0 {
+            findings.required(most.at, "");
         }
-    }
-    let version = text(&spec["scaleTargetRef"], "apiVersion");
-    if !version.contains('/') && spec["scaleTargetRef"]["kind"] != "ReplicationController" {
-        findings.invalid(at.field("apiVersion"), version, "apiVersion must specify API group");
-    }
-    let list = SPEC.field("metrics");
-    for (index, one) in items(spec, "metrics").iter().enumerate() {
-        metric(one, list.index(index), &mut findings);
-    }
-    let outside = items(spec, "metrics").iter().any(|m| matches!(text(m, "type"), "Object" | "External"));
-    if least == 0 && !outside {
-        let message = "must specify at least one Object or External metric to support scaling to zero replicas";
-        findings.forbidden(list, message);
-    }
-    findings.done()
+        most.within(0.., "must be greater than or equal to 1", findings);
+        if most.integer() < least.integer() {
+            findings.invalid(most.at, most.integer(), "must be greater than or equal to `minReplicas`");
+        }
+        let target = spec.field(Spec::SCALE_TARGET_REF);
+        target.field(Reference::KIND).required_name(names::path_segment, findings);
+        target.field(Reference::NAME).required_name(names::path_segment, findings);
+        let version = target.field(Reference::API_VERSION);
+        if !version.text().contains('/') && target.kind() != "ReplicationController" {
+            findings.invalid(version.at, version.text(), "apiVersion must specify API group");
+        }
+        let metrics = spec.field(Spec::METRICS);
+        metrics.items().for_each(|one| metric(one, findings));
+        if least.integer() == 0 && !metrics.iter().any(|metric| matches!(metric.type_(), "Object" | "External")) {
+            let message = "must specify at least one Object or External metric to support scaling to zero replicas";
+            findings.forbidden(metrics.at, message);
+        }
+    })
 }
 
-fn metric(metric: &Value, at: Path<'_>, findings: &mut Findings) {
-    let kind = text(metric, "type");
-    if kind.is_empty() {
-        findings.required(at.field("type"), "must specify a metric source type");
-    }
-    let Some((_, source)) = SOURCES.iter().find(|(name, _)| *name == kind) else {
-        let names: Vec<&str> = SOURCES.iter().map(|(name, _)| *name).collect();
-        return findings.unsupported(at.field("type"), kind, &names);
+fn metric(metric: Cursor<'_, MetricSpec>, findings: &mut Findings) {
+    let kind = metric.field(MetricSpec::TYPE);
+    kind.require("must specify a metric source type", findings);
+    let Some((_, source)) = SOURCES.into_iter().find(|(known, _)| *known == kind.text()) else {
+        return kind.supported(&SOURCES.map(|(kind, _)| kind), findings);
     };
-    if !has(metric, source) {
-        findings.required(at.field(source), "must populate information for the given metric source");
+    let source = metric.field(source);
+    source.require("must populate information for the given metric source", findings);
+    for (_, other) in SOURCES.into_iter().filter(|(other, _)| *other != kind.text()) {
+        metric.field(other).forbid("must populate the given metric source only", findings);
     }
-    for (_, other) in SOURCES.iter().filter(|(_, other)| other != source && has(metric, other)) {
-        findings.forbidden(at.field(other), "must populate the given metric source only");
-    }
-    if matches!(kind, "Resource" | "ContainerResource") && has(metric, source) {
-        resource(&metric[*source], at.field(source), findings);
+    if matches!(kind.text(), "Resource" | "ContainerResource") && source.is_set() {
+        resource(source.cast(), findings);
     }
 }
 
-fn resource(source: &Value, at: Path<'_>, findings: &mut Findings) {
-    if text(source, "name").is_empty() {
-        findings.required(at.field("name"), "must specify a resource name");
-    }
-    let (target, at) = (&source["target"], at.field("target"));
-    match text(target, "type") {
-        "" => findings.required(at.field("type"), "must specify a metric target type"),
+fn resource(source: Cursor<'_, ResourceMetricSource>, findings: &mut Findings) {
+    source.field(ResourceMetricSource::NAME).require("must specify a resource name", findings);
+    let target = source.field(ResourceMetricSource::TARGET);
+    let kind = target.field(MetricTarget::TYPE);
+    match kind.text() {
+        "" => findings.required(kind.at, "must specify a metric target type"),
         "Utilization" | "Value" | "AverageValue" => {}
-        other => findings.invalid(at.field("type"), other, "must be either Utilization, Value, or AverageValue"),
+        _ => kind.invalid("must be either Utilization, Value, or AverageValue", findings),
     }
-    if target["averageUtilization"].as_i64().is_some_and(|share| share < 1) {
-        findings.invalid(at.field("averageUtilization"), &target["averageUtilization"], "must be greater than 0");
-    }
-    match (has(target, "averageUtilization"), has(target, "averageValue")) {
-        (false, false) => {
-            let message = "must set either a target raw value or a target utilization";
-            findings.required(at.field("averageUtilization"), message);
-        }
-        (true, true) => {
-            let message = "may not set both a target raw value and a target utilization";
-            findings.forbidden(at.field("averageValue"), message);
-        }
-        _ => {}
+    let (share, amount) = (target.field(MetricTarget::AVERAGE_UTILIZATION), target.field(MetricTarget::AVERAGE_VALUE));
+    share.within(1.., "must be greater than 0", findings);
+    if share.is_set() {
+        amount.forbid("may not set both a target raw value and a target utilization", findings);
+    } else if !amount.is_set() {
+        findings.required(share.at, "must set either a target raw value or a target utilization");
     }
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let (spec, status) = (&object["spec"], &object["status"]);
-    let target = &spec["scaleTargetRef"];
-    let least = spec["minReplicas"].as_i64().map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
-    let metrics = items(spec, "metrics");
-    let current = items(status, "currentMetrics");
-    let shown: Vec<String> =
-        metrics.iter().enumerate().take(2).map(|(index, metric)| metric_cell(metric, current.get(index))).collect();
-    let targets = match metrics.len() {
+    let autoscaler = Autoscaler::of(object);
+    let (spec, status) = (autoscaler.spec(), autoscaler.status());
+    let least = spec.min_replicas().map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
+    let cell =
+        |(index, metric)| metric_cell(metric, status.current_metrics().get(index).unwrap_or(MetricStatus::absent()));
+    let shown: Vec<String> = spec.metrics().iter().enumerate().take(2).map(cell).collect();
+    let targets = match spec.metrics().len() {
         0 => "<none>".to_owned(),
         1 | 2 => shown.join(", "),
         more => format!("{} + {} more...", shown.join(", "), more - 2),
     };
+    let target = spec.scale_target_ref();
     vec![
-        format!("{}/{}", text(target, "kind"), text(target, "name")).into(),
+        format!("{}/{}", target.kind(), target.name()).into(),
         targets.into(),
         least.into(),
-        integer(spec, "maxReplicas").into(),
-        integer(status, "currentReplicas").into(),
+        spec.max_replicas().unwrap_or(0).into(),
+        status.current_replicas().unwrap_or(0).into(),
         age(object, now_us),
     ]
 }
 
 /// `cpu: 35%/80%`
-fn metric_cell(metric: &Value, current: Option<&Value>) -> String {
-    let kind = text(metric, "type");
-    let Some((_, field)) = SOURCES.iter().find(|(name, _)| *name == kind) else { return "<unknown type>".to_owned() };
-    let (source, now) = (&metric[*field], current.map_or(&Value::Null, |c| &c[*field]["current"]));
-    let amount = |holder: &Value, field: &str| Quantity::of_json(&holder[field]).map(|q| q.to_string());
+fn metric_cell(metric: &MetricSpec, status: &MetricStatus) -> String {
+    let (resource, target, now) = match metric.type_() {
+        "ContainerResource" => {
+            let source = metric.container_resource();
+            (Some(source.name()), source.target(), status.container_resource().current())
+        }
+        "External" => (None, metric.external().target(), status.external().current()),
+        "Object" => (None, metric.object().target(), status.object().current()),
+        "Pods" => (None, metric.pods().target(), status.pods().current()),
+        "Resource" => (Some(metric.resource().name()), metric.resource().target(), status.resource().current()),
+        _ => return "<unknown type>".to_owned(),
+    };
     let unknown = || "<unknown>".to_owned();
-    let target = &source["target"];
-    let average = has(target, "averageValue");
-    let value = if average { "averageValue" } else { "value" };
-    match kind {
-        "Resource" | "ContainerResource" if !average => {
-            let share = |holder: &Value| holder["averageUtilization"].as_i64().map(|n| format!("{n}%"));
-            let wanted = share(target).unwrap_or_else(|| "<auto>".to_owned());
-            format!("{}: {}/{wanted}", text(source, "name"), share(now).unwrap_or_else(unknown))
-        }
-        _ => {
-            let (now, wanted) = (amount(now, value).unwrap_or_else(unknown), amount(target, value).unwrap_or_default());
-            match kind {
-                "Resource" | "ContainerResource" => format!("{}: {now}/{wanted}", text(source, "name")),
-                "Object" | "External" if average => format!("{now}/{wanted} (avg)"),
-                _ => format!("{now}/{wanted}"),
-            }
-        }
+    let average = target.has(MetricTarget::AVERAGE_VALUE);
+    if let Some(name) = resource.filter(|_| !average) {
+        let share = |percent: i64| format!("{percent}%");
+        let wanted = target.average_utilization().map_or_else(|| "<auto>".to_owned(), share);
+        return format!("{name}: {}/{wanted}", now.average_utilization().map_or_else(unknown, share));
+    }
+    let (now, wanted) =
+        if average { (now.average_value(), target.average_value()) } else { (now.value(), target.value()) };
+    let shown = |amount: &Amount| amount.quantity().map(|quantity| quantity.to_string());
+    let (now, wanted) = (shown(now).unwrap_or_else(unknown), shown(wanted).unwrap_or_default());
+    match (resource, metric.type_()) {
+        (Some(name), _) => format!("{name}: {now}/{wanted}"),
+        (None, "Object" | "External") if average => format!("{now}/{wanted} (avg)"),
+        _ => format!("{now}/{wanted}"),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

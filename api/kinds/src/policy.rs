@@ -1,11 +1,14 @@
 //! PodDisruptionBudget (policy/v1), and Eviction, which `pods/eviction` takes and nothing is stored under.
 
 use api_json::Value;
+use api_types::policy::{
+    PodDisruptionBudget as Budget, PodDisruptionBudgetSpec as Spec, PodDisruptionBudgetStatus as Status,
+};
+use api_types::{IntOrString, View};
 
 use crate::apps::{at_most_all, number_or_percent};
-use crate::findings::Findings;
 use crate::kind::{age, column, integer, status};
-use crate::path::{self, Path, has, text};
+use crate::validation::findings_at;
 use crate::{Causes, Cell, Kind, Strategy, selector};
 
 /// PodDisruptionBudget.
@@ -21,10 +24,9 @@ pub static POD_DISRUPTION_BUDGET: Kind = Kind {
         unconditional_update: false,
         validate,
         validate_status: |new, _| {
-            let mut findings = Findings::default();
-            let counts = ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"];
-            findings.non_negatives(Path::root("status"), &new["status"], &counts);
-            findings.done()
+            let counts =
+                [Status::DISRUPTIONS_ALLOWED, Status::CURRENT_HEALTHY, Status::DESIRED_HEALTHY, Status::EXPECTED_PODS];
+            findings_at(new, Budget::STATUS, |status, findings| status.non_negatives(&counts, findings))
         },
         ..Strategy::SPEC_AND_STATUS
     },
@@ -44,36 +46,31 @@ pub static EVICTION: Kind = Kind {
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
-
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    if has(spec, "minAvailable") && has(spec, "maxUnavailable") {
-        findings.invalid(SPEC, spec, "minAvailable and maxUnavailable cannot be both set");
-    }
-    for field in ["minAvailable", "maxUnavailable"].into_iter().filter(|field| has(spec, field)) {
-        number_or_percent(&spec[field], SPEC.field(field), &mut findings);
-        at_most_all(&spec[field], SPEC.field(field), &mut findings);
-    }
-    selector::validate(&spec["selector"], SPEC.field("selector"), &mut findings);
-    if has(spec, "unhealthyPodEvictionPolicy") {
-        let policy = text(spec, "unhealthyPodEvictionPolicy");
-        findings.one_of(SPEC.field("unhealthyPodEvictionPolicy"), policy, &["AlwaysAllow", "IfHealthyBudget"]);
-    }
-    findings.done()
+    findings_at(object, Budget::SPEC, |spec, findings| {
+        if spec.has(Spec::MIN_AVAILABLE) && spec.has(Spec::MAX_UNAVAILABLE) {
+            spec.invalid("minAvailable and maxUnavailable cannot be both set", findings);
+        }
+        for amount in [Spec::MIN_AVAILABLE, Spec::MAX_UNAVAILABLE].into_iter().filter_map(|name| spec.find(name)) {
+            number_or_percent(amount, findings);
+            at_most_all(amount, findings);
+        }
+        selector::validate_label_selector(spec.field(Spec::SELECTOR), findings);
+        spec.field(Spec::UNHEALTHY_POD_EVICTION_POLICY).known(findings);
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let shown = |field: &str| match &object["spec"][field] {
+    let budget = Budget::of(object);
+    let shown = |amount: &IntOrString| match amount.json() {
         Value::Null => "N/A".to_owned(),
         Value::String(text) => text.to_string(),
         number => number.to_string(),
     };
     vec![
-        shown("minAvailable").into(),
-        shown("maxUnavailable").into(),
-        path::integer(&object["status"], "disruptionsAllowed").into(),
+        shown(budget.spec().min_available()).into(),
+        shown(budget.spec().max_unavailable()).into(),
+        budget.status().disruptions_allowed().unwrap_or(0).into(),
         age(object, now_us),
     ]
 }

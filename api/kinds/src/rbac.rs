@@ -1,10 +1,13 @@
 //! Roles and their bindings (rbac.authorization.k8s.io/v1): stored and validated, not read by authorization.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::rbac::{AggregationRule, ClusterRole, PolicyRule, Role, RoleBinding, RoleRef, Subject};
+use api_types::{ListOf, View};
 
+use crate::defaults::Defaults;
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, wide};
-use crate::path::{Path, count, default_text, each_mut, has, items, part, text};
+use crate::validation::{Cursor, findings_at, findings_of};
 use crate::{Causes, Cell, Column, Kind, Scope, Strategy, names, selector};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -16,7 +19,11 @@ pub static ROLE: Kind = Kind {
     plural: "roles",
     singular: "role",
     schema: "io.k8s.api.rbac.v1.Role",
-    strategy: Strategy { validate: |role| rules(role, true).done(), create_on_update: true, ..Strategy::PLAIN },
+    strategy: Strategy {
+        validate: |role| findings_at(role, Role::RULES, |list, findings| rules(list, true, findings)),
+        create_on_update: true,
+        ..Strategy::PLAIN
+    },
     columns: ROLE_COLUMNS,
     cells: created_at,
     name_rule: names::path_segment,
@@ -83,125 +90,100 @@ const ROLE_COLUMNS: &[Column] = &[Column { name: "Created At", kind: "date", for
 const BINDING_COLUMNS: &[Column] =
     &[column("Role"), column("Age"), wide("Users"), wide("Groups"), wide("ServiceAccounts")];
 
-fn created_at(object: &Value, _now_us: i64) -> Vec<Cell> {
-    vec![object["metadata"]["creationTimestamp"].clone()]
+fn created_at(role: &Value, _now_us: i64) -> Vec<Cell> {
+    vec![Role::of(role).metadata().creation_timestamp().json().clone()]
 }
 
-fn rules(role: &Value, namespaced: bool) -> Findings {
-    let mut findings = Findings::default();
-    let list = Path::root("rules");
-    for (index, rule) in items(role, "rules").iter().enumerate() {
-        let at = list.index(index);
-        if count(rule, "verbs") == 0 {
-            findings.required(at.field("verbs"), "");
-        }
-        if count(rule, "nonResourceURLs") > 0 {
-            let at = at.field("nonResourceURLs");
-            if namespaced {
-                let message = "namespaced rules cannot apply to non-resource URLs";
-                findings.invalid(at, &rule["nonResourceURLs"], message);
-            }
-            if ["apiGroups", "resources", "resourceNames"].iter().any(|field| count(rule, field) > 0) {
-                let message = "rules cannot apply to both regular resources and non-resource URLs";
-                findings.invalid(at, &rule["nonResourceURLs"], message);
-            }
+fn rules(rules: Cursor<'_, ListOf<PolicyRule>>, namespaced: bool, findings: &mut Findings) {
+    for rule in rules.items() {
+        rule.field(PolicyRule::VERBS).require("", findings);
+        let urls = rule.field(PolicyRule::NON_RESOURCE_URLS);
+        if urls.is_empty() {
+            rule.field(PolicyRule::API_GROUPS).require("resource rules must supply at least one api group", findings);
+            rule.field(PolicyRule::RESOURCES).require("resource rules must supply at least one resource", findings);
             continue;
         }
-        if count(rule, "apiGroups") == 0 {
-            findings.required(at.field("apiGroups"), "resource rules must supply at least one api group");
+        if namespaced {
+            urls.invalid("namespaced rules cannot apply to non-resource URLs", findings);
         }
-        if count(rule, "resources") == 0 {
-            findings.required(at.field("resources"), "resource rules must supply at least one resource");
-        }
-    }
-    findings
-}
-
-fn cluster_role(role: &Value) -> Causes {
-    let mut findings = rules(role, false);
-    if has(role, "aggregationRule") {
-        let list = Path::root("aggregationRule.clusterRoleSelectors");
-        let selectors = items(&role["aggregationRule"], "clusterRoleSelectors");
-        if selectors.is_empty() {
-            findings.required(list, "at least one clusterRoleSelector required if aggregationRule is non-nil");
-        }
-        for (index, one) in selectors.iter().enumerate() {
-            selector::validate(one, list.index(index), &mut findings);
-        }
-    }
-    findings.done()
-}
-
-fn binding_defaults(binding: &mut Value) {
-    if let Some(role) = part(binding, "roleRef") {
-        default_text(role, "apiGroup", GROUP);
-    }
-    for subject in each_mut(binding, "subjects") {
-        if matches!(text(subject, "kind"), "User" | "Group") {
-            default_text(subject, "apiGroup", GROUP);
+        if [rule.api_groups(), rule.resources(), rule.resource_names()].iter().any(|list| !list.is_empty()) {
+            urls.invalid("rules cannot apply to both regular resources and non-resource URLs", findings);
         }
     }
 }
 
-fn validate_binding(binding: &Value, kinds: &[&str]) -> Causes {
-    let mut findings = Findings::default();
-    let (role, at) = (&binding["roleRef"], Path::root("roleRef"));
-    findings.one_of(at.field("apiGroup"), text(role, "apiGroup"), &[GROUP]);
-    findings.one_of(at.field("kind"), text(role, "kind"), kinds);
-    match text(role, "name") {
-        "" => findings.required(at.field("name"), ""),
-        name => findings.names(at.field("name"), name, names::path_segment(name)),
-    }
-    let list = Path::root("subjects");
-    for (index, one) in items(binding, "subjects").iter().enumerate() {
-        subject(one, kinds.contains(&"Role"), list.index(index), &mut findings);
-    }
-    findings.done()
+fn cluster_role(object: &Value) -> Causes {
+    findings_of::<ClusterRole>(object, |role, findings| {
+        rules(role.field(ClusterRole::RULES), false, findings);
+        if let Some(aggregation) = role.find(ClusterRole::AGGREGATION_RULE) {
+            let selectors = aggregation.field(AggregationRule::CLUSTER_ROLE_SELECTORS);
+            selectors.require("at least one clusterRoleSelector required if aggregationRule is non-nil", findings);
+            selectors.items().for_each(|one| selector::validate_label_selector(one, findings));
+        }
+    })
 }
 
-fn subject(subject: &Value, namespaced: bool, at: Path<'_>, findings: &mut Findings) {
-    let (name, group) = (text(subject, "name"), text(subject, "apiGroup"));
-    if name.is_empty() {
-        findings.required(at.field("name"), "");
+/// Here and below, a ClusterRoleBinding is read as a RoleBinding: they have the same fields.
+fn binding_defaults(object: &mut Value) {
+    let binding = RoleBinding::of_mut(object);
+    if let Some(role) = binding.get_mut(RoleBinding::ROLE_REF) {
+        role.default_text(RoleRef::API_GROUP, GROUP);
     }
-    match text(subject, "kind") {
+    for subject in binding.each_mut(RoleBinding::SUBJECTS) {
+        if matches!(subject.kind(), "User" | "Group") {
+            subject.default_text(Subject::API_GROUP, GROUP);
+        }
+    }
+}
+
+fn validate_binding(object: &Value, kinds: &[&str]) -> Causes {
+    findings_of::<RoleBinding>(object, |binding, findings| {
+        let role = binding.field(RoleBinding::ROLE_REF);
+        role.field(RoleRef::API_GROUP).supported(&[GROUP], findings);
+        role.field(RoleRef::KIND).supported(kinds, findings);
+        role.field(RoleRef::NAME).required_name(names::path_segment, findings);
+        binding.field(RoleBinding::SUBJECTS).items().for_each(|one| subject(one, kinds.contains(&"Role"), findings));
+    })
+}
+
+fn subject(subject: Cursor<'_, Subject>, namespaced: bool, findings: &mut Findings) {
+    let (name, group) = (subject.field(Subject::NAME), subject.field(Subject::API_GROUP));
+    name.require("", findings);
+    match subject.kind() {
         "ServiceAccount" => {
-            if !name.is_empty() {
-                findings.names(at.field("name"), name, names::dns1123_subdomain(name));
-            }
-            if !group.is_empty() {
-                findings.unsupported(at.field("apiGroup"), group, &[""]);
-            }
-            if !namespaced && text(subject, "namespace").is_empty() {
-                findings.required(at.field("namespace"), "");
+            name.optional_name(names::dns1123_subdomain, findings);
+            group.one_of(&[""], findings);
+            if !namespaced {
+                subject.field(Subject::NAMESPACE).require("", findings);
             }
         }
-        "User" | "Group" => findings.one_of(at.field("apiGroup"), group, &[GROUP]),
-        other => findings.unsupported(at.field("kind"), other, &["ServiceAccount", "User", "Group"]),
+        "User" | "Group" => group.supported(&[GROUP], findings),
+        _ => subject.field(Subject::KIND).supported(&["ServiceAccount", "User", "Group"], findings),
     }
 }
 
 fn keep_role(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    if new["roleRef"] != old["roleRef"] {
-        findings.invalid(Path::root("roleRef"), &new["roleRef"], IMMUTABLE);
-    }
-    findings.done()
+    findings_at(new, RoleBinding::ROLE_REF, |role, findings| {
+        if role.read() != RoleBinding::of(old).role_ref() {
+            role.invalid(IMMUTABLE, findings);
+        }
+    })
 }
 
-fn binding_cells(binding: &Value, now_us: i64) -> Vec<Cell> {
-    let role = &binding["roleRef"];
-    let of = |kind: &str| {
-        let subjects = items(binding, "subjects").iter().filter(|s| text(s, "kind") == kind);
-        let name = |s: &Value| match kind {
-            "ServiceAccount" => format!("{}/{}", text(s, "namespace"), text(s, "name")),
-            _ => text(s, "name").to_owned(),
+fn binding_cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let binding = RoleBinding::of(object);
+    let of = |kind: &str| -> Cell {
+        let subjects = binding.subjects().iter().filter(|subject| subject.kind() == kind);
+        let name = |subject: &Subject| match kind {
+            "ServiceAccount" => format!("{}/{}", subject.namespace(), subject.name()),
+            _ => subject.name().to_owned(),
         };
-        json!(subjects.map(name).collect::<Vec<_>>().join(", "))
+        subjects.map(name).collect::<Vec<_>>().join(", ").into()
     };
+    let role = binding.role_ref();
     vec![
-        format!("{}/{}", text(role, "kind"), text(role, "name")).into(),
-        age(binding, now_us),
+        format!("{}/{}", role.kind(), role.name()).into(),
+        age(object, now_us),
         of("User"),
         of("Group"),
         of("ServiceAccount"),
@@ -210,6 +192,8 @@ fn binding_cells(binding: &Value, now_us: i64) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

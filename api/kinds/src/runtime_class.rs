@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{ResourceRequirements, Toleration};
+use api_types::node::{Overhead, RuntimeClass, Scheduling};
+use api_types::{View, typed};
 
-use crate::findings::Findings;
 use crate::kind::{age, column};
-use crate::path::{Path, part, text};
 use crate::quantity::canonicalize_list;
-use crate::validation::{Field, immutable};
+use crate::validation::{findings_of, immutable_fields};
 use crate::{Causes, Kind, Scope, Strategy, meta, names, pod};
 
 /// RuntimeClass.
@@ -21,36 +22,40 @@ pub static RUNTIME_CLASS: Kind = Kind {
     schema: "io.k8s.api.node.v1.RuntimeClass",
     strategy: Strategy {
         default: |class| {
-            part(class, "overhead")
-                .and_then(|overhead| part(overhead, "podFixed"))
-                .into_iter()
-                .for_each(canonicalize_list);
+            let overhead = RuntimeClass::of_mut(class).get_mut(RuntimeClass::OVERHEAD);
+            if let Some(fixed) = overhead.and_then(|overhead| overhead.get_mut(Overhead::POD_FIXED)) {
+                canonicalize_list(fixed.json_mut());
+            }
         },
         validate,
-        validate_update: |new, old| immutable(new, old, &["handler"]),
+        validate_update: |new, old| immutable_fields(new, old, &[RuntimeClass::HANDLER]),
         unconditional_update: false,
         create_on_update: true,
         ..Strategy::PLAIN
     },
     columns: &[column("Handler"), column("Age")],
-    cells: |class, now_us| vec![text(class, "handler").into(), age(class, now_us)],
+    cells: |class, now_us| vec![RuntimeClass::of(class).handler().into(), age(class, now_us)],
     ..Kind::BASE
 };
 
-fn validate(class: &Value) -> Causes {
-    let mut findings = Findings::default();
-    Field::of(class, "handler").required_name(names::dns1123_label, &mut findings);
-    let overhead = json!({"limits": class["overhead"]["podFixed"].clone()});
-    pod::check_resources(&overhead, Path::root("overhead"), &mut findings);
-    let scheduling = Field::of(class, "scheduling");
-    meta::labels(scheduling.value, scheduling.at, "nodeSelector", &mut findings);
-    pod::check_tolerations(scheduling.value, scheduling.at, &mut findings);
-    let tolerations = scheduling.get("tolerations");
-    let mut seen = BTreeSet::new();
-    for toleration in tolerations.items() {
-        if !seen.insert(["key", "operator", "value", "effect"].map(|field| text(toleration.value, field))) {
-            findings.duplicate(toleration.at, toleration.value);
+fn validate(object: &Value) -> Causes {
+    findings_of::<RuntimeClass>(object, |class, findings| {
+        class.field(RuntimeClass::HANDLER).required_name(names::dns1123_label, findings);
+        let overhead = class.field(RuntimeClass::OVERHEAD);
+        let resources = typed!(ResourceRequirements { limits: overhead.pod_fixed() });
+        pod::check_resources(resources.json(), overhead.at, findings);
+        let scheduling = class.field(RuntimeClass::SCHEDULING);
+        meta::validate_labels(scheduling.field(Scheduling::NODE_SELECTOR), findings);
+        pod::check_tolerations(scheduling.value, scheduling.at, findings);
+        let tolerations = scheduling.field(Scheduling::TOLERATIONS);
+        let mut seen = BTreeSet::new();
+        for item in tolerations.items() {
+            let toleration = item.read();
+            let operator = toleration.text(Toleration::OPERATOR).unwrap_or_default();
+            let effect = toleration.text(Toleration::EFFECT).unwrap_or_default();
+            if !seen.insert([toleration.key(), operator, toleration.value(), effect]) {
+                findings.duplicate(item.at, item.value);
+            }
         }
-    }
-    findings.done()
+    })
 }

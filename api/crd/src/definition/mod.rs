@@ -11,7 +11,7 @@ mod walk;
 
 use api_json::Value;
 use api_kinds::Causes;
-use api_kinds::apiextensions::each_version;
+use api_kinds::apiextensions::{each_schema, each_selectable_fields};
 use api_kinds::findings::Findings;
 use api_kinds::path::{Path, has, items};
 
@@ -25,12 +25,12 @@ pub fn validate_schemas(crd: &Value, old: Option<&Value>) -> Causes {
     }
     let mut findings = Findings::default();
     let known = old.map(|old| items(&old["spec"], "versions")).unwrap_or_default();
-    each_version(crd, "schema", "validation", |version, at| {
+    each_schema(crd, |version, at| {
         if let Some(schema) = version["schema"].get("openAPIV3Schema").filter(|_| !known.contains(version)) {
             findings.extend(validate(schema, has(&version["subresources"], "status"), at.field("openAPIV3Schema")));
         }
     });
-    each_version(crd, "selectableFields", "selectableFields", |version, at| {
+    each_selectable_fields(crd, |version, at| {
         selectable_fields::validate(version, at, &mut findings);
     });
     findings.done()

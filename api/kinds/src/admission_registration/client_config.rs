@@ -1,35 +1,34 @@
 //! `WebhookClientConfig`: a webhook is reached by a URL or through a Service.
 
-use api_json::Value;
+use api_types::View;
+use api_types::admissionregistration::{ServiceReference, WebhookClientConfig};
 
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{self, Path, part};
-use crate::validation::{Field, service_reference};
+use crate::validation::{Cursor, service_reference};
 
 const FORM: &str = "desired format: https://host[/path]";
 
 /// A Service is called on the port of HTTPS.
-pub fn default(config: &mut Value) {
-    if let Some(service) = part(config, "service") {
-        path::default(service, "port", || 443.into());
+pub(super) fn default(config: &mut WebhookClientConfig) {
+    if let Some(service) = config.get_mut(WebhookClientConfig::SERVICE) {
+        service.set_default(ServiceReference::PORT, 443);
     }
 }
 
 /// Findings about a client configuration.
-pub fn validate(config: &Value, at: Path<'_>, findings: &mut Findings) {
-    let config = Field { value: config, at };
-    match (config.find("url"), config.find("service")) {
+pub(super) fn validate(config: Cursor<'_, WebhookClientConfig>, findings: &mut Findings) {
+    match (config.find(WebhookClientConfig::URL), config.find(WebhookClientConfig::SERVICE)) {
         (Some(url), None) => validate_url(url, findings),
         (None, Some(service)) => {
             service_reference(service, findings);
-            validate_path(service.get("path"), findings);
+            validate_path(service.field(ServiceReference::PATH), findings);
         }
-        _ => findings.required(at, "exactly one of url or service is required"),
+        _ => findings.required(config.at, "exactly one of url or service is required"),
     }
 }
 
-fn validate_url(url: Field<'_>, findings: &mut Findings) {
+fn validate_url(url: Cursor<'_, String>, findings: &mut Findings) {
     let (rest, fragment) = url.text().split_once('#').unwrap_or((url.text(), ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (scheme, rest) = rest.split_once("://").unwrap_or_default();
@@ -53,7 +52,7 @@ fn validate_url(url: Field<'_>, findings: &mut Findings) {
     }
 }
 
-fn validate_path(path: Field<'_>, findings: &mut Findings) {
+fn validate_path(path: Cursor<'_, String>, findings: &mut Findings) {
     if matches!(path.text(), "" | "/") {
         return;
     }

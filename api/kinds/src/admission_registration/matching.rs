@@ -2,76 +2,86 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
+use api_types::admissionregistration::{
+    MatchCondition, MatchPolicyType, MatchResources, NamedRuleWithOperations as Rule, ScopeType,
+};
+use api_types::meta::LabelSelector;
+use api_types::{Field, ListOf, View};
 
+use crate::defaults::Defaults;
 use crate::findings::Findings;
-use crate::path::{self, each_mut};
-use crate::validation::Field;
+use crate::validation::Cursor;
 use crate::{names, selector};
 
-/// Webhooks have the first list of rules, `MatchResources` the other two.
-const RULE_LISTS: [&str; 3] = ["rules", "resourceRules", "excludeResourceRules"];
-const SELECTORS: [&str; 2] = ["namespaceSelector", "objectSelector"];
+/// The lists of rules: what matches, and what is excluded.
+const RULE_LISTS: [Field<MatchResources, ListOf<Rule>>; 2] =
+    [MatchResources::RESOURCE_RULES, MatchResources::EXCLUDE_RESOURCE_RULES];
+const SELECTORS: [Field<MatchResources, LabelSelector>; 2] =
+    [MatchResources::NAMESPACE_SELECTOR, MatchResources::OBJECT_SELECTOR];
 /// Kubernetes' limit.
 const CONDITIONS_MAX: usize = 64;
 
-/// Defaults of a webhook, or of `MatchResources`.
-pub(super) fn default(matcher: &mut Value) {
-    path::default(matcher, "matchPolicy", || "Equivalent".into());
+/// Defaults of `MatchResources`, or of the policy and the selectors of a webhook, which has the same fields for them.
+pub(super) fn default(matcher: &mut MatchResources) {
+    matcher.set_default(MatchResources::MATCH_POLICY, MatchPolicyType::Equivalent);
     for name in SELECTORS {
-        path::default(matcher, name, || json!({}));
+        matcher.entry(name);
     }
     for list in RULE_LISTS {
-        each_mut(matcher, list).for_each(|rule| path::default(rule, "scope", || "*".into()));
+        matcher.each_mut(list).for_each(|rule| rule.set_default(Rule::SCOPE, ScopeType::All));
     }
 }
 
-/// Findings about the rules and selectors of a webhook, or of `MatchResources`.
-pub(super) fn validate(matcher: Field<'_>, findings: &mut Findings) {
+/// Findings about `MatchResources`, or about the policy and the selectors of a webhook.
+pub(super) fn validate(matcher: Cursor<'_, MatchResources>, findings: &mut Findings) {
     for list in RULE_LISTS {
-        matcher.get(list).items().for_each(|rule| validate_rule(rule, findings));
+        matcher.field(list).items().for_each(|rule| validate_rule(rule, findings));
     }
-    matcher.get("matchPolicy").one_of(&["Equivalent", "Exact"], findings);
+    matcher.field(MatchResources::MATCH_POLICY).known(findings);
     for name in SELECTORS {
-        selector::validate(&matcher.value[name], matcher.at.field(name), findings);
+        selector::validate_label_selector(matcher.field(name), findings);
     }
 }
 
-pub(super) fn validate_conditions(conditions: Field<'_>, findings: &mut Findings) {
+pub(super) fn validate_conditions(conditions: Cursor<'_, ListOf<MatchCondition>>, findings: &mut Findings) {
     conditions.each(CONDITIONS_MAX, findings, &|condition, findings| {
-        require_expression(condition.get("expression"), "", findings);
-        condition.get("name").required_name(names::qualified_name, findings);
+        require_expression(condition.field(MatchCondition::EXPRESSION), "", findings);
+        condition.field(MatchCondition::NAME).required_name(names::qualified_name, findings);
     });
-    conditions.unique_field("name", findings);
+    conditions.unique_field(MatchCondition::NAME, findings);
 }
 
 /// An expression must be more than white space.
-pub(super) fn require_expression(expression: Field<'_>, detail: &str, findings: &mut Findings) {
+pub(super) fn require_expression(expression: Cursor<'_, String>, detail: &str, findings: &mut Findings) {
     if expression.text().trim().is_empty() {
         findings.required(expression.at, detail);
     }
 }
 
-fn validate_rule(rule: Field<'_>, findings: &mut Findings) {
-    let resource_names = rule.get("resourceNames");
+/// The rule of a webhook is one without `resourceNames`.
+pub(super) fn validate_rule(rule: Cursor<'_, Rule>, findings: &mut Findings) {
+    let resource_names = rule.field(Rule::RESOURCE_NAMES);
     resource_names.items().for_each(|name| name.name(names::path_segment, findings));
     resource_names.unique(findings);
-    for (list, others) in [("operations", "operations"), ("apiGroups", "API groups"), ("apiVersions", "API versions")] {
-        rule.get(list).require("", findings);
-        rule.get(list).lone_wildcard(others, findings);
+    let (operations, versions) = (rule.field(Rule::OPERATIONS), rule.field(Rule::API_VERSIONS));
+    for (list, others) in [
+        (operations.cast::<ListOf<String>>(), "operations"),
+        (rule.field(Rule::API_GROUPS), "API groups"),
+        (versions, "API versions"),
+    ] {
+        list.require("", findings);
+        list.lone_wildcard(others, findings);
     }
-    for operation in rule.get("operations").items() {
-        operation.one_of(&["*", "CONNECT", "CREATE", "DELETE", "UPDATE"], findings);
-    }
-    for version in rule.get("apiVersions").items() {
+    operations.items().for_each(|operation| operation.known(findings));
+    for version in versions.items() {
         version.require("", findings);
     }
-    validate_resources(rule.get("resources"), findings);
-    rule.get("scope").one_of(&["*", "Cluster", "Namespaced"], findings);
+    validate_resources(rule.field(Rule::RESOURCES), findings);
+    rule.field(Rule::SCOPE).known(findings);
 }
 
 /// No resource may be named that an earlier wildcard covers.
-fn validate_resources(resources: Field<'_>, findings: &mut Findings) {
+fn validate_resources(resources: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
     resources.require("", findings);
     let mut earlier = BTreeSet::new();
     for item in resources.items() {
@@ -84,10 +94,10 @@ fn validate_resources(resources: Field<'_>, findings: &mut Findings) {
         }
         earlier.insert(item.text());
     }
-    if resources.count() > 1 && resources.contains("*/*") {
+    if resources.len() > 1 && resources.contains("*/*") {
         resources.invalid("if '*/*' is present, must not specify other resources", findings);
     }
-    let last_plain = resources.items().map(|item| item.text()).filter(|name| !name.contains('/')).last();
+    let last_plain = resources.iter().rfind(|name| !name.contains('/'));
     if resources.contains("*") && last_plain != Some("*") {
         resources.invalid("if '*' is present, must not specify other resources without subresources", findings);
     }

@@ -1,6 +1,6 @@
 //! admissionregistration.k8s.io/v1: webhooks and policies. Their CEL is compiled by the API server, not here.
 
-pub mod client_config;
+mod client_config;
 mod matching;
 pub mod mutating_policy;
 mod policy;
@@ -16,6 +16,3 @@ const BASE: Kind = Kind {
     ..Kind::BASE
 };
 const STRATEGY: Strategy = Strategy { unconditional_update: false, ..strategy::SPEC_ONLY };
-
-const FAILURE_POLICIES: &[&str] = &["Fail", "Ignore"];
-const REINVOCATION_POLICIES: &[&str] = &["IfNeeded", "Never"];

@@ -1,12 +1,17 @@
-//! What validating and mutating admission policies share, and what their bindings share.
+//! What validating and mutating admission policies share, and what their bindings share. Both are read as the validating kind.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::View;
+use api_types::admissionregistration::{
+    FailurePolicyType, MatchResources, ParamKind, ParamRef, ValidatingAdmissionPolicy as Policy,
+    ValidatingAdmissionPolicyBinding as Binding, ValidatingAdmissionPolicyBindingSpec as BindingSpec,
+    ValidatingAdmissionPolicySpec as Spec, Variable,
+};
 
-use super::{BASE, FAILURE_POLICIES, STRATEGY, matching};
+use super::{BASE, STRATEGY, matching};
 use crate::findings::Findings;
 use crate::kind::{age, column};
-use crate::path::{count, default, has, part, text};
-use crate::validation::Field;
+use crate::validation::Cursor;
 use crate::{Cell, Kind, Strategy, names, selector};
 
 /// Words of CEL that cannot name a variable.
@@ -15,7 +20,8 @@ const RESERVED_WORDS: &str = "as break const continue else false for function if
 pub(super) const BINDING: Kind = Kind {
     strategy: Strategy {
         default: |binding| {
-            part(binding, "spec").and_then(|spec| part(spec, "matchResources")).into_iter().for_each(matching::default);
+            let spec = Binding::of_mut(binding).get_mut(Binding::SPEC);
+            spec.and_then(|spec| spec.get_mut(BindingSpec::MATCH_RESOURCES)).into_iter().for_each(matching::default);
         },
         ..STRATEGY
     },
@@ -25,33 +31,32 @@ pub(super) const BINDING: Kind = Kind {
 };
 
 pub(super) fn set_defaults(policy: &mut Value) {
-    default(policy, "spec", || json!({}));
-    let spec = &mut policy["spec"];
-    default(spec, "failurePolicy", || "Fail".into());
-    part(spec, "matchConstraints").into_iter().for_each(matching::default);
+    let spec = Policy::of_mut(policy).spec_mut();
+    spec.set_default(Spec::FAILURE_POLICY, FailurePolicyType::Fail);
+    spec.get_mut(Spec::MATCH_CONSTRAINTS).into_iter().for_each(matching::default);
 }
 
-pub(super) fn validate(spec: Field<'_>, findings: &mut Findings) {
-    spec.get("failurePolicy").one_of(FAILURE_POLICIES, findings);
-    if let Some(kind) = spec.find("paramKind") {
-        kind.get("apiVersion").required_name(api_version, findings);
-        kind.get("kind").required_name(kind_name, findings);
+pub(super) fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    spec.field(Spec::FAILURE_POLICY).known(findings);
+    if let Some(kind) = spec.find(Spec::PARAM_KIND) {
+        kind.field(ParamKind::API_VERSION).required_name(api_version, findings);
+        kind.field(ParamKind::KIND).required_name(kind_name, findings);
     }
-    let constraints = spec.get("matchConstraints");
+    let constraints = spec.field(Spec::MATCH_CONSTRAINTS);
     if constraints.require("", findings) {
         matching::validate(constraints, findings);
-        constraints.get("resourceRules").require("", findings);
+        constraints.field(MatchResources::RESOURCE_RULES).require("", findings);
     }
-    matching::validate_conditions(spec.get("matchConditions"), findings);
-    for variable in spec.get("variables").items() {
-        let name = variable.get("name");
+    matching::validate_conditions(spec.field(Spec::MATCH_CONDITIONS), findings);
+    for variable in spec.field(Spec::VARIABLES).items() {
+        let name = variable.field(Variable::NAME);
         let is_reserved = RESERVED_WORDS.split(' ').any(|word| word == name.text());
         if name.require("name is not specified", findings)
             && (is_reserved || !names::c_identifier(name.text()).is_empty())
         {
             name.invalid("must be a valid CEL identifier", findings);
         }
-        matching::require_expression(variable.get("expression"), "expression is not specified", findings);
+        matching::require_expression(variable.field(Variable::EXPRESSION), "expression is not specified", findings);
     }
 }
 
@@ -69,38 +74,41 @@ fn kind_name(kind: &str) -> Vec<String> {
     messages.iter().map(|message| format!("may have mixed case, but should otherwise match: {message}")).collect()
 }
 
-pub(super) fn validate_binding(spec: Field<'_>, findings: &mut Findings) {
-    spec.get("policyName").required_name(names::dns1123_subdomain, findings);
-    if let Some(reference) = spec.find("paramRef") {
-        let (name, labels) = (reference.get("name"), reference.get("selector"));
+pub(super) fn validate_binding(spec: Cursor<'_, BindingSpec>, findings: &mut Findings) {
+    spec.field(BindingSpec::POLICY_NAME).required_name(names::dns1123_subdomain, findings);
+    if let Some(reference) = spec.find(BindingSpec::PARAM_REF) {
+        let (name, labels) = (reference.field(ParamRef::NAME), reference.field(ParamRef::SELECTOR));
         name.optional_name(names::path_segment, findings);
-        selector::validate(labels.value, labels.at, findings);
-        if name.is_empty() && labels.is_empty() {
+        selector::validate_label_selector(labels, findings);
+        if name.is_blank() && labels.is_blank() {
             findings.required(reference.at, "one of name or selector must be specified");
-        } else if !name.is_empty() && !labels.is_empty() {
-            [name, labels].iter().for_each(|field| field.forbid("name and selector are mutually exclusive", findings));
+        } else if !name.is_blank() && !labels.is_blank() {
+            for at in [name.at, labels.at] {
+                findings.forbidden(at, "name and selector are mutually exclusive");
+            }
         }
-        reference.get("parameterNotFoundAction").required_one_of(&["Deny", "Allow"], findings);
+        reference.field(ParamRef::PARAMETER_NOT_FOUND_ACTION).required_one_of(&["Deny", "Allow"], findings);
     }
-    matching::validate(spec.get("matchResources"), findings);
+    matching::validate(spec.field(BindingSpec::MATCH_RESOURCES), findings);
 }
 
-/// The cells of a policy whose rules are in the list of this name.
-pub(super) fn cells(policy: &Value, list: &str, now_us: i64) -> Vec<Cell> {
-    let kind = match &policy["spec"]["paramKind"] {
-        kind if kind.is_null() => "<unset>".to_owned(),
-        kind => format!("{}/{}", text(kind, "apiVersion"), text(kind, "kind")),
+/// The cells of a policy with this many validations or mutations.
+pub(super) fn cells(policy: &Value, rules: usize, now_us: i64) -> Vec<Cell> {
+    let kind = match Policy::of(policy).spec().param_kind().present() {
+        None => "<unset>".to_owned(),
+        Some(kind) => format!("{}/{}", kind.api_version(), kind.kind()),
     };
-    vec![count(&policy["spec"], list).into(), kind.into(), age(policy, now_us)]
+    vec![rules.into(), kind.into(), age(policy, now_us)]
 }
 
 fn binding_cells(binding: &Value, now_us: i64) -> Vec<Cell> {
-    let reference = &binding["spec"]["paramRef"];
-    let parameters = match (text(reference, "namespace"), text(reference, "name")) {
-        (_, "") if has(reference, "selector") => selector::format(&reference["selector"]),
+    let spec = Binding::of(binding).spec();
+    let reference = spec.param_ref();
+    let parameters = match (reference.namespace(), reference.name()) {
+        (_, "") if reference.has(ParamRef::SELECTOR) => selector::format(reference.selector().json()),
         (_, "") => "<unset>".to_owned(),
         ("", name) => format!("*/{name}"),
         (namespace, name) => format!("{namespace}/{name}"),
     };
-    vec![text(&binding["spec"], "policyName").into(), parameters.into(), age(binding, now_us)]
+    vec![spec.policy_name().into(), parameters.into(), age(binding, now_us)]
 }

@@ -1,13 +1,18 @@
 //! ValidatingAdmissionPolicy and its binding.
 
 use api_json::Value;
+use api_types::admissionregistration::{
+    AuditAnnotation, ExpressionWarning, TypeChecking, ValidatingAdmissionPolicy as Policy,
+    ValidatingAdmissionPolicyBinding as Binding, ValidatingAdmissionPolicyBindingSpec as BindingSpec,
+    ValidatingAdmissionPolicySpec as Spec, ValidatingAdmissionPolicyStatus as Status, Validation, ValidationAction,
+};
+use api_types::{ListOf, View};
 
 use super::matching::require_expression;
 use super::{BASE, policy};
 use crate::findings::Findings;
 use crate::kind::{column, integer, status};
-use crate::path::text;
-use crate::validation::{Field, check, conditions};
+use crate::validation::{Cursor, conditions, findings_at};
 use crate::{Causes, Kind, Strategy, names, strategy};
 
 /// Kubernetes' limits.
@@ -25,12 +30,12 @@ pub static VALIDATING_ADMISSION_POLICY: Kind = Kind {
         default: policy::set_defaults,
         prepare_status: strategy::take_status_alone,
         validate,
-        validate_status: |new, _| check(new, "status", validate_status),
+        validate_status: |new, _| findings_at(new, Policy::STATUS, validate_status),
         unconditional_update: false,
         ..Strategy::SPEC_AND_STATUS
     },
     columns: &[integer("Validations"), column("ParamKind"), column("Age")],
-    cells: |object, now_us| policy::cells(object, "validations", now_us),
+    cells: |object, now_us| policy::cells(object, Policy::of(object).spec().validations().len(), now_us),
     ..BASE
 };
 
@@ -40,66 +45,74 @@ pub static VALIDATING_ADMISSION_POLICY_BINDING: Kind = Kind {
     plural: "validatingadmissionpolicybindings",
     singular: "validatingadmissionpolicybinding",
     schema: "io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBinding",
-    strategy: Strategy { validate: |binding| check(binding, "spec", validate_binding), ..policy::BINDING.strategy },
+    strategy: Strategy {
+        validate: |binding| findings_at(binding, Binding::SPEC, validate_binding),
+        ..policy::BINDING.strategy
+    },
     ..policy::BINDING
 };
 
 fn validate(object: &Value) -> Causes {
-    check(object, "spec", |spec, findings| {
+    findings_at(object, Policy::SPEC, |spec, findings| {
         policy::validate(spec, findings);
-        let (validations, annotations) = (spec.get("validations"), spec.get("auditAnnotations"));
+        let (validations, annotations) = (spec.field(Spec::VALIDATIONS), spec.field(Spec::AUDIT_ANNOTATIONS));
         if validations.is_empty() && annotations.is_empty() {
-            for list in [validations, annotations] {
-                findings.required(list.at, "validations or auditAnnotations must contain at least one item");
+            for at in [validations.at, annotations.at] {
+                findings.required(at, "validations or auditAnnotations must contain at least one item");
             }
         }
         validations.items().for_each(|rule| validate_rule(rule, findings));
-        validate_audit_annotations(annotations, text(&object["metadata"], "name"), findings);
+        validate_audit_annotations(annotations, Policy::of(object).metadata().name(), findings);
     })
 }
 
-fn validate_rule(rule: Field<'_>, findings: &mut Findings) {
-    require_expression(rule.get("expression"), "expression is not specified", findings);
-    let message = rule.get("message");
-    for field in [rule.get("messageExpression"), message] {
-        if !field.is_empty() && field.text().trim().is_empty() {
+fn validate_rule(rule: Cursor<'_, Validation>, findings: &mut Findings) {
+    require_expression(rule.field(Validation::EXPRESSION), "expression is not specified", findings);
+    let message = rule.field(Validation::MESSAGE);
+    for field in [rule.field(Validation::MESSAGE_EXPRESSION), message] {
+        if !field.is_blank() && field.text().trim().is_empty() {
             field.invalid("must be non-empty if specified", findings);
         }
     }
     if message.text().trim().contains(['\n', '\r']) {
         message.invalid("must not contain line breaks", findings);
     }
-    rule.get("reason").one_of(&["Forbidden", "Invalid", "RequestEntityTooLarge"], findings);
+    rule.field(Validation::REASON).one_of(&["Forbidden", "Invalid", "RequestEntityTooLarge"], findings);
 }
 
-fn validate_audit_annotations(annotations: Field<'_>, policy_name: &str, findings: &mut Findings) {
+fn validate_audit_annotations(
+    annotations: Cursor<'_, ListOf<AuditAnnotation>>,
+    policy_name: &str,
+    findings: &mut Findings,
+) {
     annotations.each(AUDIT_ANNOTATIONS_MAX, findings, &|annotation, findings| {
-        let key = format!("{policy_name}/{}", text(annotation.value, "key"));
-        findings.names(annotation.at.field("key"), &key, names::qualified_name(&key));
-        let expression = annotation.get("valueExpression");
+        let key = format!("{policy_name}/{}", annotation.key());
+        findings.names(annotation.at.child(AuditAnnotation::KEY), &key, names::qualified_name(&key));
+        let expression = annotation.field(AuditAnnotation::VALUE_EXPRESSION);
         require_expression(expression, "valueExpression is not specified", findings);
         if expression.text().trim().len() > AUDIT_EXPRESSION_BYTES_MAX {
             findings.required(expression.at, &format!("must not exceed {AUDIT_EXPRESSION_BYTES_MAX} bytes in length"));
         }
     });
-    annotations.unique_field("key", findings);
+    annotations.unique_field(AuditAnnotation::KEY, findings);
 }
 
-fn validate_status(status: Field<'_>, findings: &mut Findings) {
-    for warning in status.get("typeChecking.expressionWarnings").items() {
-        warning.get("warning").require("", findings);
-        warning.get("fieldRef").require("", findings);
+fn validate_status(status: Cursor<'_, Status>, findings: &mut Findings) {
+    for warning in status.field(Status::TYPE_CHECKING).field(TypeChecking::EXPRESSION_WARNINGS).items() {
+        warning.field(ExpressionWarning::WARNING).require("", findings);
+        warning.field(ExpressionWarning::FIELD_REF).require("", findings);
     }
-    conditions::validate(status.get("conditions"), findings);
+    conditions::validate(status.field(Status::CONDITIONS), findings);
 }
 
-fn validate_binding(spec: Field<'_>, findings: &mut Findings) {
+fn validate_binding(spec: Cursor<'_, BindingSpec>, findings: &mut Findings) {
     policy::validate_binding(spec, findings);
-    let actions = spec.get("validationActions");
+    let actions = spec.field(BindingSpec::VALIDATION_ACTIONS);
     actions.require("at least one validation action is required", findings);
-    actions.items().for_each(|action| action.one_of(&["Audit", "Deny", "Warn"], findings));
+    actions.items().for_each(|action| action.known(findings));
     actions.unique(findings);
-    if actions.contains("Deny") && actions.contains("Warn") {
+    let has = |wanted| actions.iter().any(|action| action == Some(wanted));
+    if has(ValidationAction::Deny) && has(ValidationAction::Warn) {
         let message = "must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)";
         actions.invalid(message, findings);
     }

@@ -1,26 +1,33 @@
-//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration.
+//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration. Both are read as the first, which has one more field.
 
 use std::collections::BTreeSet;
 
 use api_json::Value;
+use api_types::admissionregistration::{
+    FailurePolicyType, MatchResources, MutatingWebhook as Webhook, MutatingWebhookConfiguration as Configuration,
+    ReinvocationPolicyType, RuleWithOperations, ScopeType,
+};
+use api_types::{ListOf, View};
 
-use super::{BASE, FAILURE_POLICIES, REINVOCATION_POLICIES, STRATEGY, client_config, matching};
+use super::{BASE, STRATEGY, client_config, matching};
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::{age, column, integer};
-use crate::path::{count, default, each_mut, part};
 use crate::strategy::bump_generation_by;
-use crate::validation::{Field, check};
+use crate::validation::{Cursor, findings_at};
 use crate::{Kind, Strategy, names};
 
 const CONFIGURATION: Kind = Kind {
     strategy: Strategy {
         default: set_defaults,
-        prepare_update: |new, old| bump_generation_by("webhooks", new, old),
-        validate: |configuration| check(configuration, "webhooks", validate),
+        prepare_update: |new, old| bump_generation_by(Configuration::WEBHOOKS.name(), new, old),
+        validate: |configuration| findings_at(configuration, Configuration::WEBHOOKS, validate),
         ..STRATEGY
     },
     columns: &[integer("Webhooks"), column("Age")],
-    cells: |configuration, now_us| vec![count(configuration, "webhooks").into(), age(configuration, now_us)],
+    cells: |configuration, now_us| {
+        vec![Configuration::of(configuration).webhooks().len().into(), age(configuration, now_us)]
+    },
     ..BASE
 };
 
@@ -33,7 +40,9 @@ pub static MUTATING_WEBHOOK_CONFIGURATION: Kind = Kind {
     strategy: Strategy {
         default: |configuration| {
             set_defaults(configuration);
-            each_mut(configuration, "webhooks").for_each(|hook| default(hook, "reinvocationPolicy", || "Never".into()));
+            for hook in Configuration::of_mut(configuration).each_mut(Configuration::WEBHOOKS) {
+                hook.set_default(Webhook::REINVOCATION_POLICY, ReinvocationPolicyType::Never);
+            }
         },
         ..CONFIGURATION.strategy
     },
@@ -50,28 +59,32 @@ pub static VALIDATING_WEBHOOK_CONFIGURATION: Kind = Kind {
 };
 
 fn set_defaults(configuration: &mut Value) {
-    for hook in each_mut(configuration, "webhooks") {
-        default(hook, "failurePolicy", || "Fail".into());
-        matching::default(hook);
-        default(hook, "timeoutSeconds", || 10.into());
-        part(hook, "clientConfig").into_iter().for_each(client_config::default);
+    for hook in Configuration::of_mut(configuration).each_mut(Configuration::WEBHOOKS) {
+        hook.set_default(Webhook::FAILURE_POLICY, FailurePolicyType::Fail);
+        matching::default(MatchResources::of_mut(hook.json_mut()));
+        hook.each_mut(Webhook::RULES).for_each(|rule| rule.set_default(RuleWithOperations::SCOPE, ScopeType::All));
+        hook.set_default(Webhook::TIMEOUT_SECONDS, 10);
+        hook.get_mut(Webhook::CLIENT_CONFIG).into_iter().for_each(client_config::default);
     }
 }
 
-fn validate(hooks: Field<'_>, findings: &mut Findings) {
+fn validate(hooks: Cursor<'_, ListOf<Webhook>>, findings: &mut Findings) {
     for hook in hooks.items() {
-        hook.get("name").required_name(fully_qualified, findings);
-        matching::validate(hook, findings);
-        hook.get("failurePolicy").one_of(FAILURE_POLICIES, findings);
-        hook.get("sideEffects").require("must specify one of None, NoneOnDryRun", findings);
-        hook.get("sideEffects").one_of(&["None", "NoneOnDryRun"], findings);
-        hook.get("timeoutSeconds").within(1..=30, "the timeout value must be between 1 and 30 seconds", findings);
-        hook.get("reinvocationPolicy").one_of(REINVOCATION_POLICIES, findings);
-        client_config::validate(&hook.value["clientConfig"], hook.at.field("clientConfig"), findings);
-        matching::validate_conditions(hook.get("matchConditions"), findings);
-        validate_review_versions(hook.get("admissionReviewVersions"), findings);
+        hook.field(Webhook::NAME).required_name(fully_qualified, findings);
+        hook.field(Webhook::RULES).items().for_each(|rule| matching::validate_rule(rule.cast(), findings));
+        matching::validate(hook.cast(), findings);
+        hook.field(Webhook::FAILURE_POLICY).known(findings);
+        let side_effects = hook.field(Webhook::SIDE_EFFECTS);
+        side_effects.require("must specify one of None, NoneOnDryRun", findings);
+        side_effects.one_of(&["None", "NoneOnDryRun"], findings);
+        let timeout = hook.field(Webhook::TIMEOUT_SECONDS);
+        timeout.within(1..=30, "the timeout value must be between 1 and 30 seconds", findings);
+        hook.field(Webhook::REINVOCATION_POLICY).known(findings);
+        client_config::validate(hook.field(Webhook::CLIENT_CONFIG), findings);
+        matching::validate_conditions(hook.field(Webhook::MATCH_CONDITIONS), findings);
+        validate_review_versions(hook.field(Webhook::ADMISSION_REVIEW_VERSIONS), findings);
     }
-    hooks.unique_field("name", findings);
+    hooks.unique_field(Webhook::NAME, findings);
 }
 
 fn fully_qualified(name: &str) -> Vec<String> {
@@ -82,7 +95,7 @@ fn fully_qualified(name: &str) -> Vec<String> {
     messages
 }
 
-fn validate_review_versions(versions: Field<'_>, findings: &mut Findings) {
+fn validate_review_versions(versions: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
     if !versions.require("must specify one of v1, v1beta1", findings) {
         return;
     }

@@ -1,10 +1,12 @@
 //! The annotation that definitions in Kubernetes' own groups need (KEP-2337).
 
 use api_json::Value;
+use api_types::View;
+use api_types::apiextensions::CustomResourceDefinition;
 
 use crate::Causes;
 use crate::findings::Findings;
-use crate::path::{Path, text};
+use crate::path::Path;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";
 const EXPLANATION: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
@@ -59,8 +61,9 @@ impl<'a> Approval<'a> {
     }
 }
 
-fn approval(crd: &Value) -> Option<Approval<'_>> {
-    Approval::of(text(&crd["spec"], "group"), text(&crd["metadata"]["annotations"], ANNOTATION))
+fn approval(object: &Value) -> Option<Approval<'_>> {
+    let crd = CustomResourceDefinition::of(object);
+    Approval::of(crd.spec().group(), crd.metadata().annotations().at(ANNOTATION))
 }
 
 pub(super) fn validate(new: &Value, old: Option<&Value>) -> Causes {

@@ -1,89 +1,85 @@
 //! Validation of `spec.conversion`. Findings have the paths of Kubernetes' internal type, as there.
 
+use std::collections::BTreeSet;
+
 use api_json::Value;
+use api_types::apiextensions::{CustomResourceConversion as Conversion, ServiceReference, WebhookClientConfig};
+use api_types::{ListOf, View};
 
 use crate::certificates::x509;
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, has, integer, items, text};
+use crate::path::Path;
+use crate::validation::{Cursor, service_reference};
 
-const AT: Path<'static> = Path::root("spec.conversion");
 const CLIENT: Path<'static> = Path::root("spec.conversion.webhookClientConfig");
 const REVIEW_VERSIONS: Path<'static> = Path::root("spec.conversion.conversionReviewVersions");
 
-pub(super) fn validate(conversion: &Value, findings: &mut Findings) {
-    let webhook = &conversion["webhook"];
-    match text(conversion, "strategy") {
-        "" => findings.required(AT.field("strategy"), ""),
-        "Webhook" => {
-            client(&webhook["clientConfig"], findings);
-            return review_versions(webhook, findings);
-        }
-        other => findings.one_of(AT.field("strategy"), other, &["None", "Webhook"]),
+pub(super) fn validate(conversion: Cursor<'_, Conversion>, findings: &mut Findings) {
+    let config = Cursor::new(conversion.webhook().client_config().json(), CLIENT);
+    let versions = Cursor::new(conversion.webhook().conversion_review_versions().json(), REVIEW_VERSIONS);
+    conversion.field(Conversion::STRATEGY).required_one_of(&["None", "Webhook"], findings);
+    if conversion.strategy() == "Webhook" {
+        client(config, findings);
+        review_versions(versions, findings);
+    } else {
+        let message = "should not be set when strategy is not set to Webhook";
+        config.forbid(message, findings);
+        versions.forbid(message, findings);
     }
-    for (field, at) in [("clientConfig", CLIENT), ("conversionReviewVersions", REVIEW_VERSIONS)] {
-        if has(webhook, field) {
-            findings.forbidden(at, "should not be set when strategy is not set to Webhook");
-        }
-    }
+}
+
+fn bundle(conversion: &Conversion) -> &Value {
+    conversion.webhook().client_config().json_at(WebhookClientConfig::CA_BUNDLE)
 }
 
 /// Whether a conversion has a `caBundle` without a certificate, such as the placeholder of a manifest.
-pub(super) fn has_invalid_bundle(conversion: &Value) -> bool {
-    let bundle = x509::bytes(&conversion["webhook"]["clientConfig"]["caBundle"]);
-    !bundle.is_empty() && !x509::has_certificate(&bundle)
+pub(super) fn has_invalid_bundle(conversion: &Conversion) -> bool {
+    let pem = x509::bytes(bundle(conversion));
+    !pem.is_empty() && !x509::has_certificate(&pem)
 }
 
 /// For an established definition: a placeholder must not replace the bundle that was injected.
-pub(super) fn validate_update(new: &Value, old: &Value, findings: &mut Findings) {
+pub(super) fn validate_update(new: &Conversion, old: &Conversion, findings: &mut Findings) {
     if has_invalid_bundle(new) && !has_invalid_bundle(old) {
         let why = "unable to load root certificates: unable to parse bytes as PEM block";
-        findings.invalid(CLIENT.field("caBundle"), &new["webhook"]["clientConfig"]["caBundle"], why);
+        findings.invalid(CLIENT.child(WebhookClientConfig::CA_BUNDLE), bundle(new), why);
     }
 }
 
-fn client(config: &Value, findings: &mut Findings) {
-    match (has(config, "url"), has(config, "service")) {
-        _ if config.is_null() => findings.required(CLIENT, "required when strategy is set to Webhook"),
-        (true, false) => url(text(config, "url"), findings),
-        (false, true) => {
-            let (service, at) = (&config["service"], CLIENT.field("service"));
-            for field in ["name", "namespace"].into_iter().filter(|field| text(service, field).is_empty()) {
-                findings.required(at.field(field), "");
-            }
-            for fault in names::port_number(integer(service, "port")) {
-                findings.invalid(at.field("port"), &service["port"], &format!("port is not valid: {fault}"));
-            }
-            if text(service, "path").starts_with(|first| first != '/') {
-                findings.invalid(at.field("path"), &service["path"], "must start with a '/'");
+fn client(config: Cursor<'_, WebhookClientConfig>, findings: &mut Findings) {
+    match (config.find(WebhookClientConfig::URL), config.find(WebhookClientConfig::SERVICE)) {
+        _ if !config.is_set() => findings.required(config.at, "required when strategy is set to Webhook"),
+        (Some(given), None) => url(given, findings),
+        (None, Some(service)) => {
+            service_reference(service.cast::<api_types::admissionregistration::ServiceReference>(), findings);
+            if service.path().starts_with(|first| first != '/') {
+                service.field(ServiceReference::PATH).invalid("must start with a '/'", findings);
             }
         }
-        _ => findings.required(CLIENT, "exactly one of url or service is required"),
+        _ => findings.required(config.at, "exactly one of url or service is required"),
     }
 }
 
-fn url(url: &str, findings: &mut Findings) {
-    let (scheme, _) = url.split_once("://").unwrap_or_default();
+fn url(url: Cursor<'_, String>, findings: &mut Findings) {
+    let (scheme, _) = url.text().split_once("://").unwrap_or_default();
     if scheme != "https" {
-        let why = "'https' is the only allowed URL scheme; desired format: https://host[/path]";
-        findings.invalid(CLIENT.field("url"), scheme, why);
+        findings.invalid(url.at, scheme, "'https' is the only allowed URL scheme; desired format: https://host[/path]");
     }
 }
 
-fn review_versions(webhook: &Value, findings: &mut Findings) {
-    let versions = items(webhook, "conversionReviewVersions");
-    if versions.is_empty() {
-        return findings.required(REVIEW_VERSIONS, "");
+fn review_versions(versions: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
+    if !versions.require("", findings) {
+        return;
     }
-    let mut seen = std::collections::BTreeSet::new();
-    for (index, version) in versions.iter().filter_map(Value::as_str).enumerate() {
-        if !seen.insert(version) {
-            findings.invalid(REVIEW_VERSIONS.index(index), version, "duplicate version");
+    let mut seen = BTreeSet::new();
+    for version in versions.items() {
+        if !seen.insert(version.text()) {
+            version.invalid("duplicate version", findings);
         }
-        findings.names(REVIEW_VERSIONS.index(index), version, names::dns1035_label(version));
+        version.name(names::dns1035_label, findings);
     }
     if !seen.contains("v1") && !seen.contains("v1beta1") {
-        let why = "must include at least one of v1, v1beta1";
-        findings.invalid(REVIEW_VERSIONS, &webhook["conversionReviewVersions"], why);
+        versions.invalid("must include at least one of v1, v1beta1", findings);
     }
 }

@@ -1,6 +1,8 @@
 //! A stored CustomResourceDefinition without its schemas, which are nearly all of its bytes.
 
 use api_json::Value;
+use api_types::View;
+use api_types::apiextensions::CustomResourceConversion;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -197,12 +199,13 @@ impl Crd {
 
     /// Whether the `caBundle` of its conversion webhook has no certificate. Such a definition is not established.
     pub fn has_invalid_ca_bundle(&self) -> bool {
-        conversion::has_invalid_bundle(&self.spec.conversion)
+        conversion::has_invalid_bundle(CustomResourceConversion::of(&self.spec.conversion))
     }
 
     /// `spec.conversion.webhook`; `None` when the versions differ in their name only.
     pub fn conversion_webhook(&self) -> Option<&Value> {
-        self.spec.conversion.get("webhook").filter(|webhook| webhook.get("clientConfig").is_some())
+        let webhook = CustomResourceConversion::of(&self.spec.conversion).webhook();
+        webhook.client_config().is_present().then(|| webhook.json())
     }
 
     /// Whether the condition of a type is true.
@@ -237,6 +240,8 @@ impl Crd {
 #[cfg(test)]
 mod tests {
     use api_json::json;
+    use api_types::apiextensions::CustomResourceDefinition;
+    use api_types::{ConditionStatus, typed};
 
     use super::*;
 
@@ -262,5 +267,72 @@ mod tests {
     #[test]
     fn a_definition_cannot_take_the_keys_of_a_builtin_kind() {
         assert!(established("ingresses", "networking.k8s.io", "").storage_kind().is_none());
+    }
+
+    fn parsed(definition: &CustomResourceDefinition) -> Crd {
+        Crd::parse(definition.json().to_string().as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn metadata_names_and_status_are_read() {
+        let crd = parsed(&typed!(CustomResourceDefinition {
+            metadata: {
+                name: "n", uid: "u", generation: 2, deletion_timestamp: "2026-01-01T00:00:00Z",
+                annotations: { "api-approved.kubernetes.io" => "unapproved" },
+            },
+            spec: {
+                group: "k8s.io",
+                scope: "Cluster",
+                names: { plural: "p", singular: "s", short_names: ["n"], kind: "K", list_kind: "L", categories: ["c"] },
+                conversion: { webhook: { client_config: { url: "u" } } },
+            },
+            status: {
+                accepted_names: { plural: "a" },
+                stored_versions: ["v1"],
+                conditions: [{
+                    type: "T", status: ConditionStatus::True, last_transition_time: "t", reason: "r", message: "m",
+                    observed_generation: 3,
+                }],
+            },
+        }));
+        assert_eq!((crd.name(), &*crd.metadata.uid, crd.metadata.generation), ("n", "u", 2));
+        assert!(crd.is_terminating() && crd.conversion_webhook().is_some());
+        assert_eq!((crd.approval(), &*crd.spec.scope), (Some(Approval::Bypassed("unapproved")), "Cluster"));
+        let Names { plural, singular, short_names, kind, list_kind, categories } = &crd.spec.names;
+        assert_eq!(
+            [plural, singular, &short_names[0], kind, list_kind, &categories[0]],
+            ["p", "s", "n", "K", "L", "c"]
+        );
+        assert_eq!([&crd.status.accepted_names.plural, &crd.stored_versions()[0]], ["a", "v1"]);
+        let Condition { ty, status, last_transition_time, reason, message, observed_generation } = &crd.conditions()[0];
+        assert_eq!([ty, status, reason, message], ["T", "True", "r", "m"]);
+        assert_eq!((last_transition_time.as_deref(), *observed_generation), (Some("t"), 3));
+    }
+
+    #[test]
+    fn every_field_of_a_version_is_read() {
+        let crd = parsed(&typed!(CustomResourceDefinition { spec: { versions: [{
+            name: "v1", served: true, storage: true, deprecated: true, deprecation_warning: "w",
+            subresources: {
+                status: {},
+                scale: { spec_replicas_path: "a", status_replicas_path: "b", label_selector_path: "c" },
+            },
+            additional_printer_columns: [
+                { name: "n", type: "t", format: "f", description: "d", priority: 1, json_path: "j" },
+            ],
+            selectable_fields: [{ json_path: "s" }],
+        }] } }));
+        let version = &crd.spec.versions[0];
+        assert!(version.served && version.storage && version.deprecated && version.subresources.status.is_some());
+        assert_eq!((&*version.name, version.deprecation_warning.as_deref()), ("v1", Some("w")));
+        let scale = version.subresources.scale.as_ref().unwrap();
+        assert_eq!(
+            [&scale.spec_replicas_path, &scale.status_replicas_path, &scale.label_selector_path],
+            ["a", "b", "c"]
+        );
+        let PrinterColumn { name, ty, format, description, priority, json_path } =
+            &version.additional_printer_columns[0];
+        assert_eq!([name, ty, format, description, json_path], ["n", "t", "f", "d", "j"]);
+        assert_eq!((*priority, &*version.selectable_fields[0].json_path), (1, "s"));
     }
 }

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use api_json::Value;
+use api_types::View;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata as Object};
 
 use super::crd::{Crd, CrdVersion, Names};
 use crate::kind::{CustomNames, SCALE, drop_status, keep_all_but_status, keep_status, set_generation, status};
 use crate::meta::is_standard_finalizer;
-use crate::path::{integer, items, remove, set};
 use crate::{Kind, Scope, Strategy};
 
 /// In the order in which Kubernetes lists them for custom resources.
@@ -102,19 +103,19 @@ fn build(signature: &'static Signature) -> Kind {
 fn bump_generation(new: &mut Value, old: &Value) {
     let is_in = |one: &Value, other: &Value| {
         let mut fields = one.as_object().into_iter().flatten();
-        fields.all(|(name, value)| name == "metadata" || other.get(name.as_str()) == Some(value))
+        fields.all(|(name, value)| name == Object::METADATA.name() || other.get(name.as_str()) == Some(value))
     };
     let changed = !is_in(new, old) || !is_in(old, new);
-    set_generation(new, integer(&old["metadata"], "generation") + i64::from(changed));
+    set_generation(new, Object::of(old).metadata().generation().unwrap_or(0) + i64::from(changed));
 }
 
 /// Unlike that of built-in kinds, `/status` lets no change of labels or annotations through.
 fn prepare_status(new: &mut Value, old: &Value) {
     keep_all_but_status(new, old);
-    let managers = remove(&mut new["metadata"], "managedFields");
-    set(new, "metadata", old["metadata"].clone());
-    if let Some(managers) = managers {
-        set(&mut new["metadata"], "managedFields", managers);
+    let metadata = Object::of_mut(new).metadata_mut();
+    let written = std::mem::replace(metadata, Object::of(old).metadata().clone());
+    if written.has(ObjectMeta::MANAGED_FIELDS) {
+        metadata.copy_from(&written, ObjectMeta::MANAGED_FIELDS);
     }
 }
 
@@ -131,5 +132,5 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 fn finalizers(object: &Value) -> impl Iterator<Item = &str> {
-    items(&object["metadata"], "finalizers").iter().filter_map(Value::as_str)
+    Object::of(object).metadata().finalizers().iter()
 }

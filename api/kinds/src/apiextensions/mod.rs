@@ -9,12 +9,18 @@ mod validate;
 
 pub use approval::Approval;
 pub use crd::{Condition, Crd, CrdVersion, Names, PrinterColumn, ScalePaths};
-pub use validate::each_version;
+pub use validate::{each_schema, each_selectable_fields};
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::apiextensions::{
+    CustomResourceConversion, CustomResourceDefinition as Definition, CustomResourceDefinitionCondition,
+    CustomResourceDefinitionNames, CustomResourceDefinitionSpec as Spec, CustomResourceDefinitionStatus as Status,
+    CustomResourceDefinitionVersion as Version, ServiceReference,
+};
+use api_types::{AnyCondition, ConditionStatus, View, typed};
 
-use crate::kind::{bump_generation, column, keep_status, set_generation, set_status, status, wide};
-use crate::path::{default as default_field, default_text, is_true, items, part, set, text};
+use crate::defaults::Defaults;
+use crate::kind::{bump_generation, column, keep_status, set_generation, status, wide};
 use crate::{Cell, Column, Kind, Scope, Strategy};
 
 /// The finalizer that keeps a definition until its objects are gone.
@@ -37,14 +43,14 @@ pub static CUSTOM_RESOURCE_DEFINITION: Kind = Kind {
     strategy: Strategy {
         default,
         prepare_create: |new| {
-            set_status(new, json!({}));
+            Definition::of_mut(new).set_status(Status::default());
             set_generation(new, 1);
-            record_storage_version(new);
+            record_storage_version(Definition::of_mut(new));
         },
         prepare_update: |new, old| {
             keep_status(new, old);
             bump_generation(new, old);
-            record_storage_version(new);
+            record_storage_version(Definition::of_mut(new));
         },
         validate: validate::validate,
         validate_create: |new| approval::validate(new, None),
@@ -66,63 +72,59 @@ pub static CUSTOM_RESOURCE_DEFINITION: Kind = Kind {
     ..Kind::BASE
 };
 
-fn cells(crd: &Value, _now_us: i64) -> Vec<Cell> {
-    let spec = &crd["spec"];
-    let shown =
-        |version| format!("{}{}", text(version, "name"), if is_true(version, "storage") { "(storage)" } else { "" });
+fn cells(object: &Value, _now_us: i64) -> Vec<Cell> {
+    let crd = Definition::of(object);
+    let spec = crd.spec();
+    let shown = |version: &Version| {
+        format!("{}{}", version.name(), if version.storage() == Some(true) { "(storage)" } else { "" })
+    };
     let mut versions: Vec<String> =
-        items(spec, "versions").iter().filter(|version| is_true(version, "served")).map(shown).collect();
+        spec.versions().iter().filter(|version| version.served() == Some(true)).map(shown).collect();
     versions.sort();
-    let short_names: Vec<&str> = items(&spec["names"], "shortNames").iter().filter_map(Value::as_str).collect();
     vec![
-        text(spec, "scope").into(),
+        spec.scope().into(),
         versions.join(",").into(),
-        text(&crd["metadata"], "creationTimestamp").into(),
-        text(spec, "group").into(),
-        text(&spec["names"], "kind").into(),
-        short_names.join(",").into(),
+        crd.metadata().creation_timestamp().as_str().unwrap_or_default().into(),
+        spec.group().into(),
+        spec.names().kind().into(),
+        spec.names().short_names().to_vec().join(",").into(),
         validate::is_established(crd).into(),
     ]
 }
 
 fn default(crd: &mut Value) {
-    let Some(spec) = part(crd, "spec") else { return };
-    if let Some(names) = part(spec, "names").filter(|names| !text(names, "kind").is_empty()) {
-        let kind = text(names, "kind").to_owned();
-        default_text(names, "singular", &kind.to_lowercase());
-        default_text(names, "listKind", &format!("{kind}List"));
+    let Some(spec) = Definition::of_mut(crd).get_mut(Definition::SPEC) else { return };
+    if let Some(names) = spec.get_mut(Spec::NAMES).filter(|names| !names.kind().is_empty()) {
+        names.default_text(CustomResourceDefinitionNames::SINGULAR, names.kind().to_lowercase());
+        names.default_text(CustomResourceDefinitionNames::LIST_KIND, format!("{}List", names.kind()));
     }
-    default_field(spec, "conversion", || json!({"strategy": "None"}));
-    if let Some(service) = ["conversion", "webhook", "clientConfig", "service"].into_iter().try_fold(spec, part) {
-        default_field(service, "port", || 443.into());
+    spec.set_default(Spec::CONVERSION, typed!(CustomResourceConversion { strategy: "None" }));
+    if spec.conversion().webhook().client_config().service().is_present() {
+        spec.conversion_mut().webhook_mut().client_config_mut().service_mut().set_default(ServiceReference::PORT, 443);
     }
 }
 
 /// Adds the storage version to `status.storedVersions`: objects may exist in it from here on.
-fn record_storage_version(crd: &mut Value) {
-    let Some(storage) = items(&crd["spec"], "versions").iter().find(|version| is_true(version, "storage")) else {
-        return;
-    };
-    let mut stored = items(&crd["status"], "storedVersions").to_vec();
-    if !stored.contains(&storage["name"]) {
-        stored.push(storage["name"].clone());
-        set(&mut crd["status"], "storedVersions", stored.into());
+fn record_storage_version(crd: &mut Definition) {
+    let Some(storage) = crd.spec().versions().iter().find(|version| version.storage() == Some(true)) else { return };
+    let name = storage.text(Version::NAME).map(str::to_owned);
+    if !crd.status().stored_versions().contains(storage.name()) {
+        crd.status_mut().stored_versions_mut().push(name);
     }
 }
 
 /// At the first DELETE of a definition: it stays, terminating, until a controller has deleted its objects.
-pub fn begin_deletion(crd: &mut Value, now_us: i64) {
-    let mut finalizers = items(&crd["metadata"], "finalizers").to_vec();
-    if !finalizers.iter().any(|finalizer| finalizer == CLEANUP_FINALIZER) {
-        finalizers.push(CLEANUP_FINALIZER.into());
+pub fn begin_deletion(object: &mut Value, now_us: i64) {
+    let crd = Definition::of_mut(object);
+    if !crd.metadata().finalizers().contains(CLEANUP_FINALIZER) {
+        crd.metadata_mut().finalizers_mut().push(CLEANUP_FINALIZER);
     }
-    set(&mut crd["metadata"], "finalizers", finalizers.into());
-    let mut conditions = items(&crd["status"], "conditions").to_vec();
-    conditions.retain(|condition| condition["type"] != "Terminating");
-    conditions.push(json!({
-        "type": "Terminating", "status": "True", "lastTransitionTime": crate::time::rfc3339(now_us),
-        "reason": "InstanceDeletionPending",
-        "message": "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon",
-    }));
-    set(&mut crd["status"], "conditions", conditions.into());
+    let mut terminating =
+        typed!(CustomResourceDefinitionCondition { type: "Terminating", status: ConditionStatus::True });
+    terminating.stamp_transition(None, now_us);
+    terminating.set_reason("InstanceDeletionPending");
+    terminating.set_message("CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon");
+    let conditions = crd.status_mut().conditions_mut();
+    conditions.remove_condition("Terminating");
+    conditions.push(terminating);
 }

@@ -3,213 +3,217 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
+use api_types::apiextensions::{
+    CustomResourceColumnDefinition as Column, CustomResourceDefinition as Definition,
+    CustomResourceDefinitionNames as Names, CustomResourceDefinitionSpec as Spec,
+    CustomResourceDefinitionStatus as Status, CustomResourceDefinitionVersion as Version,
+    CustomResourceSubresourceScale as Scale, CustomResourceSubresources, CustomResourceValidation,
+};
+use api_types::{ConditionStatus, Field, ListOf, View};
 
 use super::{approval, conversion};
 use crate::findings::{Findings, Shown};
-use crate::path::{Path, has, is_true, items, text};
+use crate::path::Path;
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, names};
 
-const SPEC: Path<'static> = Path::root("spec");
-const VERSIONS: Path<'static> = Path::root("spec.versions");
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 const NO_JSON_PATH: &str = "must be a simple json path starting with .";
 
 /// Visits the versions that have a field, with the path of that field in findings. What all versions have alike is visited once, and
 /// is at `spec.<shared>`, where Kubernetes' internal type keeps it.
-pub fn each_version(crd: &Value, field: &str, shared: &str, mut visit: impl FnMut(&Value, Path<'_>)) {
-    match items(&crd["spec"], "versions") {
-        [first, others @ ..] if has(first, field) && others.iter().all(|other| other[field] == first[field]) => {
-            visit(first, SPEC.field(shared));
+fn each_version<T>(crd: &Value, field: Field<Version, T>, shared: &str, mut visit: impl FnMut(&Value, Path<'_>)) {
+    let spec = Cursor::top(crd, Definition::SPEC);
+    let versions = spec.field(Spec::VERSIONS);
+    match versions.as_slice() {
+        [first, others @ ..]
+            if first.has(field) && others.iter().all(|other| other.json_at(field) == first.json_at(field)) =>
+        {
+            visit(first.json(), spec.at.field(shared));
         }
-        versions => {
-            for (index, version) in versions.iter().enumerate().filter(|(_, version)| has(version, field)) {
-                visit(version, VERSIONS.index(index).field(field));
+        _ => {
+            for version in versions.items().filter(|version| version.has(field)) {
+                visit(version.value, version.at.child(field));
             }
         }
     }
 }
 
-pub(super) fn validate(crd: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, name) = (&crd["spec"], text(&crd["metadata"], "name"));
-    if !name.is_empty() && name != format!("{}.{}", text(&spec["names"], "plural"), text(spec, "group")) {
-        findings.invalid(Path::root("metadata.name"), name, "must be spec.names.plural+\".\"+spec.group");
-    }
-    group(text(spec, "group"), &mut findings);
-    match text(spec, "scope") {
-        "" => findings.required(SPEC.field("scope"), ""),
-        scope => findings.one_of(SPEC.field("scope"), scope, &["Cluster", "Namespaced"]),
-    }
-    versions(items(spec, "versions"), &mut findings);
-    for field in ["plural", "singular", "kind", "listKind"] {
-        if text(&spec["names"], field).is_empty() {
-            findings.required(SPEC.field("names").field(field), "");
-        }
-    }
-    resource_names(&spec["names"], SPEC.field("names"), &mut findings);
-    each_version(crd, "subresources", "subresources", |version, at| {
-        scale(&version["subresources"]["scale"], at.field("scale"), &mut findings);
-    });
-    each_version(crd, "additionalPrinterColumns", "additionalPrinterColumns", |version, at| {
-        for (index, found) in items(version, "additionalPrinterColumns").iter().enumerate() {
-            column(found, at.index(index), &mut findings);
-        }
-    });
-    conversion::validate(&spec["conversion"], &mut findings);
-    stored_versions(crd, &mut findings);
-    if is_true(spec, "preserveUnknownFields") {
-        let why =
-            "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
-        findings.invalid(SPEC.field("preserveUnknownFields"), &spec["preserveUnknownFields"], why);
-    }
-    findings.done()
+/// Visits the versions that have a schema, with its path in findings. A schema that all share is visited once.
+pub fn each_schema(crd: &Value, visit: impl FnMut(&Value, Path<'_>)) {
+    each_version(crd, Version::SCHEMA, "validation", visit);
 }
 
-pub(super) fn is_established(crd: &Value) -> bool {
-    let mut conditions = items(&crd["status"], "conditions").iter();
-    conditions.any(|condition| condition["type"] == "Established" && condition["status"] == "True")
+/// Visits the versions that have `selectableFields`, with their path in findings. A list that all share is visited once.
+pub fn each_selectable_fields(crd: &Value, visit: impl FnMut(&Value, Path<'_>)) {
+    each_version(crd, Version::SELECTABLE_FIELDS, Version::SELECTABLE_FIELDS.name(), visit);
+}
+
+/// [`each_version`] for a field that the internal type calls the same.
+fn each_field<T>(crd: &Value, name: Field<Version, T>, mut visit: impl FnMut(Cursor<'_, T>)) {
+    each_version(crd, name, name.name(), |version, at| visit(Cursor::new(Version::of(version).json_at(name), at)));
+}
+
+pub(super) fn validate(object: &Value) -> Causes {
+    findings_at(object, Definition::SPEC, |spec, findings| {
+        let (name, names) = (Definition::of(object).metadata().name(), spec.field(Spec::NAMES));
+        if !name.is_empty() && name != format!("{}.{}", names.plural(), spec.group()) {
+            findings.invalid(Path::root("metadata.name"), name, "must be spec.names.plural+\".\"+spec.group");
+        }
+        group(spec.field(Spec::GROUP), findings);
+        spec.field(Spec::SCOPE).required_one_of(&["Cluster", "Namespaced"], findings);
+        versions(spec.field(Spec::VERSIONS), findings);
+        for name in [Names::PLURAL, Names::SINGULAR, Names::KIND, Names::LIST_KIND] {
+            names.field(name).require("", findings);
+        }
+        resource_names(names, findings);
+        each_field(object, Version::SUBRESOURCES, |subresources| {
+            if let Some(paths) = subresources.find(CustomResourceSubresources::SCALE) {
+                scale(paths, findings);
+            }
+        });
+        each_field(object, Version::ADDITIONAL_PRINTER_COLUMNS, |columns| {
+            columns.items().for_each(|one| column(one, findings));
+        });
+        conversion::validate(spec.field(Spec::CONVERSION), findings);
+        stored_versions(Cursor::top(object, Definition::STATUS).field(Status::STORED_VERSIONS), &spec, findings);
+        let preserves = spec.field(Spec::PRESERVE_UNKNOWN_FIELDS);
+        if preserves.is_true() {
+            let why = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
+            preserves.invalid(why, findings);
+        }
+    })
+}
+
+pub(super) fn is_established(crd: &Definition) -> bool {
+    let mut conditions = crd.status().conditions().iter();
+    conditions.any(|condition| condition.type_() == "Established" && condition.status() == Some(ConditionStatus::True))
 }
 
 pub(super) fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, before) = (&new["spec"], &old["spec"]);
-    if is_established(old) {
-        findings.immutable(SPEC.field("scope"), &spec["scope"], &before["scope"]);
-        findings.immutable(SPEC.field("names.kind"), &spec["names"]["kind"], &before["names"]["kind"]);
-        conversion::validate_update(&spec["conversion"], &before["conversion"], &mut findings);
-    }
-    findings.immutable(SPEC.field("group"), &spec["group"], &before["group"]);
-    findings.immutable(SPEC.field("names.plural"), &spec["names"]["plural"], &before["names"]["plural"]);
-    findings.extend(approval::validate(new, Some(old)));
-    findings.done()
+    findings_at(new, Definition::SPEC, |spec, findings| {
+        let (names, before) = (spec.field(Spec::NAMES), Definition::of(old).spec());
+        if is_established(Definition::of(old)) {
+            spec.immutable(Spec::SCOPE, before, findings);
+            names.immutable(Names::KIND, before.names(), findings);
+            conversion::validate_update(spec.conversion(), before.conversion(), findings);
+        }
+        spec.immutable(Spec::GROUP, before, findings);
+        names.immutable(Names::PLURAL, before.names(), findings);
+        findings.extend(approval::validate(new, Some(old)));
+    })
 }
 
 pub(super) fn validate_status(new: &Value, _old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    resource_names(&new["status"]["acceptedNames"], Path::root("status.acceptedNames"), &mut findings);
-    findings.done()
+    findings_at(new, Definition::STATUS, |status, findings| {
+        resource_names(status.field(Status::ACCEPTED_NAMES), findings)
+    })
 }
 
-fn group(group: &str, findings: &mut Findings) {
-    let (at, faults) = (SPEC.field("group"), names::dns1123_subdomain(group));
-    if group.is_empty() {
-        findings.required(at, "");
+fn group(group: Cursor<'_, String>, findings: &mut Findings) {
+    let faults = names::dns1123_subdomain(group.text());
+    if group.is_blank() {
+        findings.required(group.at, "");
     } else if !faults.is_empty() {
-        findings.invalid(at, group, &faults.join(","));
-    } else if !group.contains('.') {
-        findings.invalid(at, group, "should be a domain with at least one dot");
+        group.invalid(&faults.join(","), findings);
+    } else if !group.text().contains('.') {
+        group.invalid("should be a domain with at least one dot", findings);
     }
 }
 
-fn label(name: &str, at: Path<'_>, findings: &mut Findings) {
-    let faults = names::dns1035_label(name);
+fn label(name: Cursor<'_, String>, findings: &mut Findings) {
+    let faults = names::dns1035_label(name.text());
     if !faults.is_empty() {
-        findings.invalid(at, name, &faults.join(","));
+        findings.invalid(name.at, name.text(), &faults.join(","));
     }
 }
 
-fn versions(versions: &[Value], findings: &mut Findings) {
-    for (index, version) in versions.iter().enumerate() {
-        let at = VERSIONS.index(index);
-        if !has(&version["schema"], "openAPIV3Schema") {
-            findings.required(at.field("schema.openAPIV3Schema"), "");
-        }
-        label(text(version, "name"), at.field("name"), findings);
-        let Some(warning) = version["deprecationWarning"].as_str() else { continue };
-        let why = match warning.len() {
-            _ if !is_true(version, "deprecated") => "can only be set for deprecated versions",
+fn versions(versions: Cursor<'_, ListOf<Version>>, findings: &mut Findings) {
+    for version in versions.items() {
+        version.field(Version::SCHEMA).field(CustomResourceValidation::OPEN_APIV3_SCHEMA).require("", findings);
+        label(version.field(Version::NAME), findings);
+        let Some(warning) = version.find(Version::DEPRECATION_WARNING) else { continue };
+        let why = match warning.text().len() {
+            _ if version.deprecated() != Some(true) => "can only be set for deprecated versions",
             0 => "must not be an empty string",
             257.. => "must be <= 256 characters long",
-            _ if warning.contains(char::is_control) => "must only contain printable UTF-8 characters",
+            _ if warning.text().contains(char::is_control) => "must only contain printable UTF-8 characters",
             _ => continue,
         };
-        findings.invalid(at.field("deprecationWarning"), warning, why);
+        warning.invalid(why, findings);
     }
-    if versions.iter().map(|version| text(version, "name")).collect::<BTreeSet<_>>().len() < versions.len() {
-        findings.invalid(VERSIONS, Shown::Omitted, "must contain unique version names");
+    if versions.iter().map(Version::name).collect::<BTreeSet<_>>().len() < versions.len() {
+        findings.invalid(versions.at, Shown::Omitted, "must contain unique version names");
     }
-    if versions.iter().filter(|version| is_true(version, "storage")).count() != 1 {
-        findings.invalid(VERSIONS, Shown::Omitted, "must have exactly one version marked as storage version");
+    if versions.iter().filter(|version| version.storage() == Some(true)).count() != 1 {
+        findings.invalid(versions.at, Shown::Omitted, "must have exactly one version marked as storage version");
     }
 }
 
-fn resource_names(names: &Value, at: Path<'_>, findings: &mut Findings) {
-    let given = |field: &'static str| Some((field, text(names, field))).filter(|(_, name)| !name.is_empty());
-    for (field, name) in ["plural", "singular"].into_iter().filter_map(given) {
-        label(name, at.field(field), findings);
+fn resource_names(names: Cursor<'_, Names>, findings: &mut Findings) {
+    let given = |name: Field<Names, String>| Some(names.field(name)).filter(|field| !field.is_blank());
+    for name in [Names::PLURAL, Names::SINGULAR].into_iter().filter_map(given) {
+        label(name, findings);
     }
-    for (field, name) in ["kind", "listKind"].into_iter().filter_map(given) {
-        let faults = names::dns1035_label(&name.to_ascii_lowercase()).join(",");
+    for name in [Names::KIND, Names::LIST_KIND].into_iter().filter_map(given) {
+        let faults = names::dns1035_label(&name.text().to_ascii_lowercase()).join(",");
         if !faults.is_empty() {
-            findings.invalid(
-                at.field(field),
-                name,
-                &format!("may have mixed case, but should otherwise match: {faults}"),
-            );
+            name.invalid(&format!("may have mixed case, but should otherwise match: {faults}"), findings);
         }
     }
-    if given("kind").is_some() && names["kind"] == names["listKind"] {
-        findings.invalid(at.field("listKind"), &names["listKind"], "kind and listKind may not be the same");
+    if !names.kind().is_empty() && names.kind() == names.list_kind() {
+        names.field(Names::LIST_KIND).invalid("kind and listKind may not be the same", findings);
     }
-    for field in ["shortNames", "categories"] {
-        for (index, name) in items(names, field).iter().filter_map(Value::as_str).enumerate() {
-            label(name, at.field(field).index(index), findings);
-        }
+    for list in [Names::SHORT_NAMES, Names::CATEGORIES] {
+        names.field(list).items().for_each(|name| label(name, findings));
     }
 }
 
-fn scale(scale: &Value, at: Path<'_>, findings: &mut Findings) {
-    if scale.is_null() {
-        return;
-    }
-    let fields: [(&str, &[&str], &str); 3] = [
-        ("specReplicasPath", &[".spec."], ".spec"),
-        ("statusReplicasPath", &[".status."], ".status"),
-        ("labelSelectorPath", &[".spec.", ".status."], "either .spec or .status"),
+fn scale(scale: Cursor<'_, Scale>, findings: &mut Findings) {
+    let fields: [(_, bool, &[&str], &str); 3] = [
+        (Scale::SPEC_REPLICAS_PATH, true, &[".spec."], ".spec"),
+        (Scale::STATUS_REPLICAS_PATH, true, &[".status."], ".status"),
+        (Scale::LABEL_SELECTOR_PATH, false, &[".spec.", ".status."], "either .spec or .status"),
     ];
-    for (field, prefixes, shown) in fields {
-        match text(scale, field) {
-            "" if field == "labelSelectorPath" => {}
-            "" => findings.required(at.field(field), ""),
-            path if !path.starts_with('.') => findings.invalid(at.field(field), path, NO_JSON_PATH),
+    for (name, is_required, prefixes, shown) in fields {
+        let field = scale.field(name);
+        match field.text() {
+            "" if is_required => findings.required(field.at, ""),
+            "" => {}
+            path if !path.starts_with('.') => field.invalid(NO_JSON_PATH, findings),
             path if prefixes.iter().any(|prefix| path.starts_with(prefix)) => {}
-            path => findings.invalid(at.field(field), path, &format!("should be a json path under {shown}")),
+            _ => field.invalid(&format!("should be a json path under {shown}"), findings),
         }
     }
 }
 
-fn column(column: &Value, at: Path<'_>, findings: &mut Findings) {
+fn column(column: Cursor<'_, Column>, findings: &mut Findings) {
     let one_of = |known: &[&str]| format!("must be one of {}", known.join(","));
-    if text(column, "name").is_empty() {
-        findings.required(at.field("name"), "");
+    column.field(Column::NAME).require("", findings);
+    let (kind, format) = (column.field(Column::TYPE), column.field(Column::FORMAT));
+    if kind.require(&one_of(&COLUMN_TYPES), findings) && !COLUMN_TYPES.contains(&kind.text()) {
+        kind.invalid(&one_of(&COLUMN_TYPES), findings);
     }
-    match text(column, "type") {
-        "" => findings.required(at.field("type"), &one_of(&COLUMN_TYPES)),
-        ty if COLUMN_TYPES.contains(&ty) => {}
-        ty => findings.invalid(at.field("type"), ty, &one_of(&COLUMN_TYPES)),
+    if !format.is_blank() && !COLUMN_FORMATS.contains(&format.text()) {
+        format.invalid(&one_of(&COLUMN_FORMATS), findings);
     }
-    let format = text(column, "format");
-    if !format.is_empty() && !COLUMN_FORMATS.contains(&format) {
-        findings.invalid(at.field("format"), format, &one_of(&COLUMN_FORMATS));
-    }
-    match text(column, "jsonPath") {
-        "" => findings.required(at.field("JSONPath"), ""),
-        path if path.starts_with('.') => {}
-        path => findings.invalid(at.field("JSONPath"), path, NO_JSON_PATH),
+    let path = column.field(Column::JSON_PATH).shown_at(column.at.field("JSONPath"));
+    if path.require("", findings) && !path.text().starts_with('.') {
+        path.invalid(NO_JSON_PATH, findings);
     }
 }
 
-fn stored_versions(crd: &Value, findings: &mut Findings) {
-    let (stored, at) = (items(&crd["status"], "storedVersions"), Path::root("status.storedVersions"));
+fn stored_versions(stored: Cursor<'_, ListOf<String>>, spec: &Spec, findings: &mut Findings) {
     if stored.is_empty() {
-        findings.invalid(at, &Value::Null, "must have at least one stored version");
+        findings.invalid(stored.at, &Value::Null, "must have at least one stored version");
     }
-    let known: BTreeSet<&str> = items(&crd["spec"], "versions").iter().map(|version| text(version, "name")).collect();
-    for (index, name) in stored.iter().filter_map(Value::as_str).enumerate().filter(|(_, name)| !known.contains(name)) {
+    let known: BTreeSet<&str> = spec.versions().iter().map(Version::name).collect();
+    for version in stored.items().filter(|version| version.is_set() && !known.contains(version.text())) {
+        let name = version.text();
         let why = format!(
             "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {name} and removes {name} from status.storedVersions"
         );
-        findings.invalid(at.index(index), name, &why);
+        version.invalid(&why, findings);
     }
 }

@@ -1,11 +1,13 @@
 //! ControllerRevision: a former template of a StatefulSet or DaemonSet.
 
 use api_json::Value;
+use api_types::View;
+use api_types::apps::ControllerRevision;
+use api_types::meta::ObjectMeta;
 
-use crate::findings::Findings;
 use crate::kind::{age, column};
-use crate::path::{Path, is_true, items, text};
-use crate::{Causes, Kind, Strategy, path};
+use crate::validation::{findings_of, immutable_fields};
+use crate::{Causes, Kind, Strategy};
 
 /// ControllerRevision.
 pub static CONTROLLER_REVISION: Kind = Kind {
@@ -16,39 +18,38 @@ pub static CONTROLLER_REVISION: Kind = Kind {
     schema: "io.k8s.api.apps.v1.ControllerRevision",
     strategy: Strategy {
         validate,
-        validate_update: |new, old| {
-            let mut findings = Findings::default();
-            findings.immutable(Path::root("data"), &new["data"], &old["data"]);
-            findings.done()
-        },
+        validate_update: |new, old| immutable_fields(new, old, &[ControllerRevision::DATA]),
         ..Strategy::PLAIN
     },
     columns: &[column("Controller"), column("Revision"), column("Age")],
     cells: |object, now_us| {
-        vec![controller(object).into(), path::integer(object, "revision").to_string().into(), age(object, now_us)]
+        let revision = ControllerRevision::of(object);
+        let number = revision.revision().unwrap_or(0);
+        vec![controller(revision.metadata()).into(), number.to_string().into(), age(object, now_us)]
     },
     ..Kind::BASE
 };
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    findings.non_negative(Path::root("revision"), &object["revision"]);
-    match &object["data"] {
-        Value::Null => findings.required(Path::root("data"), "data is mandatory"),
-        Value::Object(_) => {}
-        _ => findings.required(Path::root("data"), "data must be a valid JSON object"),
-    }
-    findings.done()
+    findings_of::<ControllerRevision>(object, |revision, findings| {
+        revision.field(ControllerRevision::REVISION).non_negative(findings);
+        let data = revision.field(ControllerRevision::DATA);
+        match data.value {
+            Value::Null => findings.required(data.at, "data is mandatory"),
+            Value::Object(_) => {}
+            _ => findings.required(data.at, "data must be a valid JSON object"),
+        }
+    })
 }
 
 /// `statefulset.apps/web`
-fn controller(object: &Value) -> String {
-    let Some(owner) = items(&object["metadata"], "ownerReferences").iter().find(|o| is_true(o, "controller")) else {
+fn controller(metadata: &ObjectMeta) -> String {
+    let Some(owner) = metadata.owner_references().iter().find(|owner| owner.controller() == Some(true)) else {
         return "<none>".to_owned();
     };
-    let kind = text(owner, "kind").to_lowercase();
-    match text(owner, "apiVersion").split_once('/') {
-        Some((group, _)) => format!("{kind}.{group}/{}", text(owner, "name")),
-        None => format!("{kind}/{}", text(owner, "name")),
+    let kind = owner.kind().to_lowercase();
+    match owner.api_version().split_once('/') {
+        Some((group, _)) => format!("{kind}.{group}/{}", owner.name()),
+        None => format!("{kind}/{}", owner.name()),
     }
 }

@@ -1,15 +1,21 @@
 //! DaemonSet.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::apps::{
+    DaemonSet, DaemonSetSpec as Spec, DaemonSetStatus as Status, DaemonSetUpdateStrategy,
+    DaemonSetUpdateStrategyType as StrategyType, RollingUpdateDaemonSet,
+};
+use api_types::{View, typed};
 
-use super::{SPEC, STATUS, at_most_all, count, number_or_percent, validate_collisions};
+use super::{at_most_all, number_or_percent, validate_collisions};
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
-use crate::kind::{age, column, integer, keep_status, set_generation, set_status, status, wide};
-use crate::path::{default, default_text, has, part, text};
+use crate::kind::{age, column, integer, keep_status, set_generation, status, wide};
 use crate::pod_template::{self, wide_cells};
-use crate::selector::Selector;
-use crate::{Causes, Cell, Kind, Strategy, path};
+use crate::selector::format_labels;
+use crate::validation::{Cursor, findings_at};
+use crate::{Causes, Cell, Kind, Strategy};
 
 /// The older count of template changes, which `kubectl` no longer shows but the API still has as an annotation.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
@@ -28,38 +34,23 @@ pub static DAEMON_SET: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             set_generation(object, 1);
-            set_status(
-                object,
-                json!({
-                    "currentNumberScheduled": 0, "numberMisscheduled": 0, "desiredNumberScheduled": 0, "numberReady": 0,
-                }),
-            );
-            count_template(object, 1);
+            let set = DaemonSet::of_mut(object);
+            set.set_status(typed!(Status {
+                current_number_scheduled: 0,
+                number_misscheduled: 0,
+                desired_number_scheduled: 0,
+                number_ready: 0,
+            }));
+            count_template(set, 1);
         },
         prepare_update,
         validate,
         validate_update: |new, old| {
-            let mut findings = Findings::default();
-            findings.immutable(SPEC.field("selector"), &new["spec"]["selector"], &old["spec"]["selector"]);
-            findings.done()
+            findings_at(new, DaemonSet::SPEC, |spec, findings| {
+                spec.immutable(Spec::SELECTOR, DaemonSet::of(old).spec(), findings)
+            })
         },
-        validate_status: |new, old| {
-            let mut findings = Findings::default();
-            let counts = [
-                "currentNumberScheduled",
-                "numberMisscheduled",
-                "desiredNumberScheduled",
-                "numberReady",
-                "observedGeneration",
-                "updatedNumberScheduled",
-                "numberAvailable",
-                "numberUnavailable",
-                "collisionCount",
-            ];
-            findings.non_negatives(STATUS, &new["status"], &counts);
-            validate_collisions(new, old, &mut findings);
-            findings.done()
-        },
+        validate_status,
         warnings: pod_template::warnings,
         ..Strategy::SPEC_AND_STATUS
     },
@@ -80,79 +71,104 @@ pub static DAEMON_SET: Kind = Kind {
 };
 
 fn set_defaults(object: &mut Value) {
-    if let Some(metadata) = part(object, "metadata") {
-        default(metadata, "annotations", || json!({}));
+    let set = DaemonSet::of_mut(object);
+    if let Some(metadata) = set.get_mut(DaemonSet::METADATA)
+        && !metadata.annotations().contains_key(TEMPLATE_GENERATION)
+    {
         // Its writer owns the annotation, whoever counts.
-        default(&mut metadata["annotations"], TEMPLATE_GENERATION, || "0".into());
+        metadata.annotations_mut().insert(TEMPLATE_GENERATION, "0");
     }
-    let Some(spec) = part(object, "spec") else { return };
-    pod_template::default(spec);
-    default(spec, "updateStrategy", || json!({}));
-    let strategy = &mut spec["updateStrategy"];
-    default_text(strategy, "type", "RollingUpdate");
-    if strategy["type"] == "RollingUpdate" {
-        default(strategy, "rollingUpdate", || json!({}));
-        default(&mut strategy["rollingUpdate"], "maxUnavailable", || 1.into());
-        default(&mut strategy["rollingUpdate"], "maxSurge", || 0.into());
+    let Some(spec) = set.get_mut(DaemonSet::SPEC) else { return };
+    pod_template::default(spec.json_mut());
+    let strategy = spec.update_strategy_mut();
+    strategy.default_text(DaemonSetUpdateStrategy::TYPE, StrategyType::RollingUpdate);
+    if strategy.type_() == Some(StrategyType::RollingUpdate) {
+        let update = strategy.rolling_update_mut();
+        update.set_default(RollingUpdateDaemonSet::MAX_UNAVAILABLE, 1);
+        update.set_default(RollingUpdateDaemonSet::MAX_SURGE, 0);
     }
-    default(spec, "revisionHistoryLimit", || 10.into());
+    spec.set_default(Spec::REVISION_HISTORY_LIMIT, 10);
 }
 
-fn count_template(object: &mut Value, generation: i64) {
-    let Some(metadata) = part(object, "metadata") else { return };
-    metadata["annotations"][TEMPLATE_GENERATION] = generation.to_string().into();
+fn count_template(set: &mut DaemonSet, generation: i64) {
+    if let Some(metadata) = set.get_mut(DaemonSet::METADATA) {
+        metadata.annotations_mut().insert(TEMPLATE_GENERATION, generation.to_string());
+    }
 }
 
 fn prepare_update(new: &mut Value, old: &Value) {
     keep_status(new, old);
-    let generation = path::integer(&old["metadata"], "generation");
-    let templates =
-        old["metadata"]["annotations"][TEMPLATE_GENERATION].as_str().and_then(|g| g.parse().ok()).unwrap_or(1);
-    let new_template = !same(&new["spec"]["template"], &old["spec"]["template"]);
-    let new_spec = new_template || !same(&new["spec"], &old["spec"]);
-    count_template(new, templates + i64::from(new_template));
-    set_generation(new, generation + i64::from(new_spec));
+    let (set, old) = (DaemonSet::of_mut(new), DaemonSet::of(old));
+    let templates: i64 = old.metadata().annotations().at(TEMPLATE_GENERATION).parse().unwrap_or(1);
+    let new_template = !same(set.spec().template().json(), old.spec().template().json());
+    let new_spec = new_template || !same(set.spec().json(), old.spec().json());
+    count_template(set, templates + i64::from(new_template));
+    set_generation(new, old.metadata().generation().unwrap_or(0) + i64::from(new_spec));
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    pod_template::validate_selector(spec, "daemonset", SPEC, &mut findings);
-    pod_template::validate_endless(&spec["template"], "DaemonSet", SPEC.field("template"), &mut findings);
-    findings.non_negatives(SPEC, spec, &["minReadySeconds", "revisionHistoryLimit"]);
-    let (strategy, at) = (&spec["updateStrategy"], SPEC.field("updateStrategy"));
-    match text(strategy, "type") {
-        "OnDelete" => {}
-        "RollingUpdate" if !has(strategy, "rollingUpdate") => findings.required(at.field("rollingUpdate"), ""),
-        "RollingUpdate" => {
-            let (update, at) = (&strategy["rollingUpdate"], at.field("rollingUpdate"));
-            let unavailable = number_or_percent(&update["maxUnavailable"], at.field("maxUnavailable"), &mut findings);
-            let surge = number_or_percent(&update["maxSurge"], at.field("maxSurge"), &mut findings);
-            at_most_all(&update["maxUnavailable"], at.field("maxUnavailable"), &mut findings);
-            at_most_all(&update["maxSurge"], at.field("maxSurge"), &mut findings);
-            if unavailable != 0 && surge != 0 {
-                let message = "may not be set when maxUnavailable is non-zero";
-                findings.invalid(at.field("maxSurge"), &update["maxSurge"], message);
-            } else if unavailable == 0 && surge == 0 {
-                findings.required(at.field("maxUnavailable"), "cannot be 0 when maxSurge is 0");
+    findings_at(object, DaemonSet::SPEC, |spec, findings| {
+        pod_template::validate_selector(spec.value, "daemonset", spec.at, findings);
+        let template = spec.field(Spec::TEMPLATE);
+        pod_template::validate_endless(template.value, "DaemonSet", template.at, findings);
+        spec.non_negatives(&[Spec::MIN_READY_SECONDS, Spec::REVISION_HISTORY_LIMIT], findings);
+        let strategy = spec.field(Spec::UPDATE_STRATEGY);
+        match strategy.type_() {
+            Some(StrategyType::OnDelete) => {}
+            Some(StrategyType::RollingUpdate) => {
+                validate_rolling_update(strategy.field(DaemonSetUpdateStrategy::ROLLING_UPDATE), findings)
             }
+            None => findings.unsupported(strategy.at, strategy.value, &["RollingUpdate", "OnDelete"]),
         }
-        _ => findings.unsupported(at, strategy, &["RollingUpdate", "OnDelete"]),
+    })
+}
+
+fn validate_rolling_update(update: Cursor<'_, RollingUpdateDaemonSet>, findings: &mut Findings) {
+    if !update.require("", findings) {
+        return;
     }
-    findings.done()
+    let max_unavailable = update.field(RollingUpdateDaemonSet::MAX_UNAVAILABLE);
+    let max_surge = update.field(RollingUpdateDaemonSet::MAX_SURGE);
+    let (unavailable, surge) = (number_or_percent(max_unavailable, findings), number_or_percent(max_surge, findings));
+    at_most_all(max_unavailable, findings);
+    at_most_all(max_surge, findings);
+    if unavailable != 0 && surge != 0 {
+        max_surge.invalid("may not be set when maxUnavailable is non-zero", findings);
+    } else if unavailable == 0 && surge == 0 {
+        findings.required(max_unavailable.at, "cannot be 0 when maxSurge is 0");
+    }
+}
+
+fn validate_status(new: &Value, old: &Value) -> Causes {
+    findings_at(new, DaemonSet::STATUS, |status, findings| {
+        let counts = [
+            Status::CURRENT_NUMBER_SCHEDULED,
+            Status::NUMBER_MISSCHEDULED,
+            Status::DESIRED_NUMBER_SCHEDULED,
+            Status::NUMBER_READY,
+            Status::OBSERVED_GENERATION,
+            Status::UPDATED_NUMBER_SCHEDULED,
+            Status::NUMBER_AVAILABLE,
+            Status::NUMBER_UNAVAILABLE,
+            Status::COLLISION_COUNT,
+        ];
+        status.non_negatives(&counts, findings);
+        let collisions = DaemonSet::of(old).status().collision_count();
+        validate_collisions(status.field(Status::COLLISION_COUNT), collisions, findings);
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let [containers, images, selector] = wide_cells(&object["spec"]);
-    let nodes = Selector::from_map(&object["spec"]["template"]["spec"]["nodeSelector"]);
-    let nodes = if nodes.is_empty() { "<none>".to_owned() } else { nodes.to_string() };
+    let set = DaemonSet::of(object);
+    let (spec, status) = (set.spec(), set.status());
+    let [containers, images, selector] = wide_cells(spec.json());
     vec![
-        count(object, "desiredNumberScheduled").into(),
-        count(object, "currentNumberScheduled").into(),
-        count(object, "numberReady").into(),
-        count(object, "updatedNumberScheduled").into(),
-        count(object, "numberAvailable").into(),
-        nodes.into(),
+        status.desired_number_scheduled().unwrap_or(0).into(),
+        status.current_number_scheduled().unwrap_or(0).into(),
+        status.number_ready().unwrap_or(0).into(),
+        status.updated_number_scheduled().unwrap_or(0).into(),
+        status.number_available().unwrap_or(0).into(),
+        format_labels(spec.template().spec().node_selector().json()).into(),
         age(object, now_us),
         containers,
         images,
@@ -162,6 +178,8 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

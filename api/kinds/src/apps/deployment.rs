@@ -1,14 +1,19 @@
 //! Deployment.
 
-use api_json::{Value, json};
-
-use super::{
-    SPEC, at_most_all, bump_generation_with_annotations, count, number_or_percent, validate_collisions, validate_counts,
+use api_json::Value;
+use api_types::apps::{
+    Deployment, DeploymentSpec as Spec, DeploymentStatus as Status, DeploymentStrategy,
+    DeploymentStrategyType as StrategyType, RollingUpdateDeployment,
 };
+use api_types::meta::ObjectMeta;
+use api_types::{Enum, View};
+
+use super::{at_most_all, bump_generation_with_annotations, number_or_percent, validate_collisions, validate_counts};
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::{SCALE, age, column, keep_all_but_status, keep_status, status, wide};
-use crate::path::{default, default_text, has, integer, part, set, text};
 use crate::pod_template::{self, wide_cells};
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Kind, Strategy};
 
 /// Deployment.
@@ -29,16 +34,13 @@ pub static DEPLOYMENT: Kind = Kind {
         },
         prepare_status: |new, old| {
             keep_all_but_status(new, old);
-            match old["metadata"].get("labels") {
-                Some(labels) => set(&mut new["metadata"], "labels", labels.clone()),
-                None => drop(crate::path::remove(&mut new["metadata"], "labels")),
-            }
+            Deployment::of_mut(new).metadata_mut().copy_from(Deployment::of(old).metadata(), ObjectMeta::LABELS);
         },
         validate,
         validate_update: |new, old| {
-            let mut findings = Findings::default();
-            findings.immutable(SPEC.field("selector"), &new["spec"]["selector"], &old["spec"]["selector"]);
-            findings.done()
+            findings_at(new, Deployment::SPEC, |spec, findings| {
+                spec.immutable(Spec::SELECTOR, Deployment::of(old).spec(), findings)
+            })
         },
         validate_status,
         warnings: pod_template::warnings_with_name,
@@ -58,80 +60,84 @@ pub static DEPLOYMENT: Kind = Kind {
 };
 
 fn set_defaults(object: &mut Value) {
-    let Some(spec) = part(object, "spec") else { return };
-    pod_template::default(spec);
-    default(spec, "replicas", || 1.into());
-    default(spec, "strategy", || json!({}));
-    let strategy = &mut spec["strategy"];
-    default_text(strategy, "type", "RollingUpdate");
-    if strategy["type"] == "RollingUpdate" {
-        default(strategy, "rollingUpdate", || json!({}));
-        default(&mut strategy["rollingUpdate"], "maxUnavailable", || "25%".into());
-        default(&mut strategy["rollingUpdate"], "maxSurge", || "25%".into());
+    let Some(spec) = Deployment::of_mut(object).get_mut(Deployment::SPEC) else { return };
+    pod_template::default(spec.json_mut());
+    spec.set_default(Spec::REPLICAS, 1);
+    let strategy = spec.strategy_mut();
+    strategy.default_text(DeploymentStrategy::TYPE, StrategyType::RollingUpdate);
+    if strategy.type_() == Some(StrategyType::RollingUpdate) {
+        let update = strategy.rolling_update_mut();
+        update.set_default(RollingUpdateDeployment::MAX_UNAVAILABLE, "25%");
+        update.set_default(RollingUpdateDeployment::MAX_SURGE, "25%");
     }
-    default(spec, "revisionHistoryLimit", || 10.into());
-    default(spec, "progressDeadlineSeconds", || 600.into());
+    spec.set_default(Spec::REVISION_HISTORY_LIMIT, 10);
+    spec.set_default(Spec::PROGRESS_DEADLINE_SECONDS, 600);
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    findings.non_negative(SPEC.field("replicas"), &spec["replicas"]);
-    pod_template::validate_selector(spec, "deployment", SPEC, &mut findings);
-    pod_template::validate_endless(&spec["template"], "ReplicaSet", SPEC.field("template"), &mut findings);
-    strategy(&spec["strategy"], &mut findings);
-    findings.non_negatives(SPEC, spec, &["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"]);
-    let deadline = spec["progressDeadlineSeconds"].as_i64();
-    if let Some(seconds) = deadline.filter(|seconds| *seconds <= integer(spec, "minReadySeconds")) {
-        findings.invalid(SPEC.field("progressDeadlineSeconds"), seconds, "must be greater than minReadySeconds");
-    }
-    findings.done()
+    findings_at(object, Deployment::SPEC, |spec, findings| {
+        spec.field(Spec::REPLICAS).non_negative(findings);
+        pod_template::validate_selector(spec.value, "deployment", spec.at, findings);
+        let template = spec.field(Spec::TEMPLATE);
+        pod_template::validate_endless(template.value, "ReplicaSet", template.at, findings);
+        validate_strategy(spec.field(Spec::STRATEGY), findings);
+        spec.non_negatives(
+            &[Spec::MIN_READY_SECONDS, Spec::REVISION_HISTORY_LIMIT, Spec::PROGRESS_DEADLINE_SECONDS],
+            findings,
+        );
+        let deadline = spec.field(Spec::PROGRESS_DEADLINE_SECONDS);
+        if deadline.is_set() && deadline.integer() <= spec.min_ready_seconds().unwrap_or(0) {
+            deadline.invalid("must be greater than minReadySeconds", findings);
+        }
+    })
 }
 
-fn strategy(strategy: &Value, findings: &mut Findings) {
-    let at = SPEC.field("strategy");
-    match text(strategy, "type") {
-        "Recreate" if has(strategy, "rollingUpdate") => {
-            findings.forbidden(at.field("rollingUpdate"), "may not be specified when strategy `type` is 'Recreate'");
+fn validate_strategy(strategy: Cursor<'_, DeploymentStrategy>, findings: &mut Findings) {
+    let update = strategy.field(DeploymentStrategy::ROLLING_UPDATE);
+    match strategy.type_() {
+        Some(StrategyType::Recreate) => {
+            update.forbid("may not be specified when strategy `type` is 'Recreate'", findings)
         }
-        "Recreate" => {}
-        "RollingUpdate" => {
-            let (update, at) = (&strategy["rollingUpdate"], at.field("rollingUpdate"));
-            let unavailable = number_or_percent(&update["maxUnavailable"], at.field("maxUnavailable"), findings);
-            let surge = number_or_percent(&update["maxSurge"], at.field("maxSurge"), findings);
+        Some(StrategyType::RollingUpdate) => {
+            let max_unavailable = update.field(RollingUpdateDeployment::MAX_UNAVAILABLE);
+            let unavailable = number_or_percent(max_unavailable, findings);
+            let surge = number_or_percent(update.field(RollingUpdateDeployment::MAX_SURGE), findings);
             if unavailable == 0 && surge == 0 {
-                let message = "may not be 0 when `maxSurge` is 0";
-                findings.invalid(at.field("maxUnavailable"), &update["maxUnavailable"], message);
+                max_unavailable.invalid("may not be 0 when `maxSurge` is 0", findings);
             }
-            at_most_all(&update["maxUnavailable"], at.field("maxUnavailable"), findings);
+            at_most_all(max_unavailable, findings);
         }
-        _ => findings.unsupported(at, strategy, &["Recreate", "RollingUpdate"]),
+        None => findings.unsupported(strategy.at, strategy.value, StrategyType::NAMES),
     }
 }
 
 fn validate_status(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let counts = [
-        "observedGeneration",
-        "replicas",
-        "updatedReplicas",
-        "readyReplicas",
-        "availableReplicas",
-        "unavailableReplicas",
-        "terminatingReplicas",
-        "collisionCount",
-    ];
-    validate_counts(new, &counts, &["updatedReplicas", "readyReplicas", "availableReplicas"], &mut findings);
-    validate_collisions(new, old, &mut findings);
-    findings.done()
+    findings_at(new, Deployment::STATUS, |status, findings| {
+        let counts = [
+            Status::OBSERVED_GENERATION,
+            Status::REPLICAS,
+            Status::UPDATED_REPLICAS,
+            Status::READY_REPLICAS,
+            Status::AVAILABLE_REPLICAS,
+            Status::UNAVAILABLE_REPLICAS,
+            Status::TERMINATING_REPLICAS,
+            Status::COLLISION_COUNT,
+        ];
+        let below = [Status::UPDATED_REPLICAS, Status::READY_REPLICAS, Status::AVAILABLE_REPLICAS];
+        validate_counts(status, &counts, &below, findings);
+        let collisions = Deployment::of(old).status().collision_count();
+        validate_collisions(status.field(Status::COLLISION_COUNT), collisions, findings);
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let [containers, images, selector] = wide_cells(&object["spec"]);
+    let deployment = Deployment::of(object);
+    let (spec, status) = (deployment.spec(), deployment.status());
+    let [containers, images, selector] = wide_cells(spec.json());
     vec![
-        format!("{}/{}", count(object, "readyReplicas"), integer(&object["spec"], "replicas")).into(),
-        count(object, "updatedReplicas").into(),
-        count(object, "availableReplicas").into(),
+        format!("{}/{}", status.ready_replicas().unwrap_or(0), spec.replicas().unwrap_or(0)).into(),
+        status.updated_replicas().unwrap_or(0).into(),
+        status.available_replicas().unwrap_or(0).into(),
         age(object, now_us),
         containers,
         images,
@@ -141,6 +147,8 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     fn web() -> Value {

@@ -7,76 +7,68 @@ pub mod replica_set;
 pub mod stateful_set;
 
 use api_json::Value;
+use api_types::apps::{Deployment, ReplicaSetStatus};
+use api_types::{Field, IntOrString, View};
 
 use crate::findings::{Findings, NEGATIVE};
-use crate::kind::bump_generation;
+use crate::kind::{bump_generation, set_generation};
 use crate::names;
-use crate::path::{Path, integer};
-
-const SPEC: Path<'static> = Path::root("spec");
-const STATUS: Path<'static> = Path::root("status");
+use crate::validation::Cursor;
 
 /// Findings about counts in a status: none negative, none above the replicas.
-fn validate_counts(new: &Value, fields: &[&str], below_replicas: &[&str], findings: &mut Findings) {
-    let status = &new["status"];
-    findings.non_negatives(STATUS, status, fields);
-    for field in below_replicas {
-        if integer(status, field) > integer(status, "replicas") {
-            findings.invalid(STATUS.field(field), integer(status, field), "cannot be greater than status.replicas");
-        }
+fn validate_counts<S>(
+    status: Cursor<'_, S>,
+    counts: &[Field<S, i64>],
+    below_replicas: &[Field<S, i64>],
+    findings: &mut Findings,
+) {
+    status.non_negatives(counts, findings);
+    // Deployments and StatefulSets have these counts of a ReplicaSet too.
+    let common = status.cast::<ReplicaSetStatus>();
+    let replicas = common.replicas().unwrap_or(0);
+    for count in below_replicas.iter().map(|name| status.field(*name)).filter(|count| count.integer() > replicas) {
+        findings.invalid(count.at, count.integer(), "cannot be greater than status.replicas");
     }
-    if below_replicas.contains(&"availableReplicas")
-        && integer(status, "availableReplicas") > integer(status, "readyReplicas")
-    {
-        let message = "cannot be greater than readyReplicas";
-        findings.invalid(STATUS.field("availableReplicas"), integer(status, "availableReplicas"), message);
+    let available = common.field(ReplicaSetStatus::AVAILABLE_REPLICAS);
+    if available.integer() > common.ready_replicas().unwrap_or(0) {
+        findings.invalid(available.at, available.integer(), "cannot be greater than readyReplicas");
     }
 }
 
 /// The count of colliding names only grows.
-fn validate_collisions(new: &Value, old: &Value, findings: &mut Findings) {
-    let count = |object: &Value| integer(&object["status"], "collisionCount");
-    if count(new) < count(old) {
-        findings.invalid(STATUS.field("collisionCount"), count(new), "cannot be decremented");
+fn validate_collisions(count: Cursor<'_, i64>, old: Option<i64>, findings: &mut Findings) {
+    if count.integer() < old.unwrap_or(0) {
+        findings.invalid(count.at, count.integer(), "cannot be decremented");
     }
 }
 
 /// Findings about a number or a share; what it comes to as a bare number.
-pub(crate) fn number_or_percent(value: &Value, at: Path<'_>, findings: &mut Findings) -> i64 {
-    match value {
-        Value::String(text) => {
-            findings.names(at, text, names::percent(text));
-            text.strip_suffix('%').and_then(|n| n.parse().ok()).unwrap_or(0)
-        }
-        value => {
-            let number = value.as_i64().unwrap_or(0);
-            if number < 0 {
-                findings.invalid(at, number, NEGATIVE);
-            }
-            number
-        }
+pub(crate) fn number_or_percent(amount: Cursor<'_, IntOrString>, findings: &mut Findings) -> i64 {
+    if let Some(text) = amount.as_str() {
+        findings.names(amount.at, text, names::percent(text));
+        return text.strip_suffix('%').and_then(|n| n.parse().ok()).unwrap_or(0);
     }
+    let number = amount.as_int().unwrap_or(0);
+    if number < 0 {
+        amount.invalid(NEGATIVE, findings);
+    }
+    number
 }
 
 /// A share is no more than the whole.
-pub(crate) fn at_most_all(value: &Value, at: Path<'_>, findings: &mut Findings) {
-    let share = value.as_str().filter(|t| names::percent(t).is_empty()).and_then(|t| t.strip_suffix('%'));
+pub(crate) fn at_most_all(amount: Cursor<'_, IntOrString>, findings: &mut Findings) {
+    let share = amount.as_str().filter(|t| names::percent(t).is_empty()).and_then(|t| t.strip_suffix('%'));
     if share.and_then(|n| n.parse::<i64>().ok()).is_some_and(|n| n > 100) {
-        findings.invalid(at, value, "must not be greater than 100%");
+        amount.invalid("must not be greater than 100%", findings);
     }
-}
-
-fn count(object: &Value, field: &str) -> i64 {
-    integer(&object["status"], field)
 }
 
 /// As for any kind with a spec, but annotations count too: a Deployment hands them on to its ReplicaSets.
 fn bump_generation_with_annotations(new: &mut Value, old: &Value) {
     bump_generation(new, old);
-    let same_spec = new["metadata"]["generation"] == old["metadata"]["generation"];
-    let annotations = |object: &Value| object["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    if same_spec && annotations(new) != annotations(old) {
-        let generation = integer(&old["metadata"], "generation");
-        crate::kind::set_generation(new, generation + 1);
+    let (after, before) = (Deployment::of(new).metadata(), Deployment::of(old).metadata());
+    let are_bare = after.annotations().is_empty() && before.annotations().is_empty();
+    if after.generation() == before.generation() && !are_bare && after.annotations() != before.annotations() {
+        set_generation(new, before.generation().unwrap_or(0) + 1);
     }
 }

@@ -1,13 +1,14 @@
 //! ReplicaSet.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::apps::{ReplicaSet, ReplicaSetSpec as Spec, ReplicaSetStatus as Status};
+use api_types::{View, typed};
 
-use super::{SPEC, count, validate_counts};
-use crate::findings::Findings;
-use crate::kind::{Column, SCALE, age, column, integer, set_generation, set_status, status, wide};
-use crate::path::{default, part};
+use super::validate_counts;
+use crate::kind::{Column, SCALE, age, column, integer, set_generation, status, wide};
 use crate::pod_template::{self, wide_cells};
-use crate::{Causes, Cell, Kind, Strategy, path};
+use crate::validation::findings_at;
+use crate::{Causes, Cell, Kind, Strategy};
 
 /// ReplicaSet.
 pub static REPLICA_SET: Kind = Kind {
@@ -21,20 +22,20 @@ pub static REPLICA_SET: Kind = Kind {
     subresources: &[SCALE, status("ReplicaSet")],
     strategy: Strategy {
         default: |object| {
-            if let Some(spec) = part(object, "spec") {
-                pod_template::default(spec);
-                default(spec, "replicas", || 1.into());
+            if let Some(spec) = ReplicaSet::of_mut(object).get_mut(ReplicaSet::SPEC) {
+                pod_template::default(spec.json_mut());
+                spec.set_default(Spec::REPLICAS, 1);
             }
         },
         prepare_create: |object| {
             set_generation(object, 1);
-            set_status(object, json!({"replicas": 0}));
+            ReplicaSet::of_mut(object).set_status(typed!(Status { replicas: 0 }));
         },
         validate,
         validate_update: |new, old| {
-            let mut findings = Findings::default();
-            findings.immutable(SPEC.field("selector"), &new["spec"]["selector"], &old["spec"]["selector"]);
-            findings.done()
+            findings_at(new, ReplicaSet::SPEC, |spec, findings| {
+                spec.immutable(Spec::SELECTOR, ReplicaSet::of(old).spec(), findings)
+            })
         },
         validate_status,
         warnings: pod_template::warnings_with_name,
@@ -42,7 +43,7 @@ pub static REPLICA_SET: Kind = Kind {
     },
     columns: COLUMNS,
     cells,
-    selectable: &[("status.replicas", |o| count(o, "replicas").to_string())],
+    selectable: &[("status.replicas", |o| ReplicaSet::of(o).status().replicas().unwrap_or(0).to_string())],
     ..Kind::BASE
 };
 
@@ -59,35 +60,36 @@ pub(crate) const COLUMNS: &[Column] = &[
 
 /// Findings about how far a set of pods is; a ReplicationController's has no terminating ones.
 pub(crate) fn validate_status(new: &Value, _: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let counts = [
-        "replicas",
-        "fullyLabeledReplicas",
-        "readyReplicas",
-        "availableReplicas",
-        "observedGeneration",
-        "terminatingReplicas",
-    ];
-    let below = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-    validate_counts(new, &counts, &below, &mut findings);
-    findings.done()
+    findings_at(new, ReplicaSet::STATUS, |status, findings| {
+        let counts = [
+            Status::REPLICAS,
+            Status::FULLY_LABELED_REPLICAS,
+            Status::READY_REPLICAS,
+            Status::AVAILABLE_REPLICAS,
+            Status::OBSERVED_GENERATION,
+            Status::TERMINATING_REPLICAS,
+        ];
+        let below = [Status::FULLY_LABELED_REPLICAS, Status::READY_REPLICAS, Status::AVAILABLE_REPLICAS];
+        validate_counts(status, &counts, &below, findings);
+    })
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    findings.non_negatives(SPEC, spec, &["replicas", "minReadySeconds"]);
-    pod_template::validate_selector(spec, "deployment", SPEC, &mut findings);
-    pod_template::validate_endless(&spec["template"], "ReplicaSet", SPEC.field("template"), &mut findings);
-    findings.done()
+    findings_at(object, ReplicaSet::SPEC, |spec, findings| {
+        spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
+        pod_template::validate_selector(spec.value, "deployment", spec.at, findings);
+        let template = spec.field(Spec::TEMPLATE);
+        pod_template::validate_endless(template.value, "ReplicaSet", template.at, findings);
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let [containers, images, selector] = wide_cells(&object["spec"]);
+    let set = ReplicaSet::of(object);
+    let [containers, images, selector] = wide_cells(set.spec().json());
     vec![
-        path::integer(&object["spec"], "replicas").into(),
-        count(object, "replicas").into(),
-        count(object, "readyReplicas").into(),
+        set.spec().replicas().unwrap_or(0).into(),
+        set.status().replicas().unwrap_or(0).into(),
+        set.status().ready_replicas().unwrap_or(0).into(),
         age(object, now_us),
         containers,
         images,

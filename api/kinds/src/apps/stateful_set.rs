@@ -2,13 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::apps::{
+    PodManagementPolicyType, RollingUpdateStatefulSetStrategy as RollingUpdate, StatefulSet, StatefulSetOrdinals,
+    StatefulSetPersistentVolumeClaimRetentionPolicy as Retention, StatefulSetSpec as Spec, StatefulSetStatus as Status,
+    StatefulSetUpdateStrategy, StatefulSetUpdateStrategyType as StrategyType,
+};
+use api_types::core::{PersistentVolumeClaim, PodSpec, PodTemplateSpec, Volume};
+use api_types::{ListOf, View, typed};
 
-use super::{SPEC, at_most_all, count, number_or_percent, validate_collisions, validate_counts};
+use super::{at_most_all, number_or_percent, validate_collisions, validate_counts};
+use crate::defaults::Defaults;
 use crate::findings::Findings;
-use crate::kind::{SCALE, age, column, set_generation, set_status, status, wide};
-use crate::path::{default, default_text, each_mut, has, integer, items, part, set, text};
+use crate::kind::{SCALE, age, column, set_generation, status, wide};
 use crate::pod_template::{self, container_cells};
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy, names, storage};
 
@@ -26,26 +34,11 @@ pub static STATEFUL_SET: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             set_generation(object, 1);
-            set_status(object, json!({"replicas": 0, "availableReplicas": 0}));
+            StatefulSet::of_mut(object).set_status(typed!(Status { replicas: 0, available_replicas: 0 }));
         },
         validate,
         validate_update,
-        validate_status: |new, old| {
-            let mut findings = Findings::default();
-            let counts = [
-                "replicas",
-                "readyReplicas",
-                "currentReplicas",
-                "updatedReplicas",
-                "availableReplicas",
-                "observedGeneration",
-                "collisionCount",
-            ];
-            let below = ["readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas"];
-            validate_counts(new, &counts, &below, &mut findings);
-            validate_collisions(new, old, &mut findings);
-            findings.done()
-        },
+        validate_status,
         warnings,
         ..Strategy::SPEC_AND_STATUS
     },
@@ -57,13 +50,13 @@ pub static STATEFUL_SET: Kind = Kind {
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
-    let list = SPEC.field("volumeClaimTemplates");
-    for (index, claim) in items(&new["spec"], "volumeClaimTemplates").iter().enumerate() {
-        storage::claim::warn_of_spec(&claim["spec"], list.index(index), &mut warnings);
+    let spec = Cursor::top(new, StatefulSet::SPEC);
+    for claim in spec.field(Spec::VOLUME_CLAIM_TEMPLATES).items() {
+        storage::claim::warn_of_claim_spec(Cursor::new(claim.spec().json(), claim.at), &mut warnings);
     }
-    if integer(&new["spec"], "revisionHistoryLimit") < 0 {
-        let message = "a negative value retains all historical revisions; a value >= 0 is recommended";
-        warnings.at(SPEC.field("revisionHistoryLimit"), message);
+    let limit = spec.field(Spec::REVISION_HISTORY_LIMIT);
+    if limit.integer() < 0 {
+        warnings.at(limit.at, "a negative value retains all historical revisions; a value >= 0 is recommended");
     }
     let mut found = pod_template::warnings(new, old);
     found.extend(warnings.done());
@@ -71,124 +64,134 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 fn set_defaults(object: &mut Value) {
-    let Some(spec) = part(object, "spec") else { return };
-    pod_template::default(spec);
-    default_text(spec, "podManagementPolicy", "OrderedReady");
-    default(spec, "updateStrategy", || json!({}));
-    let strategy = &mut spec["updateStrategy"];
-    if text(strategy, "type").is_empty() {
-        set(strategy, "type", "RollingUpdate".into());
-        default(strategy, "rollingUpdate", || json!({}));
+    let Some(spec) = StatefulSet::of_mut(object).get_mut(StatefulSet::SPEC) else { return };
+    pod_template::default(spec.json_mut());
+    spec.default_text(Spec::POD_MANAGEMENT_POLICY, PodManagementPolicyType::OrderedReady);
+    let strategy = spec.update_strategy_mut();
+    if strategy.text(StatefulSetUpdateStrategy::TYPE).is_none_or(str::is_empty) {
+        strategy.set_type(StrategyType::RollingUpdate);
+        strategy.rolling_update_mut();
     }
-    if strategy["type"] == "RollingUpdate"
-        && let Some(update) = part(strategy, "rollingUpdate")
+    if strategy.type_() == Some(StrategyType::RollingUpdate)
+        && let Some(update) = strategy.get_mut(StatefulSetUpdateStrategy::ROLLING_UPDATE)
     {
-        default(update, "partition", || 0.into());
-        default(update, "maxUnavailable", || 1.into());
+        update.set_default(RollingUpdate::PARTITION, 0);
+        update.set_default(RollingUpdate::MAX_UNAVAILABLE, 1);
     }
-    default(spec, "persistentVolumeClaimRetentionPolicy", || json!({}));
-    for event in ["whenDeleted", "whenScaled"] {
-        default_text(&mut spec["persistentVolumeClaimRetentionPolicy"], event, "Retain");
+    for event in [Retention::WHEN_DELETED, Retention::WHEN_SCALED] {
+        spec.persistent_volume_claim_retention_policy_mut().default_text(event, "Retain");
     }
-    default(spec, "replicas", || 1.into());
-    default(spec, "revisionHistoryLimit", || 10.into());
-    for claim in each_mut(spec, "volumeClaimTemplates") {
-        default(claim, "apiVersion", || "v1".into());
-        default(claim, "kind", || "PersistentVolumeClaim".into());
-        storage::claim::set_defaults(claim);
+    spec.set_default(Spec::REPLICAS, 1);
+    spec.set_default(Spec::REVISION_HISTORY_LIMIT, 10);
+    for claim in spec.each_mut(Spec::VOLUME_CLAIM_TEMPLATES) {
+        claim.set_default(PersistentVolumeClaim::API_VERSION, "v1");
+        claim.set_default(PersistentVolumeClaim::KIND, "PersistentVolumeClaim");
+        storage::claim::set_defaults(claim.json_mut());
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    match text(spec, "podManagementPolicy") {
-        "" => findings.required(SPEC.field("podManagementPolicy"), ""),
-        "OrderedReady" | "Parallel" => {}
-        other => findings.invalid(SPEC.field("podManagementPolicy"), other, "must be 'OrderedReady' or 'Parallel'"),
-    }
-    strategy(&spec["updateStrategy"], &mut findings);
-    let retention = SPEC.field("persistentVolumeClaimRetentionPolicy");
-    for event in ["whenDeleted", "whenScaled"] {
-        let policy = text(&spec["persistentVolumeClaimRetentionPolicy"], event);
-        findings.one_of(retention.field(event), policy, &["Retain", "Delete"]);
-    }
-    let list = SPEC.field("volumeClaimTemplates");
-    for (index, claim) in items(spec, "volumeClaimTemplates").iter().enumerate() {
-        storage::claim::validate_spec(&claim["spec"], list.index(index).field("spec"), &mut findings);
-    }
-    findings.non_negatives(SPEC, spec, &["replicas", "minReadySeconds"]);
-    findings.non_negative(SPEC.field("ordinals.start"), &spec["ordinals"]["start"]);
-    let service = text(spec, "serviceName");
-    if !service.is_empty() {
-        findings.names(SPEC.field("serviceName"), service, names::dns1123_label(service));
-    }
-    pod_template::validate_selector(spec, "statefulset", SPEC, &mut findings);
-    let template = with_claims(spec);
-    pod_template::validate_endless(&template, "StatefulSet", SPEC.field("template"), &mut findings);
-    findings.done()
+    findings_at(object, StatefulSet::SPEC, |spec, findings| {
+        let management = spec.field(Spec::POD_MANAGEMENT_POLICY);
+        if management.require("", findings) && management.read().is_none() {
+            management.invalid("must be 'OrderedReady' or 'Parallel'", findings);
+        }
+        validate_strategy(spec.field(Spec::UPDATE_STRATEGY), findings);
+        let retention = spec.field(Spec::PERSISTENT_VOLUME_CLAIM_RETENTION_POLICY);
+        for event in [Retention::WHEN_DELETED, Retention::WHEN_SCALED] {
+            retention.field(event).supported(&["Retain", "Delete"], findings);
+        }
+        for claim in spec.field(Spec::VOLUME_CLAIM_TEMPLATES).items() {
+            storage::claim::validate_claim_spec(claim.field(PersistentVolumeClaim::SPEC), findings);
+        }
+        spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
+        spec.field(Spec::ORDINALS).field(StatefulSetOrdinals::START).non_negative(findings);
+        spec.field(Spec::SERVICE_NAME).optional_name(names::dns1123_label, findings);
+        pod_template::validate_selector(spec.value, "statefulset", spec.at, findings);
+        let template = with_claims(&spec);
+        pod_template::validate_endless(template.json(), "StatefulSet", spec.at.child(Spec::TEMPLATE), findings);
+    })
 }
 
-fn strategy(strategy: &Value, findings: &mut Findings) {
-    let at = SPEC.field("updateStrategy");
-    let (update, at_update) = (&strategy["rollingUpdate"], at.field("rollingUpdate"));
-    match text(strategy, "type") {
-        "" => findings.required(at, ""),
-        "OnDelete" if has(strategy, "rollingUpdate") => {
-            findings.invalid(at_update, update, "only allowed for updateStrategy 'RollingUpdate'");
+fn validate_strategy(strategy: Cursor<'_, StatefulSetUpdateStrategy>, findings: &mut Findings) {
+    let update = strategy.field(StatefulSetUpdateStrategy::ROLLING_UPDATE);
+    match strategy.type_() {
+        Some(StrategyType::OnDelete) if update.is_set() => {
+            update.invalid("only allowed for updateStrategy 'RollingUpdate'", findings)
         }
-        "OnDelete" => {}
-        "RollingUpdate" => {
-            findings.non_negative(at_update.field("partition"), &update["partition"]);
-            if has(update, "maxUnavailable") {
-                let (most, at) = (&update["maxUnavailable"], at_update.field("maxUnavailable"));
-                if number_or_percent(most, at, findings) == 0 {
-                    findings.invalid(at, most, "cannot be 0");
+        Some(StrategyType::OnDelete) => {}
+        Some(StrategyType::RollingUpdate) => {
+            update.field(RollingUpdate::PARTITION).non_negative(findings);
+            if let Some(most) = update.find(RollingUpdate::MAX_UNAVAILABLE) {
+                if number_or_percent(most, findings) == 0 {
+                    most.invalid("cannot be 0", findings);
                 }
-                at_most_all(most, at, findings);
+                at_most_all(most, findings);
             }
         }
-        _ => findings.invalid(at, strategy, "must be 'RollingUpdate' or 'OnDelete'"),
+        None if strategy.field(StatefulSetUpdateStrategy::TYPE).is_blank() => findings.required(strategy.at, ""),
+        Some(StrategyType::Recreate) | None => strategy.invalid("must be 'RollingUpdate' or 'OnDelete'", findings),
     }
 }
 
 /// The template as its pods will have it: with a volume for each claim.
-fn with_claims(spec: &Value) -> Value {
-    let mut template = spec["template"].clone();
-    let claims = items(spec, "volumeClaimTemplates");
-    let Some(pod) = part(&mut template, "spec") else { return template };
-    for field in ["subdomain", "hostname"] {
-        crate::path::remove(pod, field);
-    }
-    if claims.is_empty() {
+fn with_claims(spec: &Spec) -> PodTemplateSpec {
+    let mut template = spec.template().clone();
+    let Some(pod) = template.get_mut(PodTemplateSpec::SPEC) else { return template };
+    pod.remove(PodSpec::SUBDOMAIN);
+    pod.remove(PodSpec::HOSTNAME);
+    if spec.volume_claim_templates().is_empty() {
         return template;
     }
-    let name = |claim: &Value| text(&claim["metadata"], "name").to_owned();
-    let mut volumes: Vec<Value> =
-        claims.iter().map(name).map(|n| json!({"name": n, "persistentVolumeClaim": {"claimName": n}})).collect();
-    let claimed: BTreeSet<String> = claims.iter().map(name).collect();
-    volumes.extend(items(pod, "volumes").iter().filter(|v| !claimed.contains(text(v, "name"))).cloned());
-    set(pod, "volumes", volumes.into());
+    let names = spec.volume_claim_templates().iter().map(|claim| claim.metadata().name());
+    let volume = |name: &str| typed!(Volume { name, persistent_volume_claim: { claim_name: name } });
+    let mut volumes: ListOf<Volume> = names.clone().map(volume).collect();
+    let claimed: BTreeSet<&str> = names.collect();
+    volumes.extend(pod.volumes().iter().filter(|volume| !claimed.contains(volume.name())));
+    *pod.volumes_mut() = volumes;
     template
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (new, old) = (&new["spec"], &old["spec"]);
-    for field in ["selector", "volumeClaimTemplates", "serviceName", "podManagementPolicy"] {
-        findings.immutable(SPEC.field(field), &new[field], &old[field]);
-    }
-    findings.done()
+    findings_at(new, StatefulSet::SPEC, |spec, findings| {
+        let old = StatefulSet::of(old).spec();
+        spec.immutable(Spec::SELECTOR, old, findings);
+        spec.immutable(Spec::VOLUME_CLAIM_TEMPLATES, old, findings);
+        spec.immutable(Spec::SERVICE_NAME, old, findings);
+        spec.immutable(Spec::POD_MANAGEMENT_POLICY, old, findings);
+    })
+}
+
+fn validate_status(new: &Value, old: &Value) -> Causes {
+    findings_at(new, StatefulSet::STATUS, |status, findings| {
+        let counts = [
+            Status::REPLICAS,
+            Status::READY_REPLICAS,
+            Status::CURRENT_REPLICAS,
+            Status::UPDATED_REPLICAS,
+            Status::AVAILABLE_REPLICAS,
+            Status::OBSERVED_GENERATION,
+            Status::COLLISION_COUNT,
+        ];
+        let below =
+            [Status::READY_REPLICAS, Status::CURRENT_REPLICAS, Status::UPDATED_REPLICAS, Status::AVAILABLE_REPLICAS];
+        validate_counts(status, &counts, &below, findings);
+        let collisions = StatefulSet::of(old).status().collision_count();
+        validate_collisions(status.field(Status::COLLISION_COUNT), collisions, findings);
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let [containers, images] = container_cells(&object["spec"]);
-    let ready = format!("{}/{}", count(object, "readyReplicas"), integer(&object["spec"], "replicas"));
+    let set = StatefulSet::of(object);
+    let [containers, images] = container_cells(set.spec().json());
+    let ready = format!("{}/{}", set.status().ready_replicas().unwrap_or(0), set.spec().replicas().unwrap_or(0));
     vec![ready.into(), age(object, now_us), containers, images]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     fn database() -> Value {

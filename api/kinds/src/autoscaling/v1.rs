@@ -1,10 +1,18 @@
 //! HorizontalPodAutoscaler in autoscaling/v1: it has one field, for the CPU. Other metrics, the behaviour and the
 //! conditions are annotations there.
 
-use api_json::{Map, Value, json};
+use api_json::{Map, Value};
+use api_types::autoscaling::{
+    ContainerResourceMetricSource, HorizontalPodAutoscaler as Autoscaler, HorizontalPodAutoscalerBehavior as Behavior,
+    HorizontalPodAutoscalerSpec as Spec, HorizontalPodAutoscalerStatus as Status, MetricIdentifier, MetricSpec,
+    MetricStatus, MetricTarget, ObjectMetricSource, PodsMetricSource, ResourceMetricSource, ResourceMetricStatus,
+};
+use api_types::autoscaling_v1::{HorizontalPodAutoscalerSpec as V1Spec, HorizontalPodAutoscalerStatus as V1Status};
+use api_types::meta::ObjectMeta;
+use api_types::{Field, ListOf, MapOf, View, typed};
 
+use super::cpu_metric;
 use crate::Kind;
-use crate::path::{has, items, part, remove, set, text};
 use crate::version::{self, Version};
 
 /// HorizontalPodAutoscaler (autoscaling/v1).
@@ -28,38 +36,67 @@ const ANNOTATIONS: [&str; 6] = [
     "autoscaling.alpha.kubernetes.io/scale-up-tolerance",
 ];
 
-/// What the metrics of a source are made of: where it is in v2 (`*` is `target` in a spec, and `current` in a status), and what
-/// v1 calls it. `*` in the latter is the same word.
-const SOURCES: &[(&str, &[(&str, &str)])] = &[
-    ("resource", &[("/name", "name"), AVERAGE_UTILIZATION, AVERAGE_VALUE]),
-    ("containerResource", &[("/name", "name"), AVERAGE_UTILIZATION, AVERAGE_VALUE, ("/container", "container")]),
-    ("pods", &[("/metric/name", "metricName"), AVERAGE_VALUE, ("/metric/selector", "selector")]),
+/// The parts of each source of metrics: where a part is in v2, and what the annotations of v1 call it. `*` stands for `target` in
+/// a spec, and for `current` in a status. A `MetricStatus` is converted as a `MetricSpec`: they differ only in that word.
+const SOURCES: &[(Field<MetricSpec, Value>, &[Part])] = &[
+    (MetricSpec::RESOURCE.untyped(), &[NAME, AVERAGE_UTILIZATION, AVERAGE_VALUE]),
     (
-        "object",
+        MetricSpec::CONTAINER_RESOURCE.untyped(),
         &[
-            ("/describedObject", "target"),
-            ("/metric/name", "metricName"),
-            ("/*/value", "*Value"),
-            ("/metric/selector", "selector"),
-            ("/*/averageValue", "averageValue"),
-        ],
-    ),
-    (
-        "external",
-        &[
-            ("/metric/name", "metricName"),
-            ("/metric/selector", "metricSelector"),
-            ("/*/value", "*Value"),
+            NAME,
+            AVERAGE_UTILIZATION,
             AVERAGE_VALUE,
+            (Place::Source(ContainerResourceMetricSource::CONTAINER.name()), "container"),
         ],
     ),
+    (MetricSpec::PODS.untyped(), &[METRIC_NAME, AVERAGE_VALUE, SELECTOR]),
+    (
+        MetricSpec::OBJECT.untyped(),
+        &[
+            (Place::Source(ObjectMetricSource::DESCRIBED_OBJECT.name()), "target"),
+            METRIC_NAME,
+            VALUE,
+            SELECTOR,
+            (AVERAGE_VALUE.0, "averageValue"),
+        ],
+    ),
+    (MetricSpec::EXTERNAL.untyped(), &[METRIC_NAME, (SELECTOR.0, "metricSelector"), VALUE, AVERAGE_VALUE]),
 ];
-const AVERAGE_UTILIZATION: (&str, &str) = ("/*/averageUtilization", "*AverageUtilization");
-const AVERAGE_VALUE: (&str, &str) = ("/*/averageValue", "*AverageValue");
 
-/// Which word stands for `*`.
-const TARGET: &str = "target";
-const CURRENT: &str = "current";
+const NAME: Part = (Place::Source(ResourceMetricSource::NAME.name()), "name");
+const METRIC_NAME: Part = (Place::Metric(MetricIdentifier::NAME.name()), "metricName");
+const SELECTOR: Part = (Place::Metric(MetricIdentifier::SELECTOR.name()), "selector");
+const VALUE: Part = (Place::Amount(MetricTarget::VALUE.name()), "*Value");
+const AVERAGE_UTILIZATION: Part = (Place::Amount(MetricTarget::AVERAGE_UTILIZATION.name()), "*AverageUtilization");
+const AVERAGE_VALUE: Part = (Place::Amount(MetricTarget::AVERAGE_VALUE.name()), "*AverageValue");
+
+/// The words that `*` stands for.
+const TARGET: &str = ResourceMetricSource::TARGET.name();
+const CURRENT: &str = ResourceMetricStatus::CURRENT.name();
+
+type Part = (Place, &'static str);
+
+/// A field of a source in v2.
+#[derive(Clone, Copy)]
+enum Place {
+    /// In the source itself.
+    Source(&'static str),
+    /// In its `metric`.
+    Metric(&'static str),
+    /// In its `target` or `current`.
+    Amount(&'static str),
+}
+
+impl Place {
+    /// The struct of the source that holds the field, if any, and the field.
+    fn names(self, word: &str) -> (Option<&str>, &'static str) {
+        match self {
+            Self::Source(name) => (None, name),
+            Self::Metric(name) => (Some(PodsMetricSource::METRIC.name()), name),
+            Self::Amount(name) => (Some(word), name),
+        }
+    }
+}
 
 struct V1;
 
@@ -69,170 +106,161 @@ impl Version for V1 {
     }
 
     fn to_stored(object: &mut Value) {
-        version(object, "autoscaling/v2");
-        let mut annotations = take_annotations(object);
-        let mut annotated = |name: &str| -> Option<Value> {
-            api_json::from_str(annotations.remove(name)?.as_str().unwrap_or_default()).ok()
+        let autoscaler = Autoscaler::of_mut(object);
+        set_version(autoscaler, "autoscaling/v2");
+        let annotations = take_annotations(autoscaler);
+        let annotated = |name: &str| api_json::from_str::<Value>(annotations.get(name)?).ok();
+        let metrics_in = |name: &str, word: &str| -> Option<Value> {
+            Some(annotated(name)?.as_array()?.iter().map(|metric| to_v2(MetricSpec::of(metric), word)).collect())
         };
-        let list = |value: Option<Value>, word: &str| -> Option<Vec<Value>> {
-            let Some(Value::Array(metrics)) = value else { return None };
-            Some(metrics.iter().map(|metric| to_v2(metric, word)).collect())
-        };
-        let metrics = list(annotated(METRICS), TARGET);
-        let current = list(annotated(CURRENT_METRICS), CURRENT);
-        let (behavior, conditions) = (annotated(BEHAVIOR), annotated(CONDITIONS));
-        if let Some(spec) = part(object, "spec") {
-            let mut metrics = metrics.unwrap_or_default();
-            if let Some(share) = remove(spec, "targetCPUUtilizationPercentage").filter(|share| !share.is_null()) {
-                metrics.push(cpu(TARGET, &json!({"type": "Utilization", "averageUtilization": share})));
-            }
+        if let Some(spec) = autoscaler.get_mut(Autoscaler::SPEC) {
+            let mut metrics = ListOf::<MetricSpec>::from_json(metrics_in(METRICS, TARGET).unwrap_or_default());
+            let share = V1Spec::of_mut(spec.json_mut()).remove(V1Spec::TARGET_CPU_UTILIZATION_PERCENTAGE);
+            metrics.extend(share.and_then(|share| share.as_i64()).map(cpu_metric));
             if !metrics.is_empty() {
-                set(spec, "metrics", metrics.into());
+                spec.set_metrics(metrics);
             }
-            if let Some(behavior) = behavior.filter(Value::is_object) {
-                set(spec, "behavior", renamed(behavior, char::to_ascii_lowercase));
+            if let Some(behavior) = annotated(BEHAVIOR).filter(Value::is_object) {
+                spec.set_behavior(Behavior::from_json(renamed(behavior, char::to_ascii_lowercase)));
             }
         }
-        let Some(status) = part(object, "status") else { return };
-        let share = remove(status, "currentCPUUtilizationPercentage").filter(|share| !share.is_null());
-        let current = current.or_else(|| Some(vec![cpu(CURRENT, &json!({"averageUtilization": share?}))]));
-        set(status, "currentMetrics", current.map_or(Value::Null, Value::Array));
-        if let Some(conditions) = conditions.filter(Value::is_array) {
-            set(status, "conditions", conditions);
+        let Some(status) = autoscaler.get_mut(Autoscaler::STATUS) else { return };
+        let share = V1Status::of_mut(status.json_mut()).remove(V1Status::CURRENT_CPU_UTILIZATION_PERCENTAGE);
+        match metrics_in(CURRENT_METRICS, CURRENT) {
+            Some(current) => status.set_current_metrics(ListOf::<MetricStatus>::from_json(current)),
+            None => status.set_current_metrics(share.and_then(|share| share.as_i64()).map(|share| [cpu_status(share)])),
+        }
+        if let Some(conditions) = annotated(CONDITIONS).filter(Value::is_array) {
+            *status.conditions_mut() = ListOf::from_json(conditions);
         }
     }
 
     fn from_stored(object: &mut Value) {
-        version(object, "autoscaling/v1");
-        drop(take_annotations(object));
-        let mut annotations = Map::new();
-        let mut annotate =
-            |name: &str, value: Value| drop(annotations.insert(name.to_owned(), value.to_string().into()));
-        if let Some(spec) = part(object, "spec") {
-            let metrics = remove(spec, "metrics");
-            let metrics = metrics.as_ref().and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-            let of_cpu = |metric: &&Value| share_of_cpu(metric, TARGET).is_some();
-            if let Some(share) = metrics.iter().find(of_cpu).and_then(|metric| share_of_cpu(metric, TARGET)) {
-                set(spec, "targetCPUUtilizationPercentage", share.clone());
+        let autoscaler = Autoscaler::of_mut(object);
+        set_version(autoscaler, "autoscaling/v1");
+        take_annotations(autoscaler);
+        let mut annotations = Vec::new();
+        let mut annotate = |name: &'static str, value: Value| annotations.push((name, value.to_string()));
+        if let Some(spec) = autoscaler.get_mut(Autoscaler::SPEC) {
+            let metrics = ListOf::<MetricSpec>::from_json(spec.remove(Spec::METRICS).unwrap_or_default());
+            if let Some(share) = metrics.iter().find_map(target_share_of_cpu) {
+                V1Spec::of_mut(spec.json_mut()).set_target_cpu_utilization_percentage(share);
             }
-            let others: Vec<Value> = metrics.iter().filter(|m| !of_cpu(m)).map(|m| from_v2(m, TARGET)).collect();
+            let others = metrics.iter().filter(|metric| target_share_of_cpu(metric).is_none());
+            let others: Vec<Value> = others.map(|metric| from_v2(metric, TARGET)).collect();
             if !others.is_empty() {
                 annotate(METRICS, others.into());
             }
-            if let Some(behavior) = remove(spec, "behavior").filter(Value::is_object) {
+            if let Some(behavior) = spec.remove(Spec::BEHAVIOR).filter(Value::is_object) {
                 annotate(BEHAVIOR, renamed(behavior, char::to_ascii_uppercase));
             }
         }
-        if let Some(status) = part(object, "status") {
-            if let Some(share) = items(status, "currentMetrics").iter().rev().find_map(|m| share_of_cpu(m, CURRENT)) {
-                let share = share.clone();
-                set(status, "currentCPUUtilizationPercentage", share);
+        if let Some(status) = autoscaler.get_mut(Autoscaler::STATUS) {
+            let current = ListOf::<MetricStatus>::from_json(status.remove(Status::CURRENT_METRICS).unwrap_or_default());
+            if let Some(share) = current.iter().rev().find_map(current_share_of_cpu) {
+                V1Status::of_mut(status.json_mut()).set_current_cpu_utilization_percentage(share);
             }
             // All of them: they say more than the one number.
-            let current: Vec<Value> = items(status, "currentMetrics").iter().map(|m| from_v2(m, CURRENT)).collect();
             if !current.is_empty() {
-                annotate(CURRENT_METRICS, current.into());
+                annotate(
+                    CURRENT_METRICS,
+                    current.iter().map(|metric| from_v2(MetricSpec::of(metric.json()), CURRENT)).collect(),
+                );
             }
-            remove(status, "currentMetrics");
-            if let Some(conditions) =
-                remove(status, "conditions").filter(|c| c.as_array().is_some_and(|c| !c.is_empty()))
-            {
+            let has_conditions = !status.conditions().is_empty();
+            if let Some(conditions) = status.remove(Status::CONDITIONS).filter(|_| has_conditions) {
                 annotate(CONDITIONS, conditions);
             }
         }
-        if let Some(metadata) = part(object, "metadata").filter(|_| !annotations.is_empty()) {
-            crate::path::default(metadata, "annotations", || json!({}));
-            if let Some(all) = metadata["annotations"].as_object_mut() {
-                all.extend(annotations);
-            }
+        if let Some(metadata) = autoscaler.get_mut(Autoscaler::METADATA).filter(|_| !annotations.is_empty()) {
+            metadata.annotations_mut().extend(annotations);
         }
     }
 }
 
-fn version(object: &mut Value, api_version: &str) {
-    if has(object, "apiVersion") {
-        set(object, "apiVersion", api_version.into());
+fn set_version(autoscaler: &mut Autoscaler, api_version: &str) {
+    if autoscaler.has(Autoscaler::API_VERSION) {
+        autoscaler.set_api_version(api_version);
     }
 }
 
 /// Takes out the annotations that stand for fields.
-fn take_annotations(object: &mut Value) -> Map {
-    let Some(metadata) = part(object, "metadata") else { return Map::new() };
-    let Some(all) = metadata.get_mut("annotations").and_then(Value::as_object_mut) else { return Map::new() };
+fn take_annotations(autoscaler: &mut Autoscaler) -> MapOf<String> {
+    let Some(metadata) = autoscaler.get_mut(Autoscaler::METADATA) else { return MapOf::default() };
+    let Some(all) = metadata.get_mut(ObjectMeta::ANNOTATIONS) else { return MapOf::default() };
     let taken: Map = ANNOTATIONS.iter().filter_map(|name| Some(((*name).to_owned(), all.remove(name)?))).collect();
     if all.is_empty() && !taken.is_empty() {
-        remove(metadata, "annotations");
+        metadata.remove(ObjectMeta::ANNOTATIONS);
     }
-    taken
+    MapOf::from_json(taken.into())
 }
 
-/// A metric of the CPU, as the one field of v1 says it.
-fn cpu(word: &str, amount: &Value) -> Value {
-    json!({"type": "Resource", "resource": {"name": "cpu", word: amount}})
+/// The status of the metric of the CPU, as the one field of v1 says it.
+fn cpu_status(percent: i64) -> MetricStatus {
+    typed!(MetricStatus { type: "Resource", resource: { name: "cpu", current: { average_utilization: percent } } })
 }
 
-fn share_of_cpu<'a>(metric: &'a Value, word: &str) -> Option<&'a Value> {
-    let resource = &metric["resource"];
-    let is_cpu = text(metric, "type") == "Resource" && text(resource, "name") == "cpu";
-    resource[word].get("averageUtilization").filter(|share| is_cpu && !share.is_null())
+fn target_share_of_cpu(metric: &MetricSpec) -> Option<i64> {
+    let is_cpu = metric.type_() == "Resource" && metric.resource().name() == "cpu";
+    metric.resource().target().average_utilization().filter(|_| is_cpu)
+}
+
+fn current_share_of_cpu(metric: &MetricStatus) -> Option<i64> {
+    let is_cpu = metric.type_() == "Resource" && metric.resource().name() == "cpu";
+    metric.resource().current().average_utilization().filter(|_| is_cpu)
 }
 
 /// A metric as v1 writes it into its annotations.
-fn from_v2(metric: &Value, word: &str) -> Value {
+fn from_v2(metric: &MetricSpec, word: &str) -> Value {
     convert(metric, |from, source, parts| {
         for (place, name) in parts {
-            if let Some(value) = from.pointer(&place.replace('*', word)).filter(|value| !value.is_null()) {
-                source.insert(name.replace('*', word), value.clone());
+            let (holder, field) = place.names(word);
+            let value = &holder.map_or(from, |holder| &from[holder])[field];
+            if !value.is_null() {
+                source[&name.replace('*', word)] = value.clone();
             }
         }
     })
 }
 
-fn to_v2(metric: &Value, word: &str) -> Value {
+fn to_v2(metric: &MetricSpec, word: &str) -> Value {
     convert(metric, |from, source, parts| {
         for (place, name) in parts {
             let Some(value) = from.get(name.replace('*', word)).filter(|value| !value.is_null()) else { continue };
-            let place = place.replace('*', word);
-            let (above, last) = place[1..].rsplit_once('/').unwrap_or(("", &place[1..]));
-            let holder = match above {
-                "" => &mut *source,
-                above => match source.entry(above).or_insert_with(|| json!({})) {
-                    Value::Object(below) => below,
-                    _ => continue,
-                },
-            };
-            holder.insert(last.to_owned(), value.clone());
+            match place.names(word) {
+                (Some(holder), field) => source[holder][field] = value.clone(),
+                (None, field) => source[field] = value.clone(),
+            }
         }
-        if word == TARGET
-            && let Some(Value::Object(target)) = source.get_mut(TARGET)
-        {
+        if let Some(target) = ResourceMetricSource::of_mut(source).get_mut(ResourceMetricSource::TARGET) {
             type_of_target(target);
         }
     })
 }
 
 /// v1 does not say what is to be reached, but names it. It also writes an empty value beside an average.
-fn type_of_target(target: &mut Map) {
-    if target.contains_key("averageValue") && target.get("value").is_some_and(|value| value == "0") {
-        target.remove("value");
+fn type_of_target(target: &mut MetricTarget) {
+    if target.has(MetricTarget::AVERAGE_VALUE) && target.value().as_str() == Some("0") {
+        target.remove(MetricTarget::VALUE);
     }
-    let kind = match target {
-        _ if target.contains_key("averageUtilization") => "Utilization",
-        _ if target.contains_key("value") => "Value",
-        _ => "AverageValue",
+    let kind = match () {
+        () if target.has(MetricTarget::AVERAGE_UTILIZATION) => "Utilization",
+        () if target.has(MetricTarget::VALUE) => "Value",
+        () => "AverageValue",
     };
-    target.insert("type".to_owned(), kind.into());
+    target.set_type(kind);
 }
 
-fn convert(metric: &Value, fill: impl Fn(&Value, &mut Map, &[(&str, &str)])) -> Value {
-    let mut converted = Map::new();
-    converted.insert("type".to_owned(), metric["type"].clone());
-    for (name, parts) in SOURCES.iter().filter(|(name, _)| has(metric, name)) {
-        let mut source = Map::new();
-        fill(&metric[*name], &mut source, parts);
-        converted.insert((*name).to_owned(), source.into());
+/// A metric with each of its sources filled again. Both versions call the type and the sources the same.
+fn convert(metric: &MetricSpec, fill: impl Fn(&Value, &mut Value, &[Part])) -> Value {
+    let mut converted = MetricSpec::default();
+    converted.set(MetricSpec::TYPE.untyped(), metric.json_at(MetricSpec::TYPE));
+    for (name, parts) in SOURCES.iter().filter(|(name, _)| metric.has(*name)) {
+        let mut source = Map::new().into();
+        fill(metric.get(*name), &mut source, parts);
+        converted.set(*name, source);
     }
-    converted.into()
+    converted.into_json()
 }
 
 /// Names of fields with another first letter: the annotation of the behaviour has those of Go's structs.
@@ -253,7 +281,14 @@ fn renamed(value: Value, first: fn(&char) -> char) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
+    use crate::path::text;
+
+    fn cpu(word: &str, amount: &Value) -> Value {
+        json!({"type": "Resource", "resource": {"name": "cpu", word: amount}})
+    }
 
     fn there_and_back(v2: &Value) -> Value {
         let mut object = v2.clone();

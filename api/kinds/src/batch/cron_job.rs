@@ -1,14 +1,18 @@
 //! CronJob.
 
 use api_json::Value;
+use api_types::View;
+use api_types::batch::{CompletionMode, ConcurrencyPolicy, CronJob, CronJobSpec, JobSpec, JobTemplateSpec};
 
 use super::job;
 use super::schedule::Schedule;
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::{age, boolean, column, integer, status, wide};
-use crate::path::{Path, default, default_text, has, is_true, items, part, text};
+use crate::path::Path;
 use crate::pod_template::{self, wide_cells};
 use crate::time::{self, Zone};
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy};
 
@@ -38,7 +42,6 @@ pub static CRON_JOB: Kind = Kind {
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
 const NAME_BYTES_MAX: usize = 52;
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -46,10 +49,11 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     if old.is_none() {
         warnings.host_name(new, "Pod names and hostnames");
     }
+    let spec = Cursor::top(new, CronJob::SPEC);
     if pod_template::is_news(new, old) {
-        job::warn_of_spec(&new["spec"]["jobTemplate"]["spec"], SPEC.field("jobTemplate").field("spec"), &mut warnings);
+        job::warn_of_spec(spec.field(CronJobSpec::JOB_TEMPLATE).field(JobTemplateSpec::SPEC), &mut warnings);
     }
-    if old.is_some() && text(&new["spec"], "schedule").contains("TZ") {
+    if old.is_some() && spec.schedule().contains("TZ") {
         let more = "see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details";
         warnings.say(format!("cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, {more}"));
     }
@@ -57,65 +61,65 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 fn set_defaults(object: &mut Value) {
-    let Some(spec) = part(object, "spec") else { return };
-    default_text(spec, "concurrencyPolicy", "Allow");
-    default(spec, "suspend", || false.into());
-    default(spec, "successfulJobsHistoryLimit", || 3.into());
-    default(spec, "failedJobsHistoryLimit", || 1.into());
-    if let Some(spec) = part(spec, "jobTemplate").and_then(|t| part(t, "spec")) {
+    let Some(spec) = CronJob::of_mut(object).get_mut(CronJob::SPEC) else { return };
+    spec.default_text(CronJobSpec::CONCURRENCY_POLICY, ConcurrencyPolicy::Allow);
+    spec.set_default(CronJobSpec::SUSPEND, false);
+    spec.set_default(CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, 3);
+    spec.set_default(CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, 1);
+    if let Some(spec) = spec.get_mut(CronJobSpec::JOB_TEMPLATE).and_then(|job| job.get_mut(JobTemplateSpec::SPEC)) {
         job::default_parts(spec);
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    let timetable = text(spec, "schedule");
-    let at = SPEC.field("schedule");
-    if timetable.is_empty() {
-        findings.required(at, "");
-    } else {
-        if let Err(message) = Schedule::parse(timetable) {
-            findings.invalid(at, timetable, &message);
+    findings_at(object, CronJob::SPEC, |spec, findings| {
+        let schedule = spec.field(CronJobSpec::SCHEDULE);
+        if schedule.require("", findings) {
+            if let Err(message) = Schedule::parse(schedule.text()) {
+                schedule.invalid(&message, findings);
+            }
+            if schedule.text().contains("TZ") {
+                schedule.invalid("cannot use TZ or CRON_TZ in schedule, use timeZone field instead", findings);
+            }
         }
-        if timetable.contains("TZ") {
-            let message = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
-            findings.invalid(at, timetable, message);
+        if let Some(zone) = spec.find(CronJobSpec::TIME_ZONE) {
+            time_zone(zone, findings);
         }
-    }
-    if has(spec, "timeZone") {
-        time_zone(text(spec, "timeZone"), &mut findings);
-    }
-    match text(spec, "concurrencyPolicy") {
-        "" => findings.required(SPEC.field("concurrencyPolicy"), ""),
-        policy => findings.one_of(SPEC.field("concurrencyPolicy"), policy, &["Allow", "Forbid", "Replace"]),
-    }
-    let counts = ["startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"];
-    findings.non_negatives(SPEC, spec, &counts);
-    let at_template = SPEC.field("jobTemplate");
-    let at_job = at_template.field("spec");
-    let mut template = spec["jobTemplate"]["spec"].clone();
-    // Defaults of the Jobs to come are theirs, not the CronJob's.
-    default_text(&mut template, "completionMode", "NonIndexed");
-    let replacement = if has(&template, "podFailurePolicy") { "Failed" } else { "TerminatingOrFailed" };
-    default_text(&mut template, "podReplacementPolicy", replacement);
-    job::validate_spec(&template, at_job, &mut findings);
-    if has(&template, "selector") {
-        findings.invalid(at_job.field("selector"), &template["selector"], "`selector` will be auto-generated");
-    }
-    if is_true(&template, "manualSelector") {
-        findings.unsupported(at_job.field("manualSelector"), &template["manualSelector"], &["nil", "false"]);
-    }
-    // At an update the name is what it was.
-    let name = text(&object["metadata"], "name");
-    if name.len() > NAME_BYTES_MAX {
-        findings.invalid(Path::root("metadata.name"), name, "must be no more than 52 characters");
-    }
-    findings.done()
+        spec.field(CronJobSpec::CONCURRENCY_POLICY).required_known(findings);
+        let counts = [
+            CronJobSpec::STARTING_DEADLINE_SECONDS,
+            CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT,
+            CronJobSpec::FAILED_JOBS_HISTORY_LIMIT,
+        ];
+        spec.non_negatives(&counts, findings);
+        validate_job(spec.field(CronJobSpec::JOB_TEMPLATE).field(JobTemplateSpec::SPEC), findings);
+        // At an update the name is what it was.
+        let name = CronJob::of(object).metadata().name();
+        if name.len() > NAME_BYTES_MAX {
+            findings.invalid(Path::root("metadata.name"), name, "must be no more than 52 characters");
+        }
+    })
 }
 
-fn time_zone(zone: &str, findings: &mut Findings) {
-    let at = SPEC.field("timeZone");
+fn validate_job(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
+    // Defaults of the Jobs to come are theirs, not the CronJob's.
+    let mut defaulted = spec.read().clone();
+    if spec.is_set() {
+        defaulted.default_text(JobSpec::COMPLETION_MODE, CompletionMode::NonIndexed);
+        defaulted.default_text(JobSpec::POD_REPLACEMENT_POLICY, job::default_replacement_policy(&spec));
+    }
+    job::validate_spec(Cursor::new(defaulted.json(), spec.at), findings);
+    if let Some(selector) = spec.find(JobSpec::SELECTOR) {
+        selector.invalid("`selector` will be auto-generated", findings);
+    }
+    let manual = spec.field(JobSpec::MANUAL_SELECTOR);
+    if manual.is_true() {
+        findings.unsupported(manual.at, manual.value, &["nil", "false"]);
+    }
+}
+
+fn time_zone(field: Cursor<'_, String>, findings: &mut Findings) {
+    let (zone, at) = (field.text(), field.at);
     if zone.is_empty() {
         return findings.invalid(at, zone, "timeZone must be nil or non-empty string");
     }
@@ -138,19 +142,19 @@ fn time_zone(zone: &str, findings: &mut Findings) {
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let (spec, status) = (&object["spec"], &object["status"]);
-    let zone = if has(spec, "timeZone") { text(spec, "timeZone") } else { "<none>" };
-    let last = match text(status, "lastScheduleTime") {
-        "" => "<none>".to_owned(),
-        at => time::age(Some(at), now_us),
+    let cron_job = CronJob::of(object);
+    let (spec, status) = (cron_job.spec(), cron_job.status());
+    let last = match status.last_schedule_time().as_str() {
+        None | Some("") => "<none>".to_owned(),
+        at => time::age(at, now_us),
     };
-    let suspended = if is_true(spec, "suspend") { "True" } else { "False" };
-    let [containers, images, _] = wide_cells(&spec["jobTemplate"]["spec"]);
+    let suspended = if spec.suspend() == Some(true) { "True" } else { "False" };
+    let [containers, images, _] = wide_cells(spec.job_template().spec().json());
     vec![
-        text(spec, "schedule").into(),
-        zone.into(),
+        spec.schedule().into(),
+        spec.text(CronJobSpec::TIME_ZONE).unwrap_or("<none>").into(),
         suspended.into(),
-        items(status, "active").len().into(),
+        status.active().len().into(),
         last.into(),
         age(object, now_us),
         containers,

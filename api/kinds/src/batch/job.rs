@@ -1,14 +1,22 @@
 //! Job.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::batch::{
+    CompletionMode, Job, JobSpec, JobStatus, PodFailurePolicy, PodFailurePolicyOnPodConditionsPattern as Pattern,
+    PodFailurePolicyRule, PodReplacementPolicy,
+};
+use api_types::core::{Affinity, Container, PodSpec, PodTemplateSpec, RestartPolicy};
+use api_types::meta::ObjectMeta;
+use api_types::{Enum, MapOf, View};
 
 use super::{job_policy, job_status};
-use crate::equality::same;
+use crate::defaults::Defaults;
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, status, wide};
-use crate::path::{Path, count, default, default_text, each_mut, has, integer, is_true, items, part, set, text};
+use crate::path::Path;
 use crate::pod_template::{self, wide_cells};
 use crate::selector::{self, Selector};
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy, names, pod, time};
 
@@ -23,22 +31,7 @@ pub static JOB: Kind = Kind {
     subresources: &[status("Job")],
     strategy: Strategy {
         default: set_defaults,
-        prepare_create: |object| {
-            (Strategy::SPEC_AND_STATUS.prepare_create)(object);
-            // Labels that the Job has from its template by default are one map with those, in Go too: it gets the generated ones.
-            let of_template = object["spec"]["template"]["metadata"]["labels"].as_object();
-            if object["metadata"]["labels"]
-                .as_object()
-                .zip(of_template)
-                .is_some_and(|(own, other)| own.is_clone_of(other))
-            {
-                object["metadata"]["labels"] = json!({});
-            }
-            if !is_true(&object["spec"], "manualSelector") {
-                own_pods(object);
-            }
-            label_as_template(object);
-        },
+        prepare_create,
         validate,
         validate_update,
         validate_create,
@@ -49,7 +42,7 @@ pub static JOB: Kind = Kind {
                 warnings.host_name(new, "Pod names and hostnames");
             }
             if pod_template::is_news(new, old) {
-                warn_of_spec(&new["spec"], SPEC, &mut warnings);
+                warn_of_spec(Cursor::top(new, Job::SPEC), &mut warnings);
             }
             warnings.done()
         },
@@ -66,17 +59,17 @@ pub static JOB: Kind = Kind {
         wide("Selector"),
     ],
     cells,
-    selectable: &[("status.successful", |o| integer(&o["status"], "succeeded").to_string())],
+    selectable: &[("status.successful", |o| Job::of(o).status().succeeded().unwrap_or(0).to_string())],
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
 /// Completions of an indexed Job, and pods at once, beyond which both together are too many to keep count of.
 const MANY_COMPLETIONS: i64 = 100_000;
 const MANY_AT_ONCE: i64 = 10_000;
 /// The most parallel pods, and failed indexes, of an Indexed Job.
 const INDEXES_MAX: i64 = 100_000;
 const MANAGER_BYTES_MAX: usize = 63;
+const POD_LABELS: Path<'static> = Path::root("spec.template.metadata.labels");
 const UID: &str = "batch.kubernetes.io/controller-uid";
 const NAME: &str = "batch.kubernetes.io/job-name";
 /// The older names of the same labels.
@@ -84,316 +77,319 @@ const OLD_UID: &str = "controller-uid";
 const OLD_NAME: &str = "job-name";
 
 /// Warnings about the spec of a Job, or of a template of one.
-pub(super) fn warn_of_spec(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    let many = integer(spec, "completions") > MANY_COMPLETIONS && integer(spec, "parallelism") > MANY_AT_ONCE;
-    if text(spec, "completionMode") == "Indexed" && many {
+pub(super) fn warn_of_spec(spec: Cursor<'_, JobSpec>, warnings: &mut Warnings) {
+    if is_indexed(&spec) && spec.completions() > Some(MANY_COMPLETIONS) && spec.parallelism() > Some(MANY_AT_ONCE) {
         let message = "In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail";
-        warnings.at(at, message);
+        warnings.at(spec.at, message);
     }
-    pod::warn_of_template(&spec["template"], at.field("template"), warnings);
+    let template = spec.field(JobSpec::TEMPLATE);
+    pod::warn_of_template(template.value, template.at, warnings);
+}
+
+pub(super) fn is_indexed(spec: &JobSpec) -> bool {
+    spec.completion_mode() == Some(CompletionMode::Indexed)
 }
 
 /// Sets the defaults of a Job.
 fn set_defaults(object: &mut Value) {
-    let Some(spec) = part(object, "spec") else { return };
+    let job = Job::of_mut(object);
+    let Some(spec) = job.get_mut(Job::SPEC) else { return };
     default_spec(spec);
-    label_as_template(object);
+    label_as_template(job);
+}
+
+fn prepare_create(object: &mut Value) {
+    (Strategy::SPEC_AND_STATUS.prepare_create)(object);
+    let job = Job::of_mut(object);
+    // Labels that the Job has from its template by default are one map with those, in Go too: it gets the generated ones.
+    let of_template = job.spec().template().metadata().labels().json().as_object();
+    if job.metadata().labels().json().as_object().zip(of_template).is_some_and(|(own, other)| own.is_clone_of(other)) {
+        job.metadata_mut().set_labels(MapOf::<String>::default());
+    }
+    if job.spec().manual_selector() != Some(true) {
+        own_pods(job);
+    }
+    label_as_template(job);
 }
 
 /// A Job without labels has those of its pods.
-fn label_as_template(object: &mut Value) {
-    let labels = object["spec"]["template"]["metadata"]["labels"].clone();
-    let bare = object["metadata"]["labels"].as_object().is_none_or(api_json::Map::is_empty);
-    if bare && labels.is_object() {
-        set(&mut object["metadata"], "labels", labels);
+fn label_as_template(job: &mut Job) {
+    let labels = job.spec().template().metadata().labels().clone();
+    if let Some(metadata) = job.get_mut(Job::METADATA)
+        && metadata.labels().is_empty()
+        && labels.is_present()
+    {
+        metadata.set_labels(labels);
     }
 }
 
 /// Sets the defaults below the spec of a Job, or of a CronJob's template.
-pub(super) fn default_parts(spec: &mut Value) {
-    pod_template::default(spec);
-    let Some(policy) = part(spec, "podFailurePolicy") else { return };
-    for pattern in each_mut(policy, "rules").flat_map(|rule| each_mut(rule, "onPodConditions")) {
-        default_text(pattern, "status", "True");
+pub(super) fn default_parts(spec: &mut JobSpec) {
+    pod_template::default(spec.json_mut());
+    let Some(policy) = spec.get_mut(JobSpec::POD_FAILURE_POLICY) else { return };
+    for rule in policy.each_mut(PodFailurePolicy::RULES) {
+        for pattern in rule.each_mut(PodFailurePolicyRule::ON_POD_CONDITIONS) {
+            pattern.default_text(Pattern::STATUS, "True");
+        }
     }
 }
 
 /// Sets the defaults of a Job's spec.
-fn default_spec(spec: &mut Value) {
+fn default_spec(spec: &mut JobSpec) {
     default_parts(spec);
-    if !has(spec, "completions") && !has(spec, "parallelism") {
-        set(spec, "completions", 1.into());
+    if spec.completions().is_none() && spec.parallelism().is_none() {
+        spec.set_completions(1);
     }
-    default(spec, "parallelism", || 1.into());
-    let per_index = has(spec, "backoffLimitPerIndex");
-    default(spec, "backoffLimit", || if per_index { i64::from(i32::MAX).into() } else { 6.into() });
-    default(spec, "completionMode", || "NonIndexed".into());
-    default(spec, "suspend", || false.into());
-    let policy = has(spec, "podFailurePolicy");
-    default(spec, "podReplacementPolicy", || if policy { "Failed" } else { "TerminatingOrFailed" }.into());
-    default(spec, "manualSelector", || false.into());
+    spec.set_default(JobSpec::PARALLELISM, 1);
+    spec.set_default(JobSpec::BACKOFF_LIMIT, if spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX) { i32::MAX } else { 6 });
+    spec.set_default(JobSpec::COMPLETION_MODE, CompletionMode::NonIndexed);
+    spec.set_default(JobSpec::SUSPEND, false);
+    spec.set_default(JobSpec::POD_REPLACEMENT_POLICY, default_replacement_policy(spec));
+    spec.set_default(JobSpec::MANUAL_SELECTOR, false);
+}
+
+pub(super) fn default_replacement_policy(spec: &JobSpec) -> PodReplacementPolicy {
+    if spec.has(JobSpec::POD_FAILURE_POLICY) {
+        PodReplacementPolicy::Failed
+    } else {
+        PodReplacementPolicy::TerminatingOrFailed
+    }
 }
 
 /// Labels and selects the pods of this very Job.
-fn own_pods(object: &mut Value) {
-    let (name, uid) = (object["metadata"]["name"].clone(), object["metadata"]["uid"].clone());
-    let Some(spec) = part(object, "spec") else { return };
-    default(spec, "template", || json!({}));
-    default(&mut spec["template"], "metadata", || json!({}));
-    default(&mut spec["template"]["metadata"], "labels", || json!({}));
-    let labels = &mut spec["template"]["metadata"]["labels"];
-    for (label, value) in [(OLD_NAME, &name), (NAME, &name), (OLD_UID, &uid), (UID, &uid)] {
-        default(labels, label, || value.clone());
+fn own_pods(job: &mut Job) {
+    let metadata = job.metadata().clone();
+    let (name, uid) = (metadata.text(ObjectMeta::NAME), metadata.text(ObjectMeta::UID));
+    let Some(spec) = job.get_mut(Job::SPEC) else { return };
+    let labels = spec.template_mut().metadata_mut().labels_mut();
+    for (label, value) in [(OLD_NAME, name), (NAME, name), (OLD_UID, uid), (UID, uid)] {
+        if !labels.contains_key(label) {
+            labels.insert(label, value);
+        }
     }
-    default(spec, "selector", || json!({}));
-    default(&mut spec["selector"], "matchLabels", || json!({}));
-    default(&mut spec["selector"]["matchLabels"], UID, || uid);
+    if !spec.selector().match_labels().contains_key(UID) {
+        spec.selector_mut().match_labels_mut().insert(UID, uid);
+    }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, metadata) = (&object["spec"], &object["metadata"]);
-    validate_spec(spec, SPEC, &mut findings);
-    if !spec["selector"].is_object() {
-        findings.required(SPEC.field("selector"), "");
-        return findings.done();
-    }
-    selector::validate(&spec["selector"], SPEC.field("selector"), &mut findings);
-    let selects = Selector::from_object(&spec["selector"]);
-    let labels = &spec["template"]["metadata"]["labels"];
-    if !selects.matches_json(labels) {
-        let at = Path::root("spec.template.metadata.labels");
-        findings.invalid(at, labels, "`selector` does not match template `labels`");
-    }
-    if text(spec, "completionMode") == "Indexed" && integer(spec, "completions") > 0 {
-        let host = format!("{}-{}", text(metadata, "name"), integer(spec, "completions") - 1);
-        if !names::dns1123_label(&host).is_empty() {
-            let message = format!("will not able to create pod with invalid DNS label: {host}");
-            findings.invalid(Path::root("metadata.name"), text(metadata, "name"), &message);
+    findings_at(object, Job::SPEC, |spec, findings| {
+        validate_spec(spec, findings);
+        let wanted = spec.field(JobSpec::SELECTOR);
+        if !wanted.require("", findings) {
+            return;
         }
-    }
-    findings.done()
+        selector::validate_label_selector(wanted, findings);
+        let labels = spec.template().metadata().labels().json();
+        if !Selector::from_object(wanted.value).matches_json(labels) {
+            findings.invalid(POD_LABELS, labels, "`selector` does not match template `labels`");
+        }
+        if let Some(completions @ 1..) = spec.completions().filter(|_| is_indexed(&spec)) {
+            let name = Job::of(object).metadata().name();
+            let host = format!("{name}-{}", completions - 1);
+            if !names::dns1123_label(&host).is_empty() {
+                let message = format!("will not able to create pod with invalid DNS label: {host}");
+                findings.invalid(Path::root("metadata.name"), name, &message);
+            }
+        }
+    })
 }
 
 /// Findings about the generated labels and selector of a Job: the client may have set others.
 fn validate_create(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, metadata) = (&object["spec"], &object["metadata"]);
-    if is_true(spec, "manualSelector") || !spec["selector"].is_object() {
-        return findings.done();
-    }
-    let (name, uid) = (text(metadata, "name"), text(metadata, "uid"));
-    let expected = [(OLD_UID, uid), (OLD_NAME, name), (UID, uid), (NAME, name)];
-    let (labels, at) = (&spec["template"]["metadata"]["labels"], Path::root("spec.template.metadata.labels"));
-    for (label, value) in expected {
-        let message = format!("must be '{value}'");
-        match labels.get(label) {
-            None => findings.required(at.key(label), &message),
-            Some(found) if found != value => findings.invalid(at.key(label), labels, &message),
-            Some(_) => {}
+    findings_at(object, Job::SPEC, |spec, findings| {
+        let Some(wanted) = spec.find(JobSpec::SELECTOR).filter(|_| spec.manual_selector() != Some(true)) else {
+            return;
+        };
+        let metadata = Job::of(object).metadata();
+        let (name, uid) = (metadata.name(), metadata.uid());
+        let expected = [(OLD_UID, uid), (OLD_NAME, name), (UID, uid), (NAME, name)];
+        let labels = spec.template().metadata().labels();
+        for (label, value) in expected {
+            let message = format!("must be '{value}'");
+            match labels.get(label) {
+                None => findings.required(POD_LABELS.key(label), &message),
+                Some(found) if found != value => findings.invalid(POD_LABELS.key(label), labels.json(), &message),
+                Some(_) => {}
+            }
         }
-    }
-    let expected = json!({OLD_UID: uid, OLD_NAME: name, UID: uid, NAME: name});
-    if !Selector::from_object(&spec["selector"]).matches_json(&expected) {
-        findings.invalid(SPEC.field("selector"), &spec["selector"], "`selector` not auto-generated");
-    }
-    findings.done()
+        let generated = |key: &str| expected.iter().find(|(label, _)| *label == key).map(|(_, value)| *value);
+        if !Selector::from_object(wanted.value).matches(generated) {
+            wanted.invalid("`selector` not auto-generated", findings);
+        }
+    })
 }
 
 /// Findings about the spec of a Job, or of one that a CronJob makes.
-pub(super) fn validate_spec(spec: &Value, at: Path<'_>, findings: &mut Findings) {
+pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
     let counts = [
-        "parallelism",
-        "completions",
-        "activeDeadlineSeconds",
-        "backoffLimit",
-        "ttlSecondsAfterFinished",
-        "backoffLimitPerIndex",
-        "maxFailedIndexes",
+        JobSpec::PARALLELISM,
+        JobSpec::COMPLETIONS,
+        JobSpec::ACTIVE_DEADLINE_SECONDS,
+        JobSpec::BACKOFF_LIMIT,
+        JobSpec::TTL_SECONDS_AFTER_FINISHED,
+        JobSpec::BACKOFF_LIMIT_PER_INDEX,
+        JobSpec::MAX_FAILED_INDEXES,
     ];
-    findings.non_negatives(at, spec, &counts);
-    let (most, per_index) = (spec["maxFailedIndexes"].as_i64(), spec["backoffLimitPerIndex"].as_i64());
-    if most.is_some() && per_index.is_none() {
-        findings.required(at.field("backoffLimitPerIndex"), "when maxFailedIndexes is specified");
+    spec.non_negatives(&counts, findings);
+    if spec.has(JobSpec::MAX_FAILED_INDEXES) {
+        spec.field(JobSpec::BACKOFF_LIMIT_PER_INDEX).require("when maxFailedIndexes is specified", findings);
     }
-    let mode = text(spec, "completionMode");
-    findings.one_of(at.field("completionMode"), mode, &["NonIndexed", "Indexed"]);
-    managed_by(spec, at.field("managedBy"), findings);
-    if mode == "Indexed" {
-        indexed(spec, at, findings);
+    spec.field(JobSpec::COMPLETION_MODE).supported(&["NonIndexed", "Indexed"], findings);
+    if let Some(manager) = spec.find(JobSpec::MANAGED_BY) {
+        managed_by(manager, findings);
+    }
+    if is_indexed(&spec) {
+        indexed(spec, findings);
     } else {
-        for (field, value) in [("backoffLimitPerIndex", per_index), ("maxFailedIndexes", most)] {
-            if let Some(value) = value {
-                findings.invalid(at.field(field), value, "requires indexed completion mode");
-            }
+        let of_indexes = [
+            JobSpec::BACKOFF_LIMIT_PER_INDEX.untyped(),
+            JobSpec::MAX_FAILED_INDEXES.untyped(),
+            JobSpec::SUCCESS_POLICY.untyped(),
+        ];
+        for field in of_indexes.into_iter().filter_map(|name| spec.find(name)) {
+            field.invalid("requires indexed completion mode", findings);
         }
-        if has(spec, "successPolicy") {
-            findings.invalid(at.field("successPolicy"), &spec["successPolicy"], "requires indexed completion mode");
-        }
     }
-    if has(spec, "podFailurePolicy") {
-        job_policy::pod_failure(spec, at.field("podFailurePolicy"), findings);
+    if let Some(policy) = spec.find(JobSpec::POD_FAILURE_POLICY) {
+        job_policy::pod_failure(policy, &spec, findings);
     }
-    if has(spec, "successPolicy") && mode == "Indexed" {
-        job_policy::success(spec, at.field("successPolicy"), findings);
+    if let Some(policy) = spec.find(JobSpec::SUCCESS_POLICY).filter(|_| is_indexed(&spec)) {
+        job_policy::success(policy, spec.completions().unwrap_or(0), findings);
     }
-    let replacement = text(spec, "podReplacementPolicy");
-    let supported: &[&str] =
-        if has(spec, "podFailurePolicy") { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
-    findings.one_of(at.field("podReplacementPolicy"), replacement, supported);
-    let at_template = at.field("template");
-    pod_template::validate(&spec["template"], at_template, findings);
-    restart_policy(spec, at_template.field("spec"), findings);
+    let has_failure_policy = spec.has(JobSpec::POD_FAILURE_POLICY);
+    let supported = if has_failure_policy { &["Failed"] } else { PodReplacementPolicy::NAMES };
+    spec.field(JobSpec::POD_REPLACEMENT_POLICY).supported(supported, findings);
+    let template = spec.field(JobSpec::TEMPLATE);
+    pod_template::validate(template.value, template.at, findings);
+    restart_policy(template.field(PodTemplateSpec::SPEC).field(PodSpec::RESTART_POLICY), has_failure_policy, findings);
 }
 
 /// Findings about an Indexed Job. Its numbers are limited because its status contains lists of indexes.
-fn indexed(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    const MOST: &str = "maxFailedIndexes";
-    let mut at_most = |field: &str, max: i64, when: &str| {
-        if let Some(value) = spec[field].as_i64().filter(|value| *value > max) {
-            findings.invalid(at.field(field), value, &format!("must be less than or equal to {max}{when}"));
+fn indexed(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
+    let (parallelism, most_failed) = (spec.field(JobSpec::PARALLELISM), spec.field(JobSpec::MAX_FAILED_INDEXES));
+    let mut at_most = |field: Cursor<'_, i64>, max: i64, when: &str| {
+        if field.integer() > max {
+            field.invalid(&format!("must be less than or equal to {max}{when}"), findings);
         }
     };
-    at_most("parallelism", INDEXES_MAX, " when completion mode is Indexed");
-    at_most(MOST, INDEXES_MAX, "");
-    let Some(completions) = spec["completions"].as_i64() else {
-        return findings.required(at.field("completions"), "when completion mode is Indexed");
+    at_most(parallelism, INDEXES_MAX, " when completion mode is Indexed");
+    at_most(most_failed, INDEXES_MAX, "");
+    let Some(completions) = spec.completions() else {
+        return findings.required(spec.at.child(JobSpec::COMPLETIONS), "when completion mode is Indexed");
     };
-    let is_large = completions > MANY_COMPLETIONS && has(spec, "backoffLimitPerIndex");
-    if is_large {
+    if completions > MANY_COMPLETIONS && spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX) {
         let when = format!(" when completions are above {MANY_COMPLETIONS} and used with backoff limit per index");
-        at_most("parallelism", MANY_AT_ONCE, &when);
-        at_most(MOST, MANY_AT_ONCE, &when);
+        at_most(parallelism, MANY_AT_ONCE, &when);
+        at_most(most_failed, MANY_AT_ONCE, &when);
+        most_failed.require(&format!("must be specified when completions is above {MANY_COMPLETIONS}"), findings);
     }
-    match spec[MOST].as_i64() {
-        None if is_large => {
-            let message = format!("must be specified when completions is above {MANY_COMPLETIONS}");
-            findings.required(at.field(MOST), &message);
-        }
-        Some(most) if most > completions => {
-            findings.invalid(at.field(MOST), most, "must be less than or equal to completions");
-        }
-        _ => {}
-    }
+    most_failed.within(..=completions, "must be less than or equal to completions", findings);
 }
 
 /// Findings about `managedBy`, as `example.com/name`.
-fn managed_by(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    if !has(spec, "managedBy") {
-        return;
-    }
-    let name = text(spec, "managedBy");
+fn managed_by(manager: Cursor<'_, String>, findings: &mut Findings) {
     let is_of_path = |letter: u8| letter.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&letter);
-    match name.split_once('/') {
-        _ if name.is_empty() => findings.required(at, ""),
+    match manager.text().split_once('/') {
+        _ if manager.is_blank() => findings.required(manager.at, ""),
         Some((host, path)) if !host.is_empty() && !path.is_empty() => {
-            findings.names(at, host, names::dns1123_subdomain(host));
+            findings.names(manager.at, host, names::dns1123_subdomain(host));
             if !path.bytes().all(is_of_path) {
                 let message = "Invalid path (regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')";
-                findings.invalid(at, path, message);
+                findings.invalid(manager.at, path, message);
             }
         }
-        _ => findings.invalid(at, name, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
+        _ => manager.invalid("must be a domain-prefixed path (such as \"acme.io/foo\")", findings),
     }
-    if name.len() > MANAGER_BYTES_MAX {
-        findings.too_long(at, MANAGER_BYTES_MAX);
-    }
+    manager.max_bytes(MANAGER_BYTES_MAX, findings);
 }
 
-fn restart_policy(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let (policy, at) = (text(&spec["template"]["spec"], "restartPolicy"), at.field("restartPolicy"));
-    match policy {
-        "Always" | "" => findings.required(at, "valid values: \"OnFailure\", \"Never\""),
-        "OnFailure" if has(spec, "podFailurePolicy") => {
-            findings.invalid(at, policy, "only \"Never\" is supported when podFailurePolicy is specified");
+fn restart_policy(policy: Cursor<'_, RestartPolicy>, has_failure_policy: bool, findings: &mut Findings) {
+    match policy.read() {
+        Some(RestartPolicy::OnFailure) if has_failure_policy => {
+            policy.invalid("only \"Never\" is supported when podFailurePolicy is specified", findings);
         }
-        "OnFailure" | "Never" => {}
-        other => findings.unsupported(at, other, &["OnFailure", "Never"]),
+        Some(RestartPolicy::OnFailure | RestartPolicy::Never) => {}
+        None if !policy.is_blank() => policy.one_of(&["OnFailure", "Never"], findings),
+        Some(RestartPolicy::Always) | None => findings.required(policy.at, "valid values: \"OnFailure\", \"Never\""),
     }
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let is_idle = is_idle(old);
-    let (new, old) = (&new["spec"], &old["spec"]);
-    let at = SPEC.field("completions");
-    if !same(&new["completions"], &old["completions"]) {
-        if text(new, "completionMode") != "Indexed" {
-            findings.invalid(at, &new["completions"], IMMUTABLE);
-        } else if new["completions"] != new["parallelism"] {
-            findings.invalid(at, &new["completions"], "can only be modified in tandem with spec.parallelism");
+    findings_at(new, Job::SPEC, |spec, findings| {
+        let (is_idle, old) = (is_idle(Job::of(old)), Job::of(old).spec());
+        if spec.completions() != old.completions() {
+            let completions = spec.field(JobSpec::COMPLETIONS);
+            if !is_indexed(&spec) {
+                completions.invalid(IMMUTABLE, findings);
+            } else if spec.completions() != spec.parallelism() {
+                completions.invalid("can only be modified in tandem with spec.parallelism", findings);
+            }
         }
-    }
-    findings.immutable(SPEC.field("selector"), &new["selector"], &old["selector"]);
-    template(new, old, is_idle, &mut findings);
-    for field in ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"] {
-        findings.immutable(SPEC.field(field), &new[field], &old[field]);
-    }
-    findings.done()
+        spec.immutable(JobSpec::SELECTOR, old, findings);
+        if is_idle {
+            let template = spec.field(JobSpec::TEMPLATE);
+            let pod = template.field(PodTemplateSpec::SPEC);
+            findings.immutable(pod.at, pod.value, with_mutable_fields(old.template().spec(), &pod).json());
+        } else {
+            spec.immutable(JobSpec::TEMPLATE, old, findings);
+        }
+        spec.immutable(JobSpec::COMPLETION_MODE, old, findings);
+        spec.immutable(JobSpec::POD_FAILURE_POLICY, old, findings);
+        spec.immutable(JobSpec::BACKOFF_LIMIT_PER_INDEX, old, findings);
+        spec.immutable(JobSpec::MANAGED_BY, old, findings);
+        spec.immutable(JobSpec::SUCCESS_POLICY, old, findings);
+    })
 }
 
 /// Whether a Job is suspended and has no active pods.
-fn is_idle(job: &Value) -> bool {
-    let status = &job["status"];
-    let is_told = |one: &Value| one["type"] == "Suspended" && one["status"] == "True";
-    is_true(&job["spec"], "suspend")
-        && integer(status, "active") == 0
-        && (!has(status, "startTime") || items(status, "conditions").iter().any(is_told))
+fn is_idle(job: &Job) -> bool {
+    let status = job.status();
+    job.spec().suspend() == Some(true)
+        && status.active().unwrap_or(0) == 0
+        && (!status.has(JobStatus::START_TIME) || job_status::holds(status, "Suspended"))
 }
 
-/// Findings about a change of the template. Only the scheduling fields and resources can change, while the Job is idle.
-fn template(new: &Value, old: &Value, is_idle: bool, findings: &mut Findings) {
-    let mut before = old["template"].clone();
-    let after = &new["template"];
-    if is_idle {
-        for field in ["nodeSelector", "tolerations", "schedulingGates"] {
-            take(&mut before["spec"], &after["spec"], field);
-        }
-        // Only the node affinity can change.
-        default(&mut before["spec"], "affinity", || json!({}));
-        take(&mut before["spec"]["affinity"], &after["spec"]["affinity"], "nodeAffinity");
-        if !has(&after["spec"], "affinity") && count(&before["spec"], "affinity") == 0 {
-            crate::path::remove(&mut before["spec"], "affinity");
-        }
-        for list in ["containers", "initContainers"] {
-            let containers = before["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
-            for (container, now) in containers.zip(items(&after["spec"], list)) {
-                take(container, now, "resources");
-            }
-        }
-        return findings.immutable(SPEC.field("template").field("spec"), &after["spec"], &before["spec"]);
+/// The old spec of the pods with what can change while the Job is idle: the scheduling fields and resources.
+fn with_mutable_fields(old: &PodSpec, new: &PodSpec) -> PodSpec {
+    let mut pod = old.clone();
+    pod.copy_from(new, PodSpec::NODE_SELECTOR);
+    pod.copy_from(new, PodSpec::TOLERATIONS);
+    pod.copy_from(new, PodSpec::SCHEDULING_GATES);
+    pod.affinity_mut().copy_from(new.affinity(), Affinity::NODE_AFFINITY);
+    if !new.has(PodSpec::AFFINITY) && *pod.affinity() == Affinity::default() {
+        pod.remove(PodSpec::AFFINITY);
     }
-    findings.immutable(SPEC.field("template"), after, &before);
-}
-
-fn take(into: &mut Value, from: &Value, field: &str) {
-    match from.get(field) {
-        Some(value) if into.is_object() => set(into, field, value.clone()),
-        _ => drop(crate::path::remove(into, field)),
+    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+        for (container, now) in pod.each_mut(list).zip(new.get(list)) {
+            container.copy_from(now, Container::RESOURCES);
+        }
     }
+    pod
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let (spec, status) = (&object["spec"], &object["status"]);
-    let succeeded = integer(status, "succeeded");
-    let completions = match spec["completions"].as_i64() {
-        Some(wanted) => format!("{succeeded}/{wanted}"),
-        None if integer(spec, "parallelism") > 1 => format!("{succeeded}/1 of {}", integer(spec, "parallelism")),
-        None => format!("{succeeded}/1"),
+    let job = Job::of(object);
+    let (spec, status) = (job.spec(), job.status());
+    let succeeded = status.succeeded().unwrap_or(0);
+    let completions = match (spec.completions(), spec.parallelism()) {
+        (Some(wanted), _) => format!("{succeeded}/{wanted}"),
+        (None, Some(parallelism @ 2..)) => format!("{succeeded}/1 of {parallelism}"),
+        (None, _) => format!("{succeeded}/1"),
     };
-    let end = time::parse(text(status, "completionTime")).unwrap_or(now_us);
-    let duration = time::parse(text(status, "startTime")).map(|start| time::human_duration(end - start));
-    let is = |kind: &str| items(status, "conditions").iter().any(|c| c["type"] == kind && c["status"] == "True");
+    let end = status.completion_time().us().unwrap_or(now_us);
+    let duration = status.start_time().us().map(|start| time::human_duration(end - start));
+    let is = |kind: &str| job_status::holds(status, kind);
     let state = match () {
         () if is("Complete") => "Complete",
         () if is("Failed") => "Failed",
-        () if has(&object["metadata"], "deletionTimestamp") => "Terminating",
+        () if job.metadata().deletion_timestamp().is_present() => "Terminating",
         () if is("Suspended") => "Suspended",
         () if is("FailureTarget") => "FailureTarget",
         () if is("SuccessCriteriaMet") => "SuccessCriteriaMet",
         () => "Running",
     };
-    let [containers, images, selector] = wide_cells(spec);
+    let [containers, images, selector] = wide_cells(spec.json());
     vec![
         state.into(),
         completions.into(),
@@ -407,6 +403,8 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     fn job() -> Value {

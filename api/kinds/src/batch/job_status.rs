@@ -7,55 +7,62 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
+use api_types::batch::{Job, JobSpec, JobStatus, UncountedTerminatedPods};
+use api_types::{ConditionStatus, Field, View};
 
+use super::job::is_indexed;
 use super::job_indexes;
+use crate::Causes;
 use crate::equality::same;
 use crate::findings::{Findings, IMMUTABLE, Shown};
-use crate::path::{Path, count, has, integer, is_true, items, text};
-use crate::{Causes, time};
+use crate::validation::{Cursor, findings_at};
 
-const AT: Path<'static> = Path::root("status");
+/// Whether any condition has this type and status. Nothing refuses several of one type.
+fn is(status: &JobStatus, kind: &str, wanted: ConditionStatus) -> bool {
+    status.conditions().iter().any(|condition| condition.type_() == kind && condition.status() == Some(wanted))
+}
 
-/// Whether the status has a condition of this type and status.
-fn is(status: &Value, kind: &str, wanted: &str) -> bool {
-    items(status, "conditions").iter().any(|condition| condition["type"] == kind && condition["status"] == wanted)
+/// Whether a condition of this type is true.
+pub(super) fn holds(status: &JobStatus, kind: &str) -> bool {
+    is(status, kind, ConditionStatus::True)
 }
 
 pub(super) fn validate(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, new, old) = (&new["spec"], &new["status"], &old["status"]);
-    findings.non_negatives(AT, new, &["active", "succeeded", "failed", "ready", "terminating"]);
-    uncounted(new, &mut findings);
-    conditions(spec, new, old, &mut findings);
-    times(spec, new, old, &mut findings);
-    numbers(spec, new, old, &mut findings);
-    indexes(spec, new, old, &mut findings);
-    findings.done()
+    let (spec, old) = (Job::of(new).spec(), Job::of(old).status());
+    findings_at(new, Job::STATUS, |new, findings| {
+        new.non_negatives(
+            &[JobStatus::ACTIVE, JobStatus::SUCCEEDED, JobStatus::FAILED, JobStatus::READY, JobStatus::TERMINATING],
+            findings,
+        );
+        uncounted(new.field(JobStatus::UNCOUNTED_TERMINATED_PODS), findings);
+        conditions(spec, new, old, findings);
+        times(spec, new, old, findings);
+        numbers(spec, new, old, findings);
+        indexes(spec, new, old, findings);
+    })
 }
 
-fn uncounted(new: &Value, findings: &mut Findings) {
-    let (at, mut seen) = (AT.field("uncountedTerminatedPods"), BTreeSet::new());
-    for field in ["succeeded", "failed"] {
-        let list = at.field(field);
-        for (index, uid) in items(&new["uncountedTerminatedPods"], field).iter().enumerate() {
-            if uid == "" {
-                findings.invalid(list.index(index), uid, "must not be empty");
-            } else if !seen.insert(uid.as_str()) {
-                findings.duplicate(list.index(index), uid);
-            }
+fn uncounted(pods: Cursor<'_, UncountedTerminatedPods>, findings: &mut Findings) {
+    let mut seen = BTreeSet::new();
+    let lists = [pods.field(UncountedTerminatedPods::SUCCEEDED), pods.field(UncountedTerminatedPods::FAILED)];
+    for uid in lists.iter().flat_map(|list| list.items()) {
+        if uid.is_blank() {
+            uid.invalid("must not be empty", findings);
+        } else if !seen.insert(uid.text()) {
+            findings.duplicate(uid.at, uid.value);
         }
     }
 }
 
-fn conditions(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
-    let holds = |kind: &str| is(new, kind, "True");
-    let held = |kind: &str| is(old, kind, "True");
+fn conditions(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings: &mut Findings) {
+    let held = |kind: &str| holds(old, kind);
+    let holds = |kind: &str| holds(&new, kind);
     let changes = |kinds: &[&str]| kinds.iter().any(|kind| holds(kind) != held(kind));
     let (complete, failed, failing, succeeding) =
         (holds("Complete"), holds("Failed"), holds("FailureTarget"), holds("SuccessCriteriaMet"));
     let mut refuse = |is_refused: bool, message: &str| {
         if is_refused {
-            findings.invalid(AT.field("conditions"), Shown::Omitted, message);
+            findings.invalid(new.at.child(JobStatus::CONDITIONS), Shown::Omitted, message);
         }
     };
     refuse(
@@ -67,7 +74,7 @@ fn conditions(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
         "cannot set Complete=True and FailureTarget=true conditions",
     );
     refuse(
-        (changes(&["Failed"]) || !same(&new["failedIndexes"], &old["failedIndexes"])) && failed && !failing,
+        (changes(&["Failed"]) || new.failed_indexes() != old.failed_indexes()) && failed && !failing,
         "cannot set Failed=True condition without the FailureTarget=true condition",
     );
     refuse(
@@ -77,7 +84,7 @@ fn conditions(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
     refuse(succeeding && failed, "cannot set SuccessCriteriaMet=True and Failed=true conditions");
     refuse(succeeding && failing, "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions");
     refuse(
-        has(spec, "successPolicy") && !succeeding && complete,
+        spec.has(JobSpec::SUCCESS_POLICY) && !succeeding && complete,
         "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True",
     );
     for kind in ["Failed", "Complete", "FailureTarget"] {
@@ -90,100 +97,95 @@ fn conditions(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
     );
 }
 
-fn times(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
-    let changed = |field: &str| !same(&new[field], &old[field]);
-    let complete = is(new, "Complete", "True");
-    let completes = complete != is(old, "Complete", "True");
-    let (started, ended) = (AT.field("startTime"), AT.field("completionTime"));
-    if completes || changed("completionTime") {
-        if has(new, "completionTime") && !complete {
-            let message = "cannot set completionTime when there is no Complete=True condition";
-            findings.invalid(ended, &new["completionTime"], message);
-        } else if !has(new, "completionTime") && complete {
-            findings.required(ended, "completionTime is required for Complete jobs");
+fn times(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings: &mut Findings) {
+    let (started, ended) = (new.field(JobStatus::START_TIME), new.field(JobStatus::COMPLETION_TIME));
+    let start_changed = !same(started.value, old.start_time().json());
+    let end_changed = !same(ended.value, old.completion_time().json());
+    let complete = holds(&new, "Complete");
+    if complete != holds(old, "Complete") || end_changed {
+        if ended.is_set() && !complete {
+            ended.invalid("cannot set completionTime when there is no Complete=True condition", findings);
+        } else if !ended.is_set() && complete {
+            findings.required(ended.at, "completionTime is required for Complete jobs");
         }
     }
-    let at = |field: &str| time::parse(text(new, field));
-    if (changed("startTime") || changed("completionTime"))
-        && at("startTime").zip(at("completionTime")).is_some_and(|(start, end)| end < start)
-    {
-        findings.invalid(ended, &new["completionTime"], "must be equal to or after `startTime`");
+    if (start_changed || end_changed) && started.us().zip(ended.us()).is_some_and(|(start, end)| end < start) {
+        ended.invalid("must be equal to or after `startTime`", findings);
     }
-    if has(new, "completionTime") && has(old, "completionTime") && changed("completionTime") {
-        findings.invalid(ended, &new["completionTime"], IMMUTABLE);
+    if ended.is_set() && old.has(JobStatus::COMPLETION_TIME) && end_changed {
+        ended.invalid(IMMUTABLE, findings);
     }
-    let is_empty = is_true(spec, "suspend") && spec["completions"] == 0;
-    if (ends(new, old) || changed("startTime")) && !is_empty && !has(new, "startTime") && is_over(new) {
-        findings.required(started, "startTime is required for finished job");
+    let is_suspended = spec.suspend() == Some(true);
+    let is_empty = is_suspended && spec.completions() == Some(0);
+    if (ends(&new, old) || start_changed) && !is_empty && !started.is_set() && is_over(&new) {
+        findings.required(started.at, "startTime is required for finished job");
     }
-    let resumes = is(old, "Suspended", "True") && is(new, "Suspended", "False");
-    if has(old, "startTime") && changed("startTime") && !resumes && !is_true(spec, "suspend") {
-        findings.invalid(started, &new["startTime"], "field is immutable for unsuspended job once set");
+    let resumes = holds(old, "Suspended") && is(&new, "Suspended", ConditionStatus::False);
+    if old.has(JobStatus::START_TIME) && start_changed && !resumes && !is_suspended {
+        started.invalid("field is immutable for unsuspended job once set", findings);
     }
 }
 
 /// Whether a Job is finished.
-fn is_over(status: &Value) -> bool {
-    is(status, "Complete", "True") || is(status, "Failed", "True")
+fn is_over(status: &JobStatus) -> bool {
+    holds(status, "Complete") || holds(status, "Failed")
 }
 
 /// Whether this update finishes it, or reverts that.
-fn ends(new: &Value, old: &Value) -> bool {
+fn ends(new: &JobStatus, old: &JobStatus) -> bool {
     is_over(new) != is_over(old)
 }
 
-fn numbers(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
-    let changed = |field: &str| integer(new, field) != integer(old, field) || has(new, field) != has(old, field);
-    let (over, ends) = (is_over(new), ends(new, old));
-    for (field, message) in [
-        ("active", "active>0 is invalid for finished job"),
-        ("terminating", "terminating>0 is invalid for finished job"),
-    ] {
-        if over && (ends || changed(field)) && integer(new, field) > 0 {
-            findings.invalid(AT.field(field), &new[field], message);
+fn numbers(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings: &mut Findings) {
+    let changed = |name: Field<JobStatus, i64>| new.get(name) != old.get(name);
+    let (over, ends) = (is_over(&new), ends(&new, old));
+    for name in [JobStatus::ACTIVE, JobStatus::TERMINATING] {
+        if over && (ends || changed(name)) {
+            new.field(name).within(..=0, &format!("{name}>0 is invalid for finished job"), findings);
         }
     }
-    let uncounted = &new["uncountedTerminatedPods"];
-    let is_changed = ends || !same(uncounted, &old["uncountedTerminatedPods"]);
-    if over && is_changed && count(uncounted, "succeeded") + count(uncounted, "failed") > 0 {
-        findings.invalid(AT.field("uncountedTerminatedPods"), uncounted, "must be empty for finished job");
+    let uncounted = new.field(JobStatus::UNCOUNTED_TERMINATED_PODS);
+    let is_changed = ends || !same(uncounted.value, old.uncounted_terminated_pods().json());
+    if over && is_changed && uncounted.succeeded().len() + uncounted.failed().len() > 0 {
+        uncounted.invalid("must be empty for finished job", findings);
     }
-    if (changed("ready") || changed("active")) && integer(new, "ready") > integer(new, "active") {
-        findings.invalid(AT.field("ready"), &new["ready"], "cannot set more ready pods than active");
+    let ready = new.field(JobStatus::READY);
+    if (changed(JobStatus::READY) || changed(JobStatus::ACTIVE)) && ready.integer() > new.active().unwrap_or(0) {
+        ready.invalid("cannot set more ready pods than active", findings);
     }
     // The completions of an Indexed Job can be reduced.
-    let may_shrink = text(spec, "completionMode") == "Indexed" && same(&spec["completions"], &spec["parallelism"]);
-    for (field, may_shrink) in [("failed", false), ("succeeded", may_shrink)] {
-        if !may_shrink && integer(new, field) < integer(old, field) {
-            findings.invalid(AT.field(field), integer(new, field), &format!("cannot decrease the {field} counter"));
+    let may_shrink = is_indexed(spec) && spec.completions() == spec.parallelism();
+    for (name, may_shrink) in [(JobStatus::FAILED, false), (JobStatus::SUCCEEDED, may_shrink)] {
+        let counter = new.field(name);
+        if !may_shrink && counter.integer() < old.get(name).unwrap_or(0) {
+            findings.invalid(counter.at, counter.integer(), &format!("cannot decrease the {name} counter"));
         }
     }
 }
 
-fn indexes(spec: &Value, new: &Value, old: &Value, findings: &mut Findings) {
-    let completions = spec["completions"].as_i64();
-    let changed = |field: &str| text(new, field) != text(old, field) || has(new, field) != has(old, field);
-    let (completed, failed) = (text(new, "completedIndexes"), text(new, "failedIndexes"));
-    let has_limit = has(spec, "backoffLimitPerIndex");
-    for (field, list, is_judged) in [("completedIndexes", completed, true), ("failedIndexes", failed, has_limit)] {
-        let Some(completions) = completions.filter(|_| is_judged && changed(field)) else { continue };
-        if let Err(why) = job_indexes::count(list, completions) {
-            findings.invalid(AT.field(field), list, &format!("error parsing {field}: {why}"));
+fn indexes(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings: &mut Findings) {
+    const COMPLETED: Field<JobStatus, String> = JobStatus::COMPLETED_INDEXES;
+    const FAILED: Field<JobStatus, String> = JobStatus::FAILED_INDEXES;
+    let changed = |name: Field<JobStatus, String>| new.json_at(name) != old.json_at(name);
+    let has_limit = spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX);
+    for (name, is_judged) in [(COMPLETED, true), (FAILED, has_limit)] {
+        let Some(completions) = spec.completions().filter(|_| is_judged && changed(name)) else { continue };
+        if let Err(why) = job_indexes::count(new.get(name), completions) {
+            new.field(name).invalid(&format!("error parsing {name}: {why}"), findings);
         }
     }
-    if changed("completedIndexes") && !completed.is_empty() && text(spec, "completionMode") != "Indexed" {
-        let message = "cannot set non-empty completedIndexes when non-indexed completion mode";
-        findings.invalid(AT.field("completedIndexes"), completed, message);
+    let (completed, failed) = (new.field(COMPLETED), new.field(FAILED));
+    if changed(COMPLETED) && !completed.is_blank() && !is_indexed(spec) {
+        completed.invalid("cannot set non-empty completedIndexes when non-indexed completion mode", findings);
     }
-    if changed("failedIndexes") && has(new, "failedIndexes") && !has_limit {
-        let message = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
-        findings.invalid(AT.field("failedIndexes"), failed, message);
+    if changed(FAILED) && failed.is_set() && !has_limit {
+        failed.invalid("cannot set non-null failedIndexes when backoffLimitPerIndex is null", findings);
     }
-    if (changed("failedIndexes") || changed("completedIndexes"))
-        && let Some(index) = completions.and_then(|completions| job_indexes::common(completed, failed, completions))
+    if (changed(FAILED) || changed(COMPLETED))
+        && let Some(completions) = spec.completions()
+        && let Some(index) = job_indexes::common(completed.text(), failed.text(), completions)
     {
-        let message = format!("failedIndexes and completedIndexes overlap at index: {index}");
-        findings.invalid(AT.field("failedIndexes"), failed, &message);
+        failed.invalid(&format!("failedIndexes and completedIndexes overlap at index: {index}"), findings);
     }
 }
 

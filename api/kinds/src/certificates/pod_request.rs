@@ -3,15 +3,20 @@
 use std::ops::RangeInclusive;
 
 use api_json::Value;
+use api_types::certificates::{
+    PodCertificateRequest as Request, PodCertificateRequestSpec as Spec, PodCertificateRequestStatus as Status,
+};
+use api_types::core::PodCertificateProjection as Projection;
+use api_types::meta::Condition;
+use api_types::{MapOf, Time, View};
 
 use super::x509::{self, Certificate, CertificateRequest, KeyType, X509Error};
 use super::{GROUP, signer};
 use crate::equality::same;
 use crate::findings::{Findings, Shown};
 use crate::kind::{column, status, wide};
-use crate::path::{default, integer, part, text};
-use crate::validation::{Field, check, conditions, immutable};
-use crate::{Causes, Cell, Kind, Strategy, names, selector, strategy, time};
+use crate::validation::{Cursor, conditions, findings_at, immutable_fields};
+use crate::{Causes, Cell, Kind, Strategy, names, selector, strategy};
 
 const HOUR_S: i64 = 3600;
 const DAY_S: i64 = 24 * HOUR_S;
@@ -34,12 +39,12 @@ pub static POD_CERTIFICATE_REQUEST: Kind = Kind {
     subresources: &[status("PodCertificateRequest")],
     strategy: Strategy {
         default: |request| {
-            if let Some(spec) = part(request, "spec") {
-                default(spec, "maxExpirationSeconds", || DAY_S.into());
+            if let Some(spec) = Request::of_mut(request).get_mut(Request::SPEC) {
+                spec.set_default(Spec::MAX_EXPIRATION_SECONDS, DAY_S);
             }
         },
-        validate_create: |request| check(request, "spec", validate_spec),
-        validate_update: |new, old| immutable(new, old, &["spec"]),
+        validate_create: |request| findings_at(request, Request::SPEC, validate_spec),
+        validate_update: |new, old| immutable_fields(new, old, &[Request::SPEC]),
         validate_status,
         unconditional_update: false,
         ..strategy::STATUS_ONLY
@@ -54,9 +59,9 @@ pub static POD_CERTIFICATE_REQUEST: Kind = Kind {
     ],
     cells,
     selectable: &[
-        ("spec.signerName", |request| text(&request["spec"], "signerName").to_owned()),
-        ("spec.podName", |request| text(&request["spec"], "podName").to_owned()),
-        ("spec.nodeName", |request| text(&request["spec"], "nodeName").to_owned()),
+        ("spec.signerName", |request| Request::of(request).spec().signer_name().to_owned()),
+        ("spec.podName", |request| Request::of(request).spec().pod_name().to_owned()),
+        ("spec.nodeName", |request| Request::of(request).spec().node_name().to_owned()),
     ],
     ..Kind::BASE
 };
@@ -68,17 +73,18 @@ fn lifetimes_s(signer: &str) -> RangeInclusive<i64> {
 }
 
 /// Findings about what the `podCertificate` of a projected volume asks of its signer.
-pub(crate) fn validate_projection(projection: Field<'_>, findings: &mut Findings) {
-    signer::validate_name(projection.get("signerName"), findings);
-    validate_annotations(projection.get("userAnnotations"), findings);
-    let (min, max) = lifetimes_s(text(projection.value, "signerName")).into_inner();
-    let lifetime = projection.get("maxExpirationSeconds");
+pub(crate) fn validate_projection<'a>(projection: impl Into<Cursor<'a, Projection>>, findings: &mut Findings) {
+    let projection = projection.into();
+    signer::validate_name(projection.field(Projection::SIGNER_NAME), findings);
+    validate_annotations(projection.field(Projection::USER_ANNOTATIONS), findings);
+    let (min, max) = lifetimes_s(projection.signer_name()).into_inner();
+    let lifetime = projection.field(Projection::MAX_EXPIRATION_SECONDS);
     lifetime.within(min.., &format!("if provided, maxExpirationSeconds must be >= {min}"), findings);
     lifetime.within(..=max, &format!("if provided, maxExpirationSeconds must be <= {max}"), findings);
 }
 
-fn validate_annotations(annotations: Field<'_>, findings: &mut Findings) {
-    for (key, _) in annotations.entries() {
+fn validate_annotations(annotations: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
+    for key in annotations.keys() {
         findings.names(annotations.at, key, names::qualified_name(&key.to_lowercase()));
         if !key.contains('/') {
             findings.invalid(annotations.at, key, "must be a domain-prefixed key (such as \"acme.io/foo\")");
@@ -86,24 +92,28 @@ fn validate_annotations(annotations: Field<'_>, findings: &mut Findings) {
     }
 }
 
-fn validate_spec(spec: Field<'_>, findings: &mut Findings) {
-    signer::validate_name(spec.get("signerName"), findings);
-    validate_annotations(spec.get("unverifiedUserAnnotations"), findings);
-    for (name, uid) in [("podName", "podUID"), ("serviceAccountName", "serviceAccountUID"), ("nodeName", "nodeUID")] {
-        spec.get(name).name(names::dns1123_subdomain, findings);
-        let uid = spec.get(uid);
-        if uid.is_empty() {
+fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    signer::validate_name(spec.field(Spec::SIGNER_NAME), findings);
+    validate_annotations(spec.field(Spec::UNVERIFIED_USER_ANNOTATIONS), findings);
+    for (name, uid) in [
+        (Spec::POD_NAME, Spec::POD_UID),
+        (Spec::SERVICE_ACCOUNT_NAME, Spec::SERVICE_ACCOUNT_UID),
+        (Spec::NODE_NAME, Spec::NODE_UID),
+    ] {
+        spec.field(name).name(names::dns1123_subdomain, findings);
+        let uid = spec.field(uid);
+        if uid.is_blank() {
             findings.invalid(uid.at, "", "must not be empty");
         }
         uid.max_bytes(UID_BYTES_MAX, findings);
     }
-    let range = lifetimes_s(text(spec.value, "signerName"));
+    let range = lifetimes_s(spec.signer_name());
     let message = format!("must be in the range [{}, {}]", range.start(), range.end());
-    spec.get("maxExpirationSeconds").within(range, &message, findings);
-    validate_stub(spec.get("stubPKCS10Request"), findings);
+    spec.field(Spec::MAX_EXPIRATION_SECONDS).within(range, &message, findings);
+    validate_stub(spec.field(Spec::STUB_PKCS10_REQUEST), findings);
 }
 
-fn validate_stub(stub: Field<'_>, findings: &mut Findings) {
+fn validate_stub(stub: Cursor<'_, String>, findings: &mut Findings) {
     let der = x509::bytes(stub.value);
     if der.len() > REQUEST_BYTES_MAX {
         return findings.too_long(stub.at, REQUEST_BYTES_MAX);
@@ -118,43 +128,45 @@ fn validate_stub(stub: Field<'_>, findings: &mut Findings) {
     findings.invalid(stub.at, Shown::Omitted, message);
 }
 
-fn outcome(request: &Value) -> Option<&'static str> {
-    OUTCOMES.into_iter().find(|kind| conditions::holds(request, kind))
+fn outcome(status: &Status) -> Option<&'static str> {
+    OUTCOMES.into_iter().find(|kind| status.conditions().is_true(kind))
 }
 
 fn validate_status(new: &Value, old: &Value) -> Causes {
-    check(new, "status", |status, findings| {
-        let list = status.get("conditions");
+    findings_at(new, Request::STATUS, |status, findings| {
+        let (list, old) = (status.field(Status::CONDITIONS), Request::of(old).status());
         for (index, condition) in list.items().enumerate() {
-            condition.get("type").one_of(&OUTCOMES, findings);
-            condition.get("status").one_of(&["True"], findings);
+            condition.field(Condition::TYPE).one_of(&OUTCOMES, findings);
+            condition.field(Condition::STATUS).one_of(&["True"], findings);
             if index > 0 {
                 let message = r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#;
-                condition.get("type").invalid(message, findings);
+                condition.field(Condition::TYPE).invalid(message, findings);
             }
         }
         conditions::validate(list, findings);
-        if !findings.is_empty() || same(status.value, &old["status"]) {
+        if !findings.is_empty() || same(status.value, old.json()) {
             return;
         }
-        let message = match (outcome(old), outcome(new)) {
+        let fields = status.cast::<MapOf<Value>>();
+        let message = match (outcome(old), outcome(&status)) {
             (Some(_), _) => "immutable after PodCertificateRequest is issued, denied, or failed",
             (None, None) => r#"status is immutable unless transitioning to "Issued", "Denied", or "Failed""#,
-            (None, Some("Issued")) => return validate_chain(status, &new["spec"], findings),
-            _ if status.entries().all(|(name, field)| name == "conditions" || field.is_empty()) => return,
+            (None, Some("Issued")) => return validate_chain(status, Request::of(new).spec(), findings),
+            _ if fields.entries().all(|(name, field)| name == Status::CONDITIONS.name() || field.is_blank()) => return,
             _ => "non-condition status fields must be empty when denying or failing the PodCertificateRequest",
         };
         findings.invalid(status.at, Shown::Omitted, message);
     })
 }
 
-fn validate_chain(status: Field<'_>, spec: &Value, findings: &mut Findings) {
-    let chain = status.get("certificateChain");
+fn validate_chain(status: Cursor<'_, Status>, spec: &Spec, findings: &mut Findings) {
+    let chain = status.field(Status::CERTIFICATE_CHAIN);
     if chain.text().len() > CHAIN_BYTES_MAX {
         return findings.too_long(chain.at, CHAIN_BYTES_MAX);
     }
-    let key = CertificateRequest::from_der(&x509::bytes(&spec["stubPKCS10Request"])).map(|stub| stub.public_key);
-    let max_s = integer(spec, "maxExpirationSeconds");
+    let stub = x509::bytes(spec.json_at(Spec::STUB_PKCS10_REQUEST));
+    let key = CertificateRequest::from_der(&stub).map(|stub| stub.public_key);
+    let max_s = spec.max_expiration_seconds().unwrap_or(0);
     let too_long = format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({max_s})");
     let message = match &x509::certificates(chain.text().as_bytes())[..] {
         [] => "issued certificate chain must contain at least one certificate",
@@ -173,19 +185,19 @@ fn validate_chain(status: Field<'_>, spec: &Value, findings: &mut Findings) {
     findings.invalid(chain.at, Shown::Omitted, message);
 }
 
-fn validate_times(status: Field<'_>, leaf: &Certificate, findings: &mut Findings) {
-    let seconds = |field: Field<'_>| time::parse(field.text()).unwrap_or_default() / 1_000_000;
+fn validate_times(status: Cursor<'_, Status>, leaf: &Certificate, findings: &mut Findings) {
+    let seconds = |field: Cursor<'_, Time>| field.us().unwrap_or_default() / 1_000_000;
     for (name, shown, wanted_s) in
-        [("notBefore", "NotBefore", leaf.not_before_s), ("notAfter", "NotAfter", leaf.not_after_s)]
+        [(Status::NOT_BEFORE, "NotBefore", leaf.not_before_s), (Status::NOT_AFTER, "NotAfter", leaf.not_after_s)]
     {
-        let field = status.get(name);
+        let field = status.field(name);
         if field.require("must be present and consistent with the issued certificate", findings)
             && seconds(field) != wanted_s
         {
             field.invalid(&format!("must be set to the {shown} time encoded in the leaf certificate"), findings);
         }
     }
-    let refresh = status.get("beginRefreshAt");
+    let refresh = status.field(Status::BEGIN_REFRESH_AT);
     if !refresh.require("must be present and in the range [notbefore+10min, notafter-10min]", findings) {
         return;
     }
@@ -196,13 +208,15 @@ fn validate_times(status: Field<'_>, leaf: &Certificate, findings: &mut Findings
     }
 }
 
-fn cells(request: &Value, _: i64) -> Vec<Cell> {
-    let spec = &request["spec"];
-    let mut cells: Vec<Cell> = ["podName", "serviceAccountName", "nodeName", "signerName"]
-        .iter()
-        .map(|name| text(spec, name).into())
-        .collect();
-    cells.push(outcome(request).unwrap_or("Pending").into());
-    cells.push(selector::format_labels(&spec["unverifiedUserAnnotations"]).into());
-    cells
+fn cells(object: &Value, _: i64) -> Vec<Cell> {
+    let request = Request::of(object);
+    let spec = request.spec();
+    vec![
+        spec.pod_name().into(),
+        spec.service_account_name().into(),
+        spec.node_name().into(),
+        spec.signer_name().into(),
+        outcome(request.status()).unwrap_or("Pending").into(),
+        selector::format_labels(spec.unverified_user_annotations().json()).into(),
+    ]
 }

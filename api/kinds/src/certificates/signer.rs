@@ -2,7 +2,7 @@
 
 use crate::findings::Findings;
 use crate::names;
-use crate::validation::Field;
+use crate::validation::Cursor;
 
 /// Signs client certificates for the API.
 pub const CLIENT: &str = "kubernetes.io/kube-apiserver-client";
@@ -19,7 +19,7 @@ pub fn domain(signer: &str) -> &str {
     signer.split('/').next().unwrap_or_default()
 }
 
-pub(crate) fn validate_name(name: Field<'_>, findings: &mut Findings) {
+pub(crate) fn validate_name(name: Cursor<'_, String>, findings: &mut Findings) {
     if !name.require("", findings) {
         return;
     }

@@ -1,23 +1,22 @@
 //! CertificateSigningRequest. Its spec never changes; `/approval` writes the decision, `/status` the certificate.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::authentication::UserInfo;
+use api_types::certificates::{
+    CertificateSigningRequest as Request, CertificateSigningRequestCondition as Condition,
+    CertificateSigningRequestSpec as Spec, CertificateSigningRequestStatus as Status,
+};
+use api_types::{AnyCondition, ConditionStatus, Enum, Time, View};
 
 use super::x509::{self, CertificateRequest};
 use super::{GROUP, signer};
+use crate::defaults::Defaults;
 use crate::findings::{Findings, Shown};
 use crate::kind::{age, column, keep_all_but_status, keep_status, status};
-use crate::path::{copy, default, each_mut, part, text};
 use crate::strategy::{self, PartialUpdate};
-use crate::validation::{Field, check, conditions};
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Kind, Scope, Strategy, Subresource, names, time};
 
-#[rustfmt::skip]
-const USAGES: &[&str] = &[
-    "any", "cert sign", "client auth", "code signing", "content commitment", "crl sign", "data encipherment",
-    "decipher only", "digital signature", "email protection", "encipher only", "ipsec end system", "ipsec tunnel",
-    "ipsec user", "key agreement", "key encipherment", "microsoft sgc", "netscape sgc", "ocsp signing", "s/mime",
-    "server auth", "signing", "timestamping",
-];
 /// The conditions that only `/approval` writes.
 const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 /// The conditions that are true once they are there, and stay.
@@ -42,7 +41,9 @@ pub static CERTIFICATE_SIGNING_REQUEST: Kind = Kind {
             keep_status(new, old);
         },
         prepare_status,
-        validate_create: |request| check(request, "spec", |spec, findings| validate_spec(request, spec, findings)),
+        validate_create: |request| {
+            findings_at(request, Request::SPEC, |spec, findings| validate_spec(request, spec, findings))
+        },
         validate_status,
         ..strategy::STATUS_ONLY
     },
@@ -54,7 +55,7 @@ pub static CERTIFICATE_SIGNING_REQUEST: Kind = Kind {
         column("Condition"),
     ],
     cells,
-    selectable: &[("spec.signerName", |request| text(&request["spec"], "signerName").to_owned())],
+    selectable: &[("spec.signerName", |request| Request::of(request).spec().signer_name().to_owned())],
     name_rule: names::path_segment,
     ..Kind::BASE
 };
@@ -63,74 +64,81 @@ pub static CERTIFICATE_SIGNING_REQUEST: Kind = Kind {
 pub const APPROVAL: PartialUpdate = PartialUpdate {
     prepare: |new, old| {
         keep_all_but_status(new, old);
-        default(new, "status", || json!({}));
-        copy(&mut new["status"], &old["status"], "certificate");
+        Request::of_mut(new).status_mut().copy_from(Request::of(old).status(), Status::CERTIFICATE);
     },
     validate: validate_conditions,
 };
 
-/// Records the requester, a `UserInfo`, in place of what the client claims.
+/// Records the requester, a `UserInfo`, in place of what the client claims. The spec has the same four fields.
 pub fn set_requester(request: &mut Value, user: &Value) {
-    if let Some(spec) = part(request, "spec") {
-        ["username", "uid", "groups", "extra"].iter().for_each(|field| copy(spec, user, field));
-    }
+    let Some(spec) = Request::of_mut(request).get_mut(Request::SPEC) else { return };
+    let (requester, user) = (UserInfo::of_mut(spec.json_mut()), UserInfo::of(user));
+    requester.copy_from(user, UserInfo::USERNAME);
+    requester.copy_from(user, UserInfo::UID);
+    requester.copy_from(user, UserInfo::GROUPS);
+    requester.copy_from(user, UserInfo::EXTRA);
+}
+
+fn conditions_mut(request: &mut Value) -> impl Iterator<Item = &mut Condition> {
+    Request::of_mut(request).get_mut(Request::STATUS).into_iter().flat_map(|status| status.each_mut(Status::CONDITIONS))
 }
 
 /// Fills in the times that conditions leave out.
 pub fn set_condition_times(new: &mut Value, old: &Value, now_us: i64) {
-    let now = Value::from(time::rfc3339(now_us));
-    for condition in part(new, "status").into_iter().flat_map(|status| each_mut(status, "conditions")) {
-        let before = conditions::find(old, text(condition, "type")).filter(|old| old["status"] == condition["status"]);
-        default(condition, "lastUpdateTime", || now.clone());
-        default(condition, "lastTransitionTime", || before.map_or(&now, |old| &old["lastTransitionTime"]).clone());
+    let before = Request::of(old).status().conditions();
+    for condition in conditions_mut(new) {
+        condition.set_default(Condition::LAST_UPDATE_TIME, Time::at(now_us));
+        if !condition.last_transition_time().is_present() {
+            condition.stamp_transition(before.condition(condition.type_()), now_us);
+        }
     }
 }
 
 /// Whether a request has the condition `Approved`, `Denied` or `Failed`.
 pub fn is(request: &Value, condition: &str) -> bool {
-    conditions::find(request, condition).is_some()
+    Request::of(request).status().conditions().condition(condition).is_some()
 }
 
 fn prepare_status(new: &mut Value, old: &Value) {
     keep_all_but_status(new, old);
-    for condition in part(new, "status").into_iter().flat_map(|status| each_mut(status, "conditions")) {
-        let kind = text(condition, "type");
-        if let Some(decision) = conditions::find(old, kind).filter(|_| DECISIONS.contains(&kind)) {
+    let before = Request::of(old).status().conditions();
+    for condition in conditions_mut(new).filter(|condition| DECISIONS.contains(&condition.type_())) {
+        if let Some(decision) = before.condition(condition.type_()) {
             *condition = decision.clone();
         }
     }
 }
 
-fn validate_spec(request: &Value, spec: Field<'_>, findings: &mut Findings) {
+fn validate_spec(request: &Value, spec: Cursor<'_, Spec>, findings: &mut Findings) {
     if let Err(error) = CertificateRequest::of(request) {
-        findings.invalid(spec.at.field("request"), Shown::Omitted, &error.to_string());
+        findings.invalid(spec.at.child(Spec::REQUEST), Shown::Omitted, &error.to_string());
     }
-    let usages = spec.get("usages");
+    let usages = spec.field(Spec::USAGES);
     usages.require("", findings);
-    usages.items().for_each(|usage| usage.one_of(USAGES, findings));
+    usages.items().for_each(|usage| usage.known(findings));
     usages.unique(findings);
-    let name = spec.get("signerName");
+    let name = spec.field(Spec::SIGNER_NAME);
     if name.text() == "kubernetes.io/legacy-unknown" {
         name.invalid("the legacy signerName is not allowed via this API version", findings);
     }
     signer::validate_name(name, findings);
     let message = "may not specify a duration less than 600 seconds (10 minutes)";
-    spec.get("expirationSeconds").within(600.., message, findings);
+    spec.field(Spec::EXPIRATION_SECONDS).within(600.., message, findings);
 }
 
 fn validate_conditions(new: &Value, old: &Value) -> Causes {
-    check(new, "status.conditions", |list, findings| {
+    findings_at(new, Request::STATUS, |status, findings| {
+        let list = status.field(Status::CONDITIONS);
         for condition in list.items() {
-            let kind = condition.get("type");
-            kind.require("", findings);
-            let statuses = if FINAL.contains(&kind.text()) { &["True"] } else { conditions::STATUSES };
-            condition.get("status").required_one_of(statuses, findings);
+            condition.field(Condition::TYPE).require("", findings);
+            let statuses = if FINAL.contains(&condition.type_()) { &["True"] } else { ConditionStatus::NAMES };
+            condition.field(Condition::STATUS).required_one_of(statuses, findings);
         }
         if DECISIONS.iter().all(|kind| is(new, kind)) {
             let added = if is(old, "Denied") { "Approved" } else { "Denied" };
             findings.invalid(list.at, added, "Approved and Denied conditions are mutually exclusive");
         }
-        list.unique_field("type", findings);
+        list.unique_field(Condition::TYPE, findings);
         for kind in FINAL.iter().filter(|kind| is(old, kind) && !is(new, kind)) {
             findings.forbidden(list.at, &format!("updates may not remove a condition of type {kind:?}"));
         }
@@ -138,14 +146,14 @@ fn validate_conditions(new: &Value, old: &Value) -> Causes {
 }
 
 fn validate_status(new: &Value, old: &Value) -> Causes {
-    check(new, "status", |status, findings| {
+    findings_at(new, Request::STATUS, |status, findings| {
         findings.extend(validate_conditions(new, old));
         for kind in DECISIONS.iter().filter(|kind| is(new, kind) && !is(old, kind)) {
             let message = format!("updates may not add a condition of type {kind:?}");
-            findings.forbidden(status.at.field("conditions"), &message);
+            findings.forbidden(status.at.child(Status::CONDITIONS), &message);
         }
-        let certificate = status.get("certificate");
-        match text(&old["status"], "certificate") {
+        let certificate = status.field(Status::CERTIFICATE);
+        match Request::of(old).status().certificate() {
             before if before == certificate.text() => {}
             "" => validate_certificate(certificate, findings),
             _ => findings.forbidden(certificate.at, "updates may not modify existing certificate content"),
@@ -153,7 +161,7 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
     })
 }
 
-fn validate_certificate(certificate: Field<'_>, findings: &mut Findings) {
+fn validate_certificate(certificate: Cursor<'_, String>, findings: &mut Findings) {
     let message = match x509::certificates(&x509::bytes(certificate.value)).pop() {
         Some(Ok(_)) => return,
         Some(Err(error)) => error.to_string(),
@@ -162,16 +170,17 @@ fn validate_certificate(certificate: Field<'_>, findings: &mut Findings) {
     findings.invalid(certificate.at, "<certificate data>", &message);
 }
 
-fn cells(request: &Value, now_us: i64) -> Vec<Cell> {
-    let spec = &request["spec"];
-    let mut states = vec![DECISIONS.into_iter().find(|kind| is(request, kind)).unwrap_or("Pending")];
-    states.extend(is(request, "Failed").then_some("Failed"));
-    states.extend((!text(&request["status"], "certificate").is_empty()).then_some("Issued"));
-    let duration = spec["expirationSeconds"].as_i64().map(|seconds| time::human_duration(seconds * 1_000_000));
+fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let request = Request::of(object);
+    let spec = request.spec();
+    let mut states = vec![DECISIONS.into_iter().find(|kind| is(object, kind)).unwrap_or("Pending")];
+    states.extend(is(object, "Failed").then_some("Failed"));
+    states.extend((!request.status().certificate().is_empty()).then_some("Issued"));
+    let duration = spec.expiration_seconds().map(|seconds| time::human_duration(seconds * 1_000_000));
     vec![
-        age(request, now_us),
-        text(spec, "signerName").into(),
-        text(spec, "username").into(),
+        age(object, now_us),
+        spec.signer_name().into(),
+        spec.username().into(),
         duration.as_deref().unwrap_or("<none>").into(),
         states.join(",").into(),
     ]

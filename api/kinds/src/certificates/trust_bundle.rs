@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use api_json::Value;
+use api_types::View;
+use api_types::certificates::{ClusterTrustBundle, ClusterTrustBundleSpec as Spec};
 
 use super::x509::{self, X509Error};
 use super::{GROUP, signer};
 use crate::findings::Findings;
 use crate::kind::column;
-use crate::path::{Path, text};
-use crate::validation::{Field, check, immutable};
+use crate::path::Path;
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Kind, Scope, Strategy, names};
 
 /// Kubernetes' limit.
@@ -25,25 +27,30 @@ pub static CLUSTER_TRUST_BUNDLE: Kind = Kind {
     schema: "io.k8s.api.certificates.v1.ClusterTrustBundle",
     strategy: Strategy {
         validate,
-        validate_update: |new, old| immutable(new, old, &["spec.signerName"]),
+        validate_update: |new, old| {
+            let old = ClusterTrustBundle::of(old).spec();
+            findings_at(new, ClusterTrustBundle::SPEC, |spec, findings| {
+                spec.immutable(Spec::SIGNER_NAME, old, findings)
+            })
+        },
         unconditional_update: false,
         ..Strategy::PLAIN
     },
     columns: &[column("SignerName")],
-    cells: |bundle, _| vec![bundle["spec"]["signerName"].as_str().unwrap_or("<none>").into()],
-    selectable: &[("spec.signerName", |bundle| text(&bundle["spec"], "signerName").to_owned())],
+    cells: |bundle, _| vec![ClusterTrustBundle::of(bundle).spec().text(Spec::SIGNER_NAME).unwrap_or("<none>").into()],
+    selectable: &[("spec.signerName", |bundle| ClusterTrustBundle::of(bundle).spec().signer_name().to_owned())],
     name_rule: names::path_segment,
     ..Kind::BASE
 };
 
 fn validate(bundle: &Value) -> Causes {
-    check(bundle, "spec", |spec, findings| {
-        let (name, signer) = (text(&bundle["metadata"], "name"), spec.get("signerName"));
+    findings_at(bundle, ClusterTrustBundle::SPEC, |spec, findings| {
+        let (name, signer) = (ClusterTrustBundle::of(bundle).metadata().name(), spec.field(Spec::SIGNER_NAME));
         findings.names(Path::root("metadata.name"), name, name_faults(name, signer.text()));
-        if !signer.is_empty() {
+        if !signer.is_blank() {
             signer::validate_name(signer, findings);
         }
-        validate_anchors(spec.get("trustBundle"), findings);
+        validate_anchors(spec.field(Spec::TRUST_BUNDLE), findings);
     })
 }
 
@@ -59,7 +66,7 @@ fn name_faults(name: &str, signer: &str) -> Vec<String> {
     }
 }
 
-fn validate_anchors(pem: Field<'_>, findings: &mut Findings) {
+fn validate_anchors(pem: Cursor<'_, String>, findings: &mut Findings) {
     if pem.text().len() > BUNDLE_BYTES_MAX {
         return findings.too_long(pem.at, BUNDLE_BYTES_MAX);
     }

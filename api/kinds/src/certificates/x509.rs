@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 
 use api_json::Value;
+use api_types::View;
+use api_types::certificates::{CertificateSigningRequest, CertificateSigningRequestSpec};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use x509_parser::oid_registry::OID_SIG_ED25519;
@@ -76,7 +78,8 @@ pub struct CertificateRequest {
 impl CertificateRequest {
     /// The request in a CertificateSigningRequest.
     pub fn of(object: &Value) -> Result<Self, X509Error> {
-        match Pem::iter_from_buffer(&bytes(&object["spec"]["request"])).next() {
+        let pem = bytes(CertificateSigningRequest::of(object).spec().json_at(CertificateSigningRequestSpec::REQUEST));
+        match Pem::iter_from_buffer(&pem).next() {
             // The parser keeps the first word of a label.
             Some(Ok(block)) if block.label.starts_with("CERTIFICATE") => Self::from_der(&block.contents),
             _ => Err(X509Error::NoRequest),

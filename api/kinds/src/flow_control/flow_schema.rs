@@ -1,18 +1,28 @@
 //! FlowSchema: which requests belong to which priority level.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::flowcontrol::{
+    FlowDistinguisherMethod, FlowSchema, FlowSchemaCondition, FlowSchemaSpec as Spec, NonResourcePolicyRule,
+    PolicyRulesWithSubjects as Rule, PriorityLevelConfigurationReference as LevelReference, ResourcePolicyRule,
+    ServiceAccountSubject, Subject, UserSubject,
+};
+use api_types::{Field, ListOf, View, fill, typed};
 
-use super::{BASE, STRATEGY, default_number};
+use super::{BASE, STRATEGY};
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::path::{default, integer, is_true, text};
-use crate::validation::{Field, check, conditions};
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Kind, Strategy, names};
 
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
-/// Each kind of subject, and the field that describes it.
-const SUBJECTS: [(&str, &str); 3] = [("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
+/// Each kind of subject, and the field that describes it. All three have a `name`.
+const SUBJECTS: [(&str, Field<Subject, Value>); 3] = [
+    ("Group", Subject::GROUP.untyped()),
+    ("ServiceAccount", Subject::SERVICE_ACCOUNT.untyped()),
+    ("User", Subject::USER.untyped()),
+];
 
 /// FlowSchema.
 pub static FLOW_SCHEMA: Kind = Kind {
@@ -22,10 +32,7 @@ pub static FLOW_SCHEMA: Kind = Kind {
     schema: "io.k8s.api.flowcontrol.v1.FlowSchema",
     subresources: &[status("FlowSchema")],
     strategy: Strategy {
-        default: |schema| {
-            default(schema, "spec", || json!({}));
-            default_number(&mut schema["spec"], "matchingPrecedence", 1000);
-        },
+        default: |schema| FlowSchema::of_mut(schema).spec_mut().default_number(Spec::MATCHING_PRECEDENCE, 1000),
         validate,
         ..STRATEGY
     },
@@ -42,101 +49,103 @@ pub static FLOW_SCHEMA: Kind = Kind {
 
 /// The fixed spec of `exempt` and of `catch-all`, which every cluster has.
 pub fn mandatory_spec(name: &str) -> Option<Value> {
-    let (mut spec, groups): (Value, &[&str]) = match name {
-        "exempt" => (json!({"matchingPrecedence": 1}), &["system:masters"]),
+    let (mut spec, groups): (Spec, &[&str]) = match name {
+        "exempt" => (typed!(Spec { matching_precedence: 1 }), &["system:masters"]),
         "catch-all" => (
-            json!({"matchingPrecedence": 10_000, "distinguisherMethod": {"type": "ByUser"}}),
+            typed!(Spec { matching_precedence: 10_000, distinguisher_method: { type: "ByUser" } }),
             &["system:unauthenticated", "system:authenticated"],
         ),
         _ => return None,
     };
-    spec["priorityLevelConfiguration"] = json!({"name": name});
-    spec["rules"] = json!([{
-        "subjects": groups.iter().map(|group| json!({"kind": "Group", "group": {"name": *group}})).collect::<Value>(),
-        "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": true, "namespaces": ["*"]}],
-        "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
+    let subjects: Vec<_> = groups.iter().map(|name| typed!(Subject { kind: "Group", group: { name } })).collect();
+    fill!(spec, priority_level_configuration: { name }, rules: [{
+        subjects,
+        resource_rules: [{ verbs: ["*"], api_groups: ["*"], resources: ["*"], cluster_scope: true, namespaces: ["*"] }],
+        non_resource_rules: [{ verbs: ["*"], non_resource_urls: ["*"] }],
     }]);
-    Some(spec)
+    Some(spec.into_json())
 }
 
 fn validate(schema: &Value) -> Causes {
-    let name = text(&schema["metadata"], "name");
-    check(schema, "spec", |spec, findings| {
-        let precedence = spec.get("matchingPrecedence");
+    let name = FlowSchema::of(schema).metadata().name();
+    findings_at(schema, FlowSchema::SPEC, |spec, findings| {
+        let precedence = spec.field(Spec::MATCHING_PRECEDENCE);
         precedence.within(1.., "must be a positive value", findings);
         precedence.within(..=10_000, "must not be greater than 10000", findings);
         if precedence.integer() == 1 && name != "exempt" {
             precedence.invalid("only the schema named 'exempt' may have matchingPrecedence 1", findings);
         }
-        if let Some(method) = spec.find("distinguisherMethod") {
-            method.get("type").required_one_of(&["ByNamespace", "ByUser"], findings);
+        if let Some(method) = spec.find(Spec::DISTINGUISHER_METHOD) {
+            method.field(FlowDistinguisherMethod::TYPE).required_one_of(&["ByNamespace", "ByUser"], findings);
         }
-        let level = spec.get("priorityLevelConfiguration.name");
+        let reference = spec.field(Spec::PRIORITY_LEVEL_CONFIGURATION);
+        let level = reference.field(LevelReference::NAME);
         level.require("must reference a priority level", findings);
         level.optional_name(names::dns1123_subdomain, findings);
-        spec.get("rules").items().for_each(|rule| validate_rule(rule, findings));
+        spec.field(Spec::RULES).items().for_each(|rule| validate_rule(rule, findings));
         if mandatory_spec(name).is_some_and(|fixed| !same(&fixed, spec.value)) {
             spec.invalid(&format!("spec of '{name}' must equal the fixed value"), findings);
         }
     })
 }
 
-fn validate_rule(rule: Field<'_>, findings: &mut Findings) {
-    let subjects = rule.get("subjects");
+fn validate_rule(rule: Cursor<'_, Rule>, findings: &mut Findings) {
+    let subjects = rule.field(Rule::SUBJECTS);
     subjects.require("subjects must contain at least one value", findings);
     subjects.items().for_each(|subject| validate_subject(subject, findings));
-    let (resource_rules, url_rules) = (rule.get("resourceRules"), rule.get("nonResourceRules"));
+    let (resource_rules, url_rules) = (rule.field(Rule::RESOURCE_RULES), rule.field(Rule::NON_RESOURCE_RULES));
     if resource_rules.is_empty() && url_rules.is_empty() {
         findings.required(rule.at, "at least one of resourceRules and nonResourceRules has to be non-empty");
     }
     resource_rules.items().for_each(|rule| validate_resource_rule(rule, findings));
     for rule in url_rules.items() {
-        validate_verbs(rule.get("verbs"), findings);
-        let urls = rule.get("nonResourceURLs");
+        validate_verbs(rule.field(NonResourcePolicyRule::VERBS), findings);
+        let urls = rule.field(NonResourcePolicyRule::NON_RESOURCE_URLS);
         urls.require("nonResourceURLs must contain at least one value", findings);
         urls.lone_wildcard("non-resource URLs", findings);
         urls.items().for_each(|url| url.name(url_path, findings));
     }
 }
 
-fn validate_subject(subject: Field<'_>, findings: &mut Findings) {
-    let given = text(subject.value, "kind");
-    if !SUBJECTS.iter().any(|(kind, _)| *kind == given) {
-        return findings.unsupported(subject.at.field("kind"), given, &SUBJECTS.map(|(kind, _)| kind));
+fn validate_subject(subject: Cursor<'_, Subject>, findings: &mut Findings) {
+    if !SUBJECTS.iter().any(|(kind, _)| *kind == subject.kind()) {
+        return subject.field(Subject::KIND).supported(&SUBJECTS.map(|(kind, _)| kind), findings);
     }
     for (kind, name) in SUBJECTS {
-        let field = subject.get(name);
-        if kind != given {
+        let field = subject.field(name);
+        if kind != subject.kind() {
             field.forbid(&format!("{name} is forbidden when subject kind is not '{kind}'"), findings);
         } else if field.require(&format!("{name} is required when subject kind is '{kind}'"), findings) {
-            field.get("name").require("", findings);
+            field.cast::<UserSubject>().field(UserSubject::NAME).require("", findings);
         }
     }
-    if let Some(account) = subject.find("serviceAccount") {
-        if account.value["name"] != "*" {
-            account.get("name").optional_name(names::dns1123_subdomain, findings);
+    if let Some(account) = subject.find(Subject::SERVICE_ACCOUNT) {
+        if account.name() != "*" {
+            account.field(ServiceAccountSubject::NAME).optional_name(names::dns1123_subdomain, findings);
         }
-        account.get("namespace").require("must specify namespace for service account", findings);
-        account.get("namespace").optional_name(names::dns1123_label, findings);
+        let namespace = account.field(ServiceAccountSubject::NAMESPACE);
+        namespace.require("must specify namespace for service account", findings);
+        namespace.optional_name(names::dns1123_label, findings);
     }
 }
 
-fn validate_verbs(verbs: Field<'_>, findings: &mut Findings) {
+fn validate_verbs(verbs: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
     verbs.require("verbs must contain at least one value", findings);
     verbs.lone_wildcard("verbs", findings);
-    if !verbs.contains("*") && verbs.items().any(|verb| !VERBS.contains(&verb.text())) {
+    if !verbs.contains("*") && verbs.iter().any(|verb| !VERBS.contains(&verb)) {
         findings.unsupported(verbs.at, verbs.value, VERBS);
     }
 }
 
-fn validate_resource_rule(rule: Field<'_>, findings: &mut Findings) {
-    validate_verbs(rule.get("verbs"), findings);
-    for (list, noun) in [(rule.get("apiGroups"), "api group"), (rule.get("resources"), "resource")] {
+fn validate_resource_rule(rule: Cursor<'_, ResourcePolicyRule>, findings: &mut Findings) {
+    validate_verbs(rule.field(ResourcePolicyRule::VERBS), findings);
+    for (name, noun) in [(ResourcePolicyRule::API_GROUPS, "api group"), (ResourcePolicyRule::RESOURCES, "resource")] {
+        let list = rule.field(name);
         list.require(&format!("resource rules must supply at least one {noun}"), findings);
         list.lone_wildcard(&format!("{noun}s"), findings);
     }
-    let namespaces = rule.get("namespaces");
-    if !is_true(rule.value, "clusterScope") {
+    let namespaces = rule.field(ResourcePolicyRule::NAMESPACES);
+    if rule.cluster_scope() != Some(true) {
         namespaces.require("resource rules that are not cluster scoped must supply at least one namespace", findings);
     }
     namespaces.lone_wildcard("namespaces", findings);
@@ -161,13 +170,14 @@ fn url_path(path: &str) -> Vec<String> {
     vec![fault.to_owned()]
 }
 
-fn cells(schema: &Value, now_us: i64) -> Vec<Cell> {
-    let spec = &schema["spec"];
+fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let schema = FlowSchema::of(object);
+    let (spec, dangling) = (schema.spec(), schema.status().conditions().condition("Dangling"));
     vec![
-        text(&spec["priorityLevelConfiguration"], "name").into(),
-        integer(spec, "matchingPrecedence").into(),
-        spec["distinguisherMethod"]["type"].as_str().unwrap_or("<none>").into(),
-        age(schema, now_us),
-        conditions::find(schema, "Dangling").map_or("?", |condition| text(condition, "status")).into(),
+        spec.priority_level_configuration().name().into(),
+        spec.matching_precedence().unwrap_or(0).into(),
+        spec.distinguisher_method().text(FlowDistinguisherMethod::TYPE).unwrap_or("<none>").into(),
+        age(object, now_us),
+        dangling.map_or("?", |condition| condition.text(FlowSchemaCondition::STATUS).unwrap_or_default()).into(),
     ]
 }

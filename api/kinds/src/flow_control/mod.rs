@@ -3,10 +3,9 @@
 pub mod flow_schema;
 pub mod priority_level;
 
-use api_json::Value;
+use api_types::flowcontrol::{FlowSchema, FlowSchemaCondition, FlowSchemaStatus};
 
-use crate::path::{integer, set};
-use crate::validation::check;
+use crate::validation::findings_at;
 use crate::{Kind, Scope, Strategy, strategy};
 
 const BASE: Kind = Kind { group: "flowcontrol.apiserver.k8s.io", scope: Scope::Cluster, ..Kind::BASE };
@@ -14,19 +13,14 @@ const BASE: Kind = Kind { group: "flowcontrol.apiserver.k8s.io", scope: Scope::C
 const STRATEGY: Strategy = Strategy {
     prepare_status: strategy::take_status_alone,
     validate_status: |new, _| {
-        check(new, "status.conditions", |conditions, findings| {
-            conditions.unique_field("type", findings);
+        // A priority level has the status of a flow schema.
+        findings_at(new, FlowSchema::STATUS, |status, findings| {
+            let conditions = status.field(FlowSchemaStatus::CONDITIONS);
+            conditions.unique_field(FlowSchemaCondition::TYPE, findings);
             for condition in conditions.items() {
-                condition.get("type").require("", findings);
+                condition.field(FlowSchemaCondition::TYPE).require("", findings);
             }
         })
     },
     ..Strategy::SPEC_AND_STATUS
 };
-
-/// Sets a number that is absent or 0.
-fn default_number(value: &mut Value, name: &str, number: i64) {
-    if integer(value, name) == 0 {
-        set(value, name, number.into());
-    }
-}

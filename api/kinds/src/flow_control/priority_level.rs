@@ -1,13 +1,18 @@
 //! PriorityLevelConfiguration: a share of the server's concurrency, and what happens to requests beyond it.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::flowcontrol::{
+    ExemptPriorityLevelConfiguration as Exempt, LimitResponse, LimitedPriorityLevelConfiguration as Limited,
+    PriorityLevelConfiguration as Level, PriorityLevelConfigurationSpec as Spec, QueuingConfiguration as Queuing,
+};
+use api_types::{View, typed};
 
-use super::{BASE, STRATEGY, default_number};
+use super::{BASE, STRATEGY};
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::path::{default, part, text};
-use crate::validation::{Field, check};
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Kind, Strategy};
 
 /// Kubernetes' limit.
@@ -37,40 +42,47 @@ pub static PRIORITY_LEVEL_CONFIGURATION: Kind = Kind {
 
 /// The fixed spec of the level `catch-all`.
 pub fn catch_all_spec() -> Value {
-    json!({"type": "Limited", "limited": {"nominalConcurrencyShares": 5, "lendablePercent": 0, "limitResponse": {"type": "Reject"}}})
+    let spec = typed!(Spec {
+        type: "Limited",
+        limited: { nominal_concurrency_shares: 5, lendable_percent: 0, limit_response: { type: "Reject" } },
+    });
+    spec.into_json()
 }
 
 fn set_defaults(level: &mut Value) {
-    let Some(spec) = part(level, "spec") else { return };
-    for (field, shares) in [("exempt", 0), ("limited", 30)] {
-        let Some(limits) = part(spec, field) else { continue };
-        default(limits, "nominalConcurrencyShares", || shares.into());
-        default(limits, "lendablePercent", || 0.into());
-        if let Some(queuing) = part(limits, "limitResponse").and_then(|response| part(response, "queuing")) {
-            default_number(queuing, "queues", 64);
-            default_number(queuing, "handSize", 8);
-            default_number(queuing, "queueLengthLimit", 50);
-        }
+    let Some(spec) = Level::of_mut(level).get_mut(Level::SPEC) else { return };
+    if let Some(exempt) = spec.get_mut(Spec::EXEMPT) {
+        exempt.set_default(Exempt::NOMINAL_CONCURRENCY_SHARES, 0);
+        exempt.set_default(Exempt::LENDABLE_PERCENT, 0);
+    }
+    let Some(limited) = spec.get_mut(Spec::LIMITED) else { return };
+    limited.set_default(Limited::NOMINAL_CONCURRENCY_SHARES, 30);
+    limited.set_default(Limited::LENDABLE_PERCENT, 0);
+    let response = limited.get_mut(Limited::LIMIT_RESPONSE);
+    if let Some(queuing) = response.and_then(|response| response.get_mut(LimitResponse::QUEUING)) {
+        queuing.default_number(Queuing::QUEUES, 64);
+        queuing.default_number(Queuing::HAND_SIZE, 8);
+        queuing.default_number(Queuing::QUEUE_LENGTH_LIMIT, 50);
     }
 }
 
 fn validate(level: &Value) -> Causes {
-    let name = text(&level["metadata"], "name");
-    check(level, "spec", |spec, findings| {
-        let (kind, exempt, limited) = (spec.get("type"), spec.get("exempt"), spec.get("limited"));
+    let name = Level::of(level).metadata().name();
+    findings_at(level, Level::SPEC, |spec, findings| {
+        let (kind, exempt, limited) = (spec.field(Spec::TYPE), spec.field(Spec::EXEMPT), spec.field(Spec::LIMITED));
         if (name == "exempt") != (kind.text() == "Exempt") {
             kind.invalid("must be 'Exempt' if and only if `name` is 'exempt'", findings);
         }
         match kind.text() {
             "Exempt" => {
                 limited.forbid("must be nil if the type is not Limited", findings);
-                validate_shares(exempt, findings);
+                validate_shares(exempt.cast(), findings);
             }
             "Limited" => {
                 exempt.forbid("must be nil if the type is Limited", findings);
                 if limited.require("must not be empty when type is Limited", findings) {
                     validate_shares(limited, findings);
-                    validate_response(limited.get("limitResponse"), findings);
+                    validate_response(limited.field(Limited::LIMIT_RESPONSE), findings);
                 }
             }
             _ => kind.required_one_of(&["Exempt", "Limited"], findings),
@@ -81,14 +93,19 @@ fn validate(level: &Value) -> Causes {
     })
 }
 
-fn validate_shares(limits: Field<'_>, findings: &mut Findings) {
-    limits.get("nominalConcurrencyShares").within(0.., "must be a non-negative integer", findings);
-    limits.get("lendablePercent").within(0..=100, "must be between 0 and 100, inclusive", findings);
-    limits.get("borrowingLimitPercent").within(0.., "if specified, must be a non-negative integer", findings);
+/// An exempt level has the first two of these fields.
+fn validate_shares(limits: Cursor<'_, Limited>, findings: &mut Findings) {
+    limits.field(Limited::NOMINAL_CONCURRENCY_SHARES).within(0.., "must be a non-negative integer", findings);
+    limits.field(Limited::LENDABLE_PERCENT).within(0..=100, "must be between 0 and 100, inclusive", findings);
+    limits.field(Limited::BORROWING_LIMIT_PERCENT).within(
+        0..,
+        "if specified, must be a non-negative integer",
+        findings,
+    );
 }
 
-fn validate_response(response: Field<'_>, findings: &mut Findings) {
-    let (kind, queuing) = (response.get("type"), response.get("queuing"));
+fn validate_response(response: Cursor<'_, LimitResponse>, findings: &mut Findings) {
+    let (kind, queuing) = (response.field(LimitResponse::TYPE), response.field(LimitResponse::QUEUING));
     match kind.text() {
         "Reject" => queuing.forbid("must be nil if limited.limitResponse.type is not Limited", findings),
         "Queue" if queuing.is_set() => validate_queuing(queuing, findings),
@@ -97,9 +114,9 @@ fn validate_response(response: Field<'_>, findings: &mut Findings) {
     }
 }
 
-fn validate_queuing(queuing: Field<'_>, findings: &mut Findings) {
-    let (queues, hand) = (queuing.get("queues"), queuing.get("handSize"));
-    for field in [queuing.get("queueLengthLimit"), queues, hand] {
+fn validate_queuing(queuing: Cursor<'_, Queuing>, findings: &mut Findings) {
+    let (queues, hand) = (queuing.field(Queuing::QUEUES), queuing.field(Queuing::HAND_SIZE));
+    for field in [queuing.field(Queuing::QUEUE_LENGTH_LIMIT), queues, hand] {
         field.within(1.., "must be positive", findings);
     }
     queues.within(..=QUEUES_MAX, &format!("must not be greater than {QUEUES_MAX}"), findings);
@@ -115,15 +132,15 @@ fn validate_queuing(queuing: Field<'_>, findings: &mut Findings) {
 }
 
 fn cells(level: &Value, now_us: i64) -> Vec<Cell> {
-    let limited = &level["spec"]["limited"];
-    let queuing = &limited["limitResponse"]["queuing"];
-    let number = |value: &Value| if value.is_null() { "<none>".into() } else { value.clone() };
+    let spec = Level::of(level).spec();
+    let queuing = spec.limited().limit_response().queuing();
+    let number = |number: Option<i64>| number.map_or_else(|| "<none>".into(), Cell::from);
     vec![
-        text(&level["spec"], "type").into(),
-        number(&limited["nominalConcurrencyShares"]),
-        number(&queuing["queues"]),
-        number(&queuing["handSize"]),
-        number(&queuing["queueLengthLimit"]),
+        spec.type_().into(),
+        number(spec.limited().nominal_concurrency_shares()),
+        number(queuing.queues()),
+        number(queuing.hand_size()),
+        number(queuing.queue_length_limit()),
         age(level, now_us),
     ]
 }

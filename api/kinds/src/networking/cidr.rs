@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use api_json::Value;
-pub use ipnet::IpNet;
+use api_types::{ListOf, View};
 
-use crate::path::items;
+pub use ipnet::IpNet;
 
 /// An IP family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -42,7 +42,7 @@ impl Family {
 
 /// The addresses or ranges in a list of an object, without those that do not parse.
 pub fn parse_all<T: FromStr>(object: &Value, list: &str) -> Vec<T> {
-    items(object, list).iter().filter_map(|item| item.as_str()?.trim().parse().ok()).collect()
+    ListOf::<String>::of(&object[list]).iter().filter_map(|item| item.trim().parse().ok()).collect()
 }
 
 /// The address at an offset into a range. Offsets beyond its end wrap around.

@@ -2,13 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::Protocol;
+use api_types::discovery::{AddressType, Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone};
+use api_types::{Field, ListOf, View};
 
 use crate::core::endpoints::{endpoint_ip, protocol, shorten};
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::{age, column, set_generation};
-use crate::path::{Path, default, default_text, each_mut, has, integer, items, remove, text};
+use crate::names::NameRule;
+use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy, meta, names};
 
@@ -21,33 +26,38 @@ pub static ENDPOINT_SLICE: Kind = Kind {
     schema: "io.k8s.api.discovery.v1.EndpointSlice",
     strategy: Strategy {
         default: |object| {
-            for endpoint in each_mut(object, "endpoints") {
-                default(endpoint, "conditions", || json!({}));
+            let slice = EndpointSlice::of_mut(object);
+            for endpoint in slice.each_mut(EndpointSlice::ENDPOINTS) {
+                endpoint.conditions_mut();
             }
-            for port in each_mut(object, "ports") {
-                default(port, "name", || "".into());
-                default_text(port, "protocol", "TCP");
+            for port in slice.each_mut(EndpointSlice::PORTS) {
+                port.set_default(EndpointPort::NAME, "");
+                port.default_text(EndpointPort::PROTOCOL, Protocol::Tcp);
             }
         },
         prepare_create: |object| {
             set_generation(object, 1);
             // The first version's topology; `zone` and `nodeName` came in its place.
-            for endpoint in each_mut(object, "endpoints") {
-                remove(endpoint, "deprecatedTopology");
+            for endpoint in EndpointSlice::of_mut(object).each_mut(EndpointSlice::ENDPOINTS) {
+                endpoint.remove(Endpoint::DEPRECATED_TOPOLOGY);
             }
         },
         prepare_update: |new, old| {
-            let generation = integer(&old["metadata"], "generation");
-            let parts = ["endpoints", "ports", "addressType"];
-            let changed = parts.iter().any(|field| !same(&new[*field], &old[*field]))
-                || !same(&new["metadata"]["labels"], &old["metadata"]["labels"]);
-            set_generation(new, generation + i64::from(changed));
+            let (slice, old) = (EndpointSlice::of(new), EndpointSlice::of(old));
+            let parts = [
+                EndpointSlice::ENDPOINTS.untyped(),
+                EndpointSlice::PORTS.untyped(),
+                EndpointSlice::ADDRESS_TYPE.untyped(),
+            ];
+            let changed = parts.into_iter().any(|name| !same(slice.get(name), old.get(name)))
+                || !same(slice.metadata().labels().json(), old.metadata().labels().json());
+            set_generation(new, old.metadata().generation().unwrap_or(0) + i64::from(changed));
         },
         validate,
         validate_update: |new, old| {
-            let mut findings = Findings::default();
-            findings.immutable_unshown(Path::root("addressType"), &new["addressType"], &old["addressType"]);
-            findings.done()
+            findings_of::<EndpointSlice>(new, |slice, findings| {
+                slice.immutable_unshown(EndpointSlice::ADDRESS_TYPE, EndpointSlice::of(old), findings)
+            })
         },
         warnings,
         ..Strategy::PLAIN
@@ -60,148 +70,119 @@ pub static ENDPOINT_SLICE: Kind = Kind {
 /// Who writes addresses as they should be.
 const OWN_WRITERS: &[&str] = &["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
 
-fn warnings(slice: &Value, old: Option<&Value>) -> Vec<String> {
+fn warnings(object: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
-    if old.is_none() && text(slice, "addressType") == "FQDN" {
+    let slice = Cursor::<EndpointSlice>::root(object);
+    let has_names = slice.address_type() == Some(AddressType::Fqdn);
+    if old.is_none() && has_names {
         warnings.say("spec.addressType: FQDN endpoints are deprecated");
     }
-    let writer = text(&slice["metadata"]["labels"], "endpointslice.kubernetes.io/managed-by");
-    if text(slice, "addressType") == "FQDN" || OWN_WRITERS.contains(&writer) {
+    if has_names || OWN_WRITERS.contains(&slice.metadata().labels().at("endpointslice.kubernetes.io/managed-by")) {
         return warnings.done();
     }
-    let list = Path::root("endpoints");
-    for (index, endpoint) in items(slice, "endpoints").iter().enumerate() {
-        let at = list.index(index);
-        for (index, address) in items(endpoint, "addresses").iter().filter_map(Value::as_str).enumerate() {
-            warnings.ip(address, at.field("addresses").index(index));
+    for endpoint in slice.field(EndpointSlice::ENDPOINTS).items() {
+        for address in endpoint.field(Endpoint::ADDRESSES).items() {
+            warnings.ip(address.text(), address.at);
         }
     }
     warnings.done()
 }
 
-const TYPES: &[&str] = &["FQDN", "IPv4", "IPv6"];
 const ENDPOINTS_MAX: usize = 1000;
 const ADDRESSES_MAX: usize = 100;
 const PORTS_MAX: usize = 20_000;
 const HINTS_MAX: usize = 8;
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let kind = text(object, "addressType");
-    match kind {
-        "" => findings.required(Path::root("addressType"), ""),
-        kind => findings.one_of(Path::root("addressType"), kind, TYPES),
-    }
-    ports(object, &mut findings);
-    let list = Path::root("endpoints");
-    let endpoints = items(object, "endpoints");
-    if endpoints.len() > ENDPOINTS_MAX {
-        findings.too_many(list, endpoints.len(), ENDPOINTS_MAX);
-        return findings.done();
-    }
-    for (index, endpoint) in endpoints.iter().enumerate() {
-        one(endpoint, kind, list.index(index), &mut findings);
-    }
-    findings.done()
+    findings_of::<EndpointSlice>(object, |slice, findings| {
+        let kind = slice.field(EndpointSlice::ADDRESS_TYPE);
+        kind.required_known(findings);
+        ports(slice.field(EndpointSlice::PORTS), findings);
+        let endpoints = slice.field(EndpointSlice::ENDPOINTS);
+        endpoints
+            .each(ENDPOINTS_MAX, findings, &|endpoint, findings| validate_endpoint(endpoint, kind.read(), findings));
+    })
 }
 
-fn ports(object: &Value, findings: &mut Findings) {
-    let list = Path::root("ports");
-    let ports = items(object, "ports");
-    if ports.len() > PORTS_MAX {
-        return findings.too_many(list, ports.len(), PORTS_MAX);
+fn ports(ports: Cursor<'_, ListOf<EndpointPort>>, findings: &mut Findings) {
+    if !ports.max_items(PORTS_MAX, findings) {
+        return;
     }
     let mut seen = BTreeSet::new();
-    for (index, port) in ports.iter().enumerate() {
-        let (at, name) = (list.index(index), text(port, "name"));
-        if !name.is_empty() {
-            findings.names(at.field("name"), name, names::dns1123_label(name));
+    for port in ports.items() {
+        let name = port.field(EndpointPort::NAME);
+        name.optional_name(names::dns1123_label, findings);
+        if !seen.insert(port.read().name()) {
+            findings.duplicate(name.at, name.text());
         }
-        if seen.contains(&name) {
-            findings.duplicate(at.field("name"), name);
-        }
-        seen.insert(name);
-        protocol(port, at, findings);
+        protocol(port.value, port.at, findings);
     }
 }
 
-fn one(endpoint: &Value, kind: &str, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("addresses");
-    let addresses = items(endpoint, "addresses");
-    if addresses.is_empty() {
-        findings.required(list, "");
-    } else if addresses.len() > ADDRESSES_MAX {
-        findings.too_many(list, addresses.len(), ADDRESSES_MAX);
-    }
-    for (index, address) in addresses.iter().filter_map(Value::as_str).enumerate() {
-        let at = list.index(index);
+fn validate_endpoint(endpoint: Cursor<'_, Endpoint>, kind: Option<AddressType>, findings: &mut Findings) {
+    let addresses = endpoint.field(Endpoint::ADDRESSES);
+    addresses.require("", findings);
+    addresses.max_items(ADDRESSES_MAX, findings);
+    for item in addresses.items() {
+        let (Some(kind), address) = (kind, item.text()) else { break };
         let messages = match kind {
-            "IPv4" => names::legacy_ip_address(address),
-            "IPv6" => names::ip_address(address),
-            "FQDN" => names::dns1123_subdomain(address.strip_suffix('.').unwrap_or(address)),
-            _ => Vec::new(),
+            AddressType::IPv4 => names::legacy_ip_address(address),
+            AddressType::IPv6 => names::ip_address(address),
+            AddressType::Fqdn => names::dns1123_subdomain(address.strip_suffix('.').unwrap_or(address)),
         };
-        if messages.is_empty() && kind.starts_with("IPv") {
-            if address.contains(':') != (kind == "IPv6") {
-                findings.invalid(list, address, &format!("must be an {kind} address"));
+        if messages.is_empty() && kind != AddressType::Fqdn {
+            if address.contains(':') != (kind == AddressType::IPv6) {
+                findings.invalid(addresses.at, address, &format!("must be an {kind} address"));
             }
-            endpoint_ip(address, at, findings);
+            endpoint_ip(address, item.at, findings);
         }
-        findings.names(at, address, messages);
+        findings.names(item.at, address, messages);
     }
-    let (node, host) = (text(endpoint, "nodeName"), text(endpoint, "hostname"));
-    if has(endpoint, "nodeName") {
-        findings.names(at.field("nodeName"), node, names::dns1123_subdomain(node));
+    if let Some(node) = endpoint.find(Endpoint::NODE_NAME) {
+        node.name(names::dns1123_subdomain, findings);
     }
-    if has(endpoint, "hostname") {
-        findings.names(at.field("hostname"), host, names::dns1123_label(host));
+    if let Some(host) = endpoint.find(Endpoint::HOSTNAME) {
+        host.name(names::dns1123_label, findings);
     }
-    meta::labels(endpoint, at, "deprecatedTopology", findings);
-    hints(&endpoint["hints"], at.field("hints"), findings);
+    meta::validate_labels(endpoint.field(Endpoint::DEPRECATED_TOPOLOGY), findings);
+    let all = endpoint.field(Endpoint::HINTS);
+    hints(all.field(EndpointHints::FOR_ZONES), ForZone::NAME, names::label_value, findings);
+    hints(all.field(EndpointHints::FOR_NODES), ForNode::NAME, names::dns1123_subdomain, findings);
 }
 
-fn hints(hints: &Value, at: Path<'_>, findings: &mut Findings) {
-    for (field, rule) in
-        [("forZones", names::label_value as names::NameRule), ("forNodes", names::dns1123_subdomain as names::NameRule)]
-    {
-        let (list, all) = (at.field(field), items(hints, field));
-        if all.len() > HINTS_MAX {
-            findings.too_many(list, all.len(), HINTS_MAX);
-            continue;
+fn hints<H: View>(hints: Cursor<'_, ListOf<H>>, field: Field<H, String>, rule: NameRule, findings: &mut Findings) {
+    if !hints.max_items(HINTS_MAX, findings) {
+        return;
+    }
+    for (index, hint) in hints.items().enumerate() {
+        let name = hint.field(field);
+        if hints.iter().take(index).any(|other| other.get(field) == name.text()) {
+            findings.duplicate(name.at, name.text());
         }
-        for (index, hint) in all.iter().enumerate() {
-            let (at, name) = (list.index(index), text(hint, "name"));
-            if all[..index].iter().any(|other| text(other, "name") == name) {
-                findings.duplicate(at.field("name"), name);
-            }
-            findings.names(at.field("name"), name, rule(name));
-        }
+        name.name(rule, findings);
     }
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let slice = EndpointSlice::of(object);
     let or_unset = |list: Vec<String>| if list.is_empty() { "<unset>".to_owned() } else { shorten(&list) };
-    let port = |p: &Value| match (p["port"].as_i64(), text(p, "name")) {
+    let port = |port: &EndpointPort| match (port.port(), port.name()) {
         (Some(number), _) => number.to_string(),
         (None, "") => "*".to_owned(),
         (None, name) => name.to_owned(),
     };
-    let ports = items(object, "ports").iter().map(port).collect();
-    let addresses = items(object, "endpoints")
-        .iter()
-        .flat_map(|e| items(e, "addresses"))
-        .filter_map(Value::as_str)
-        .map(str::to_owned);
     vec![
-        text(object, "addressType").into(),
-        or_unset(ports).into(),
-        or_unset(addresses.collect()).into(),
+        slice.text(EndpointSlice::ADDRESS_TYPE).unwrap_or_default().into(),
+        or_unset(slice.ports().iter().map(port).collect()).into(),
+        or_unset(slice.endpoints().iter().flat_map(Endpoint::addresses).map(str::to_owned).collect()).into(),
         age(object, now_us),
     ]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

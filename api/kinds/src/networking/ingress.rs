@@ -1,11 +1,17 @@
 //! Ingress (networking.k8s.io/v1), without a controller: it is stored and validated.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::networking::{
+    HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressRule, IngressServiceBackend, IngressSpec,
+    IngressStatus, IngressTLS, PathType, ServiceBackendPort,
+};
+use api_types::{View, typed};
 
 use super::typed_reference;
 use crate::findings::Findings;
-use crate::kind::{age, column, set_generation, set_status, status};
-use crate::path::{Path, has, integer, items, text};
+use crate::kind::{age, column, set_generation, status};
+use crate::path::Path;
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy, names};
 
@@ -21,13 +27,14 @@ pub static INGRESS: Kind = Kind {
     strategy: Strategy {
         prepare_create: |object| {
             set_generation(object, 1);
-            set_status(object, json!({"loadBalancer": {}}));
+            Ingress::of_mut(object).set_status(typed!(IngressStatus { load_balancer: {} }));
         },
         validate,
         warnings: |ingress, old| {
             let mut warnings = Warnings::default();
-            let annotated = ingress["metadata"]["annotations"].get(CLASS).is_some();
-            if old.is_none() && annotated && !has(&ingress["spec"], "ingressClassName") {
+            let ingress = Ingress::of(ingress);
+            let annotated = ingress.metadata().annotations().contains_key(CLASS);
+            if old.is_none() && annotated && !ingress.spec().has(IngressSpec::INGRESS_CLASS_NAME) {
                 warnings.say(format!("annotation {CLASS:?} is deprecated, please use 'spec.ingressClassName' instead"));
             }
             warnings.done()
@@ -39,149 +46,116 @@ pub static INGRESS: Kind = Kind {
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
 /// The annotation that named the class before there was a field.
 const CLASS: &str = "kubernetes.io/ingress.class";
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    let rules = items(spec, "rules");
-    if rules.is_empty() && !has(spec, "defaultBackend") {
-        findings.invalid(SPEC, &Value::Null, "either `defaultBackend` or `rules` must be specified");
-    }
-    if has(spec, "defaultBackend") {
-        backend(&spec["defaultBackend"], SPEC.field("defaultBackend"), &mut findings);
-    }
-    let list = SPEC.field("rules");
-    for (index, one) in rules.iter().enumerate() {
-        rule(one, list.index(index), &mut findings);
-    }
-    let list = SPEC.field("tls");
-    for (index, tls) in items(spec, "tls").iter().enumerate() {
-        let at = list.index(index);
-        let hosts = at.field("hosts");
-        for (index, host) in items(tls, "hosts").iter().filter_map(Value::as_str).enumerate() {
-            findings.names(hosts.index(index), host, host_rule(host));
+    findings_at(object, Ingress::SPEC, |spec, findings| {
+        if let Some(default) = spec.find(IngressSpec::DEFAULT_BACKEND) {
+            backend(default, findings);
+        } else if spec.rules().is_empty() {
+            findings.invalid(spec.at, &Value::Null, "either `defaultBackend` or `rules` must be specified");
         }
-        let secret = text(tls, "secretName");
-        if !secret.is_empty() {
-            findings.names(at.field("secretName"), secret, names::dns1123_subdomain(secret));
+        spec.field(IngressSpec::RULES).items().for_each(|one| rule(one, findings));
+        for tls in spec.field(IngressSpec::TLS).items() {
+            tls.field(IngressTLS::HOSTS).items().for_each(|host| host.name(host_rule, findings));
+            tls.field(IngressTLS::SECRET_NAME).optional_name(names::dns1123_subdomain, findings);
         }
-    }
-    if has(spec, "ingressClassName") {
-        let class = text(spec, "ingressClassName");
-        findings.names(SPEC.field("ingressClassName"), class, names::dns1123_subdomain(class));
-    }
-    findings.done()
+        if let Some(class) = spec.find(IngressSpec::INGRESS_CLASS_NAME) {
+            class.name(names::dns1123_subdomain, findings);
+        }
+    })
 }
 
 fn host_rule(host: &str) -> Vec<String> {
     if host.contains('*') { names::wildcard_subdomain(host) } else { names::dns1123_subdomain(host) }
 }
 
-fn rule(rule: &Value, at: Path<'_>, findings: &mut Findings) {
-    let host = text(rule, "host");
-    if !host.is_empty() {
-        if host.parse::<std::net::IpAddr>().is_ok() {
-            findings.invalid(at.field("host"), host, "must be a DNS name, not an IP address");
-        }
-        findings.names(at.field("host"), host, host_rule(host));
+fn rule(rule: Cursor<'_, IngressRule>, findings: &mut Findings) {
+    let host = rule.field(IngressRule::HOST);
+    if host.text().parse::<std::net::IpAddr>().is_ok() {
+        host.invalid("must be a DNS name, not an IP address", findings);
     }
-    if !has(rule, "http") {
-        return;
-    }
-    let at = at.field("http");
-    let list = at.field("paths");
-    let paths = items(&rule["http"], "paths");
-    if paths.is_empty() {
-        findings.required(list, "");
-    }
-    for (index, one) in paths.iter().enumerate() {
-        path(one, list.index(index), findings);
+    host.optional_name(host_rule, findings);
+    if let Some(http) = rule.find(IngressRule::HTTP) {
+        let paths = http.field(HTTPIngressRuleValue::PATHS);
+        paths.require("", findings);
+        paths.items().for_each(|one| path(one, findings));
     }
 }
 
-fn path(path: &Value, at: Path<'_>, findings: &mut Findings) {
-    if !has(path, "pathType") {
-        return findings.required(at.field("pathType"), "pathType must be specified");
+fn path(path: Cursor<'_, HTTPIngressPath>, findings: &mut Findings) {
+    let kind = path.field(HTTPIngressPath::PATH_TYPE);
+    if !kind.is_set() {
+        return findings.required(kind.at, "pathType must be specified");
     }
-    let (kind, route) = (text(path, "pathType"), text(path, "path"));
-    let at_path = at.field("path");
-    match kind {
-        "Exact" | "Prefix" => {
+    let (route, at) = (path.path(), path.at.child(HTTPIngressPath::PATH));
+    match kind.read() {
+        Some(PathType::Exact | PathType::Prefix) => {
             if !route.starts_with('/') {
-                findings.invalid(at_path, route, "must be an absolute path");
+                findings.invalid(at, route, "must be an absolute path");
             }
             for part in ["//", "/./", "/../", "%2f", "%2F"].iter().filter(|part| route.contains(**part)) {
-                findings.invalid(at_path, route, &format!("must not contain '{part}'"));
+                findings.invalid(at, route, &format!("must not contain '{part}'"));
             }
             for end in ["/..", "/."].iter().filter(|end| route.ends_with(**end)) {
-                findings.invalid(at_path, route, &format!("cannot end with '{end}'"));
+                findings.invalid(at, route, &format!("cannot end with '{end}'"));
             }
         }
-        "ImplementationSpecific" => {
+        Some(PathType::ImplementationSpecific) => {
             if !route.is_empty() && !route.starts_with('/') {
-                findings.invalid(at_path, route, "must be an absolute path");
+                findings.invalid(at, route, "must be an absolute path");
             }
         }
-        other => findings.unsupported(at.field("pathType"), other, &["Exact", "ImplementationSpecific", "Prefix"]),
+        None => kind.known(findings),
     }
-    backend(&path["backend"], at.field("backend"), findings);
+    backend(path.field(HTTPIngressPath::BACKEND), findings);
 }
 
-fn backend(backend: &Value, at: Path<'_>, findings: &mut Findings) {
-    match (has(backend, "resource"), has(backend, "service")) {
-        (true, true) => findings.invalid(at, "", "cannot set both resource and service backends"),
-        (true, false) => typed_reference(&backend["resource"], at.field("resource"), findings),
-        (false, true) => service(&backend["service"], at, findings),
-        (false, false) => findings.invalid(at, "", "resource or service backend is required"),
+fn backend(backend: Cursor<'_, IngressBackend>, findings: &mut Findings) {
+    match (backend.find(IngressBackend::RESOURCE), backend.find(IngressBackend::SERVICE)) {
+        (Some(_), Some(_)) => findings.invalid(backend.at, "", "cannot set both resource and service backends"),
+        (Some(resource), None) => typed_reference(resource, findings),
+        (None, Some(found)) => service(found, backend.at, findings),
+        (None, None) => findings.invalid(backend.at, "", "resource or service backend is required"),
     }
 }
 
-fn service(service: &Value, at: Path<'_>, findings: &mut Findings) {
-    let at_service = at.field("service");
-    match text(service, "name") {
-        "" => findings.required(at_service.field("name"), ""),
-        name => findings.names(at_service.field("name"), name, names::dns1123_label(name)),
-    }
-    let (name, number) = (text(&service["port"], "name"), integer(&service["port"], "number"));
-    let at_port = at_service.field("port");
-    match (name, number) {
-        ("", 0) => findings.required(at, "port name or number is required"),
-        ("", number) => {
-            for message in names::port_number(number) {
-                findings.invalid(at_port.field("number"), number, &message);
-            }
-        }
-        (name, 0) => findings.names(at_port.field("name"), name, names::port_name(name)),
-        _ => findings.invalid(at, "", "cannot set both port name & port number"),
+fn service(service: Cursor<'_, IngressServiceBackend>, at_backend: Path<'_>, findings: &mut Findings) {
+    service.field(IngressServiceBackend::NAME).required_name(names::dns1123_label, findings);
+    let port = service.field(IngressServiceBackend::PORT);
+    let (name, number) = (port.field(ServiceBackendPort::NAME), port.field(ServiceBackendPort::NUMBER));
+    match (name.text(), number.integer()) {
+        ("", 0) => findings.required(at_backend, "port name or number is required"),
+        ("", given) => names::port_number(given).iter().for_each(|message| number.invalid(message, findings)),
+        (_, 0) => name.name(names::port_name, findings),
+        _ => findings.invalid(at_backend, "", "cannot set both port name & port number"),
     }
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let spec = &object["spec"];
-    let class = if has(spec, "ingressClassName") { text(spec, "ingressClassName") } else { "<none>" };
-    let rules = items(spec, "rules");
-    let hosts: Vec<&str> = rules.iter().map(|r| text(r, "host")).filter(|h| !h.is_empty()).collect();
+    let ingress = Ingress::of(object);
+    let spec = ingress.spec();
+    let class = spec.text(IngressSpec::INGRESS_CLASS_NAME).unwrap_or("<none>");
+    let hosts: Vec<&str> = spec.rules().iter().map(IngressRule::host).filter(|host| !host.is_empty()).collect();
     let hosts = match hosts.len() {
         0 => "*".to_owned(),
         1..=3 => hosts.join(","),
-        _ => format!("{} + {} more...", hosts[..3].join(","), rules.len() - 3),
+        _ => format!("{} + {} more...", hosts[..3].join(","), spec.rules().len() - 3),
     };
-    let mut addresses: Vec<&str> = items(&object["status"]["loadBalancer"], "ingress")
-        .iter()
-        .map(|i| if text(i, "ip").is_empty() { text(i, "hostname") } else { text(i, "ip") })
-        .filter(|a| !a.is_empty())
-        .collect();
+    let points = ingress.status().load_balancer().ingress().iter();
+    let addresses = points.map(|point| if point.ip().is_empty() { point.hostname() } else { point.ip() });
+    let mut addresses: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
     addresses.sort_unstable();
     addresses.dedup();
-    let ports = if items(spec, "tls").is_empty() { "80" } else { "80, 443" };
+    let ports = if spec.tls().is_empty() { "80" } else { "80, 443" };
     vec![class.into(), hosts.into(), addresses.join(",").into(), ports.into(), age(object, now_us)]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

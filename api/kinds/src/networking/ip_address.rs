@@ -2,10 +2,11 @@
 //! same.
 
 use api_json::Value;
+use api_types::View;
+use api_types::networking::{IPAddress, IPAddressSpec, ParentReference};
 
-use crate::findings::Findings;
 use crate::kind::{age, column};
-use crate::path::{Path, text};
+use crate::validation::findings_at;
 use crate::{Causes, Kind, Scope, Strategy, names};
 
 /// IPAddress.
@@ -20,52 +21,41 @@ pub static IP_ADDRESS: Kind = Kind {
     strategy: Strategy {
         validate,
         validate_update: |new, old| {
-            let mut findings = Findings::default();
-            let at = Path::root("spec.parentRef");
-            findings.immutable_unshown(at, &new["spec"]["parentRef"], &old["spec"]["parentRef"]);
-            findings.done()
+            findings_at(new, IPAddress::SPEC, |spec, findings| {
+                spec.immutable_unshown(IPAddressSpec::PARENT_REF, IPAddress::of(old).spec(), findings)
+            })
         },
         ..Strategy::PLAIN
     },
     columns: &[column("ParentRef"), column("Age")],
-    cells: |object, now_us| vec![parent(&object["spec"]["parentRef"]).into(), age(object, now_us)],
-    selectable: &[("spec.parentRef.name", |o| text(&o["spec"]["parentRef"], "name").to_owned())],
+    cells: |object, now_us| vec![parent(IPAddress::of(object).spec().parent_ref()).into(), age(object, now_us)],
+    selectable: &[("spec.parentRef.name", |o| IPAddress::of(o).spec().parent_ref().name().to_owned())],
     name_rule: names::ip_address,
     ..Kind::BASE
 };
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (parent, at) = (&object["spec"]["parentRef"], Path::root("spec.parentRef"));
-    if !parent.is_object() {
-        findings.required(at, "");
-        return findings.done();
-    }
-    let group = text(parent, "group");
-    if !group.is_empty() {
-        findings.names(at.field("group"), group, names::dns1123_subdomain(group));
-    }
-    for field in ["resource", "name"] {
-        match text(parent, field) {
-            "" => findings.required(at.field(field), ""),
-            name => findings.names(at.field(field), name, names::path_segment(name)),
+    findings_at(object, IPAddress::SPEC, |spec, findings| {
+        let parent = spec.field(IPAddressSpec::PARENT_REF);
+        if parent.require("", findings) {
+            parent.field(ParentReference::GROUP).optional_name(names::dns1123_subdomain, findings);
+            parent.field(ParentReference::RESOURCE).required_name(names::path_segment, findings);
+            parent.field(ParentReference::NAME).required_name(names::path_segment, findings);
+            parent.field(ParentReference::NAMESPACE).name(names::path_segment, findings);
         }
-    }
-    let namespace = text(parent, "namespace");
-    findings.names(at.field("namespace"), namespace, names::path_segment(namespace));
-    findings.done()
+    })
 }
 
 /// `services/default/web`
-fn parent(parent: &Value) -> String {
-    if !parent.is_object() {
+fn parent(parent: &ParentReference) -> String {
+    if !parent.is_present() {
         return "<none>".to_owned();
     }
-    let mut shown = text(parent, "resource").to_lowercase();
-    if !text(parent, "group").is_empty() {
-        shown = format!("{shown}.{}", text(parent, "group").to_lowercase());
+    let mut shown = parent.resource().to_lowercase();
+    if !parent.group().is_empty() {
+        shown = format!("{shown}.{}", parent.group().to_lowercase());
     }
-    for part in [text(parent, "namespace"), text(parent, "name")].into_iter().filter(|p| !p.is_empty()) {
+    for part in [parent.namespace(), parent.name()].into_iter().filter(|part| !part.is_empty()) {
         shown = format!("{shown}/{part}");
     }
     shown

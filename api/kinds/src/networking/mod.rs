@@ -8,22 +8,17 @@ pub mod ip_address;
 pub mod network_policy;
 pub mod service_cidr;
 
-use api_json::Value;
+use api_types::core::TypedLocalObjectReference;
 
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, has, text};
+use crate::validation::Cursor;
 
 /// Findings about a reference to an object by group, kind and name.
-fn typed_reference(reference: &Value, at: Path<'_>, findings: &mut Findings) {
-    if has(reference, "apiGroup") {
-        let group = text(reference, "apiGroup");
-        findings.names(at.field("apiGroup"), group, names::dns1123_subdomain(group));
+fn typed_reference(reference: Cursor<'_, TypedLocalObjectReference>, findings: &mut Findings) {
+    if let Some(group) = reference.find(TypedLocalObjectReference::API_GROUP) {
+        group.name(names::dns1123_subdomain, findings);
     }
-    for field in ["kind", "name"] {
-        match text(reference, field) {
-            "" => findings.required(at.field(field), ""),
-            name => findings.names(at.field(field), name, names::path_segment(name)),
-        }
-    }
+    reference.field(TypedLocalObjectReference::KIND).required_name(names::path_segment, findings);
+    reference.field(TypedLocalObjectReference::NAME).required_name(names::path_segment, findings);
 }

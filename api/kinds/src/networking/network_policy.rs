@@ -1,10 +1,17 @@
 //! NetworkPolicy (networking.k8s.io/v1): stored and validated, not enforced.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::Protocol;
+use api_types::networking::{
+    IPBlock, NetworkPolicy, NetworkPolicyEgressRule as EgressRule, NetworkPolicyIngressRule as IngressRule,
+    NetworkPolicyPeer as Peer, NetworkPolicyPort as Port, NetworkPolicySpec as Spec, PolicyType,
+};
+use api_types::{ListOf, View};
 
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::{age, bump_generation, column, set_generation};
-use crate::path::{Path, default_text, each_mut, has, items, part, set, text};
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Kind, Strategy, names, selector};
 
@@ -21,138 +28,115 @@ pub static NETWORK_POLICY: Kind = Kind {
         prepare_create: |object| set_generation(object, 1),
         prepare_update: bump_generation,
         validate,
-        warnings: |policy, _| warnings(&policy["spec"]),
+        warnings: |policy, _| warnings(Cursor::top(policy, NetworkPolicy::SPEC)),
         ..Strategy::PLAIN
     },
     columns: &[column("Pod-Selector"), column("Age")],
-    cells: |object, now_us| vec![selector::format(&object["spec"]["podSelector"]).into(), age(object, now_us)],
+    cells: |object, now_us| {
+        vec![selector::format(NetworkPolicy::of(object).spec().pod_selector().json()).into(), age(object, now_us)]
+    },
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
-
-fn warnings(spec: &Value) -> Vec<String> {
+fn warnings(spec: Cursor<'_, Spec>) -> Vec<String> {
     let mut warnings = Warnings::default();
-    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
-        let rules = SPEC.field(direction);
-        for (index, rule) in items(spec, direction).iter().enumerate() {
-            let rule_at = rules.index(index);
-            let list = rule_at.field(peers);
-            for (index, peer) in items(rule, peers).iter().enumerate() {
-                let (at, block) = (list.index(index), &peer["ipBlock"]);
-                let at = at.field("ipBlock");
-                warnings.cidr(text(block, "cidr"), at.field("cidr"));
-                for (index, except) in items(block, "except").iter().filter_map(Value::as_str).enumerate() {
-                    warnings.cidr(except, at.field("except").index(index));
-                }
-            }
+    each_rule(spec, |_, peers| {
+        for peer in peers.items() {
+            let block = peer.field(Peer::IP_BLOCK);
+            warnings.cidr(block.cidr(), block.at.child(IPBlock::CIDR));
+            block.field(IPBlock::EXCEPT).items().for_each(|except| warnings.cidr(except.text(), except.at));
         }
-    }
+    });
     warnings.done()
 }
 
-fn set_defaults(object: &mut Value) {
-    let Some(spec) = part(object, "spec") else { return };
-    for direction in ["ingress", "egress"] {
-        for port in each_mut(spec, direction).flat_map(|rule| each_mut(rule, "ports")) {
-            default_text(port, "protocol", "TCP");
-        }
+/// Visits the ports and the peers of each rule, ingress first.
+fn each_rule(spec: Cursor<'_, Spec>, mut visit: impl FnMut(Cursor<'_, ListOf<Port>>, Cursor<'_, ListOf<Peer>>)) {
+    for rule in spec.field(Spec::INGRESS).items() {
+        visit(rule.field(IngressRule::PORTS), rule.field(IngressRule::FROM));
     }
-    if items(spec, "policyTypes").is_empty() {
-        let both = !items(spec, "egress").is_empty();
-        set(spec, "policyTypes", if both { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) });
+    for rule in spec.field(Spec::EGRESS).items() {
+        visit(rule.field(EgressRule::PORTS), rule.field(EgressRule::TO));
+    }
+}
+
+fn set_defaults(object: &mut Value) {
+    let Some(spec) = NetworkPolicy::of_mut(object).get_mut(NetworkPolicy::SPEC) else { return };
+    let default_protocol = |port: &mut Port| port.default_text(Port::PROTOCOL, Protocol::Tcp);
+    spec.each_mut(Spec::INGRESS).flat_map(|rule| rule.each_mut(IngressRule::PORTS)).for_each(default_protocol);
+    spec.each_mut(Spec::EGRESS).flat_map(|rule| rule.each_mut(EgressRule::PORTS)).for_each(default_protocol);
+    if spec.policy_types().is_empty() {
+        spec.set_policy_types([PolicyType::Ingress]);
+        if !spec.egress().is_empty() {
+            spec.policy_types_mut().push(PolicyType::Egress);
+        }
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    selector::validate(&spec["podSelector"], SPEC.field("podSelector"), &mut findings);
-    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
-        let list = SPEC.field(direction);
-        for (index, rule) in items(spec, direction).iter().enumerate() {
-            let at = list.index(index);
-            let (at_ports, at_peers) = (at.field("ports"), at.field(peers));
-            for (index, one) in items(rule, "ports").iter().enumerate() {
-                port(one, at_ports.index(index), &mut findings);
-            }
-            for (index, one) in items(rule, peers).iter().enumerate() {
-                peer(one, at_peers.index(index), &mut findings);
-            }
+    findings_at(object, NetworkPolicy::SPEC, |spec, findings| {
+        selector::validate_label_selector(spec.field(Spec::POD_SELECTOR), findings);
+        each_rule(spec, |ports, peers| {
+            ports.items().for_each(|one| port(one, findings));
+            peers.items().for_each(|one| peer(one, findings));
+        });
+        let types = spec.field(Spec::POLICY_TYPES);
+        if types.len() > 2 {
+            types.invalid("may not specify more than two policyTypes", findings);
+        } else {
+            types.items().for_each(|kind| kind.one_of(&["Ingress", "Egress"], findings));
         }
-    }
-    let types = items(spec, "policyTypes");
-    let at = SPEC.field("policyTypes");
-    if types.len() > 2 {
-        findings.invalid(at, &spec["policyTypes"], "may not specify more than two policyTypes");
-    } else {
-        for (index, kind) in types.iter().filter_map(Value::as_str).enumerate() {
-            findings.one_of(at.index(index), kind, &["Ingress", "Egress"]);
-        }
-    }
-    findings.done()
+    })
 }
 
-fn port(port: &Value, at: Path<'_>, findings: &mut Findings) {
-    findings.one_of(at.field("protocol"), text(port, "protocol"), &["TCP", "UDP", "SCTP"]);
-    let (end, at_end) = (port["endPort"].as_i64(), at.field("endPort"));
-    match &port["port"] {
-        Value::Null => {
-            if let Some(end) = end {
-                findings.invalid(at_end, end, "may not be specified when `port` is not specified");
-            }
+fn port(port: Cursor<'_, Port>, findings: &mut Findings) {
+    port.field(Port::PROTOCOL).supported(&["TCP", "UDP", "SCTP"], findings);
+    let (first, end) = (port.field(Port::PORT), port.find(Port::END_PORT));
+    if let Some(name) = first.as_str() {
+        if let Some(end) = end {
+            end.invalid("may not be specified when `port` is non-numeric", findings);
         }
-        Value::String(name) => {
-            if let Some(end) = end {
-                findings.invalid(at_end, end, "may not be specified when `port` is non-numeric");
-            }
-            findings.names(at.field("port"), name, names::port_name(name));
+        findings.names(first.at, name, names::port_name(name));
+    } else if first.is_set() {
+        let number = first.as_int().unwrap_or(0);
+        crate::pod::check_port_number(first.at, number, findings);
+        if let Some(end) = end {
+            end.within(number.., "must be greater than or equal to `port`", findings);
+            crate::pod::check_port_number(end.at, end.integer(), findings);
         }
-        number => {
-            let first = number.as_i64().unwrap_or(0);
-            crate::pod::check_port_number(at.field("port"), first, findings);
-            if let Some(end) = end {
-                if end < first {
-                    findings.invalid(at_end, end, "must be greater than or equal to `port`");
-                }
-                crate::pod::check_port_number(at_end, end, findings);
-            }
-        }
+    } else if let Some(end) = end {
+        end.invalid("may not be specified when `port` is not specified", findings);
     }
 }
 
-fn peer(peer: &Value, at: Path<'_>, findings: &mut Findings) {
-    let mut peers = 0;
-    for field in ["podSelector", "namespaceSelector"].into_iter().filter(|field| has(peer, field)) {
-        peers += 1;
-        selector::validate(&peer[field], at.field(field), findings);
-    }
-    let block = has(peer, "ipBlock");
-    if block {
-        ip_block(&peer["ipBlock"], at.field("ipBlock"), findings);
-    }
-    match (peers, block) {
-        (0, false) => findings.required(at, "must specify a peer"),
-        (1.., true) => findings.forbidden(at, "may not specify both ipBlock and another peer"),
-        _ => {}
+fn peer(peer: Cursor<'_, Peer>, findings: &mut Findings) {
+    selector::validate_label_selector(peer.field(Peer::POD_SELECTOR), findings);
+    selector::validate_label_selector(peer.field(Peer::NAMESPACE_SELECTOR), findings);
+    let has_selector = peer.has(Peer::POD_SELECTOR) || peer.has(Peer::NAMESPACE_SELECTOR);
+    if let Some(block) = peer.find(Peer::IP_BLOCK) {
+        ip_block(block, findings);
+        if has_selector {
+            findings.forbidden(peer.at, "may not specify both ipBlock and another peer");
+        }
+    } else if !has_selector {
+        findings.required(peer.at, "must specify a peer");
     }
 }
 
-fn ip_block(block: &Value, at: Path<'_>, findings: &mut Findings) {
-    let network = text(block, "cidr");
-    if network.is_empty() {
-        return findings.required(at.field("cidr"), "");
+fn ip_block(block: Cursor<'_, IPBlock>, findings: &mut Findings) {
+    let network = block.field(IPBlock::CIDR);
+    if !network.require("", findings) {
+        return;
     }
-    let messages = names::legacy_cidr(network);
+    let messages = names::legacy_cidr(network.text());
     let sound = messages.is_empty();
-    findings.names(at.field("cidr"), network, messages);
-    let list = at.field("except");
-    for (index, except) in items(block, "except").iter().filter_map(Value::as_str).enumerate() {
-        let messages = names::legacy_cidr(except);
-        if sound && messages.is_empty() && !is_within(except, network) {
-            findings.invalid(list.index(index), except, "must be a strict subset of `cidr`");
+    findings.names(network.at, network.text(), messages);
+    for except in block.field(IPBlock::EXCEPT).items() {
+        let messages = names::legacy_cidr(except.text());
+        if sound && messages.is_empty() && !is_within(except.text(), network.text()) {
+            except.invalid("must be a strict subset of `cidr`", findings);
         }
-        findings.names(list.index(index), except, messages);
+        findings.names(except.at, except.text(), messages);
     }
 }
 
@@ -173,6 +157,8 @@ fn is_within(inner: &str, outer: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

@@ -1,10 +1,12 @@
 //! ServiceCIDR (networking.k8s.io/v1): a range of Service addresses.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::View;
+use api_types::networking::{ServiceCIDR, ServiceCIDRSpec, ServiceCIDRStatus};
 
-use crate::findings::{Findings, IMMUTABLE};
-use crate::kind::{age, column, keep_all_but_status, keep_status, set_status, status};
-use crate::path::{Path, items};
+use crate::findings::IMMUTABLE;
+use crate::kind::{age, column, keep_all_but_status, keep_status, status};
+use crate::validation::findings_at;
 use crate::{Causes, Kind, Scope, Strategy, names};
 
 /// ServiceCIDR.
@@ -17,7 +19,7 @@ pub static SERVICE_CIDR: Kind = Kind {
     schema: "io.k8s.api.networking.v1.ServiceCIDR",
     subresources: &[status("ServiceCIDR")],
     strategy: Strategy {
-        prepare_create: |object| set_status(object, json!({})),
+        prepare_create: |object| ServiceCIDR::of_mut(object).set_status(ServiceCIDRStatus::default()),
         prepare_update: keep_status,
         prepare_status: keep_all_but_status,
         validate,
@@ -25,46 +27,34 @@ pub static SERVICE_CIDR: Kind = Kind {
         ..Strategy::PLAIN
     },
     columns: &[column("CIDRs"), column("Age")],
-    cells: |object, now_us| {
-        let ranges: Vec<&str> = items(&object["spec"], "cidrs").iter().filter_map(Value::as_str).collect();
-        vec![ranges.join(",").into(), age(object, now_us)]
-    },
+    cells: |object, now_us| vec![ServiceCIDR::of(object).spec().cidrs().to_vec().join(",").into(), age(object, now_us)],
     ..Kind::BASE
 };
 
-const CIDRS: Path<'static> = Path::root("spec.cidrs");
-
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let ranges: Vec<&str> = items(&object["spec"], "cidrs").iter().filter_map(Value::as_str).collect();
-    if ranges.is_empty() {
-        findings.required(CIDRS, "at least one CIDR required");
-    } else if ranges.len() > 2 {
-        findings.invalid(CIDRS, &object["spec"], "may only hold up to 2 values");
-    } else {
-        for (index, range) in ranges.iter().enumerate() {
-            findings.names(CIDRS.index(index), range, names::cidr(range));
+    findings_at(object, ServiceCIDR::SPEC, |spec, findings| {
+        let ranges = spec.field(ServiceCIDRSpec::CIDRS);
+        if ranges.len() > 2 {
+            return findings.invalid(ranges.at, spec.value, "may only hold up to 2 values");
         }
-        if ranges.len() == 2 && ranges[0].contains(':') == ranges[1].contains(':') {
+        ranges.require("at least one CIDR required", findings);
+        ranges.items().for_each(|range| range.name(names::cidr, findings));
+        if ranges.len() == 2 && ranges.iter().filter(|range| range.contains(':')).count() != 1 {
             let message = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
-            findings.invalid(CIDRS, &object["spec"]["cidrs"], message);
+            ranges.invalid(message, findings);
         }
-    }
-    findings.done()
+    })
 }
 
 /// A second range may be added.
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (after, before) = (items(&new["spec"], "cidrs"), items(&old["spec"], "cidrs"));
-    if after.len() < before.len() || (after.len() > before.len() && before.len() != 1) {
-        findings.invalid(CIDRS, &new["spec"]["cidrs"], IMMUTABLE);
-    } else {
-        for (index, (after, before)) in after.iter().zip(before).enumerate() {
-            if after != before {
-                findings.invalid(CIDRS.index(index), after, IMMUTABLE);
-            }
+    findings_at(new, ServiceCIDR::SPEC, |spec, findings| {
+        let (after, before) = (spec.field(ServiceCIDRSpec::CIDRS), ServiceCIDR::of(old).spec().cidrs());
+        if after.len() < before.len() || (after.len() > before.len() && before.len() != 1) {
+            return after.invalid(IMMUTABLE, findings);
         }
-    }
-    findings.done()
+        for (range, _) in after.items().zip(before).filter(|(range, before)| range.text() != *before) {
+            range.invalid(IMMUTABLE, findings);
+        }
+    })
 }

@@ -1,18 +1,23 @@
 //! Validation of the request policy of a capacity that several claims share (KEP-5075).
 
+use api_types::resource::{CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, DeviceCapacity};
+use api_types::{Amount, ListOf};
+
 use crate::findings::Findings;
 use crate::quantity::Quantity;
-use crate::validation::Field;
+use crate::validation::Cursor;
 
 const VALUES_MAX: usize = 10;
 
-fn amount(field: Field<'_>) -> Quantity {
-    Quantity::of_json(field.value).unwrap_or_default()
+fn amount(field: Cursor<'_, Amount>) -> Quantity {
+    field.quantity().unwrap_or_default()
 }
 
-pub(super) fn validate_policy(capacity: Field<'_>, findings: &mut Findings) {
-    let (policy, total) = (capacity.get("requestPolicy"), amount(capacity.get("value")));
-    let (values, range, default) = (policy.get("validValues"), policy.get("validRange"), policy.get("default"));
+pub(super) fn validate_policy(capacity: Cursor<'_, DeviceCapacity>, findings: &mut Findings) {
+    let (policy, total) =
+        (capacity.field(DeviceCapacity::REQUEST_POLICY), amount(capacity.field(DeviceCapacity::VALUE)));
+    let (values, range, default) =
+        (policy.field(Policy::VALID_VALUES), policy.field(Policy::VALID_RANGE), policy.field(Policy::DEFAULT));
     if !values.is_empty() && range.is_set() {
         let message =
             r#"exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time"#;
@@ -20,7 +25,7 @@ pub(super) fn validate_policy(capacity: Field<'_>, findings: &mut Findings) {
     } else if !values.is_empty() && default.require("required when validValues is defined", findings) {
         validate_values(values, default, total, findings);
     } else if range.is_set()
-        && [default, range.get("min")]
+        && [default, range.field(Range::MIN)]
             .iter()
             .all(|field| field.require("required when validRange is defined", findings))
     {
@@ -28,7 +33,12 @@ pub(super) fn validate_policy(capacity: Field<'_>, findings: &mut Findings) {
     }
 }
 
-fn validate_values(values: Field<'_>, default: Field<'_>, total: Quantity, findings: &mut Findings) {
+fn validate_values(
+    values: Cursor<'_, ListOf<Amount>>,
+    default: Cursor<'_, Amount>,
+    total: Quantity,
+    findings: &mut Findings,
+) {
     for (before, value) in values.items().zip(values.items().skip(1)) {
         if amount(before) > amount(value) {
             value.invalid("values must be sorted in ascending order", findings);
@@ -46,18 +56,18 @@ fn validate_values(values: Field<'_>, default: Field<'_>, total: Quantity, findi
     }
 }
 
-fn validate_range(range: Field<'_>, default: Field<'_>, total: Quantity, findings: &mut Findings) {
-    for name in ["min", "max"].into_iter().filter(|name| amount(range.get(name)) > total) {
-        range.get(name).invalid(&format!("{name} is larger than capacity value: {total}"), findings);
+fn validate_range(range: Cursor<'_, Range>, default: Cursor<'_, Amount>, total: Quantity, findings: &mut Findings) {
+    for name in [Range::MIN, Range::MAX].into_iter().filter(|name| amount(range.field(*name)) > total) {
+        range.field(name).invalid(&format!("{name} is larger than capacity value: {total}"), findings);
     }
-    let (min, max) = (amount(range.get("min")), range.find("max"));
+    let (min, max) = (amount(range.field(Range::MIN)), range.find(Range::MAX));
     if amount(default) < min {
         default.invalid(&format!("default is less than min: {min}"), findings);
     }
     if let Some(max) = max.map(amount).filter(|max| amount(default) > *max) {
         default.invalid(&format!("default is more than max: {max}"), findings);
     }
-    let Some(step) = range.find("step") else { return };
+    let Some(step) = range.find(Range::STEP) else { return };
     let size = amount(step);
     if !size.sign().is_gt() {
         return step.invalid("must be greater than zero", findings);

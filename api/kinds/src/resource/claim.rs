@@ -1,14 +1,21 @@
 //! ResourceClaim and ResourceClaimTemplate: requests for devices.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::meta::ObjectMeta;
+use api_types::resource::{
+    CapacityRequirements, DeviceAllocationMode, DeviceClaim, DeviceClaimConfiguration as Configuration,
+    DeviceConstraint, DeviceRequest, DeviceSubRequest, ExactDeviceRequest as Exact, ResourceClaim, ResourceClaimSpec,
+    ResourceClaimTemplate as Template, ResourceClaimTemplateSpec as TemplateSpec,
+};
+use api_types::{MapOf, View};
 
 use super::fields::{self, ITEMS_MAX};
 use super::{BASE, claim_status};
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::path::{count, default, default_text, each_mut, has, integer, part, set};
 use crate::quantity::canonicalize_list;
-use crate::validation::{Field, check, immutable};
+use crate::validation::{Cursor, findings_at, immutable_fields};
 use crate::{Cell, Kind, Strategy, meta, names, strategy};
 
 const ALTERNATIVES_MAX: usize = 8;
@@ -21,12 +28,13 @@ pub static RESOURCE_CLAIM: Kind = Kind {
     schema: "io.k8s.api.resource.v1.ResourceClaim",
     subresources: &[status("ResourceClaim")],
     strategy: Strategy {
-        default: |claim| {
-            default_spec(claim);
+        default: |object| {
+            let claim = ResourceClaim::of_mut(object);
+            default_spec(claim.spec_mut());
             claim_status::set_defaults(claim);
         },
-        validate_create: |claim| check(claim, "spec.devices", validate_devices),
-        validate_update: |new, old| immutable(new, old, &["spec"]),
+        validate_create: |claim| findings_at(claim, ResourceClaim::SPEC, validate_spec),
+        validate_update: |new, old| immutable_fields(new, old, &[ResourceClaim::SPEC]),
         validate_status: claim_status::validate,
         ..strategy::STATUS_ONLY
     },
@@ -42,70 +50,75 @@ pub static RESOURCE_CLAIM_TEMPLATE: Kind = Kind {
     singular: "resourceclaimtemplate",
     schema: "io.k8s.api.resource.v1.ResourceClaimTemplate",
     strategy: Strategy {
-        default: |template| {
-            default(template, "spec", || json!({}));
-            default_spec(&mut template["spec"]);
-        },
-        validate_create: |template| check(template, "spec", validate_template),
-        validate_update: |new, old| immutable(new, old, &["spec"]),
+        default: |template| default_spec(Template::of_mut(template).spec_mut().spec_mut()),
+        validate_create: |template| findings_at(template, Template::SPEC, validate_template),
+        validate_update: |new, old| immutable_fields(new, old, &[Template::SPEC]),
         ..Strategy::PLAIN
     },
     ..BASE
 };
 
-fn default_spec(owner: &mut Value) {
-    default(owner, "spec", || json!({}));
-    default(&mut owner["spec"], "devices", || json!({}));
-    for request in each_mut(&mut owner["spec"]["devices"], "requests") {
-        part(request, "exactly").into_iter().for_each(default_exact_request);
-        each_mut(request, "firstAvailable").for_each(default_exact_request);
+fn default_spec(spec: &mut ResourceClaimSpec) {
+    for request in spec.devices_mut().each_mut(DeviceClaim::REQUESTS) {
+        request.get_mut(DeviceRequest::EXACTLY).into_iter().for_each(default_exact_request);
+        // An alternative has the fields of an exact request, and a name.
+        for alternative in request.each_mut(DeviceRequest::FIRST_AVAILABLE) {
+            default_exact_request(Exact::of_mut(alternative.json_mut()));
+        }
     }
 }
 
-fn default_exact_request(request: &mut Value) {
-    default_text(request, "allocationMode", "ExactCount");
-    if request["allocationMode"] == "ExactCount" && integer(request, "count") == 0 {
-        set(request, "count", 1.into());
+fn default_exact_request(request: &mut Exact) {
+    request.default_text(Exact::ALLOCATION_MODE, DeviceAllocationMode::ExactCount);
+    if request.allocation_mode() == Some(DeviceAllocationMode::ExactCount) {
+        request.default_number(Exact::COUNT, 1);
     }
-    fields::default_tolerations(request);
-    part(request, "capacity").and_then(|capacity| part(capacity, "requests")).into_iter().for_each(canonicalize_list);
+    request.each_mut(Exact::TOLERATIONS).for_each(fields::default_toleration);
+    if let Some(amounts) = request.get_mut(Exact::CAPACITY).and_then(|all| all.get_mut(CapacityRequirements::REQUESTS))
+    {
+        canonicalize_list(amounts.json_mut());
+    }
 }
 
-fn validate_template(spec: Field<'_>, findings: &mut Findings) {
-    let metadata = spec.get("metadata");
-    meta::annotations(metadata.value, metadata.at, "annotations", findings);
-    meta::labels(metadata.value, metadata.at, "labels", findings);
-    for (name, field) in metadata.entries() {
-        if !matches!(name, "annotations" | "labels") && !field.is_empty() {
+fn validate_template(template: Cursor<'_, TemplateSpec>, findings: &mut Findings) {
+    let metadata = template.field(TemplateSpec::METADATA);
+    meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
+    meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
+    for (name, field) in metadata.cast::<MapOf<Value>>().entries() {
+        if ![ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name) && !field.is_blank() {
             findings.forbidden(metadata.at.field(name), "cannot be set");
         }
     }
-    validate_devices(spec.get("spec.devices"), findings);
+    validate_spec(template.field(TemplateSpec::SPEC), findings);
 }
 
-fn validate_devices(devices: Field<'_>, findings: &mut Findings) {
-    devices.get("requests").each(ITEMS_MAX, findings, &validate_request);
-    devices.get("requests").unique_by("name", findings);
-    devices.get("constraints").each(ITEMS_MAX, findings, &|constraint, findings| {
-        fields::request_references(constraint.get("requests"), devices.value, findings);
-        let Some(attribute) = constraint.find("matchAttribute").or(constraint.find("distinctAttribute")) else {
-            return findings
-                .required(constraint.at, r#"exactly one of "matchAttribute" or "distinctAttribute" is required"#);
+fn validate_spec(spec: Cursor<'_, ResourceClaimSpec>, findings: &mut Findings) {
+    let devices = spec.field(ResourceClaimSpec::DEVICES);
+    let requests = devices.field(DeviceClaim::REQUESTS);
+    requests.each(ITEMS_MAX, findings, &validate_request);
+    requests.unique_by(DeviceRequest::NAME, findings);
+    devices.field(DeviceClaim::CONSTRAINTS).each(ITEMS_MAX, findings, &|constraint, findings| {
+        fields::request_references(constraint.field(DeviceConstraint::REQUESTS), &devices, findings);
+        let matching = constraint.find(DeviceConstraint::MATCH_ATTRIBUTE);
+        let Some(attribute) = matching.or(constraint.find(DeviceConstraint::DISTINCT_ATTRIBUTE)) else {
+            let message = r#"exactly one of "matchAttribute" or "distinctAttribute" is required"#;
+            return findings.required(constraint.at, message);
         };
         attribute.name(fields::attribute_name, findings);
         if !attribute.text().contains('/') {
             attribute.invalid("a fully qualified name must be a domain and a name separated by a slash", findings);
         }
     });
-    devices.get("config").each(ITEMS_MAX, findings, &|config, findings| {
-        fields::request_references(config.get("requests"), devices.value, findings);
-        fields::configuration(config, findings);
+    devices.field(DeviceClaim::CONFIG).each(ITEMS_MAX, findings, &|config, findings| {
+        fields::request_references(config.field(Configuration::REQUESTS), &devices, findings);
+        fields::configuration(config.field(Configuration::OPAQUE), findings);
     });
 }
 
-fn validate_request(request: Field<'_>, findings: &mut Findings) {
-    request.get("name").name(names::dns1123_label, findings);
-    let (exactly, alternatives) = (request.get("exactly"), request.get("firstAvailable"));
+fn validate_request(request: Cursor<'_, DeviceRequest>, findings: &mut Findings) {
+    request.field(DeviceRequest::NAME).name(names::dns1123_label, findings);
+    let (exactly, alternatives) =
+        (request.field(DeviceRequest::EXACTLY), request.field(DeviceRequest::FIRST_AVAILABLE));
     let message = "exactly one of `exactly` or `firstAvailable` is required";
     match (exactly.is_set(), !alternatives.is_empty()) {
         (false, false) => findings.required(request.at, message),
@@ -113,31 +126,34 @@ fn validate_request(request: Field<'_>, findings: &mut Findings) {
         (true, false) => validate_exact_request(exactly, findings),
         (false, true) => {
             alternatives.each(ALTERNATIVES_MAX, findings, &|alternative, findings| {
-                alternative.get("name").name(names::dns1123_label, findings);
-                validate_exact_request(alternative, findings);
+                alternative.field(DeviceSubRequest::NAME).name(names::dns1123_label, findings);
+                validate_exact_request(alternative.cast(), findings);
             });
-            alternatives.unique_by("name", findings);
+            alternatives.unique_by(DeviceSubRequest::NAME, findings);
         }
     }
 }
 
-fn validate_exact_request(request: Field<'_>, findings: &mut Findings) {
-    request.get("deviceClassName").required_name(names::dns1123_subdomain, findings);
-    fields::selectors(request.get("selectors"), findings);
-    let (mode, count) = (request.get("allocationMode"), request.get("count"));
-    match mode.text() {
-        "All" => count.within(0..=0, "must not be specified when allocationMode is 'All'", findings),
-        "ExactCount" => count.within(1.., "must be greater than zero", findings),
-        _ => mode.one_of(&["All", "ExactCount"], findings),
+fn validate_exact_request(request: Cursor<'_, Exact>, findings: &mut Findings) {
+    request.field(Exact::DEVICE_CLASS_NAME).required_name(names::dns1123_subdomain, findings);
+    fields::selectors(request.field(Exact::SELECTORS), findings);
+    let (mode, count) = (request.field(Exact::ALLOCATION_MODE), request.field(Exact::COUNT));
+    match mode.read() {
+        Some(DeviceAllocationMode::All) => {
+            count.within(0..=0, "must not be specified when allocationMode is 'All'", findings)
+        }
+        Some(DeviceAllocationMode::ExactCount) => count.within(1.., "must be greater than zero", findings),
+        None => mode.known(findings),
     }
-    fields::tolerations(request.get("tolerations"), findings);
+    fields::tolerations(request.field(Exact::TOLERATIONS), findings);
 }
 
-fn cells(claim: &Value, now_us: i64) -> Vec<Cell> {
-    let (deleted, allocated) = (has(&claim["metadata"], "deletionTimestamp"), has(&claim["status"], "allocation"));
-    let reserved = count(&claim["status"], "reservedFor") > 0;
+fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let claim = ResourceClaim::of(object);
+    let deleted = claim.metadata().deletion_timestamp().is_present();
+    let (allocated, reserved) = (claim.status().allocation().is_present(), !claim.status().reserved_for().is_empty());
     let states =
         [("deleted", deleted), ("pending", !deleted && !allocated), ("allocated", allocated), ("reserved", reserved)];
     let states: Vec<&str> = states.into_iter().filter_map(|(state, holds)| holds.then_some(state)).collect();
-    vec![states.join(",").into(), age(claim, now_us)]
+    vec![states.join(",").into(), age(object, now_us)]
 }

@@ -4,11 +4,18 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api_json::Value;
+use api_types::meta::Condition;
+use api_types::resource::{
+    AllocatedDeviceStatus as Report, AllocationResult, DeviceAllocationConfiguration as Configuration,
+    DeviceAllocationResult, DeviceClaim, DeviceRequestAllocationResult as Allocated, NetworkDeviceData, ResourceClaim,
+    ResourceClaimConsumerReference as Consumer, ResourceClaimStatus as Status,
+};
+use api_types::{ListOf, View};
 
 use super::fields::{self, ITEMS_MAX};
+use crate::defaults::Defaults;
 use crate::findings::Findings;
-use crate::path::{each_mut, has, items, part, text};
-use crate::validation::{Field, check, conditions, driver_name};
+use crate::validation::{Cursor, conditions, driver_name, findings_at};
 use crate::{Causes, names, selector};
 
 const CONSUMERS_MAX: usize = 256;
@@ -17,86 +24,100 @@ const ADDRESSES_MAX: usize = 16;
 const INTERFACE_NAME_BYTES_MAX: usize = 256;
 const HARDWARE_ADDRESS_BYTES_MAX: usize = 128;
 
-pub(super) fn set_defaults(claim: &mut Value) {
-    if let Some(devices) = ["status", "allocation", "devices"].into_iter().try_fold(claim, part) {
-        each_mut(devices, "results").for_each(fields::default_tolerations);
+pub(super) fn set_defaults(claim: &mut ResourceClaim) {
+    let allocation = claim.get_mut(ResourceClaim::STATUS).and_then(|status| status.get_mut(Status::ALLOCATION));
+    let Some(devices) = allocation.and_then(|allocation| allocation.get_mut(AllocationResult::DEVICES)) else { return };
+    for result in devices.each_mut(DeviceAllocationResult::RESULTS) {
+        result.each_mut(Allocated::TOLERATIONS).for_each(fields::default_toleration);
     }
 }
 
 pub(super) fn validate(new: &Value, old: &Value) -> Causes {
-    check(new, "status", |status, findings| {
-        validate_consumers(status.get("reservedFor"), new, old, findings);
-        validate_reports(status.get("devices"), &status.value["allocation"], findings);
-        match (status.find("allocation"), &old["status"]["allocation"]) {
-            (None, _) => {}
-            (Some(allocation), Value::Null) => validate_allocation(allocation, &new["spec"]["devices"], findings),
-            (Some(allocation), before) => findings.immutable(allocation.at, allocation.value, before),
+    findings_at(new, ResourceClaim::STATUS, |status, findings| {
+        let (claim, old) = (ResourceClaim::of(new), ResourceClaim::of(old).status());
+        validate_consumers(status.field(Status::RESERVED_FOR), claim, old, findings);
+        validate_reports(status.field(Status::DEVICES), status.allocation(), findings);
+        match status.find(Status::ALLOCATION) {
+            None => {}
+            Some(_) if old.has(Status::ALLOCATION) => status.immutable(Status::ALLOCATION, old, findings),
+            Some(allocation) => validate_allocation(allocation, claim.spec().devices(), findings),
         }
     })
 }
 
-fn validate_consumers(consumers: Field<'_>, new: &Value, old: &Value, findings: &mut Findings) {
+fn validate_consumers(
+    consumers: Cursor<'_, ListOf<Consumer>>,
+    claim: &ResourceClaim,
+    old: &Status,
+    findings: &mut Findings,
+) {
     consumers.each(CONSUMERS_MAX, findings, &|consumer, findings| {
-        for name in ["resource", "name", "uid"] {
-            consumer.get(name).require("", findings);
+        for name in [Consumer::RESOURCE, Consumer::NAME, Consumer::UID] {
+            consumer.field(name).require("", findings);
         }
     });
-    consumers.unique_by("uid", findings);
-    let is_new = |consumer: Field<'_>| !items(&old["status"], "reservedFor").contains(consumer.value);
-    if !consumers.is_empty() && !has(&new["status"], "allocation") {
+    consumers.unique_by(Consumer::UID, findings);
+    let is_new = |consumer: &Consumer| !old.reserved_for().as_slice().contains(consumer);
+    if !consumers.is_empty() && !claim.status().has(Status::ALLOCATION) {
         consumers.forbid("may not be specified when `allocated` is not set", findings);
-    } else if has(&new["metadata"], "deletionTimestamp") && consumers.items().any(is_new) {
+    } else if claim.metadata().deletion_timestamp().is_present() && consumers.iter().any(is_new) {
         let message = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         consumers.forbid(message, findings);
     }
 }
 
-fn validate_allocation(allocation: Field<'_>, requested: &Value, findings: &mut Findings) {
-    allocation.get("devices.results").each(ITEMS_MAX, findings, &|result, findings| {
-        fields::request_reference(result.get("request"), requested, findings);
-        driver_name(result.get("driver"), findings);
-        fields::pool_name(result.get("pool"), findings);
-        result.get("device").name(names::dns1123_label, findings);
-        fields::binding_conditions(result, findings);
-        fields::tolerations(result.get("tolerations"), findings);
-        result.get("shareID").optional_name(uuid, findings);
+fn validate_allocation(allocation: Cursor<'_, AllocationResult>, requested: &DeviceClaim, findings: &mut Findings) {
+    let devices = allocation.field(AllocationResult::DEVICES);
+    devices.field(DeviceAllocationResult::RESULTS).each(ITEMS_MAX, findings, &|result, findings| {
+        fields::request_reference(result.field(Allocated::REQUEST), requested, findings);
+        driver_name(result.field(Allocated::DRIVER), findings);
+        fields::pool_name(result.field(Allocated::POOL), findings);
+        result.field(Allocated::DEVICE).name(names::dns1123_label, findings);
+        fields::binding_conditions(
+            result,
+            Allocated::BINDING_CONDITIONS,
+            Allocated::BINDING_FAILURE_CONDITIONS,
+            findings,
+        );
+        fields::tolerations(result.field(Allocated::TOLERATIONS), findings);
+        result.field(Allocated::SHARE_ID).optional_name(uuid, findings);
     });
     // Those of the class, and those of the claim.
-    allocation.get("devices.config").each(2 * ITEMS_MAX, findings, &|config, findings| {
-        config.get("source").required_one_of(&["FromClaim", "FromClass"], findings);
-        fields::request_references(config.get("requests"), requested, findings);
-        fields::configuration(config, findings);
+    devices.field(DeviceAllocationResult::CONFIG).each(2 * ITEMS_MAX, findings, &|config, findings| {
+        config.field(Configuration::SOURCE).required_known(findings);
+        fields::request_references(config.field(Configuration::REQUESTS), requested, findings);
+        fields::configuration(config.field(Configuration::OPAQUE), findings);
     });
-    if let Some(nodes) = allocation.find("nodeSelector") {
-        selector::validate_node_selector(nodes.value, nodes.at, findings);
+    if let Some(nodes) = allocation.find(AllocationResult::NODE_SELECTOR) {
+        selector::validate_nodes(nodes, findings);
     }
 }
 
-fn device_id(device: &Value) -> String {
-    let parts = ["driver", "pool", "device", "shareID"].map(|name| text(device, name));
+/// `driver/pool/device`, with the share if there is one.
+fn device_id(parts: [&str; 4]) -> String {
     parts.join("/").trim_end_matches('/').to_owned()
 }
 
-fn validate_reports(reports: Field<'_>, allocation: &Value, findings: &mut Findings) {
-    let allocated: BTreeSet<String> = items(&allocation["devices"], "results").iter().map(device_id).collect();
+fn validate_reports(reports: Cursor<'_, ListOf<Report>>, allocation: &AllocationResult, findings: &mut Findings) {
+    let id_of = |result: &Allocated| device_id([result.driver(), result.pool(), result.device(), result.share_id()]);
+    let allocated: BTreeSet<String> = allocation.devices().results().iter().map(id_of).collect();
     let mut seen = BTreeSet::new();
     for report in reports.items() {
-        let id = device_id(report.value);
+        let id = device_id([report.driver(), report.pool(), report.device(), report.share_id()]);
         if !allocated.contains(&id) {
             findings.invalid(report.at, id.as_str(), "must be an allocated device in the claim");
         } else if let Some(id) = seen.replace(id) {
             findings.duplicate(report.at, id.as_str());
         }
-        report.get("conditions").each(CONDITIONS_MAX, findings, &conditions::validate_one);
-        report.get("conditions").unique_field("type", findings);
-        fields::driver_data(report.get("data"), findings);
-        let network = report.get("networkData");
-        network.get("interfaceName").max_bytes(INTERFACE_NAME_BYTES_MAX, findings);
-        network.get("hardwareAddress").max_bytes(HARDWARE_ADDRESS_BYTES_MAX, findings);
-        network
-            .get("ips")
-            .each(ADDRESSES_MAX, findings, &|address, findings| address.name(interface_address, findings));
-        network.get("ips").unique(findings);
+        report.field(Report::CONDITIONS).each(CONDITIONS_MAX, findings, &conditions::validate_condition);
+        report.field(Report::CONDITIONS).unique_field(Condition::TYPE, findings);
+        fields::driver_data(report.field(Report::DATA), findings);
+        let network = report.field(Report::NETWORK_DATA);
+        network.field(NetworkDeviceData::INTERFACE_NAME).max_bytes(INTERFACE_NAME_BYTES_MAX, findings);
+        network.field(NetworkDeviceData::HARDWARE_ADDRESS).max_bytes(HARDWARE_ADDRESS_BYTES_MAX, findings);
+        let addresses = network.field(NetworkDeviceData::IPS);
+        addresses.each(ADDRESSES_MAX, findings, &|address, findings| address.name(interface_address, findings));
+        addresses.unique(findings);
     }
 }
 

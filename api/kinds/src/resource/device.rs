@@ -1,58 +1,65 @@
 //! Validation of a device in a ResourceSlice.
 
 use api_json::Value;
+use api_types::core::NodeSelector;
+use api_types::resource::{Counter, Device, DeviceAttribute, DeviceCapacity, DeviceCounterConsumption as Consumption};
+use api_types::{Field, MapOf, View};
 
 use super::capacity;
 use super::fields::{self, ITEMS_MAX};
 use crate::findings::Findings;
-use crate::path::{has, is_true};
-use crate::validation::Field;
+use crate::validation::Cursor;
 use crate::{names, selector};
 
 const TAINTS_MAX: usize = 16;
 const CONSUMPTIONS_MAX: usize = 2;
 const VALUE_BYTES_MAX: usize = 64;
-const NODE_FIELDS: [&str; 3] = ["nodeName", "nodeSelector", "allNodes"];
+/// The fields by which a device names its nodes. A slice has them too.
+const NODE_FIELDS: [Field<Device, Value>; 3] =
+    [Device::NODE_NAME.untyped(), Device::NODE_SELECTOR.untyped(), Device::ALL_NODES.untyped()];
 
 /// `selects_nodes` says whether each device of the slice names its own nodes.
-pub(super) fn validate(device: Field<'_>, selects_nodes: bool, findings: &mut Findings) {
-    device.get("name").name(names::dns1123_label, findings);
+pub(super) fn validate(device: Cursor<'_, Device>, selects_nodes: bool, findings: &mut Findings) {
+    device.field(Device::NAME).name(names::dns1123_label, findings);
     validate_properties(device, findings);
-    device.get("taints").each(TAINTS_MAX, findings, &fields::taint);
-    device.get("consumesCounters").each(CONSUMPTIONS_MAX, findings, &|consumption, findings| {
-        consumption.get("counterSet").required_name(names::dns1123_label, findings);
-        validate_counters(consumption.get("counters"), findings);
+    device.field(Device::TAINTS).each(TAINTS_MAX, findings, &fields::taint);
+    let consumptions = device.field(Device::CONSUMES_COUNTERS);
+    consumptions.each(CONSUMPTIONS_MAX, findings, &|consumption, findings| {
+        consumption.field(Consumption::COUNTER_SET).required_name(names::dns1123_label, findings);
+        validate_counters(consumption.field(Consumption::COUNTERS), findings);
     });
-    device.get("consumesCounters").unique_by("counterSet", findings);
+    consumptions.unique_by(Consumption::COUNTER_SET, findings);
     if selects_nodes {
         validate_nodes(device, &NODE_FIELDS, findings);
-    } else if NODE_FIELDS.iter().any(|name| has(device.value, name)) {
+    } else if NODE_FIELDS.iter().any(|name| device.has(*name)) {
         let message = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
         findings.invalid(device.at, &Value::Null, message);
     }
-    fields::binding_conditions(device, findings);
+    fields::binding_conditions(device, Device::BINDING_CONDITIONS, Device::BINDING_FAILURE_CONDITIONS, findings);
 }
 
 /// A slice or a device names its nodes in exactly one of these fields.
-pub(super) fn validate_nodes(owner: Field<'_>, choices: &[&str], findings: &mut Findings) {
-    if let Some(name) = owner.find("nodeName") {
+pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>], findings: &mut Findings) {
+    let common = owner.cast::<Device>();
+    if let Some(name) = common.find(Device::NODE_NAME) {
         name.name(names::dns1123_subdomain, findings);
     }
-    if let Some(nodes) = owner.find("nodeSelector") {
-        selector::validate_node_selector(nodes.value, nodes.at, findings);
-        let terms = nodes.get("nodeSelectorTerms");
-        if terms.count() > 1 {
+    if let Some(nodes) = common.find(Device::NODE_SELECTOR) {
+        selector::validate_nodes(nodes, findings);
+        let terms = nodes.field(NodeSelector::NODE_SELECTOR_TERMS);
+        if terms.len() > 1 {
             terms.invalid("must have exactly one node selector term", findings);
         }
     }
     let mut given = Vec::new();
     for name in choices {
-        match owner.find(name) {
+        match owner.find(*name) {
             Some(field) if *field.value == false => field.invalid("must be either unset or set to true", findings),
-            Some(_) => given.push(*name),
+            Some(_) => given.push(name.name()),
             None => {}
         }
     }
+    let choices: Vec<&str> = choices.iter().map(|name| name.name()).collect();
     let message = format!("exactly one of `{}` is required", choices.join("`, `"));
     if given.is_empty() {
         findings.required(owner.at, &message);
@@ -62,41 +69,41 @@ pub(super) fn validate_nodes(owner: Field<'_>, choices: &[&str], findings: &mut 
     }
 }
 
-pub(super) fn validate_counters(counters: Field<'_>, findings: &mut Findings) {
-    match counters.count() {
+pub(super) fn validate_counters(counters: Cursor<'_, MapOf<Counter>>, findings: &mut Findings) {
+    match counters.len() {
         0 => findings.required(counters.at, ""),
-        1..=ITEMS_MAX => {
-            counters.entries().for_each(|(name, _)| findings.names(counters.at, name, names::dns1123_label(name)))
-        }
+        1..=ITEMS_MAX => counters.keys().for_each(|name| findings.names(counters.at, name, names::dns1123_label(name))),
         count => findings.too_many(counters.at, count, ITEMS_MAX),
     }
 }
 
 /// Attributes and capacities.
-fn validate_properties(device: Field<'_>, findings: &mut Findings) {
-    let (attributes, capacities) = (device.get("attributes"), device.get("capacity"));
-    let total = attributes.count() + capacities.count();
+fn validate_properties(device: Cursor<'_, Device>, findings: &mut Findings) {
+    let (attributes, capacities) = (device.field(Device::ATTRIBUTES), device.field(Device::CAPACITY));
+    let total = attributes.len() + capacities.len();
     if total > ITEMS_MAX {
         let message = format!("the total number of attributes and capacities must not exceed {ITEMS_MAX}");
         return findings.invalid(device.at, total as i64, &message);
     }
     for (name, attribute) in attributes.entries() {
         findings.names(attributes.at, name, fields::attribute_name(name));
-        if attribute.entries().filter(|(_, value)| value.is_set()).count() != 1 {
+        if attribute.cast::<MapOf<Value>>().entries().filter(|(_, value)| value.is_set()).count() != 1 {
             attribute.invalid("exactly one value must be specified", findings);
         }
-        attribute.get("string").max_bytes(VALUE_BYTES_MAX, findings);
-        attribute.get("version").max_bytes(VALUE_BYTES_MAX, findings);
-        if let Some(version) = attribute.find("version").filter(|version| !is_semantic_version(version.text())) {
+        attribute.field(DeviceAttribute::STRING).max_bytes(VALUE_BYTES_MAX, findings);
+        attribute.field(DeviceAttribute::VERSION).max_bytes(VALUE_BYTES_MAX, findings);
+        if let Some(version) =
+            attribute.find(DeviceAttribute::VERSION).filter(|version| !is_semantic_version(version.text()))
+        {
             version.invalid("must be a string compatible with semver.org spec 2.0.0", findings);
         }
     }
     for (name, amount) in capacities.entries() {
         findings.names(capacities.at, name, fields::attribute_name(name));
-        if is_true(device.value, "allowMultipleAllocations") {
+        if device.allow_multiple_allocations() == Some(true) {
             capacity::validate_policy(amount, findings);
         } else {
-            amount.get("requestPolicy").forbid("allowMultipleAllocations must be true", findings);
+            amount.field(DeviceCapacity::REQUEST_POLICY).forbid("allowMultipleAllocations must be true", findings);
         }
     }
 }

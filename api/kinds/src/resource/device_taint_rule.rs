@@ -1,12 +1,16 @@
 //! DeviceTaintRule: a taint on all devices that a selector matches.
 
 use api_json::Value;
+use api_types::meta::Condition;
+use api_types::resource::{
+    DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec as Spec, DeviceTaintRuleStatus, DeviceTaintSelector,
+};
+use api_types::{Time, View};
 
 use super::{BASE, fields};
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::path::{has, part, set, text};
-use crate::validation::{Field, check, conditions, driver_name};
+use crate::validation::{Cursor, conditions, driver_name, findings_at};
 use crate::{Cell, Kind, Scope, Strategy, names, strategy, time};
 
 const CONDITIONS_MAX: usize = 8;
@@ -21,11 +25,12 @@ pub static DEVICE_TAINT_RULE: Kind = Kind {
     subresources: &[status("DeviceTaintRule")],
     strategy: Strategy {
         prepare_status: strategy::take_status_alone,
-        validate: |rule| check(rule, "spec", validate),
+        validate: |rule| findings_at(rule, DeviceTaintRule::SPEC, validate),
         validate_status: |new, _| {
-            check(new, "status.conditions", |list, findings| {
-                list.each(CONDITIONS_MAX, findings, &conditions::validate_one);
-                list.unique_field("type", findings);
+            findings_at(new, DeviceTaintRule::STATUS, |status, findings| {
+                let list = status.field(DeviceTaintRuleStatus::CONDITIONS);
+                list.each(CONDITIONS_MAX, findings, &conditions::validate_condition);
+                list.unique_field(Condition::TYPE, findings);
             })
         },
         unconditional_update: false,
@@ -38,28 +43,37 @@ pub static DEVICE_TAINT_RULE: Kind = Kind {
 
 /// Dates a taint that has no time, or that got another effect and no other time.
 pub fn set_time_added(rule: &mut Value, old: Option<&Value>, now_us: i64) {
-    let Some(taint) = part(rule, "spec").and_then(|spec| part(spec, "taint")) else { return };
-    let is_outdated = |before: &Value| before["effect"] != taint["effect"] && before["timeAdded"] == taint["timeAdded"];
-    if !has(taint, "timeAdded") || old.is_some_and(|old| is_outdated(&old["spec"]["taint"])) {
-        set(taint, "timeAdded", time::rfc3339(now_us).into());
+    let spec = DeviceTaintRule::of_mut(rule).get_mut(DeviceTaintRule::SPEC);
+    let Some(taint) = spec.and_then(|spec| spec.get_mut(Spec::TAINT)) else { return };
+    let is_outdated = |before: &DeviceTaint| {
+        before.text(DeviceTaint::EFFECT) != taint.text(DeviceTaint::EFFECT) && before.time_added() == taint.time_added()
+    };
+    if !taint.time_added().is_present() || old.is_some_and(|old| is_outdated(DeviceTaintRule::of(old).spec().taint())) {
+        taint.set_time_added(Time::at(now_us));
     }
 }
 
-fn validate(spec: Field<'_>, findings: &mut Findings) {
-    if let Some(driver) = spec.find("deviceSelector.driver") {
+fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    let selector = spec.field(Spec::DEVICE_SELECTOR);
+    if let Some(driver) = selector.find(DeviceTaintSelector::DRIVER) {
         driver_name(driver, findings);
     }
-    if let Some(pool) = spec.find("deviceSelector.pool") {
+    if let Some(pool) = selector.find(DeviceTaintSelector::POOL) {
         fields::pool_name(pool, findings);
     }
-    if let Some(device) = spec.find("deviceSelector.device") {
+    if let Some(device) = selector.find(DeviceTaintSelector::DEVICE) {
         device.name(names::dns1123_label, findings);
     }
-    fields::taint(spec.get("taint"), findings);
+    fields::taint(spec.field(Spec::TAINT), findings);
 }
 
 fn cells(rule: &Value, now_us: i64) -> Vec<Cell> {
-    let taint = &rule["spec"]["taint"];
-    let [key, value, effect] = ["key", "value", "effect"].map(|name| text(taint, name).into());
-    vec![key, value, effect, time::age(taint["timeAdded"].as_str(), now_us).into(), age(rule, now_us)]
+    let taint = DeviceTaintRule::of(rule).spec().taint();
+    vec![
+        taint.key().into(),
+        taint.value().into(),
+        taint.text(DeviceTaint::EFFECT).unwrap_or_default().into(),
+        time::age(taint.time_added().as_str(), now_us).into(),
+        age(rule, now_us),
+    ]
 }

@@ -1,11 +1,16 @@
 //! Validation of the fields that several kinds of dynamic resource allocation have.
 
 use api_json::Value;
+use api_types::resource::{
+    CELDeviceSelector, DeviceClaim, DeviceRequest, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceToleration,
+    DeviceTolerationOperator, OpaqueDeviceConfiguration as Opaque,
+};
+use api_types::{Field, ListOf, View};
 
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{default_text, each_mut, items};
-use crate::validation::{Field, driver_name};
+use crate::validation::{Cursor, driver_name};
 
 /// Items of most lists: requests, selectors, constraints, configurations, results.
 pub(super) const ITEMS_MAX: usize = 32;
@@ -15,9 +20,8 @@ const POOL_NAME_BYTES_MAX: usize = 253;
 const IDENTIFIER_BYTES_MAX: usize = 32;
 const TOLERATIONS_MAX: usize = 16;
 const BINDING_CONDITIONS_MAX: usize = 4;
-const EFFECTS: &[&str] = &["NoExecute", "NoSchedule", "None"];
 
-pub(super) fn pool_name(name: Field<'_>, findings: &mut Findings) {
+pub(super) fn pool_name(name: Cursor<'_, String>, findings: &mut Findings) {
     if name.text().len() > POOL_NAME_BYTES_MAX {
         return findings.too_long(name.at, POOL_NAME_BYTES_MAX);
     }
@@ -37,26 +41,27 @@ pub(super) fn attribute_name(name: &str) -> Vec<String> {
     messages
 }
 
-pub(super) fn selectors(list: Field<'_>, findings: &mut Findings) {
+pub(super) fn selectors(list: Cursor<'_, ListOf<DeviceSelector>>, findings: &mut Findings) {
     list.each(ITEMS_MAX, findings, &|selector, findings| {
-        if selector.get("cel").require("", findings) {
-            selector.get("cel.expression").require("", findings);
-            selector.get("cel.expression").max_bytes(OPAQUE_BYTES_MAX, findings);
+        let cel = selector.field(DeviceSelector::CEL);
+        if cel.require("", findings) {
+            let expression = cel.field(CELDeviceSelector::EXPRESSION);
+            expression.require("", findings);
+            expression.max_bytes(OPAQUE_BYTES_MAX, findings);
         }
     });
 }
 
-pub(super) fn configuration(config: Field<'_>, findings: &mut Findings) {
-    let opaque = config.get("opaque");
+pub(super) fn configuration(opaque: Cursor<'_, Opaque>, findings: &mut Findings) {
     if opaque.require("", findings) {
-        driver_name(opaque.get("driver"), findings);
-        opaque.get("parameters").require("", findings);
-        driver_data(opaque.get("parameters"), findings);
+        driver_name(opaque.field(Opaque::DRIVER), findings);
+        opaque.field(Opaque::PARAMETERS).require("", findings);
+        driver_data(opaque.field(Opaque::PARAMETERS), findings);
     }
 }
 
 /// JSON that only a driver understands.
-pub(super) fn driver_data(data: Field<'_>, findings: &mut Findings) {
+pub(super) fn driver_data(data: Cursor<'_, Value>, findings: &mut Findings) {
     if data.value.to_string().len() > OPAQUE_BYTES_MAX {
         findings.too_long(data.at, OPAQUE_BYTES_MAX);
     } else if data.is_set() && !data.value.is_object() {
@@ -65,60 +70,67 @@ pub(super) fn driver_data(data: Field<'_>, findings: &mut Findings) {
 }
 
 /// A name of one of the requests in `devices`, the spec of a claim.
-pub(super) fn request_reference(name: Field<'_>, devices: &Value, findings: &mut Findings) {
+pub(super) fn request_reference(name: Cursor<'_, String>, devices: &DeviceClaim, findings: &mut Findings) {
     let (parent, child) =
         name.text().split_once('/').map_or((name.text(), None), |(parent, child)| (parent, Some(child)));
-    let has_child = |request: &Value| {
-        child.is_none_or(|child| items(request, "firstAvailable").iter().any(|sub| sub["name"] == child))
+    let has_child = |request: &DeviceRequest| {
+        child.is_none_or(|child| {
+            request.first_available().iter().any(|sub| sub.text(DeviceSubRequest::NAME) == Some(child))
+        })
     };
-    if !items(devices, "requests").iter().any(|request| request["name"] == parent && has_child(request)) {
+    if !devices.requests().iter().any(|request| request.text(DeviceRequest::NAME) == Some(parent) && has_child(request))
+    {
         let message =
             "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
         name.invalid(message, findings);
     }
 }
 
-pub(super) fn request_references(list: Field<'_>, devices: &Value, findings: &mut Findings) {
+pub(super) fn request_references(list: Cursor<'_, ListOf<String>>, devices: &DeviceClaim, findings: &mut Findings) {
     list.each(ITEMS_MAX, findings, &|name, findings| request_reference(name, devices, findings));
     list.unique(findings);
 }
 
-pub(super) fn taint(taint: Field<'_>, findings: &mut Findings) {
-    taint.get("key").name(names::qualified_name, findings);
-    taint.get("value").optional_name(names::label_value, findings);
-    taint.get("effect").required_one_of(EFFECTS, findings);
+pub(super) fn taint(taint: Cursor<'_, DeviceTaint>, findings: &mut Findings) {
+    taint.field(DeviceTaint::KEY).name(names::qualified_name, findings);
+    taint.field(DeviceTaint::VALUE).optional_name(names::label_value, findings);
+    taint.field(DeviceTaint::EFFECT).required_known(findings);
 }
 
-pub(super) fn default_tolerations(owner: &mut Value) {
-    each_mut(owner, "tolerations").for_each(|toleration| default_text(toleration, "operator", "Equal"));
+pub(super) fn default_toleration(toleration: &mut DeviceToleration) {
+    toleration.default_text(DeviceToleration::OPERATOR, DeviceTolerationOperator::Equal);
 }
 
-pub(super) fn tolerations(list: Field<'_>, findings: &mut Findings) {
+pub(super) fn tolerations(list: Cursor<'_, ListOf<DeviceToleration>>, findings: &mut Findings) {
     list.each(TOLERATIONS_MAX, findings, &|toleration, findings| {
-        toleration.get("key").optional_name(names::qualified_name, findings);
-        let (operator, value) = (toleration.get("operator"), toleration.get("value"));
-        operator.required_one_of(&["Equal", "Exists"], findings);
-        if operator.text() == "Exists" && !value.is_empty() {
+        toleration.field(DeviceToleration::KEY).optional_name(names::qualified_name, findings);
+        toleration.field(DeviceToleration::OPERATOR).required_known(findings);
+        let value = toleration.field(DeviceToleration::VALUE);
+        if toleration.operator() == Some(DeviceTolerationOperator::Exists) && !value.is_blank() {
             value.invalid("must be empty for operator `Exists`", findings);
         }
         value.optional_name(names::label_value, findings);
-        toleration.get("effect").one_of(EFFECTS, findings);
+        toleration.field(DeviceToleration::EFFECT).known(findings);
     });
 }
 
 /// The conditions that a pod waits for, and those that end its wait: both or none.
-pub(super) fn binding_conditions(device: Field<'_>, findings: &mut Findings) {
-    let (success, failure) = ("bindingConditions", "bindingFailureConditions");
-    for (name, other) in [(success, failure), (failure, success)] {
-        let list = device.get(name);
+pub(super) fn binding_conditions<T>(
+    device: Cursor<'_, T>,
+    success: Field<T, ListOf<String>>,
+    failure: Field<T, ListOf<String>>,
+    findings: &mut Findings,
+) {
+    for (name, other, is_failure) in [(success, failure, false), (failure, success, true)] {
+        let list = device.field(name);
         list.each(BINDING_CONDITIONS_MAX, findings, &|condition, findings| {
             condition.name(names::qualified_name, findings);
-            if name == failure && device.get(success).contains(condition.text()) {
+            if is_failure && device.field(success).contains(condition.text()) {
                 condition.invalid(&format!("{failure} must not overlap with {success}"), findings);
             }
         });
         list.unique(findings);
-        if list.is_empty() && !device.get(other).is_empty() {
+        if list.is_empty() && !device.field(other).is_empty() {
             list.invalid(&format!("{name} are required to use {other}"), findings);
         }
     }

@@ -1,28 +1,21 @@
 //! PodGroup (scheduling.k8s.io/v1beta1): pods that are scheduled together.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::scheduling::{
+    DisruptionMode, GangSchedulingPolicy, PodGroup, PodGroupResourceClaim as Claim,
+    PodGroupResourceClaimStatus as ClaimStatus, PodGroupSchedulingConstraints, PodGroupSchedulingPolicy as Policy,
+    PodGroupSpec as Spec, PodGroupStatus, TopologyConstraint, WorkloadReference,
+};
+use api_types::{ConditionStatus, Field, View, typed};
 
 use super::priority_class::HIGHEST_USER_PRIORITY;
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::path::{default, has, items, part, text};
-use crate::validation::{Field, check, conditions};
+use crate::validation::{Cursor, conditions, findings_at};
 use crate::{Causes, Cell, Kind, Strategy, names, strategy};
 
 /// Kubernetes' limit.
 const CLAIMS_MAX: usize = 4;
-/// All of a group but the size of its gang.
-const IMMUTABLE_FIELDS: &[&str] = &[
-    "parentCompositePodGroupName",
-    "workloadRef",
-    "schedulingPolicy.basic",
-    "schedulingConstraints",
-    "resourceClaims",
-    "disruptionMode",
-    "priorityClassName",
-    "priority",
-    "preemptionPolicy",
-];
 
 /// PodGroup.
 pub static POD_GROUP: Kind = Kind {
@@ -35,12 +28,14 @@ pub static POD_GROUP: Kind = Kind {
     subresources: &[status("PodGroup")],
     strategy: Strategy {
         default: |group| {
-            if let Some(spec) = part(group, "spec") {
-                default(spec, "disruptionMode", || json!({"single": {}}));
+            if let Some(spec) = PodGroup::of_mut(group).get_mut(PodGroup::SPEC) {
+                spec.set_default(Spec::DISRUPTION_MODE, typed!(DisruptionMode { single: {} }));
             }
         },
-        validate: |group| check(group, "spec", validate_spec),
-        validate_update: |new, old| check(new, "spec", |spec, findings| validate_change(spec, &old["spec"], findings)),
+        validate: |group| findings_at(group, PodGroup::SPEC, validate_spec),
+        validate_update: |new, old| {
+            findings_at(new, PodGroup::SPEC, |spec, findings| validate_change(spec, PodGroup::of(old).spec(), findings))
+        },
         validate_status,
         unconditional_update: false,
         ..strategy::STATUS_ONLY
@@ -51,68 +46,80 @@ pub static POD_GROUP: Kind = Kind {
 };
 
 /// Findings about the spec of a group, or about its template in a Workload.
-pub(super) fn validate_spec(spec: Field<'_>, findings: &mut Findings) {
-    spec.get("parentCompositePodGroupName").forbid("composite pod groups are not served", findings);
-    if let Some(workload) = spec.find("workloadRef") {
-        workload.get("workloadName").required_name(names::dns1123_subdomain, findings);
-        workload.get("templateName").required_name(names::dns1123_label, findings);
+pub(super) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    spec.field(Spec::PARENT_COMPOSITE_POD_GROUP_NAME).forbid("composite pod groups are not served", findings);
+    if let Some(workload) = spec.find(Spec::WORKLOAD_REF) {
+        workload.field(WorkloadReference::WORKLOAD_NAME).required_name(names::dns1123_subdomain, findings);
+        workload.field(WorkloadReference::TEMPLATE_NAME).required_name(names::dns1123_label, findings);
     }
-    spec.get("schedulingPolicy").union(&["basic", "gang"], findings);
-    if let Some(gang) = spec.find("schedulingPolicy.gang") {
-        gang.get("minCount").require("", findings);
-        gang.get("minCount").within(1.., "must be greater than or equal to 1", findings);
+    let policy = spec.field(Spec::SCHEDULING_POLICY);
+    policy.union(&[Policy::BASIC.untyped(), Policy::GANG.untyped()], findings);
+    if let Some(gang) = policy.find(Policy::GANG) {
+        let count = gang.field(GangSchedulingPolicy::MIN_COUNT);
+        count.require("", findings);
+        count.within(1.., "must be greater than or equal to 1", findings);
     }
-    spec.get("schedulingConstraints.topology").each(1, findings, &|topology, findings| {
-        topology.get("key").required_name(names::qualified_name, findings);
+    let constraints = spec.field(Spec::SCHEDULING_CONSTRAINTS);
+    constraints.field(PodGroupSchedulingConstraints::TOPOLOGY).each(1, findings, &|topology, findings| {
+        topology.field(TopologyConstraint::KEY).required_name(names::qualified_name, findings);
     });
-    spec.get("resourceClaims").each(CLAIMS_MAX, findings, &|claim, findings| {
-        let sources = ["resourceClaimName", "resourceClaimTemplateName"];
-        claim.get("name").required_name(names::dns1123_label, findings);
-        claim.union(&sources, findings);
-        sources.iter().for_each(|source| claim.get(source).optional_name(names::dns1123_subdomain, findings));
+    let claims = spec.field(Spec::RESOURCE_CLAIMS);
+    claims.each(CLAIMS_MAX, findings, &|claim, findings| {
+        let sources = [Claim::RESOURCE_CLAIM_NAME, Claim::RESOURCE_CLAIM_TEMPLATE_NAME];
+        claim.field(Claim::NAME).required_name(names::dns1123_label, findings);
+        claim.union(&sources.map(Field::untyped), findings);
+        sources.iter().for_each(|source| claim.field(*source).optional_name(names::dns1123_subdomain, findings));
     });
-    spec.get("resourceClaims").unique_by("name", findings);
-    if let Some(mode) = spec.find("disruptionMode") {
-        mode.union(&["single", "all"], findings);
+    claims.unique_by(Claim::NAME, findings);
+    if let Some(mode) = spec.find(Spec::DISRUPTION_MODE) {
+        mode.union(&[DisruptionMode::SINGLE.untyped(), DisruptionMode::ALL.untyped()], findings);
     }
-    spec.get("priorityClassName").optional_name(names::dns1123_subdomain, findings);
+    spec.field(Spec::PRIORITY_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
     let message = format!("must be less than or equal to {HIGHEST_USER_PRIORITY}");
-    spec.get("priority").within(..=HIGHEST_USER_PRIORITY, &message, findings);
-    spec.get("preemptionPolicy").one_of(&["Never", "PreemptLowerPriority"], findings);
+    spec.field(Spec::PRIORITY).within(..=HIGHEST_USER_PRIORITY, &message, findings);
+    spec.field(Spec::PREEMPTION_POLICY).known(findings);
 }
 
-/// Findings about a change of the spec of a group, or of its template.
-pub(super) fn validate_change(spec: Field<'_>, old: &Value, findings: &mut Findings) {
-    for path in IMMUTABLE_FIELDS {
-        let field = spec.get(path);
-        findings.immutable_unshown(field.at, field.value, Field::of(old, path).value);
-    }
+/// Findings about a change of the spec of a group, or of its template. Only the size of its gang can change.
+pub(super) fn validate_change(spec: Cursor<'_, Spec>, old: &Spec, findings: &mut Findings) {
+    spec.immutable_unshown(Spec::PARENT_COMPOSITE_POD_GROUP_NAME, old, findings);
+    spec.immutable_unshown(Spec::WORKLOAD_REF, old, findings);
+    spec.field(Spec::SCHEDULING_POLICY).immutable_unshown(Policy::BASIC, old.scheduling_policy(), findings);
+    spec.immutable_unshown(Spec::SCHEDULING_CONSTRAINTS, old, findings);
+    spec.immutable_unshown(Spec::RESOURCE_CLAIMS, old, findings);
+    spec.immutable_unshown(Spec::DISRUPTION_MODE, old, findings);
+    spec.immutable_unshown(Spec::PRIORITY_CLASS_NAME, old, findings);
+    spec.immutable_unshown(Spec::PRIORITY, old, findings);
+    spec.immutable_unshown(Spec::PREEMPTION_POLICY, old, findings);
 }
 
 fn validate_status(new: &Value, _: &Value) -> Causes {
-    check(new, "status", |status, findings| {
-        conditions::validate(status.get("conditions"), findings);
-        status.get("resourceClaimStatuses").each(CLAIMS_MAX, findings, &|claim, findings| {
-            if !items(&new["spec"], "resourceClaims").iter().any(|known| known["name"] == claim.value["name"]) {
-                claim.get("name").invalid("must match the name of an entry in `spec.resourceClaims`", findings);
+    findings_at(new, PodGroup::STATUS, |status, findings| {
+        conditions::validate(status.field(PodGroupStatus::CONDITIONS), findings);
+        let claims = PodGroup::of(new).spec().resource_claims();
+        status.field(PodGroupStatus::RESOURCE_CLAIM_STATUSES).each(CLAIMS_MAX, findings, &|claim, findings| {
+            let name = claim.field(ClaimStatus::NAME);
+            if !claims.iter().any(|known| known.json_at(Claim::NAME) == name.value) {
+                name.invalid("must match the name of an entry in `spec.resourceClaims`", findings);
             }
-            claim.get("resourceClaimName").optional_name(names::dns1123_subdomain, findings);
+            claim.field(ClaimStatus::RESOURCE_CLAIM_NAME).optional_name(names::dns1123_subdomain, findings);
         });
     })
 }
 
-fn cells(group: &Value, now_us: i64) -> Vec<Cell> {
-    let spec = &group["spec"];
-    let state = match ["DisruptionTarget", "PodGroupInitiallyScheduled"].map(|kind| conditions::find(group, kind)) {
-        [Some(disruption), _] => text(disruption, "reason"),
-        [None, Some(scheduled)] if scheduled["status"] == "True" => "Scheduled",
+fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let group = PodGroup::of(object);
+    let (spec, conditions) = (group.spec(), group.status().conditions());
+    let state = match ["DisruptionTarget", "PodGroupInitiallyScheduled"].map(|kind| conditions.condition(kind)) {
+        [Some(disruption), _] => disruption.reason(),
+        [None, Some(scheduled)] if scheduled.status() == Some(ConditionStatus::True) => "Scheduled",
         [None, Some(_)] => "Unschedulable",
         [None, None] => "Pending",
     };
     vec![
-        if has(&spec["schedulingPolicy"], "gang") { "Gang" } else { "Basic" }.into(),
-        spec["workloadRef"]["workloadName"].as_str().unwrap_or("<none>").into(),
+        if spec.scheduling_policy().has(Policy::GANG) { "Gang" } else { "Basic" }.into(),
+        spec.workload_ref().text(WorkloadReference::WORKLOAD_NAME).unwrap_or("<none>").into(),
         state.into(),
-        age(group, now_us),
+        age(object, now_us),
     ]
 }

@@ -1,10 +1,14 @@
 //! PriorityClass (scheduling.k8s.io/v1).
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::PreemptionPolicy;
+use api_types::scheduling::PriorityClass;
+use api_types::{View, typed};
 
 use crate::findings::Findings;
 use crate::kind::{age, boolean, column, integer, set_generation};
-use crate::path::{self, Path, default, is_true, text};
+use crate::path::Path;
+use crate::validation::{Cursor, findings_of};
 use crate::{Causes, Kind, Scope, Strategy};
 
 /// The highest value that users' classes may have.
@@ -35,19 +39,20 @@ pub static PRIORITY_CLASS: Kind = Kind {
     schema: "io.k8s.api.scheduling.v1.PriorityClass",
     strategy: Strategy {
         default: |object| {
-            default(object, "preemptionPolicy", || "PreemptLowerPriority".into());
-            default(object, "value", || 0.into());
+            let class = PriorityClass::of_mut(object);
+            class.set_default(PriorityClass::PREEMPTION_POLICY, PreemptionPolicy::PreemptLowerPriority);
+            class.set_default(PriorityClass::VALUE, 0);
         },
         prepare_create: |object| set_generation(object, 1),
         validate,
         validate_update: |new, old| {
-            let mut findings = Findings::default();
-            if new["value"] != old["value"] {
-                findings.forbidden(Path::root("value"), "may not be changed in an update.");
-            }
-            let at = Path::root("preemptionPolicy");
-            findings.immutable(at, &new["preemptionPolicy"], &old["preemptionPolicy"]);
-            findings.done()
+            findings_of::<PriorityClass>(new, |class, findings| {
+                let old = PriorityClass::of(old);
+                if class.value() != old.value() {
+                    findings.forbidden(class.at.child(PriorityClass::VALUE), "may not be changed in an update.");
+                }
+                class.immutable(PriorityClass::PREEMPTION_POLICY, old, findings);
+            })
         },
         delete_refusal: |name| {
             let is_system = SYSTEM_CLASSES.iter().any(|(known, ..)| *known == name);
@@ -57,11 +62,12 @@ pub static PRIORITY_CLASS: Kind = Kind {
     },
     columns: &[integer("Value"), boolean("Global-Default"), column("Age"), column("PreemptionPolicy")],
     cells: |object, now_us| {
+        let class = PriorityClass::of(object);
         vec![
-            path::integer(object, "value").into(),
-            is_true(object, "globalDefault").into(),
+            class.value().unwrap_or(0).into(),
+            class.global_default().unwrap_or(false).into(),
             age(object, now_us),
-            text(object, "preemptionPolicy").into(),
+            class.text(PriorityClass::PREEMPTION_POLICY).unwrap_or_default().into(),
         ]
     },
     ..Kind::BASE
@@ -69,7 +75,8 @@ pub static PRIORITY_CLASS: Kind = Kind {
 
 fn validate(object: &Value) -> Causes {
     let mut findings = Findings::default();
-    let (name, value) = (text(&object["metadata"], "name"), path::integer(object, "value"));
+    let class = Cursor::<PriorityClass>::root(object);
+    let (name, value) = (class.metadata().name(), class.value().unwrap_or(0));
     if name.starts_with("system-") {
         let reserved = "priority class names with 'system-' prefix are reserved for system use only. error:";
         let at = Path::root("metadata.name");
@@ -80,33 +87,36 @@ fn validate(object: &Value) -> Causes {
             Some((_, known, _)) if *known != value => {
                 findings.forbidden(at, &format!("{reserved} value of {name} PriorityClass must be {known}"));
             }
-            Some(_) if is_true(object, "globalDefault") => {
+            Some(_) if class.global_default() == Some(true) => {
                 findings.forbidden(at, &format!("{reserved} globalDefault of {name} PriorityClass must be false"));
             }
             Some(_) => {}
         }
     } else if value > HIGHEST_USER_PRIORITY {
         let message = format!("maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}");
-        findings.forbidden(Path::root("value"), &message);
+        findings.forbidden(class.at.child(PriorityClass::VALUE), &message);
     }
-    findings.one_of(
-        Path::root("preemptionPolicy"),
-        text(object, "preemptionPolicy"),
-        &["PreemptLowerPriority", "Never"],
-    );
+    class.field(PriorityClass::PREEMPTION_POLICY).supported(&["PreemptLowerPriority", "Never"], &mut findings);
     findings.done()
 }
 
 /// A class that every cluster has, as an object.
 pub fn system_class((name, value, description): (&str, i64, &str)) -> Value {
-    json!({
-        "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
-        "value": value, "description": description, "preemptionPolicy": "PreemptLowerPriority",
-    })
+    let class = typed!(PriorityClass {
+        api_version: "scheduling.k8s.io/v1",
+        kind: "PriorityClass",
+        metadata: { name },
+        value,
+        description,
+        preemption_policy: PreemptionPolicy::PreemptLowerPriority,
+    });
+    class.into_json()
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

@@ -1,11 +1,14 @@
 //! Workload (scheduling.k8s.io/v1beta1): the templates of an application's pod groups.
 
 use api_json::Value;
+use api_types::View;
+use api_types::scheduling::{
+    PodGroupSpec, PodGroupTemplate, TypedLocalObjectReference as Reference, Workload, WorkloadSpec,
+};
 
 use super::pod_group;
 use crate::findings::Findings;
-use crate::path::items;
-use crate::validation::{Field, check};
+use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Kind, Strategy, names};
 
 /// Kubernetes' limit.
@@ -20,7 +23,7 @@ pub static WORKLOAD: Kind = Kind {
     singular: "workload",
     schema: "io.k8s.api.scheduling.v1beta1.Workload",
     strategy: Strategy {
-        validate: |workload| check(workload, "spec", validate),
+        validate: |workload| findings_at(workload, Workload::SPEC, validate),
         validate_update,
         unconditional_update: false,
         ..Strategy::PLAIN
@@ -28,34 +31,34 @@ pub static WORKLOAD: Kind = Kind {
     ..Kind::BASE
 };
 
-fn validate(spec: Field<'_>, findings: &mut Findings) {
-    if let Some(controller) = spec.find("controllerRef") {
-        controller.get("apiGroup").optional_name(names::dns1123_subdomain, findings);
-        controller.get("kind").required_name(names::path_segment, findings);
-        controller.get("name").required_name(names::path_segment, findings);
+fn validate(spec: Cursor<'_, WorkloadSpec>, findings: &mut Findings) {
+    if let Some(controller) = spec.find(WorkloadSpec::CONTROLLER_REF) {
+        controller.field(Reference::API_GROUP).optional_name(names::dns1123_subdomain, findings);
+        controller.field(Reference::KIND).required_name(names::path_segment, findings);
+        controller.field(Reference::NAME).required_name(names::path_segment, findings);
     }
-    let templates = spec.get("podGroupTemplates");
+    let templates = spec.field(WorkloadSpec::POD_GROUP_TEMPLATES);
     templates.require("", findings);
     templates.each(TEMPLATES_MAX, findings, &|template, findings| {
-        template.get("name").required_name(names::dns1123_label, findings);
-        pod_group::validate_spec(template, findings);
+        template.field(PodGroupTemplate::NAME).required_name(names::dns1123_label, findings);
+        pod_group::validate_spec(template.cast(), findings);
     });
-    templates.unique_by("name", findings);
-    spec.get("compositePodGroupTemplates").forbid("composite pod groups are not served", findings);
+    templates.unique_by(PodGroupTemplate::NAME, findings);
+    spec.field(WorkloadSpec::COMPOSITE_POD_GROUP_TEMPLATES).forbid("composite pod groups are not served", findings);
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    check(new, "spec", |spec, findings| {
-        let controller = spec.get("controllerRef");
-        findings.immutable_unshown(controller.at, controller.value, &old["spec"]["controllerRef"]);
-        let (templates, before) = (spec.get("podGroupTemplates"), items(&old["spec"], "podGroupTemplates"));
+    findings_at(new, Workload::SPEC, |spec, findings| {
+        let old = Workload::of(old).spec();
+        spec.immutable_unshown(WorkloadSpec::CONTROLLER_REF, old, findings);
+        let (templates, before) = (spec.field(WorkloadSpec::POD_GROUP_TEMPLATES), old.pod_group_templates());
         for template in templates.items() {
-            match before.iter().find(|old| old["name"] == template.value["name"]) {
-                Some(old) => pod_group::validate_change(template, old, findings),
+            match before.iter().find(|old| old.name() == template.name()) {
+                Some(old) => pod_group::validate_change(template.cast(), PodGroupSpec::of(old.json()), findings),
                 None => findings.forbidden(template.at, "item may not be added"),
             }
         }
-        if templates.count() < before.len() {
+        if templates.len() < before.len() {
             findings.forbidden(templates.at, "item may not be removed");
         }
     })

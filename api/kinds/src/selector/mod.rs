@@ -9,13 +9,33 @@ mod parse;
 use std::fmt;
 
 use api_json::Value;
+use api_types::meta::{LabelSelector, LabelSelectorRequirement};
+use api_types::{MapOf, View};
 
 pub use cluster_role::aggregated_rules;
 pub use field::{FieldTerm, parse_fields};
-pub(crate) use node::{validate as validate_node_selector, validate_term as validate_node_selector_term};
-pub use object::{format, format_labels, validate};
+pub(crate) use node::{validate_node_term, validate_nodes};
+pub(crate) use object::validate_label_selector;
+pub use object::{format, format_labels};
 
-use crate::path::{entries, items, text};
+use crate::findings::Findings;
+use crate::path::Path;
+use crate::validation::Cursor;
+
+/// [`validate_label_selector`] for a value at a path.
+pub(crate) fn validate(value: &Value, at: Path<'_>, findings: &mut Findings) {
+    validate_label_selector(Cursor::new(value, at), findings);
+}
+
+/// [`validate_nodes`] for a value at a path.
+pub(crate) fn validate_node_selector(value: &Value, at: Path<'_>, findings: &mut Findings) {
+    validate_nodes(Cursor::new(value, at), findings);
+}
+
+/// [`validate_node_term`] for a value at a path.
+pub(crate) fn validate_node_selector_term(value: &Value, at: Path<'_>, findings: &mut Findings) {
+    validate_node_term(Cursor::new(value, at), findings);
+}
 
 /// One requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,8 +120,7 @@ impl Selector {
     /// A map of labels that must all be there (the selector of a Service). None of them selects everything: a Service
     /// without a selector selects nothing, which is for the caller to know.
     pub fn from_map(labels: &Value) -> Self {
-        let mut requirements: Vec<Requirement> =
-            labels.as_object().into_iter().flatten().map(|(key, value)| equals(key, value)).collect();
+        let mut requirements: Vec<Requirement> = MapOf::<String>::of(labels).iter().map(equals).collect();
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Self(requirements)
     }
@@ -112,20 +131,20 @@ impl Selector {
         if !selector.is_object() {
             return Self::nothing();
         }
-        let mut requirements: Vec<Requirement> =
-            entries(selector, "matchLabels").map(|(key, value)| equals(key, value)).collect();
-        requirements.extend(items(selector, "matchExpressions").iter().map(Self::expression));
+        let selector = LabelSelector::of(selector);
+        let mut requirements: Vec<Requirement> = selector.match_labels().iter().map(equals).collect();
+        requirements.extend(selector.match_expressions().iter().map(|expression| Self::expression(expression.json())));
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Self(requirements)
     }
 
     /// One `{key, operator, values}`, of a label selector or a node selector.
     pub fn expression(expression: &Value) -> Requirement {
-        let mut values: Vec<String> =
-            items(expression, "values").iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        let expression = LabelSelectorRequirement::of(expression);
+        let mut values = expression.values().to_vec();
         let number = values.first().and_then(|v| v.parse().ok());
         let never = || Operator::In(Vec::new());
-        let operator = match text(expression, "operator") {
+        let operator = match expression.operator() {
             "In" => {
                 values.sort();
                 Operator::In(values)
@@ -140,13 +159,12 @@ impl Selector {
             "Lt" => number.map_or_else(never, Operator::Lt),
             _ => never(),
         };
-        Requirement { key: text(expression, "key").to_owned(), operator }
+        Requirement { key: expression.key().to_owned(), operator }
     }
 }
 
-fn equals(key: &str, value: &Value) -> Requirement {
-    let value = value.as_str().unwrap_or_default().to_owned();
-    Requirement { key: key.to_owned(), operator: Operator::Equals(value) }
+fn equals((key, value): (&str, &str)) -> Requirement {
+    Requirement { key: key.to_owned(), operator: Operator::Equals(value.to_owned()) }
 }
 
 impl fmt::Display for Requirement {

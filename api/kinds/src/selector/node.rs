@@ -1,71 +1,52 @@
 //! Validation of `NodeSelector`, which pods and persistent volumes have.
 
-use api_json::Value;
+use api_types::core::{
+    NodeSelector, NodeSelectorOperator as Operator, NodeSelectorRequirement as Requirement, NodeSelectorTerm,
+};
 
+use super::object::{validate_key_and_values, validate_operator};
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, items, text};
+use crate::validation::Cursor;
 
 /// Findings about a node selector, of a pod or of a volume.
-pub(crate) fn validate(selector: &Value, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("nodeSelectorTerms");
-    let terms = items(selector, "nodeSelectorTerms");
-    if terms.is_empty() {
-        findings.required(list, "must have at least one node selector term");
-    }
-    for (index, term) in terms.iter().enumerate() {
-        validate_term(term, list.index(index), findings);
-    }
+pub(crate) fn validate_nodes(selector: Cursor<'_, NodeSelector>, findings: &mut Findings) {
+    let terms = selector.field(NodeSelector::NODE_SELECTOR_TERMS);
+    terms.require("must have at least one node selector term", findings);
+    terms.items().for_each(|term| validate_node_term(term, findings));
 }
 
 /// Findings about one of its terms, or about a preferred one.
-pub(crate) fn validate_term(term: &Value, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("matchExpressions");
-    for (index, requirement) in items(term, "matchExpressions").iter().enumerate() {
-        validate_requirement(requirement, list.index(index), findings);
-    }
-    let list = at.field("matchFields");
-    for (index, requirement) in items(term, "matchFields").iter().enumerate() {
-        let at = list.index(index);
-        let values = items(requirement, "values");
-        match text(requirement, "operator") {
-            "In" | "NotIn" if values.len() == 1 => {}
-            "In" | "NotIn" => {
+pub(crate) fn validate_node_term(term: Cursor<'_, NodeSelectorTerm>, findings: &mut Findings) {
+    term.field(NodeSelectorTerm::MATCH_EXPRESSIONS).items().for_each(|one| validate_requirement(one, findings));
+    for requirement in term.field(NodeSelectorTerm::MATCH_FIELDS).items() {
+        let (operator, values) = (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
+        match operator.read() {
+            Some(Operator::In | Operator::NotIn) if values.len() == 1 => {}
+            Some(Operator::In | Operator::NotIn) => {
                 let message = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
-                findings.required(at.field("values"), message);
+                findings.required(values.at, message);
             }
-            other => findings.invalid(at.field("operator"), other, "not a valid selector operator"),
+            _ => findings.invalid(operator.at, operator.text(), "not a valid selector operator"),
         }
-        let key = text(requirement, "key");
-        if key != "metadata.name" {
-            findings.invalid(at.field("key"), key, "not a valid field selector key");
-            continue;
-        }
-        for (index, name) in values.iter().filter_map(Value::as_str).enumerate() {
-            findings.names(at.field("values").index(index), name, names::dns1123_subdomain(name));
+        let key = requirement.field(Requirement::KEY);
+        if key.text() == "metadata.name" {
+            values.items().for_each(|name| name.name(names::dns1123_subdomain, findings));
+        } else {
+            findings.invalid(key.at, key.text(), "not a valid field selector key");
         }
     }
 }
 
-fn validate_requirement(requirement: &Value, at: Path<'_>, findings: &mut Findings) {
-    let values = items(requirement, "values");
-    match text(requirement, "operator") {
-        "In" | "NotIn" if values.is_empty() => {
-            findings.required(at.field("values"), "must be specified when `operator` is 'In' or 'NotIn'");
+/// As a requirement of a label selector, with two more operators.
+fn validate_requirement(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
+    let values = requirement.field(Requirement::VALUES);
+    match requirement.operator() {
+        Some(Operator::Gt | Operator::Lt) if values.len() == 1 => {}
+        Some(Operator::Gt | Operator::Lt) => {
+            findings.required(values.at, "must be specified single value when `operator` is 'Lt' or 'Gt'");
         }
-        "Exists" | "DoesNotExist" if !values.is_empty() => {
-            let message = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-            findings.forbidden(at.field("values"), message);
-        }
-        "Gt" | "Lt" if values.len() != 1 => {
-            findings.required(at.field("values"), "must be specified single value when `operator` is 'Lt' or 'Gt'");
-        }
-        "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
-        other => findings.invalid(at.field("operator"), other, "not a valid selector operator"),
+        _ => validate_operator(requirement.cast(), findings),
     }
-    let key = text(requirement, "key");
-    findings.names(at.field("key"), key, names::qualified_name(key));
-    for (index, value) in values.iter().filter_map(Value::as_str).enumerate() {
-        findings.names(at.field("values").index(index), value, names::label_value(value));
-    }
+    validate_key_and_values(requirement.cast(), findings);
 }

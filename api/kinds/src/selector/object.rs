@@ -1,36 +1,40 @@
 //! Validation and printing of `metav1.LabelSelector` objects.
 
 use api_json::Value;
+use api_types::meta::{LabelSelector, LabelSelectorRequirement as Requirement};
 
 use super::Selector;
 use crate::findings::Findings;
-use crate::path::{Path, items, text};
+use crate::validation::Cursor;
 use crate::{meta, names};
 
 /// Findings about a `metav1.LabelSelector`; none about an absent one.
-pub fn validate(selector: &Value, at: Path<'_>, findings: &mut Findings) {
-    meta::labels(selector, at, "matchLabels", findings);
-    let list = at.field("matchExpressions");
-    for (index, expression) in items(selector, "matchExpressions").iter().enumerate() {
-        let at = list.index(index);
-        let values = items(expression, "values");
-        match text(expression, "operator") {
-            "In" | "NotIn" if values.is_empty() => {
-                findings.required(at.field("values"), "must be specified when `operator` is 'In' or 'NotIn'");
-            }
-            "Exists" | "DoesNotExist" if !values.is_empty() => {
-                let message = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-                findings.forbidden(at.field("values"), message);
-            }
-            "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            other => findings.invalid(at.field("operator"), other, "not a valid selector operator"),
-        }
-        let key = text(expression, "key");
-        findings.names(at.field("key"), key, names::qualified_name(key));
-        for (index, value) in values.iter().filter_map(Value::as_str).enumerate() {
-            findings.names(at.field("values").index(index), value, names::label_value(value));
-        }
+pub(crate) fn validate_label_selector(selector: Cursor<'_, LabelSelector>, findings: &mut Findings) {
+    meta::validate_labels(selector.field(LabelSelector::MATCH_LABELS), findings);
+    for requirement in selector.field(LabelSelector::MATCH_EXPRESSIONS).items() {
+        validate_operator(requirement, findings);
+        validate_key_and_values(requirement, findings);
     }
+}
+
+/// Findings about the operator of a requirement, and the number of its values.
+pub(super) fn validate_operator(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
+    let (operator, values) = (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
+    match operator.text() {
+        "In" | "NotIn" if values.is_empty() => {
+            findings.required(values.at, "must be specified when `operator` is 'In' or 'NotIn'");
+        }
+        "Exists" | "DoesNotExist" if !values.is_empty() => {
+            findings.forbidden(values.at, "may not be specified when `operator` is 'Exists' or 'DoesNotExist'");
+        }
+        "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
+        other => findings.invalid(operator.at, other, "not a valid selector operator"),
+    }
+}
+
+pub(super) fn validate_key_and_values(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
+    requirement.field(Requirement::KEY).name(names::qualified_name, findings);
+    requirement.field(Requirement::VALUES).items().for_each(|value| value.name(names::label_value, findings));
 }
 
 /// A selector as tables print it (`metav1.FormatLabelSelector`): `<none>` when it selects everything.
@@ -53,12 +57,13 @@ mod tests {
     use api_json::json;
 
     use super::*;
+    use crate::path::Path;
 
     #[test]
     fn selectors_are_judged_as_kubernetes_judges_them() {
         let check = |selector: Value, expected: &[&str]| {
             let mut findings = Findings::default();
-            validate(&selector, Path::root("spec.selector"), &mut findings);
+            validate_label_selector(Cursor::new(&selector, Path::root("spec.selector")), &mut findings);
             let found: Vec<String> = findings.done().iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };

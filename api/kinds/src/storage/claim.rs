@@ -1,13 +1,21 @@
 //! PersistentVolumeClaim.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{
+    PersistentVolumeClaim as Claim, PersistentVolumeClaimPhase as Phase, PersistentVolumeClaimSpec as Spec,
+    PersistentVolumeClaimStatus as Status, PersistentVolumeMode, TypedLocalObjectReference as Source,
+    VolumeResourceRequirements as Resources,
+};
+use api_types::{View, typed};
 
-use super::{VOLUME_MODES, access_modes, short_modes};
+use super::{access_modes, short_modes};
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::{age, column, keep_all_but_status, keep_status, status, wide};
-use crate::path::{Path, default, default_text, has, part, remove, set, text};
-use crate::quantity::{Quantity, canonicalize_list};
+use crate::path::Path;
+use crate::quantity::canonicalize_list;
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy, names, selector};
 
@@ -22,24 +30,22 @@ pub static PERSISTENT_VOLUME_CLAIM: Kind = Kind {
     strategy: Strategy {
         default: set_defaults,
         prepare_create: |object| {
-            set(object, "status", json!({"phase": "Pending"}));
-            if let Some(spec) = part(object, "spec") {
+            let claim = Claim::of_mut(object);
+            claim.set_status(typed!(Status { phase: Phase::Pending }));
+            if let Some(spec) = claim.get_mut(Claim::SPEC) {
                 agree_on_source(spec);
             }
         },
         prepare_update: keep_status,
         prepare_status: keep_all_but_status,
-        validate: |object| {
-            let mut findings = Findings::default();
-            validate_spec(&object["spec"], SPEC, &mut findings);
-            findings.done()
-        },
+        validate: |claim| findings_at(claim, Claim::SPEC, validate_claim_spec),
         validate_update,
         warnings: |claim, _| {
             let mut warnings = Warnings::default();
             let replaced = "deprecated since v1.8; use \"storageClassName\" attribute instead";
-            warnings.annotations(&claim["metadata"], Path::root("metadata"), &[(OLD_CLASS, replaced)]);
-            warn_of_spec(&claim["spec"], SPEC, &mut warnings);
+            let metadata = Cursor::top(claim, Claim::METADATA);
+            warnings.annotations(metadata.value, metadata.at, &[(OLD_CLASS, replaced)]);
+            warn_of_claim_spec(Cursor::top(claim, Claim::SPEC), &mut warnings);
             warnings.done()
         },
         ..Strategy::PLAIN
@@ -59,177 +65,174 @@ pub static PERSISTENT_VOLUME_CLAIM: Kind = Kind {
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
 const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
 /// Warnings about the spec of a claim, or of a template of one.
-pub(crate) fn warn_of_spec(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    let at = at.field("resources");
-    for list in ["requests", "limits"] {
-        warnings.fractions(&spec["resources"][list], at.field(list), &["storage"]);
+pub(crate) fn warn_of_claim_spec(spec: Cursor<'_, Spec>, warnings: &mut Warnings) {
+    let resources = spec.field(Spec::RESOURCES);
+    for list in [resources.field(Resources::REQUESTS), resources.field(Resources::LIMITS)] {
+        warnings.fractions(list.value, list.at, &["storage"]);
     }
 }
 
 /// Fills in what a claim, or a template of one, leaves out.
-pub(crate) fn set_defaults(claim: &mut Value) {
-    if let Some(spec) = part(claim, "spec") {
-        default_spec(spec);
+pub(crate) fn set_defaults(object: &mut Value) {
+    let claim = Claim::of_mut(object);
+    if let Some(spec) = claim.get_mut(Claim::SPEC) {
+        default_claim_spec(spec);
     }
-    default(claim, "status", || json!({}));
-    let status = &mut claim["status"];
-    default_text(status, "phase", "Pending");
-    for list in ["capacity", "allocatedResources"] {
-        if let Some(list) = part(status, list) {
-            canonicalize_list(list);
+    let status = claim.status_mut();
+    status.default_text(Status::PHASE, Phase::Pending);
+    for name in [Status::CAPACITY, Status::ALLOCATED_RESOURCES] {
+        if let Some(list) = status.get_mut(name) {
+            canonicalize_list(list.json_mut());
         }
     }
 }
 
 /// Fills in what a claim's spec leaves out.
-pub(crate) fn default_spec(spec: &mut Value) {
-    default(spec, "volumeMode", || "Filesystem".into());
-    for list in ["limits", "requests"] {
-        if let Some(list) = part(spec, "resources").and_then(|r| part(r, list)) {
-            canonicalize_list(list);
+pub(crate) fn default_claim_spec(spec: &mut Spec) {
+    spec.set_default(Spec::VOLUME_MODE, PersistentVolumeMode::Filesystem);
+    for name in [Resources::LIMITS, Resources::REQUESTS] {
+        if let Some(list) = spec.get_mut(Spec::RESOURCES).and_then(|resources| resources.get_mut(name)) {
+            canonicalize_list(list.json_mut());
         }
     }
 }
 
 /// The older name of the data source takes no more than it ever did; both names say the same.
-fn agree_on_source(spec: &mut Value) {
-    let old = &spec["dataSource"];
-    let known = match (text(old, "kind"), text(old, "apiGroup")) {
-        ("PersistentVolumeClaim", group) => group.is_empty(),
-        ("VolumeSnapshot", group) => group == "snapshot.storage.k8s.io",
-        _ => false,
-    };
-    if !known {
-        remove(spec, "dataSource");
+fn agree_on_source(spec: &mut Spec) {
+    let source = (spec.data_source().kind(), spec.data_source().api_group());
+    if !matches!(source, ("PersistentVolumeClaim", "") | ("VolumeSnapshot", "snapshot.storage.k8s.io")) {
+        spec.remove(Spec::DATA_SOURCE);
     }
-    let other_namespace = !text(&spec["dataSourceRef"], "namespace").is_empty();
-    for (from, to) in [("dataSource", "dataSourceRef"), ("dataSourceRef", "dataSource")] {
-        if has(spec, from) && !has(spec, to) && !other_namespace {
-            let source = spec[from].clone();
-            set(spec, to, source);
+    if !spec.data_source_ref().namespace().is_empty() {
+        return;
+    }
+    let names = (Spec::DATA_SOURCE.untyped(), Spec::DATA_SOURCE_REF.untyped());
+    for (from, to) in [names, (names.1, names.0)] {
+        if spec.has(from) {
+            spec.set_default(to, spec.get(from).clone());
         }
     }
 }
 
 /// Findings about a claim's spec.
-pub(crate) fn validate_spec(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    access_modes(spec, "at least 1 access mode is required", at, findings);
-    selector::validate(&spec["selector"], at.field("selector"), findings);
-    let wanted = &spec["resources"]["requests"]["storage"];
-    let at_resources = at.field("resources");
-    let at_storage = at_resources.key("storage");
-    match Quantity::of_json(wanted) {
-        None => findings.required(at_storage, ""),
-        Some(size) if !size.sign().is_gt() => findings.invalid(at_storage, wanted, "must be greater than zero"),
+pub(crate) fn validate_claim_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    access_modes(spec.field(Spec::ACCESS_MODES), "at least 1 access mode is required", findings);
+    selector::validate_label_selector(spec.field(Spec::SELECTOR), findings);
+    let resources = spec.field(Spec::RESOURCES);
+    let (wanted, at) = (resources.requests().at("storage"), resources.at.key("storage"));
+    match wanted.quantity() {
+        None => findings.required(at, ""),
+        Some(size) if !size.sign().is_gt() => findings.invalid(at, wanted.json(), "must be greater than zero"),
         Some(_) => {}
     }
-    for field in ["storageClassName", "volumeAttributesClassName"] {
-        let class = text(spec, field);
-        if !class.is_empty() {
-            findings.names(at.field(field), class, names::dns1123_subdomain(class));
-        }
-    }
-    if has(spec, "volumeMode") {
-        findings.one_of(at.field("volumeMode"), text(spec, "volumeMode"), VOLUME_MODES);
-    }
-    for field in ["dataSource", "dataSourceRef"].into_iter().filter(|field| has(spec, field)) {
-        source(&spec[field], at.field(field), findings);
-    }
-    if !text(&spec["dataSourceRef"], "namespace").is_empty() {
-        if has(spec, "dataSource") {
-            findings.invalid(at, "dataSource", "may not be specified when dataSourceRef.namespace is specified");
-        }
-    } else if has(spec, "dataSource")
-        && has(spec, "dataSourceRef")
-        && !same(&spec["dataSource"], &spec["dataSourceRef"])
-    {
-        findings.invalid(at, "dataSource", "must match dataSourceRef");
+    spec.field(Spec::STORAGE_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
+    spec.field(Spec::VOLUME_ATTRIBUTES_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
+    spec.field(Spec::VOLUME_MODE).known(findings);
+    let local = spec.find(Spec::DATA_SOURCE);
+    let reference = spec.find(Spec::DATA_SOURCE_REF).map(|reference| reference.cast());
+    local.into_iter().chain(reference).for_each(|one| source(one, findings));
+    let Some(local) = local else { return };
+    if !spec.data_source_ref().namespace().is_empty() {
+        findings.invalid(spec.at, "dataSource", "may not be specified when dataSourceRef.namespace is specified");
+    } else if reference.is_some_and(|reference| !same(local.value, reference.value)) {
+        findings.invalid(spec.at, "dataSource", "must match dataSourceRef");
     }
 }
 
-fn source(source: &Value, at: Path<'_>, findings: &mut Findings) {
-    for field in ["name", "kind"] {
-        if text(source, field).is_empty() {
-            findings.required(at.field(field), "");
-        }
-    }
-    let (group, kind) = (text(source, "apiGroup"), text(source, "kind"));
-    if group.is_empty() {
-        if kind != "PersistentVolumeClaim" {
-            findings.invalid(at, kind, "must be 'PersistentVolumeClaim' when referencing the default apiGroup");
-        }
-    } else {
-        findings.names(at.field("apiGroup"), group, names::dns1123_subdomain(group));
+fn source(source: Cursor<'_, Source>, findings: &mut Findings) {
+    source.field(Source::NAME).require("", findings);
+    source.field(Source::KIND).require("", findings);
+    source.field(Source::API_GROUP).optional_name(names::dns1123_subdomain, findings);
+    if source.api_group().is_empty() && source.kind() != "PersistentVolumeClaim" {
+        let message = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
+        findings.invalid(source.at, source.kind(), message);
     }
 }
 
 /// A claim stays what it is; once it is bound, it may ask for more, and for other attributes.
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let bound = text(&new["status"], "phase") == "Bound";
-    let (mut munged, before) = (new["spec"].clone(), &old["spec"]);
-    if text(before, "volumeName").is_empty() {
-        restore(&mut munged, before, "volumeName");
-    }
-    if !has(before, "storageClassName") && text(&old["metadata"]["annotations"], OLD_CLASS).is_empty() {
-        restore(&mut munged, before, "storageClassName");
-    }
-    if bound {
-        restore(&mut munged, before, "volumeAttributesClassName");
-        if let Some(requests) = part(&mut munged, "resources").and_then(|r| part(r, "requests")) {
-            restore(requests, &before["resources"]["requests"], "storage");
+    findings_at(new, Claim::SPEC, |spec, findings| {
+        let (new, old) = (Claim::of(new), Claim::of(old));
+        if !same(without_allowed_changes(new, old).json(), old.spec().json()) {
+            let message = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
+            findings.forbidden(spec.at, message);
         }
-    }
-    if !same(&munged, before) {
-        let message =
-            "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
-        findings.forbidden(SPEC, message);
-    }
-    let size = |spec: &Value| Quantity::of_json(&spec["resources"]["requests"]["storage"]).unwrap_or_default();
-    let given = Quantity::of_json(&old["status"]["capacity"]["storage"]).unwrap_or_default();
-    if size(&new["spec"]) < size(before) && size(&new["spec"]) <= given {
-        let at = Path::root("spec.resources.requests.storage");
-        findings.forbidden(at, "field can not be less than status.capacity");
-    }
-    findings.immutable(Path::root("volumeMode"), &new["spec"]["volumeMode"], &before["volumeMode"]);
-    findings.done()
+        let size = |claim: &Claim| claim.spec().resources().requests().at("storage").quantity().unwrap_or_default();
+        let given = old.status().capacity().at("storage").quantity().unwrap_or_default();
+        if size(new) < size(old) && size(new) <= given {
+            let at = Path::root("spec.resources.requests.storage");
+            findings.forbidden(at, "field can not be less than status.capacity");
+        }
+        spec.shown_at(Path::OBJECT).immutable(Spec::VOLUME_MODE, old.spec(), findings);
+    })
 }
 
-fn restore(value: &mut Value, old: &Value, field: &str) {
-    match old.get(field) {
-        Some(before) => set(value, field, before.clone()),
-        None => drop(remove(value, field)),
+/// The new spec, with the old values of the fields that may change.
+fn without_allowed_changes(new: &Claim, old: &Claim) -> Spec {
+    let (mut spec, before) = (new.spec().clone(), old.spec());
+    if before.volume_name().is_empty() {
+        spec.copy_from(before, Spec::VOLUME_NAME);
     }
+    if !before.has(Spec::STORAGE_CLASS_NAME) && old.metadata().annotations().at(OLD_CLASS).is_empty() {
+        spec.copy_from(before, Spec::STORAGE_CLASS_NAME);
+    }
+    if new.status().phase() == Some(Phase::Bound) {
+        spec.copy_from(before, Spec::VOLUME_ATTRIBUTES_CLASS_NAME);
+        if let Some(requests) = spec.get_mut(Spec::RESOURCES).and_then(|all| all.get_mut(Resources::REQUESTS)) {
+            match before.resources().requests().get("storage") {
+                Some(size) => requests.insert("storage", size),
+                None => drop(requests.remove("storage")),
+            }
+        }
+    }
+    spec
+}
+
+/// [`validate_claim_spec`] for a value at a path.
+pub(crate) fn validate_spec(value: &Value, at: Path<'_>, findings: &mut Findings) {
+    validate_claim_spec(Cursor::new(value, at), findings);
+}
+
+/// [`warn_of_claim_spec`] for a value at a path.
+pub(crate) fn warn_of_spec(value: &Value, at: Path<'_>, warnings: &mut Warnings) {
+    warn_of_claim_spec(Cursor::new(value, at), warnings);
+}
+
+/// [`default_claim_spec`] for a value.
+pub(crate) fn default_spec(spec: &mut Value) {
+    default_claim_spec(Spec::of_mut(spec));
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let (spec, status) = (&object["spec"], &object["status"]);
-    let phase = if has(&object["metadata"], "deletionTimestamp") { "Terminating" } else { text(status, "phase") };
-    let unset = |field: &str| if has(spec, field) { text(spec, field) } else { "<unset>" };
-    let bound = !text(spec, "volumeName").is_empty();
-    let capacity = Quantity::of_json(&status["capacity"]["storage"]).unwrap_or_default().to_string();
-    let class = match text(&object["metadata"]["annotations"], OLD_CLASS) {
-        "" => text(spec, "storageClassName"),
+    let claim = Claim::of(object);
+    let (spec, status) = (claim.spec(), claim.status());
+    let is_deleted = claim.metadata().deletion_timestamp().is_present();
+    let phase = if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
+    let bound = !spec.volume_name().is_empty();
+    let capacity = status.capacity().at("storage").quantity().unwrap_or_default().to_string();
+    let class = match claim.metadata().annotations().at(OLD_CLASS) {
+        "" => spec.storage_class_name(),
         class => class,
     };
     vec![
         phase.into(),
-        text(spec, "volumeName").into(),
+        spec.volume_name().into(),
         if bound { capacity } else { String::new() }.into(),
-        if bound { short_modes(status) } else { String::new() }.into(),
+        if bound { short_modes(status.access_modes()) } else { String::new() }.into(),
         class.into(),
-        unset("volumeAttributesClassName").into(),
+        spec.text(Spec::VOLUME_ATTRIBUTES_CLASS_NAME).unwrap_or("<unset>").into(),
         age(object, now_us),
-        unset("volumeMode").into(),
+        spec.text(Spec::VOLUME_MODE).unwrap_or("<unset>").into(),
     ]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     fn claim() -> Value {

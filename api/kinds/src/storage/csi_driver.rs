@@ -1,12 +1,13 @@
 //! CSIDriver (storage.k8s.io/v1): what a CSI driver needs from Kubernetes.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::View;
+use api_types::storage::{CSIDriver, CSIDriverSpec as Spec, TokenRequest};
 
 use super::CSI_BASE;
 use crate::findings::Findings;
 use crate::kind::{age, boolean, column};
-use crate::path::{count, default, is_true, items, set, text};
-use crate::validation::{Field, check, immutable};
+use crate::validation::{Cursor, findings_at};
 use crate::{Cell, Kind, Strategy, strategy};
 
 /// CSIDriver.
@@ -17,9 +18,14 @@ pub static CSI_DRIVER: Kind = Kind {
     schema: "io.k8s.api.storage.v1.CSIDriver",
     strategy: Strategy {
         default: set_defaults,
-        prepare_update: |new, old| strategy::bump_generation_by("spec", new, old),
-        validate: |driver| check(driver, "spec", validate),
-        validate_update: |new, old| immutable(new, old, &["spec.attachRequired", "spec.volumeLifecycleModes"]),
+        prepare_update: |new, old| strategy::bump_generation_by(CSIDriver::SPEC.name(), new, old),
+        validate: |driver| findings_at(driver, CSIDriver::SPEC, validate),
+        validate_update: |new, old| {
+            findings_at(new, CSIDriver::SPEC, |spec, findings| {
+                spec.immutable(Spec::ATTACH_REQUIRED, CSIDriver::of(old).spec(), findings);
+                spec.immutable(Spec::VOLUME_LIFECYCLE_MODES, CSIDriver::of(old).spec(), findings);
+            })
+        },
         unconditional_update: false,
         ..Strategy::PLAIN
     },
@@ -37,52 +43,51 @@ pub static CSI_DRIVER: Kind = Kind {
 };
 
 fn set_defaults(driver: &mut Value) {
-    default(driver, "spec", || json!({}));
-    let spec = &mut driver["spec"];
-    default(spec, "attachRequired", || true.into());
-    for name in
-        ["podInfoOnMount", "storageCapacity", "requiresRepublish", "seLinuxMount", "preventPodSchedulingIfMissing"]
-    {
-        default(spec, name, || false.into());
+    let spec = CSIDriver::of_mut(driver).spec_mut();
+    spec.set_default(Spec::ATTACH_REQUIRED, true);
+    for name in [
+        Spec::POD_INFO_ON_MOUNT,
+        Spec::STORAGE_CAPACITY,
+        Spec::REQUIRES_REPUBLISH,
+        Spec::SE_LINUX_MOUNT,
+        Spec::PREVENT_POD_SCHEDULING_IF_MISSING,
+    ] {
+        spec.set_default(name, false);
     }
-    default(spec, "fsGroupPolicy", || "ReadWriteOnceWithFSType".into());
-    if count(spec, "volumeLifecycleModes") == 0 {
-        set(spec, "volumeLifecycleModes", json!(["Persistent"]));
+    spec.set_default(Spec::FS_GROUP_POLICY, "ReadWriteOnceWithFSType");
+    if spec.volume_lifecycle_modes().is_empty() {
+        spec.set_volume_lifecycle_modes(["Persistent"]);
     }
 }
 
-fn validate(spec: Field<'_>, findings: &mut Findings) {
-    spec.get("fsGroupPolicy").one_of(&["File", "None", "ReadWriteOnceWithFSType"], findings);
-    let tokens = spec.get("tokenRequests");
-    tokens.unique_field("audience", findings);
+fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    spec.field(Spec::FS_GROUP_POLICY).one_of(&["File", "None", "ReadWriteOnceWithFSType"], findings);
+    let tokens = spec.field(Spec::TOKEN_REQUESTS);
+    tokens.unique_field(TokenRequest::AUDIENCE, findings);
     for token in tokens.items() {
-        let lifetime = token.get("expirationSeconds");
+        let lifetime = token.field(TokenRequest::EXPIRATION_SECONDS);
         lifetime.within(600.., "may not specify a duration less than 10 minutes", findings);
         lifetime.within(..=1 << 32, "may not specify a duration larger than 2^32 seconds", findings);
     }
-    let modes = spec.get("volumeLifecycleModes");
-    modes.items().for_each(|mode| findings.one_of(modes.at, mode.text(), &["Persistent", "Ephemeral"]));
-    spec.get("nodeAllocatableUpdatePeriodSeconds").within(
-        10..,
-        "must be greater than or equal to 10 seconds",
-        findings,
-    );
-    if let Some(field) = spec.find("serviceAccountTokenInSecrets").filter(|_| tokens.is_empty()) {
+    let modes = spec.field(Spec::VOLUME_LIFECYCLE_MODES);
+    modes.iter().for_each(|mode| findings.one_of(modes.at, mode, &["Persistent", "Ephemeral"]));
+    let period = spec.field(Spec::NODE_ALLOCATABLE_UPDATE_PERIOD_SECONDS);
+    period.within(10.., "must be greater than or equal to 10 seconds", findings);
+    if let Some(field) = spec.find(Spec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS).filter(|_| tokens.is_empty()) {
         field.invalid("serviceAccountTokenInSecrets is set but no tokenRequests are specified", findings);
     }
 }
 
 fn cells(driver: &Value, now_us: i64) -> Vec<Cell> {
-    let spec = &driver["spec"];
-    let audiences: Vec<&str> = items(spec, "tokenRequests").iter().map(|token| text(token, "audience")).collect();
-    let modes: Vec<&str> = items(spec, "volumeLifecycleModes").iter().filter_map(Value::as_str).collect();
+    let spec = CSIDriver::of(driver).spec();
+    let audiences: Vec<&str> = spec.token_requests().iter().map(TokenRequest::audience).collect();
     vec![
-        is_true(spec, "attachRequired").into(),
-        is_true(spec, "podInfoOnMount").into(),
-        is_true(spec, "storageCapacity").into(),
+        spec.attach_required().unwrap_or(false).into(),
+        spec.pod_info_on_mount().unwrap_or(false).into(),
+        spec.storage_capacity().unwrap_or(false).into(),
         if audiences.is_empty() { "<unset>".into() } else { audiences.join(",").into() },
-        is_true(spec, "requiresRepublish").into(),
-        modes.join(",").into(),
+        spec.requires_republish().unwrap_or(false).into(),
+        spec.volume_lifecycle_modes().to_vec().join(",").into(),
         age(driver, now_us),
     ]
 }

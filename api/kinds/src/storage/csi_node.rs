@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use api_json::Value;
+use api_types::View;
+use api_types::storage::{CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources};
 
 use super::CSI_BASE;
 use crate::equality::same;
-use crate::findings::{Findings, IMMUTABLE, NEGATIVE};
+use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, drop_status, integer, keep_status};
-use crate::path::{count, items, text};
-use crate::validation::{Field, check, driver_name};
+use crate::validation::{Cursor, driver_name, findings_at};
 use crate::{Causes, Kind, Strategy, names};
 
 /// The limit of the CSI specification.
@@ -24,40 +25,40 @@ pub static CSI_NODE: Kind = Kind {
     strategy: Strategy {
         prepare_create: drop_status,
         prepare_update: keep_status,
-        validate: |node| check(node, "spec.drivers", validate),
+        validate: |node| findings_at(node, CSINode::SPEC, validate),
         validate_update,
         unconditional_update: false,
         ..Strategy::PLAIN
     },
     columns: &[integer("Drivers"), column("Age")],
-    cells: |node, now_us| vec![count(&node["spec"], "drivers").into(), age(node, now_us)],
+    cells: |node, now_us| vec![CSINode::of(node).spec().drivers().len().into(), age(node, now_us)],
     ..CSI_BASE
 };
 
-fn validate(drivers: Field<'_>, findings: &mut Findings) {
+fn validate(spec: Cursor<'_, CSINodeSpec>, findings: &mut Findings) {
+    let drivers = spec.field(CSINodeSpec::DRIVERS);
     for driver in drivers.items() {
-        driver_name(driver.get("name"), findings);
-        let id = driver.get("nodeID");
+        driver_name(driver.field(CSINodeDriver::NAME), findings);
+        let id = driver.field(CSINodeDriver::NODE_ID);
         if id.require("", findings) && id.text().len() > NODE_ID_BYTES_MAX {
             id.invalid(&format!("must be {NODE_ID_BYTES_MAX} characters or less"), findings);
         }
-        driver.get("allocatable.count").within(0.., NEGATIVE, findings);
-        let keys = driver.get("topologyKeys");
+        driver.field(CSINodeDriver::ALLOCATABLE).field(VolumeNodeResources::COUNT).non_negative(findings);
+        let keys = driver.field(CSINodeDriver::TOPOLOGY_KEYS);
         keys.items().for_each(|key| key.required_name(names::qualified_name, findings));
         keys.unique(findings);
     }
-    drivers.unique_field("name", findings);
+    drivers.unique_field(CSINodeDriver::NAME, findings);
 }
 
 /// Drivers come and go. Of one that stays, only `allocatable` changes.
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let before: BTreeMap<_, _> = items(&old["spec"], "drivers").iter().map(|old| (text(old, "name"), old)).collect();
-    check(new, "spec.drivers", |drivers, findings| {
-        for Field { value: driver, .. } in drivers.items() {
-            let differs =
-                |old: &&Value| ["nodeID", "topologyKeys"].iter().any(|name| !same(&old[*name], &driver[*name]));
-            if before.get(text(driver, "name")).is_some_and(differs) {
-                findings.invalid(drivers.at, driver, IMMUTABLE);
+    let before: BTreeMap<_, _> = CSINode::of(old).spec().drivers().iter().map(|old| (old.name(), old)).collect();
+    findings_at(new, CSINode::SPEC, |spec, findings| {
+        for driver in spec.drivers() {
+            let Some(old) = before.get(driver.name()) else { continue };
+            if old.node_id() != driver.node_id() || !same(old.topology_keys().json(), driver.topology_keys().json()) {
+                findings.invalid(spec.at.child(CSINodeSpec::DRIVERS), driver.json(), IMMUTABLE);
             }
         }
     })

@@ -1,12 +1,13 @@
 //! CSIStorageCapacity (storage.k8s.io/v1): the room that a class has in a part of the cluster.
 
 use api_json::Value;
+use api_types::View;
+use api_types::storage::CSIStorageCapacity as Capacity;
 
-use crate::findings::{Findings, NEGATIVE};
+use crate::findings::NEGATIVE;
 use crate::kind::column;
-use crate::path::{Path, part, text};
 use crate::quantity::{Quantity, canonicalize};
-use crate::validation::{Field, immutable};
+use crate::validation::{findings_of, immutable_fields};
 use crate::{Causes, Kind, Strategy, names, selector};
 
 /// CSIStorageCapacity.
@@ -18,29 +19,34 @@ pub static CSI_STORAGE_CAPACITY: Kind = Kind {
     schema: "io.k8s.api.storage.v1.CSIStorageCapacity",
     strategy: Strategy {
         default: |object| {
-            for name in ["capacity", "maximumVolumeSize"] {
-                part(object, name).into_iter().for_each(canonicalize);
+            for name in [Capacity::CAPACITY, Capacity::MAXIMUM_VOLUME_SIZE] {
+                if let Some(amount) = Capacity::of_mut(object).get_mut(name) {
+                    canonicalize(amount.json_mut());
+                }
             }
         },
         validate,
-        validate_update: |new, old| immutable(new, old, &["nodeTopology", "storageClassName"]),
+        validate_update: |new, old| {
+            immutable_fields(new, old, &[Capacity::NODE_TOPOLOGY.untyped(), Capacity::STORAGE_CLASS_NAME.untyped()])
+        },
         unconditional_update: false,
         ..Strategy::PLAIN
     },
     columns: &[column("StorageClassName"), column("Capacity")],
     cells: |object, _| {
-        vec![text(object, "storageClassName").into(), object["capacity"].as_str().unwrap_or("<unset>").into()]
+        let capacity = Capacity::of(object);
+        vec![capacity.storage_class_name().into(), capacity.capacity().as_str().unwrap_or("<unset>").into()]
     },
     ..Kind::BASE
 };
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    selector::validate(&object["nodeTopology"], Path::root("nodeTopology"), &mut findings);
-    Field::of(object, "storageClassName").name(names::dns1123_subdomain, &mut findings);
-    let capacity = Field::of(object, "capacity");
-    if Quantity::of(capacity.text()).sign().is_lt() {
-        capacity.invalid(NEGATIVE, &mut findings);
-    }
-    findings.done()
+    findings_of::<Capacity>(object, |capacity, findings| {
+        selector::validate_label_selector(capacity.field(Capacity::NODE_TOPOLOGY), findings);
+        capacity.field(Capacity::STORAGE_CLASS_NAME).name(names::dns1123_subdomain, findings);
+        let amount = capacity.field(Capacity::CAPACITY);
+        if Quantity::of(amount.text()).sign().is_lt() {
+            amount.invalid(NEGATIVE, findings);
+        }
+    })
 }

@@ -10,38 +10,36 @@ pub mod volume;
 pub mod volume_attachment;
 pub mod volume_attributes_class;
 
-use api_json::Value;
+use api_types::ListOf;
+use api_types::core::PersistentVolumeAccessMode as AccessMode;
 
 use crate::findings::Findings;
-use crate::path::{Path, items};
+use crate::validation::Cursor;
 use crate::{Kind, Scope};
 
 /// What the cluster-wide kinds of CSI share.
 const CSI_BASE: Kind = Kind { group: "storage.k8s.io", scope: Scope::Cluster, returns_deleted: true, ..Kind::BASE };
 
-const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
-const VOLUME_MODES: &[&str] = &["Block", "Filesystem"];
-
 /// Findings about access modes.
-fn access_modes(spec: &Value, why: &str, at: Path<'_>, findings: &mut Findings) {
-    let at = at.field("accessModes");
-    let modes: Vec<&str> = items(spec, "accessModes").iter().filter_map(Value::as_str).collect();
-    if modes.is_empty() {
-        findings.required(at, why);
-    }
-    for mode in &modes {
-        findings.one_of(at, mode, ACCESS_MODES);
-    }
-    if modes.contains(&"ReadWriteOncePod") && modes.iter().any(|m| *m != "ReadWriteOncePod" && ACCESS_MODES.contains(m))
+fn access_modes(modes: Cursor<'_, ListOf<AccessMode>>, why: &str, findings: &mut Findings) {
+    modes.require(why, findings);
+    modes.items().for_each(|mode| mode.shown_at(modes.at).known(findings));
+    let known = || modes.iter().flatten();
+    if known().any(|mode| mode == AccessMode::ReadWriteOncePod)
+        && known().any(|mode| mode != AccessMode::ReadWriteOncePod)
     {
-        findings.forbidden(at, "may not use ReadWriteOncePod with other access modes");
+        findings.forbidden(modes.at, "may not use ReadWriteOncePod with other access modes");
     }
 }
 
 /// `RWO,RWX`
-fn short_modes(holder: &Value) -> String {
-    let has = |mode: &str| items(holder, "accessModes").iter().any(|m| m == mode);
-    let short =
-        [("ReadWriteOnce", "RWO"), ("ReadOnlyMany", "ROX"), ("ReadWriteMany", "RWX"), ("ReadWriteOncePod", "RWOP")];
-    short.iter().filter(|(mode, _)| has(mode)).map(|(_, short)| *short).collect::<Vec<_>>().join(",")
+fn short_modes(modes: &ListOf<AccessMode>) -> String {
+    let short = [
+        (AccessMode::ReadWriteOnce, "RWO"),
+        (AccessMode::ReadOnlyMany, "ROX"),
+        (AccessMode::ReadWriteMany, "RWX"),
+        (AccessMode::ReadWriteOncePod, "RWOP"),
+    ];
+    let given = short.into_iter().filter(|(mode, _)| modes.iter().any(|given| given == Some(*mode)));
+    given.map(|(_, short)| short).collect::<Vec<_>>().join(",")
 }

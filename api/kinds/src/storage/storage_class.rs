@@ -1,10 +1,13 @@
 //! StorageClass (storage.k8s.io/v1).
 
 use api_json::Value;
+use api_types::core::{PersistentVolumeReclaimPolicy, TopologySelectorLabelRequirement, TopologySelectorTerm};
+use api_types::storage::{StorageClass, VolumeBindingMode};
+use api_types::{MapOf, View};
 
 use crate::findings::Findings;
 use crate::kind::{age, column};
-use crate::path::{Path, default, entries, has, is_true, items, text};
+use crate::validation::{Cursor, findings_of};
 use crate::warnings::{Warnings, replaced_label};
 use crate::{Causes, Cell, Kind, Scope, Strategy, names};
 
@@ -19,24 +22,19 @@ pub static STORAGE_CLASS: Kind = Kind {
     schema: "io.k8s.api.storage.v1.StorageClass",
     strategy: Strategy {
         default: |object| {
-            default(object, "reclaimPolicy", || "Delete".into());
-            default(object, "volumeBindingMode", || "Immediate".into());
+            let class = StorageClass::of_mut(object);
+            class.set_default(StorageClass::RECLAIM_POLICY, PersistentVolumeReclaimPolicy::Delete);
+            class.set_default(StorageClass::VOLUME_BINDING_MODE, VolumeBindingMode::Immediate);
         },
         validate,
-        validate_update: |new, old| {
-            let mut findings = Findings::default();
-            for field in ["parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"] {
-                findings.immutable_unshown(Path::root(field), &new[field], &old[field]);
-            }
-            findings.done()
-        },
-        warnings: |class, _| warnings(class),
+        validate_update,
+        warnings: |class, _| warnings(Cursor::root(class)),
         ..Strategy::PLAIN
     },
     name_cell: Some(|object| {
-        let name = text(&object["metadata"], "name");
-        let default = text(&object["metadata"]["annotations"], "storageclass.kubernetes.io/is-default-class") == "true";
-        if default { format!("{name} (default)") } else { name.to_owned() }
+        let metadata = StorageClass::of(object).metadata();
+        let is_default = metadata.annotations().at("storageclass.kubernetes.io/is-default-class") == "true";
+        if is_default { format!("{} (default)", metadata.name()) } else { metadata.name().to_owned() }
     }),
     columns: &[
         column("Provisioner"),
@@ -54,67 +52,72 @@ const PARAMETERS_MAX: usize = 512;
 const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
 
 /// Labels of nodes that were replaced, where volumes are to be reachable from.
-fn warnings(class: &Value) -> Vec<String> {
+fn warnings(class: Cursor<'_, StorageClass>) -> Vec<String> {
     let mut warnings = Warnings::default();
-    let list = Path::root("allowedTopologies");
-    for (index, topology) in items(class, "allowedTopologies").iter().enumerate() {
-        let at = list.index(index);
-        let terms = at.field("matchLabelExpressions");
-        for (index, term) in items(topology, "matchLabelExpressions").iter().enumerate() {
-            if let Some(message) = replaced_label(text(term, "key")) {
-                warnings.at(terms.index(index).field("key"), message);
+    for topology in class.field(StorageClass::ALLOWED_TOPOLOGIES).items() {
+        for term in topology.field(TopologySelectorTerm::MATCH_LABEL_EXPRESSIONS).items() {
+            let key = term.field(TopologySelectorLabelRequirement::KEY);
+            if let Some(message) = replaced_label(key.text()) {
+                warnings.at(key.at, message);
             }
         }
     }
     warnings.done()
 }
 
-/// Findings about the driver that a class names in this field, and about its parameters.
-pub(super) fn validate_driver_and_parameters(object: &Value, field: &str, findings: &mut Findings) {
-    let at = Path::root(field);
-    match text(object, field) {
-        "" => findings.required(at, ""),
-        provisioner => {
-            let lower = provisioner.to_lowercase();
-            findings.names(at, &lower, names::qualified_name(&lower));
-        }
+/// Findings about the driver that a class names, and about its parameters.
+pub(super) fn validate_driver_and_parameters(
+    driver: Cursor<'_, String>,
+    parameters: Cursor<'_, MapOf<String>>,
+    findings: &mut Findings,
+) {
+    if driver.require("", findings) {
+        let lower = driver.text().to_lowercase();
+        findings.names(driver.at, &lower, names::qualified_name(&lower));
     }
-    let at = Path::root("parameters");
-    let mut bytes = 0;
-    let mut count = 0;
-    for (key, value) in entries(object, "parameters") {
-        if key.is_empty() {
-            findings.invalid(at, key, "field can not be empty.");
-        }
-        count += 1;
-        bytes += key.len() + value.as_str().map_or(0, str::len);
+    if parameters.keys().any(str::is_empty) {
+        findings.invalid(parameters.at, "", "field can not be empty.");
     }
-    if count > PARAMETERS_MAX {
-        findings.too_long(at, PARAMETERS_MAX);
-    } else if bytes > PARAMETERS_BYTES_MAX {
-        findings.too_long(at, PARAMETERS_BYTES_MAX);
+    if parameters.len() > PARAMETERS_MAX {
+        findings.too_long(parameters.at, PARAMETERS_MAX);
+    } else if parameters.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > PARAMETERS_BYTES_MAX {
+        findings.too_long(parameters.at, PARAMETERS_BYTES_MAX);
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    validate_driver_and_parameters(object, "provisioner", &mut findings);
-    findings.one_of(Path::root("reclaimPolicy"), text(object, "reclaimPolicy"), &["Delete", "Retain"]);
-    if has(object, "volumeBindingMode") {
-        let mode = text(object, "volumeBindingMode");
-        findings.one_of(Path::root("volumeBindingMode"), mode, &["Immediate", "WaitForFirstConsumer"]);
-    } else {
-        findings.required(Path::root("volumeBindingMode"), "");
-    }
-    findings.done()
+    findings_of::<StorageClass>(object, |class, findings| {
+        validate_driver_and_parameters(
+            class.field(StorageClass::PROVISIONER),
+            class.field(StorageClass::PARAMETERS),
+            findings,
+        );
+        class.field(StorageClass::RECLAIM_POLICY).supported(&["Delete", "Retain"], findings);
+        let mode = class.field(StorageClass::VOLUME_BINDING_MODE);
+        if !mode.is_set() {
+            findings.required(mode.at, "");
+        }
+        mode.known(findings);
+    })
+}
+
+fn validate_update(new: &Value, old: &Value) -> Causes {
+    findings_of::<StorageClass>(new, |class, findings| {
+        let old = StorageClass::of(old);
+        class.immutable_unshown(StorageClass::PARAMETERS, old, findings);
+        class.immutable_unshown(StorageClass::PROVISIONER, old, findings);
+        class.immutable_unshown(StorageClass::RECLAIM_POLICY, old, findings);
+        class.immutable_unshown(StorageClass::VOLUME_BINDING_MODE, old, findings);
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let class = StorageClass::of(object);
     vec![
-        text(object, "provisioner").into(),
-        text(object, "reclaimPolicy").into(),
-        text(object, "volumeBindingMode").into(),
-        is_true(object, "allowVolumeExpansion").into(),
+        class.provisioner().into(),
+        class.text(StorageClass::RECLAIM_POLICY).unwrap_or_default().into(),
+        class.text(StorageClass::VOLUME_BINDING_MODE).unwrap_or_default().into(),
+        class.allow_volume_expansion().unwrap_or(false).into(),
         age(object, now_us),
     ]
 }

@@ -1,11 +1,15 @@
 //! StorageVersionMigration (storagemigration.k8s.io/v1): a request to write every object of a resource anew.
 
 use api_json::Value;
+use api_types::View;
+use api_types::meta::GroupResource;
+use api_types::storagemigration::{
+    StorageVersionMigration as Migration, StorageVersionMigrationSpec as Spec, StorageVersionMigrationStatus as Status,
+};
 
 use crate::kind::{column, status};
-use crate::path::text;
-use crate::validation::conditions::{self, holds};
-use crate::validation::{check, immutable};
+use crate::validation::conditions;
+use crate::validation::{findings_at, immutable_fields};
 use crate::{Causes, Cell, Kind, Scope, Strategy, names, strategy};
 
 /// StorageVersionMigration.
@@ -19,13 +23,14 @@ pub static STORAGE_VERSION_MIGRATION: Kind = Kind {
     subresources: &[status("StorageVersionMigration")],
     strategy: Strategy {
         validate: |migration| {
-            check(migration, "spec.resource", |resource, findings| {
-                resource.get("resource").require("resource is required to be set", findings);
-                resource.get("resource").optional_name(names::dns1035_label, findings);
-                resource.get("group").optional_name(names::dns1123_subdomain, findings);
+            findings_at(migration, Migration::SPEC, |spec, findings| {
+                let resource = spec.field(Spec::RESOURCE);
+                resource.field(GroupResource::RESOURCE).require("resource is required to be set", findings);
+                resource.field(GroupResource::RESOURCE).optional_name(names::dns1035_label, findings);
+                resource.field(GroupResource::GROUP).optional_name(names::dns1123_subdomain, findings);
             })
         },
-        validate_update: |new, old| immutable(new, old, &["spec"]),
+        validate_update: |new, old| immutable_fields(new, old, &[Migration::SPEC]),
         validate_status,
         unconditional_update: false,
         ..strategy::STATUS_ONLY
@@ -36,29 +41,32 @@ pub static STORAGE_VERSION_MIGRATION: Kind = Kind {
 };
 
 fn validate_status(new: &Value, old: &Value) -> Causes {
-    check(new, "status", |status, findings| {
-        let (version, list) = (status.get("resourceVersion"), status.get("conditions"));
+    findings_at(new, Migration::STATUS, |status, findings| {
+        let old = Migration::of(old).status();
+        let (version, list) = (status.field(Status::RESOURCE_VERSION), status.field(Status::CONDITIONS));
         if version.text().starts_with('0') || !version.text().bytes().all(|byte| byte.is_ascii_digit()) {
             version.invalid(&format!("resource version is not well formed: {}", version.text()), findings);
         }
         conditions::validate(list, findings);
-        if !text(&old["status"], "resourceVersion").is_empty() {
-            findings.immutable(version.at, version.value, &old["status"]["resourceVersion"]);
+        if !old.resource_version().is_empty() {
+            status.immutable(Status::RESOURCE_VERSION, old, findings);
         }
-        if holds(new, "Succeeded") && holds(new, "Failed") {
+        if list.is_true("Succeeded") && list.is_true("Failed") {
             list.invalid("Both success and failed conditions cannot be true at the same time", findings);
         }
         for (kind, shown) in [("Succeeded", "Success"), ("Failed", "Failed")] {
-            if holds(old, kind) && !holds(new, kind) {
+            if old.conditions().is_true(kind) && !list.is_true(kind) {
                 list.invalid(&format!("{shown} condition cannot be set to false once it is true"), findings);
             }
         }
     })
 }
 
-fn cells(migration: &Value, _: i64) -> Vec<Cell> {
-    let resource = &migration["spec"]["resource"];
-    let name = format!("{}.{}", text(resource, "resource"), text(resource, "group"));
-    let state = ["Succeeded", "Failed", "Running"].into_iter().find(|kind| holds(migration, kind));
+fn cells(object: &Value, _: i64) -> Vec<Cell> {
+    let migration = Migration::of(object);
+    let resource = migration.spec().resource();
+    let name = format!("{}.{}", resource.resource(), resource.group());
+    let state =
+        ["Succeeded", "Failed", "Running"].into_iter().find(|kind| migration.status().conditions().is_true(kind));
     vec![name.trim_end_matches('.').into(), state.unwrap_or("Unknown").into()]
 }

@@ -1,14 +1,23 @@
 //! PersistentVolume.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{
+    CSIPersistentVolumeSource, HostPathType, HostPathVolumeSource, LocalVolumeSource, NFSVolumeSource, NodeSelector,
+    PersistentVolume, PersistentVolumeMode, PersistentVolumePhase as Phase,
+    PersistentVolumeReclaimPolicy as ReclaimPolicy, PersistentVolumeSpec as Spec, PersistentVolumeStatus as Status,
+    VolumeNodeAffinity,
+};
+use api_types::{Enum, Field, View, typed};
 
-use super::{VOLUME_MODES, access_modes, short_modes};
+use super::{access_modes, short_modes};
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::{age, column, keep_all_but_status, keep_status, status, wide};
-use crate::path::{Path, count, default, default_text, entries, has, items, part, set, text};
-use crate::quantity::{Quantity, canonicalize_list};
-use crate::selector::validate_node_selector;
+use crate::path::Path;
+use crate::quantity::canonicalize_list;
+use crate::selector::validate_nodes;
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Scope, Strategy, names};
 
@@ -24,8 +33,10 @@ pub static PERSISTENT_VOLUME: Kind = Kind {
     strategy: Strategy {
         default: set_defaults,
         prepare_create: |object| {
-            let now = object["metadata"]["creationTimestamp"].clone();
-            set(object, "status", json!({"phase": "Pending", "lastPhaseTransitionTime": now}));
+            let volume = PersistentVolume::of_mut(object);
+            let now = volume.metadata().creation_timestamp();
+            let status = typed!(Status { phase: Phase::Pending, last_phase_transition_time: now });
+            volume.set_status(status);
         },
         prepare_update: keep_status,
         prepare_status: keep_all_but_status,
@@ -51,184 +62,169 @@ pub static PERSISTENT_VOLUME: Kind = Kind {
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
 /// Annotations that fields came in place of.
 const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
     ("volume.beta.kubernetes.io/storage-class", "deprecated since v1.8; use \"storageClassName\" attribute instead"),
     ("volume.beta.kubernetes.io/mount-options", "deprecated since v1.31; use \"mountOptions\" attribute instead"),
 ];
-/// Volume sources whose driver Kubernetes has removed.
-const DEPRECATED_SOURCES: &[(&str, &str, &str)] = &[
-    ("cephfs", "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
-    ("photonPersistentDisk", "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
-    ("scaleIO", "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
-    ("storageos", "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
-    ("glusterfs", "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
-    ("rbd", "rbd", "deprecated in v1.28, non-functional in v1.31+"),
+/// Volume sources whose driver Kubernetes has removed, and what its warnings call them.
+const DEPRECATED_SOURCES: &[(Field<Spec, Value>, &str, &str)] = &[
+    (Spec::CEPHFS.untyped(), "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
+    (Spec::PHOTON_PERSISTENT_DISK.untyped(), "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
+    (Spec::SCALE_IO.untyped(), "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
+    (Spec::STORAGEOS.untyped(), "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
+    (Spec::GLUSTERFS.untyped(), "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
+    (Spec::RBD.untyped(), "rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
 /// Fields of a spec that name what the volume is.
-const SOURCES: &[&str] = &[
-    "hostPath",
-    "gcePersistentDisk",
-    "awsElasticBlockStore",
-    "glusterfs",
-    "flocker",
-    "nfs",
-    "rbd",
-    "quobyte",
-    "cephfs",
-    "iscsi",
-    "cinder",
-    "fc",
-    "flexVolume",
-    "azureFile",
-    "vsphereVolume",
-    "photonPersistentDisk",
-    "portworxVolume",
-    "azureDisk",
-    "scaleIO",
-    "local",
-    "storageos",
-    "csi",
+const SOURCES: &[Field<Spec, Value>] = &[
+    Spec::HOST_PATH.untyped(),
+    Spec::GCE_PERSISTENT_DISK.untyped(),
+    Spec::AWS_ELASTIC_BLOCK_STORE.untyped(),
+    Spec::GLUSTERFS.untyped(),
+    Spec::FLOCKER.untyped(),
+    Spec::NFS.untyped(),
+    Spec::RBD.untyped(),
+    Spec::QUOBYTE.untyped(),
+    Spec::CEPHFS.untyped(),
+    Spec::ISCSI.untyped(),
+    Spec::CINDER.untyped(),
+    Spec::FC.untyped(),
+    Spec::FLEX_VOLUME.untyped(),
+    Spec::AZURE_FILE.untyped(),
+    Spec::VSPHERE_VOLUME.untyped(),
+    Spec::PHOTON_PERSISTENT_DISK.untyped(),
+    Spec::PORTWORX_VOLUME.untyped(),
+    Spec::AZURE_DISK.untyped(),
+    Spec::SCALE_IO.untyped(),
+    Spec::LOCAL.untyped(),
+    Spec::STORAGEOS.untyped(),
+    Spec::CSI.untyped(),
 ];
 
 fn warnings(volume: &Value) -> Vec<String> {
     let mut warnings = Warnings::default();
-    let spec = &volume["spec"];
-    warnings.annotations(&volume["metadata"], Path::root("metadata"), DEPRECATED_ANNOTATIONS);
-    if text(spec, "persistentVolumeReclaimPolicy") == "Recycle" {
+    let (metadata, spec) =
+        (Cursor::top(volume, PersistentVolume::METADATA), Cursor::top(volume, PersistentVolume::SPEC));
+    warnings.annotations(metadata.value, metadata.at, DEPRECATED_ANNOTATIONS);
+    if spec.persistent_volume_reclaim_policy() == Some(ReclaimPolicy::Recycle) {
         let message = "The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.";
-        warnings.at(SPEC.field("persistentVolumeReclaimPolicy"), message);
+        warnings.at(spec.at.child(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY), message);
     }
-    let terms = Path::root("spec.nodeAffinity.required.nodeSelectorTerms");
-    for (index, term) in items(&spec["nodeAffinity"]["required"], "nodeSelectorTerms").iter().enumerate() {
-        warnings.node_selector_term(term, terms.index(index), false);
+    let affinity = spec.field(Spec::NODE_AFFINITY);
+    for term in affinity.field(VolumeNodeAffinity::REQUIRED).field(NodeSelector::NODE_SELECTOR_TERMS).items() {
+        warnings.node_selector_term(term.value, term.at, false);
     }
-    for (_, name, message) in DEPRECATED_SOURCES.iter().filter(|(source, ..)| has(spec, source)) {
-        warnings.at(SPEC.field(name), message);
+    for (_, name, message) in DEPRECATED_SOURCES.iter().filter(|(source, ..)| spec.has(*source)) {
+        warnings.at(spec.at.field(name), message);
     }
     warnings.done()
 }
 
 fn set_defaults(object: &mut Value) {
-    if let Some(spec) = part(object, "spec") {
-        default_text(spec, "persistentVolumeReclaimPolicy", "Retain");
-        default(spec, "volumeMode", || "Filesystem".into());
-        if let Some(capacity) = part(spec, "capacity") {
-            canonicalize_list(capacity);
+    let volume = PersistentVolume::of_mut(object);
+    if let Some(spec) = volume.get_mut(PersistentVolume::SPEC) {
+        spec.default_text(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY, ReclaimPolicy::Retain);
+        spec.set_default(Spec::VOLUME_MODE, PersistentVolumeMode::Filesystem);
+        if let Some(capacity) = spec.get_mut(Spec::CAPACITY) {
+            canonicalize_list(capacity.json_mut());
         }
-        if let Some(path) = part(spec, "hostPath") {
-            default(path, "type", || "".into());
+        if let Some(path) = spec.get_mut(Spec::HOST_PATH) {
+            path.set_default(HostPathVolumeSource::TYPE, HostPathType::Unset);
         }
     }
-    if let Some(status) = part(object, "status") {
-        default_text(status, "phase", "Pending");
+    if let Some(status) = volume.get_mut(PersistentVolume::STATUS) {
+        status.default_text(Status::PHASE, Phase::Pending);
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    access_modes(spec, "", SPEC, &mut findings);
-    let at = SPEC.field("capacity");
-    if count(spec, "capacity") == 0 {
-        findings.required(at, "");
-    }
-    if !has(&spec["capacity"], "storage") || count(spec, "capacity") > 1 {
-        findings.unsupported(at, &spec["capacity"], &["storage"]);
-    }
-    for (name, amount) in entries(spec, "capacity") {
-        if Quantity::of_json(amount).is_none_or(|size| !size.sign().is_gt()) {
-            findings.invalid(at.key(name), amount, "must be greater than zero");
+    findings_at(object, PersistentVolume::SPEC, |spec, findings| {
+        access_modes(spec.field(Spec::ACCESS_MODES), "", findings);
+        let capacity = spec.field(Spec::CAPACITY);
+        if capacity.is_empty() {
+            findings.required(capacity.at, "");
         }
-    }
-    let policy = text(spec, "persistentVolumeReclaimPolicy");
-    findings.one_of(SPEC.field("persistentVolumeReclaimPolicy"), policy, &["Delete", "Recycle", "Retain"]);
-    if has(spec, "nodeAffinity") {
-        let at = SPEC.field("nodeAffinity");
-        let required = &spec["nodeAffinity"]["required"];
-        if required.is_object() {
-            validate_node_selector(required, at.field("required"), &mut findings);
-        } else {
-            findings.required(at.field("required"), "must specify required node constraints");
+        if !capacity.contains_key("storage") || capacity.len() > 1 {
+            findings.unsupported(capacity.at, capacity.value, &["storage"]);
         }
-    }
-    source(spec, &mut findings);
-    let class = text(spec, "storageClassName");
-    if !class.is_empty() {
-        findings.names(SPEC.field("storageClassName"), class, names::dns1123_subdomain(class));
-    }
-    if has(spec, "volumeMode") {
-        findings.one_of(SPEC.field("volumeMode"), text(spec, "volumeMode"), VOLUME_MODES);
-    }
-    findings.done()
+        for (_, amount) in capacity.entries() {
+            if amount.quantity().is_none_or(|size| !size.sign().is_gt()) {
+                amount.invalid("must be greater than zero", findings);
+            }
+        }
+        spec.field(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY).supported(ReclaimPolicy::NAMES, findings);
+        if let Some(affinity) = spec.find(Spec::NODE_AFFINITY) {
+            let required = affinity.field(VolumeNodeAffinity::REQUIRED);
+            if required.require("must specify required node constraints", findings) {
+                validate_nodes(required, findings);
+            }
+        }
+        source(spec, findings);
+        spec.field(Spec::STORAGE_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
+        spec.field(Spec::VOLUME_MODE).known(findings);
+    })
 }
 
-fn source(spec: &Value, findings: &mut Findings) {
-    let mut sources = 0;
-    for name in SOURCES.iter().filter(|name| has(spec, name)) {
-        sources += 1;
-        let (source, at) = (&spec[*name], SPEC.field(name));
-        if sources > 1 {
-            findings.forbidden(at, "may not specify more than 1 volume type");
-            continue;
-        }
-        let required: &[&str] = match *name {
-            "hostPath" | "local" => &["path"],
-            "nfs" => &["server", "path"],
-            "csi" => &["driver", "volumeHandle"],
-            _ => &[],
-        };
-        for field in required.iter().filter(|field| text(source, field).is_empty()) {
-            findings.required(at.field(field), "");
-        }
-        if *name == "local" && !has(spec, "nodeAffinity") {
-            findings.required(SPEC.field("nodeAffinity"), "Local volume requires node affinity");
-        }
+fn source(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    let mut given = SOURCES.iter().filter_map(|name| spec.find(*name));
+    let Some(first) = given.next() else { return findings.required(spec.at, "must specify a volume type") };
+    // Only the first source is judged.
+    let is_first = |value: &Value| std::ptr::eq(value, first.value);
+    if let Some(host_path) = spec.find(Spec::HOST_PATH) {
+        host_path.field(HostPathVolumeSource::PATH).require("", findings);
+    } else if let Some(nfs) = spec.find(Spec::NFS).filter(|nfs| is_first(nfs.value)) {
+        nfs.field(NFSVolumeSource::SERVER).require("", findings);
+        nfs.field(NFSVolumeSource::PATH).require("", findings);
+    } else if let Some(local) = spec.find(Spec::LOCAL).filter(|local| is_first(local.value)) {
+        local.field(LocalVolumeSource::PATH).require("", findings);
+        spec.field(Spec::NODE_AFFINITY).require("Local volume requires node affinity", findings);
+    } else if let Some(csi) = spec.find(Spec::CSI).filter(|csi| is_first(csi.value)) {
+        csi.field(CSIPersistentVolumeSource::DRIVER).require("", findings);
+        csi.field(CSIPersistentVolumeSource::VOLUME_HANDLE).require("", findings);
     }
-    if sources == 0 {
-        findings.required(SPEC, "must specify a volume type");
-    }
+    given.for_each(|other| other.forbid("may not specify more than 1 volume type", findings));
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (new, old) = (&new["spec"], &old["spec"]);
-    if SOURCES.iter().any(|name| !same(&new[*name], &old[*name])) {
-        let at = Path::root("spec.persistentvolumesource");
-        findings.forbidden(at, "spec.persistentvolumesource is immutable after creation");
-    }
-    findings.immutable(Path::root("volumeMode"), &new["volumeMode"], &old["volumeMode"]);
-    if has(old, "nodeAffinity") {
-        findings.immutable(Path::root("nodeAffinity"), &new["nodeAffinity"], &old["nodeAffinity"]);
-    }
-    findings.done()
+    findings_at(new, PersistentVolume::SPEC, |spec, findings| {
+        let old = PersistentVolume::of(old).spec();
+        if SOURCES.iter().any(|name| !same(spec.get(*name), old.get(*name))) {
+            let at = Path::root("spec.persistentvolumesource");
+            findings.forbidden(at, "spec.persistentvolumesource is immutable after creation");
+        }
+        let spec = spec.shown_at(Path::OBJECT);
+        spec.immutable(Spec::VOLUME_MODE, old, findings);
+        if old.has(Spec::NODE_AFFINITY) {
+            spec.immutable(Spec::NODE_AFFINITY, old, findings);
+        }
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let (spec, status) = (&object["spec"], &object["status"]);
-    let phase = if has(&object["metadata"], "deletionTimestamp") { "Terminating" } else { text(status, "phase") };
-    let unset = |field: &str| if has(spec, field) { text(spec, field) } else { "<unset>" };
-    let claim = match &spec["claimRef"] {
-        Value::Null => String::new(),
-        claim => format!("{}/{}", text(claim, "namespace"), text(claim, "name")),
-    };
+    let volume = PersistentVolume::of(object);
+    let (spec, status) = (volume.spec(), volume.status());
+    let is_deleted = volume.metadata().deletion_timestamp().is_present();
+    let phase = if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
+    let claim = spec.claim_ref().present().map(|claim| format!("{}/{}", claim.namespace(), claim.name()));
     vec![
-        Quantity::of_json(&spec["capacity"]["storage"]).unwrap_or_default().to_string().into(),
-        short_modes(spec).into(),
-        text(spec, "persistentVolumeReclaimPolicy").into(),
+        spec.capacity().at("storage").quantity().unwrap_or_default().to_string().into(),
+        short_modes(spec.access_modes()).into(),
+        spec.text(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY).unwrap_or_default().into(),
         phase.into(),
-        claim.into(),
-        text(spec, "storageClassName").into(),
-        unset("volumeAttributesClassName").into(),
-        text(status, "reason").into(),
+        claim.unwrap_or_default().into(),
+        spec.storage_class_name().into(),
+        spec.text(Spec::VOLUME_ATTRIBUTES_CLASS_NAME).unwrap_or("<unset>").into(),
+        status.reason().into(),
         age(object, now_us),
-        unset("volumeMode").into(),
+        spec.text(Spec::VOLUME_MODE).unwrap_or("<unset>").into(),
     ]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

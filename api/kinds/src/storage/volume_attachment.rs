@@ -1,12 +1,17 @@
 //! VolumeAttachment (storage.k8s.io/v1): a volume is to be attached to a node.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{CSIPersistentVolumeSource, PersistentVolumeSpec};
+use api_types::storage::{
+    VolumeAttachment, VolumeAttachmentSource as Source, VolumeAttachmentSpec as Spec, VolumeAttachmentStatus as Status,
+    VolumeError,
+};
+use api_types::{View, typed};
 
 use super::{CSI_BASE, access_modes};
 use crate::findings::Findings;
-use crate::kind::{age, boolean, column, set_status, status};
-use crate::path::{is_true, text};
-use crate::validation::{Field, check, driver_name, immutable};
+use crate::kind::{age, boolean, column, status};
+use crate::validation::{Cursor, driver_name, findings_at, immutable_fields};
 use crate::{Cell, Kind, Strategy, names, strategy};
 
 /// Kubernetes' limits.
@@ -21,10 +26,10 @@ pub static VOLUME_ATTACHMENT: Kind = Kind {
     schema: "io.k8s.api.storage.v1.VolumeAttachment",
     subresources: &[status("VolumeAttachment")],
     strategy: Strategy {
-        prepare_create: |attachment| set_status(attachment, json!({"attached": false})),
-        validate: |attachment| check(attachment, "spec", validate),
-        validate_update: |new, old| immutable(new, old, &["spec"]),
-        validate_status: |new, _| check(new, "status", validate_status),
+        prepare_create: |object| VolumeAttachment::of_mut(object).set_status(typed!(Status { attached: false })),
+        validate: |attachment| findings_at(attachment, VolumeAttachment::SPEC, validate),
+        validate_update: |new, old| immutable_fields(new, old, &[VolumeAttachment::SPEC]),
+        validate_status: |new, _| findings_at(new, VolumeAttachment::STATUS, validate_status),
         unconditional_update: false,
         ..strategy::STATUS_ONLY
     },
@@ -33,46 +38,52 @@ pub static VOLUME_ATTACHMENT: Kind = Kind {
     ..CSI_BASE
 };
 
-fn validate(spec: Field<'_>, findings: &mut Findings) {
-    driver_name(spec.get("attacher"), findings);
-    let source = spec.get("source");
+fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    driver_name(spec.field(Spec::ATTACHER), findings);
+    let source = spec.field(Spec::SOURCE);
     let message = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
-    match (source.find("persistentVolumeName"), source.find("inlineVolumeSpec")) {
+    match (source.find(Source::PERSISTENT_VOLUME_NAME), source.find(Source::INLINE_VOLUME_SPEC)) {
         (None, None) => findings.required(source.at, message),
         (Some(_), Some(_)) => findings.forbidden(source.at, message),
         (Some(name), None) => name.required_name(names::dns1123_subdomain, findings),
-        (None, Some(inline)) => {
-            for name in ["claimRef", "capacity", "nodeAffinity", "storageClassName"] {
-                inline.get(name).forbid("may not be specified in the context of inline volumes", findings);
-            }
-            if inline.get("csi").require("has to be specified in the context of inline volumes", findings) {
-                driver_name(inline.get("csi.driver"), findings);
-                inline.get("csi.volumeHandle").require("", findings);
-            }
-            access_modes(inline.value, "", inline.at, findings);
-        }
+        (None, Some(inline)) => validate_inline(inline, findings),
     }
-    spec.get("nodeName").name(names::dns1123_subdomain, findings);
+    spec.field(Spec::NODE_NAME).name(names::dns1123_subdomain, findings);
 }
 
-fn validate_status(status: Field<'_>, findings: &mut Findings) {
-    let metadata = status.get("attachmentMetadata");
-    if metadata.entries().map(|(key, value)| key.len() + value.text().len()).sum::<usize>() > METADATA_BYTES_MAX {
+fn validate_inline(volume: Cursor<'_, PersistentVolumeSpec>, findings: &mut Findings) {
+    let message = "may not be specified in the context of inline volumes";
+    volume.field(PersistentVolumeSpec::CLAIM_REF).forbid(message, findings);
+    volume.field(PersistentVolumeSpec::CAPACITY).forbid(message, findings);
+    volume.field(PersistentVolumeSpec::NODE_AFFINITY).forbid(message, findings);
+    volume.field(PersistentVolumeSpec::STORAGE_CLASS_NAME).forbid(message, findings);
+    let csi = volume.field(PersistentVolumeSpec::CSI);
+    if csi.require("has to be specified in the context of inline volumes", findings) {
+        driver_name(csi.field(CSIPersistentVolumeSource::DRIVER), findings);
+        csi.field(CSIPersistentVolumeSource::VOLUME_HANDLE).require("", findings);
+    }
+    access_modes(volume.field(PersistentVolumeSpec::ACCESS_MODES), "", findings);
+}
+
+fn validate_status(status: Cursor<'_, Status>, findings: &mut Findings) {
+    let metadata = status.field(Status::ATTACHMENT_METADATA);
+    if metadata.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > METADATA_BYTES_MAX {
         findings.too_long(metadata.at, METADATA_BYTES_MAX);
     }
-    for error in [status.get("attachError"), status.get("detachError")] {
-        error.get("message").max_bytes(MESSAGE_BYTES_MAX, findings);
-        error.get("errorCode").within(0.., "must be between 0 and 2147483647, inclusive", findings);
+    for error in [status.field(Status::ATTACH_ERROR), status.field(Status::DETACH_ERROR)] {
+        error.field(VolumeError::MESSAGE).max_bytes(MESSAGE_BYTES_MAX, findings);
+        error.field(VolumeError::ERROR_CODE).within(0.., "must be between 0 and 2147483647, inclusive", findings);
     }
 }
 
-fn cells(attachment: &Value, now_us: i64) -> Vec<Cell> {
-    let spec = &attachment["spec"];
+fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
+    let attachment = VolumeAttachment::of(object);
+    let spec = attachment.spec();
     vec![
-        text(spec, "attacher").into(),
-        text(&spec["source"], "persistentVolumeName").into(),
-        text(spec, "nodeName").into(),
-        is_true(&attachment["status"], "attached").into(),
-        age(attachment, now_us),
+        spec.attacher().into(),
+        spec.source().persistent_volume_name().into(),
+        spec.node_name().into(),
+        attachment.status().attached().unwrap_or(false).into(),
+        age(object, now_us),
     ]
 }

@@ -1,9 +1,11 @@
 //! Building blocks of validation: a value with its path, and the checks that many kinds share.
 
+mod checks;
 pub(crate) mod conditions;
 mod cursor;
 mod field;
 
+pub(crate) use checks::{findings_at, immutable_fields};
 pub(crate) use cursor::Cursor;
 pub(crate) use field::Field;
 
