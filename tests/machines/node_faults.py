@@ -12,9 +12,12 @@ import itertools
 import random
 import sys
 import time
+from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
 
+import results
 from cluster import NODES
 from node_api import Nodes, container, holds, pod
 
@@ -144,7 +147,7 @@ def main():
         run = Run(nodes, args.seed)
         for name in list(args.nemesis or FAULTS) * args.rounds:
             if name == "clock_jumps" and not FAKETIME:
-                print(f"{name}: SKIPPED, faketime is not installed")
+                results.skip(f"nemesis {name}", "faketime is not installed")
             else:
                 print(f"{name}: no violation; orphans gone after {run.inject(FAULTS[name]):.1f} s", flush=True)
 
