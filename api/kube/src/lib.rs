@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use api_json::Value;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -144,19 +145,26 @@ impl Client {
     ///
     /// # Errors
     /// When that master refuses or does not answer.
-    pub async fn upgrade(&self, endpoint: &str, path: &str, protocol: &str) -> Result<Upgraded, Error> {
-        let mut tls = ClientConfig::clone(&self.inner.tls.lock());
-        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let request =
-            Request::get(path).header("host", endpoint).header("connection", "Upgrade").header("upgrade", protocol);
-        let request = request.body(()).map_err(|error| Error::Malformed(error.to_string()))?;
-        let answer = http1::send(connect::dial(endpoint, &Arc::new(tls)).await?, request);
-        let response =
-            tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(Error::broken)?.map_err(Error::broken)?;
-        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(refusal(response).await);
-        }
-        hyper::upgrade::on(response).await.map_err(Error::broken)
+    pub fn upgrade<'a>(
+        &'a self,
+        endpoint: &'a str,
+        path: &'a str,
+        protocol: &'a str,
+    ) -> BoxFuture<'a, Result<Upgraded, Error>> {
+        Box::pin(async move {
+            let mut tls = ClientConfig::clone(&self.inner.tls.lock());
+            tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+            let request =
+                Request::get(path).header("host", endpoint).header("connection", "Upgrade").header("upgrade", protocol);
+            let request = request.body(()).map_err(|error| Error::Malformed(error.to_string()))?;
+            let answer = http1::send(connect::dial(endpoint, &Arc::new(tls)).await?, request);
+            let response =
+                tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(Error::broken)?.map_err(Error::broken)?;
+            if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+                return Err(refusal(response).await);
+            }
+            hyper::upgrade::on(response).await.map_err(Error::broken)
+        })
     }
 
     async fn call(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<Value, Error> {
@@ -171,49 +179,52 @@ impl Client {
         tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(|_| Error::Broken("no answer in time".to_owned()))?
     }
 
-    /// Sends a request over the connection at hand, and over new ones while it breaks.
-    async fn exchange(
-        &self,
+    /// Sends a request over the connection at hand, and over new ones while it breaks. Boxed, so that hyper's client is compiled
+    /// here and not again in every crate that polls a call.
+    fn exchange<'a>(
+        &'a self,
         method: Method,
-        path: &str,
-        kind: &str,
+        path: &'a str,
+        kind: &'a str,
         body: Bytes,
-    ) -> Result<http::Response<Incoming>, Error> {
-        let mut last = Error::Broken("there is no endpoint".to_owned());
-        for attempt in 0..ATTEMPTS {
-            if attempt > 0 {
-                tokio::time::sleep(PAUSE).await;
-            }
-            let mut sender = match self.sender().await {
-                Ok(sender) => sender,
-                Err(error) => {
-                    last = error;
-                    continue;
+    ) -> BoxFuture<'a, Result<http::Response<Incoming>, Error>> {
+        Box::pin(async move {
+            let mut last = Error::Broken("there is no endpoint".to_owned());
+            for attempt in 0..ATTEMPTS {
+                if attempt > 0 {
+                    tokio::time::sleep(PAUSE).await;
                 }
-            };
-            let mut request = Request::builder();
-            if let Some(token) = &self.inner.token {
-                request = request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
-            }
-            let request = request
-                .method(method.clone())
-                .uri(format!("https://trireme{path}"))
-                .header(http::header::CONTENT_TYPE, kind)
-                .body(Full::new(body.clone()))
-                .map_err(|error| Error::Malformed(error.to_string()))?;
-            match sender.send_request(request).await {
-                // A master that is stopping says so; another one will do.
-                Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE && attempt + 1 < ATTEMPTS => {
-                    self.disconnect().await;
+                let mut sender = match self.sender().await {
+                    Ok(sender) => sender,
+                    Err(error) => {
+                        last = error;
+                        continue;
+                    }
+                };
+                let mut request = Request::builder();
+                if let Some(token) = &self.inner.token {
+                    request = request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
                 }
-                Ok(response) => return Ok(response),
-                Err(error) => {
-                    self.disconnect().await;
-                    last = Error::broken(error);
+                let request = request
+                    .method(method.clone())
+                    .uri(format!("https://trireme{path}"))
+                    .header(http::header::CONTENT_TYPE, kind)
+                    .body(Full::new(body.clone()))
+                    .map_err(|error| Error::Malformed(error.to_string()))?;
+                match sender.send_request(request).await {
+                    // A master that is stopping says so; another one will do.
+                    Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE && attempt + 1 < ATTEMPTS => {
+                        self.disconnect().await;
+                    }
+                    Ok(response) => return Ok(response),
+                    Err(error) => {
+                        self.disconnect().await;
+                        last = Error::broken(error);
+                    }
                 }
             }
-        }
-        Err(last)
+            Err(last)
+        })
     }
 
     async fn sender(&self) -> Result<Sender, Error> {

@@ -1,6 +1,7 @@
 //! The backup target: a folder or a bucket, behind one interface.
 
 use anyhow::{Context, Result};
+use futures::future::BoxFuture;
 
 use crate::folder::Folder;
 use crate::location::Location;
@@ -32,21 +33,23 @@ impl BackupTarget {
     ///
     /// # Errors
     /// When the place cannot be read.
-    pub async fn list(&self, cluster: Option<&str>) -> Result<Vec<StoredBackup>> {
-        let found = match self {
-            Self::Folder(folder) => folder.list().await?,
-            Self::S3(bucket) => bucket.list().await?,
-        };
-        let mut all: Vec<StoredBackup> = found
-            .into_iter()
-            .filter_map(|StoredObject { name, bytes }| {
-                let BackupName { taken_s, revision, .. } =
-                    BackupName::parse(&name).filter(|said| cluster.is_none_or(|cluster| said.is_of(cluster)))?;
-                Some(StoredBackup { name, taken_s, revision, bytes })
-            })
-            .collect();
-        all.sort_by(|a, b| (a.taken_s, a.revision, &a.name).cmp(&(b.taken_s, b.revision, &b.name)));
-        Ok(all)
+    pub fn list<'a>(&'a self, cluster: Option<&'a str>) -> BoxFuture<'a, Result<Vec<StoredBackup>>> {
+        Box::pin(async move {
+            let found = match self {
+                Self::Folder(folder) => folder.list().await?,
+                Self::S3(bucket) => bucket.list().await?,
+            };
+            let mut all: Vec<StoredBackup> = found
+                .into_iter()
+                .filter_map(|StoredObject { name, bytes }| {
+                    let BackupName { taken_s, revision, .. } =
+                        BackupName::parse(&name).filter(|said| cluster.is_none_or(|cluster| said.is_of(cluster)))?;
+                    Some(StoredBackup { name, taken_s, revision, bytes })
+                })
+                .collect();
+            all.sort_by(|a, b| (a.taken_s, a.revision, &a.name).cmp(&(b.taken_s, b.revision, &b.name)));
+            Ok(all)
+        })
     }
 
     /// Writes a backup, which appears whole or not at all.
@@ -62,12 +65,14 @@ impl BackupTarget {
     ///
     /// # Errors
     /// When there is no such thing, or it cannot be read.
-    pub async fn get(&self, name: &str) -> Result<DownloadChunks> {
-        match self {
-            Self::Folder(folder) => folder.get(name).await,
-            Self::S3(bucket) => bucket.get(name).await,
-        }
-        .with_context(|| format!("reading {name}"))
+    pub fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<DownloadChunks>> {
+        Box::pin(async move {
+            match self {
+                Self::Folder(folder) => folder.get(name).await,
+                Self::S3(bucket) => bucket.get(name).await,
+            }
+            .with_context(|| format!("reading {name}"))
+        })
     }
 
     /// Removes a backup. One that is gone already is no error.

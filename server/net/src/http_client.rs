@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -94,29 +95,35 @@ impl HttpClient {
     ///
     /// # Errors
     /// As [`HttpClient::send`].
-    pub async fn send_within(&self, request: Request<Bytes>, limits: StallLimits) -> Result<Response<Incoming>> {
-        let uri = request.uri().clone();
-        let host = uri.host().context("a URL without a host")?;
-        let is_tls = uri.scheme_str() == Some("https");
-        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        let place = format!("{host}:{port}");
-        let bare = host.trim_matches(['[', ']']);
-        let connecting = async {
-            let socket = TcpStream::connect((bare, port)).await?;
-            socket.set_nodelay(true)?;
-            anyhow::Ok(socket)
-        };
-        let socket = within(CONNECT_LIMIT, connecting).await.with_context(|| format!("connecting to {place}"))?;
-        let answer = async {
-            if is_tls {
-                let name = ServerName::try_from(bare.to_owned())?;
-                let shaking = async { Ok(TlsConnector::from(self.tls.clone()).connect(name, socket).await?) };
-                exchange(within(CONNECT_LIMIT, shaking).await?, request, limits).await
-            } else {
-                exchange(socket, request, limits).await
-            }
-        };
-        answer.await.with_context(|| format!("asking {place}"))
+    pub fn send_within(
+        &self,
+        request: Request<Bytes>,
+        limits: StallLimits,
+    ) -> BoxFuture<'_, Result<Response<Incoming>>> {
+        Box::pin(async move {
+            let uri = request.uri().clone();
+            let host = uri.host().context("a URL without a host")?;
+            let is_tls = uri.scheme_str() == Some("https");
+            let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+            let place = format!("{host}:{port}");
+            let bare = host.trim_matches(['[', ']']);
+            let connecting = async {
+                let socket = TcpStream::connect((bare, port)).await?;
+                socket.set_nodelay(true)?;
+                anyhow::Ok(socket)
+            };
+            let socket = within(CONNECT_LIMIT, connecting).await.with_context(|| format!("connecting to {place}"))?;
+            let answer = async {
+                if is_tls {
+                    let name = ServerName::try_from(bare.to_owned())?;
+                    let shaking = async { Ok(TlsConnector::from(self.tls.clone()).connect(name, socket).await?) };
+                    exchange(within(CONNECT_LIMIT, shaking).await?, request, limits).await
+                } else {
+                    exchange(socket, request, limits).await
+                }
+            };
+            answer.await.with_context(|| format!("asking {place}"))
+        })
     }
 }
 
