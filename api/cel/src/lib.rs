@@ -29,5 +29,4 @@ pub use meter::{Budget, CALL_COST_MAX};
 pub use pattern::{Regex, compile_regex};
 pub use program::{Activation, Program};
 pub use types::Type;
-pub use value::time::parse_duration;
 pub use value::{AccessCheck, Authorizer, Decision, Val};

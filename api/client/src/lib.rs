@@ -29,5 +29,5 @@ pub use list::List;
 pub use maintenance::Backup;
 pub use masters::{Client, Options, Tls};
 pub use objects::ObjectWatch;
-pub use unverified_tls::unverified_tls;
+pub use unverified_tls::{probe_tls, unverified_tls};
 pub use watch::Watch;

@@ -106,6 +106,11 @@ fn start_logging(filter: &str, json: bool) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+    use std::time::Duration;
+
+    use clap::Arg;
+
     use super::*;
 
     #[test]
@@ -120,5 +125,79 @@ mod tests {
             "--name=m --data-dir=d --tls-dir=t --join=a:1 --cluster-id=c --audit-policy-file=p --audit-log-path=l";
         let line: Vec<_> = ["trireme", "server"].into_iter().chain(flags.split(' ')).map(Into::into).collect();
         assert_eq!(crate::settings::merge(&Cli::command(), line.clone()).unwrap(), line);
+    }
+
+    const MILLISECOND: Option<Duration> = Some(Duration::from_millis(1));
+    const SECOND: Option<Duration> = Some(Duration::from_secs(1));
+
+    /// Every flag for a time, with the unit of a bare number where it takes one.
+    const TIMES: [(&str, Option<Duration>); 20] = [
+        ("agent --certificate-ttl-s", SECOND),
+        ("agent --eviction-pressure-transition-seconds", SECOND),
+        ("agent --ready-delay-ms", MILLISECOND),
+        ("agent --shutdown-grace-seconds", SECOND),
+        ("agent --start-delay-ms", MILLISECOND),
+        ("agent --stop-delay-ms", MILLISECOND),
+        ("certs client --valid-days", Some(Duration::from_hours(24))),
+        ("certs issue --every-hours", Some(Duration::from_hours(1))),
+        ("certs issue --valid-days", Some(Duration::from_hours(24))),
+        ("cluster --timeout-s", SECOND),
+        ("cluster add --ttl-s", SECOND),
+        ("cluster add-node --ttl-s", SECOND),
+        ("health --timeout-ms", MILLISECOND),
+        ("server --authentication-token-webhook-cache-ttl", None),
+        ("server --authorization-webhook-cache-authorized-ttl", None),
+        ("server --authorization-webhook-cache-unauthorized-ttl", None),
+        ("server --backup-every", None),
+        ("server --backup-keep-for", None),
+        ("server --scrub-every", SECOND),
+        ("top --every-ms", MILLISECOND),
+    ];
+
+    /// The flags of a command and of those below it, each with the words that lead to it.
+    fn flags(prefix: &str, command: &clap::Command) -> Vec<(String, Arg)> {
+        let own =
+            command.get_arguments().filter_map(|arg| Some((format!("{prefix}--{}", arg.get_long()?), arg.clone())));
+        let below = command.get_subcommands().flat_map(|sub| flags(&format!("{prefix}{} ", sub.get_name()), sub));
+        own.chain(below).collect()
+    }
+
+    /// What a flag makes of a value. It holds either a `Duration` or a number of its unit.
+    fn time(flag: &Arg, unit: Option<Duration>, value: &str) -> Option<Duration> {
+        let alone = Arg::new("it").value_parser(flag.get_value_parser().clone());
+        let read = clap::Command::new("flag").arg(alone).try_get_matches_from(["flag", value]).ok()?;
+        let count = None
+            .or_else(|| read.try_get_one::<u32>("it").ok()?.copied())
+            .or_else(|| (*read.try_get_one::<u64>("it").ok()??).try_into().ok())
+            .or_else(|| (*read.try_get_one::<i32>("it").ok()??).try_into().ok());
+        count.map_or_else(|| read.get_one("it").copied(), |count| Some(unit? * count))
+    }
+
+    #[test]
+    fn every_flag_for_a_time_takes_units_and_its_bare_number() {
+        let all = flags("", &Cli::command());
+        for (name, unit) in TIMES {
+            let (_, flag) = all.iter().find(|(found, _)| found == name).expect(name);
+            // Kubernetes signs nothing for less than ten minutes.
+            let short = (name != "agent --certificate-ttl-s").then_some(Duration::from_secs(30));
+            assert_eq!(time(flag, unit, "30s"), short, "{name}");
+            assert_eq!(time(flag, unit, "6h"), Some(Duration::from_hours(6)), "{name}");
+            assert_eq!(time(flag, unit, "1h30m"), Some(Duration::from_mins(90)), "{name}");
+            assert_eq!(time(flag, unit, "2d"), Some(Duration::from_hours(48)), "{name}");
+            assert_eq!(time(flag, unit, "700"), unit.map(|unit| unit * 700), "{name}");
+            assert_eq!(time(flag, unit, "soon"), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_table_has_every_flag_that_is_named_like_a_time() {
+        let words = ["s", "ms", "seconds", "minutes", "hours", "days", "ttl", "every", "timeout", "period", "interval"];
+        let is_time = |(name, flag): &(String, Arg)| {
+            flag.get_value_names().is_some_and(|names| names[0] == "TIME")
+                || name.split('-').any(|word| words.contains(&word))
+        };
+        let found: BTreeSet<String> =
+            flags("", &Cli::command()).into_iter().filter(is_time).map(|(name, _)| name).collect();
+        assert_eq!(found, TIMES.iter().map(|(name, _)| (*name).to_owned()).collect());
     }
 }

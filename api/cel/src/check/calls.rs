@@ -57,7 +57,7 @@ impl Checker<'_> {
     /// The value of a string literal as an argument; `None` when the call could only fail.
     fn prepare(&mut self, function: &str, position: usize, text: &str) -> Option<Val<'static>> {
         match (function, position) {
-            ("duration", 0) => time::parse_duration(text).map(|_| text.into()),
+            ("duration", 0) => api_duration::parse_ns(text).map(|_| text.into()),
             ("timestamp", 0) => time::parse_timestamp(text).map(|_| text.into()),
             ("matches" | "find" | "findAll", 1) if self.patterns < PATTERNS_MAX => {
                 self.patterns += 1;

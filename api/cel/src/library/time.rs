@@ -1,5 +1,6 @@
 //! Durations and timestamps.
 
+use api_duration::{HOUR_NS, SECOND_NS};
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -9,14 +10,14 @@ use super::conversions::unconvertible;
 use super::{Row, row};
 use crate::error::{Result, failed};
 use crate::value::Val;
-use crate::value::time::{HOUR_NS, SECOND_NS, parse_duration, parse_offset, parse_timestamp};
+use crate::value::time::{parse_offset, parse_timestamp};
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 pub(super) const ROWS: &[Row] = &[
     row("duration(duration) -> duration", Unit, |a, _| Ok(a[0].clone())),
     row("duration(string) -> duration", Unit, |a, _| {
-        parse_duration(a[0].text()?).map(Val::Duration).ok_or_else(|| unconvertible("google.protobuf.Duration"))
+        api_duration::parse_ns(a[0].text()?).map(Val::Duration).ok_or_else(|| unconvertible("google.protobuf.Duration"))
     }),
     row("timestamp(timestamp) -> timestamp", Unit, |a, _| Ok(a[0].clone())),
     row("timestamp(string) -> timestamp", Unit, |a, _| {

@@ -35,7 +35,7 @@ impl<'a> Val<'a> {
     fn formatted(text: &str, ty: &Type) -> Option<Self> {
         match ty {
             Type::Bytes => Some(Self::Bytes(STANDARD.decode(text).ok()?.into())),
-            Type::Duration => time::parse_schema_duration(text).map(Self::Duration),
+            Type::Duration => api_duration::parse_words_ns(text).map(Self::Duration),
             Type::Timestamp => time::parse_timestamp(text).or_else(|| text.parse().ok()).map(Self::Timestamp),
             _ => None,
         }
@@ -79,7 +79,7 @@ impl<'a> Val<'a> {
             Self::String(text) => text.to_string(),
             Self::Bytes(bytes) => String::from_utf8(bytes.to_vec())
                 .map_err(|_| failed("invalid UTF-8 in bytes, cannot convert to string"))?,
-            Self::Duration(ns) => format!("{}s", *ns as f64 / time::SECOND_NS as f64),
+            Self::Duration(ns) => format!("{}s", *ns as f64 / api_duration::SECOND_NS as f64),
             Self::Timestamp(time) => format!("{time}Z"),
             Self::Ip(address) => address.to_string(),
             Self::Cidr((address, bits)) => format!("{address}/{bits}"),

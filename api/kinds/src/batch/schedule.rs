@@ -67,7 +67,9 @@ impl Schedule {
         };
         if let Some(duration) = schedule.strip_prefix("@every ") {
             let invalid = || format!("failed to parse duration {schedule}: time: invalid duration {duration:?}");
-            return Ok(Self::Every(duration_s(duration).ok_or_else(invalid)?.max(1)));
+            return Ok(Self::Every(
+                (api_duration::parse_ns(duration).ok_or_else(invalid)? / api_duration::SECOND_NS).max(1),
+            ));
         }
         let descriptor = DESCRIPTORS.iter().find(|(name, _)| *name == schedule);
         if descriptor.is_none() && schedule.starts_with('@') {
@@ -177,24 +179,6 @@ fn number(text: &str, bounds: &Bounds) -> Result<u32, String> {
         return Ok(bounds.min + u32::try_from(place).unwrap_or(0));
     }
     text.parse().map_err(|_| format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: invalid syntax"))
-}
-
-/// Parses a duration in the format of Go, as `1h30m`, to seconds.
-fn duration_s(text: &str) -> Option<i64> {
-    const UNITS: [(&str, f64); 8] =
-        [("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("μs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 6e10), ("h", 3.6e12)];
-    let sign = if text.starts_with('-') { -1 } else { 1 };
-    let text = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let (mut rest, mut nanoseconds) = (if text == "0" { "" } else { text }, 0.0);
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (amount, after) = rest.split_at(digits);
-        let unit = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
-        let (_, length) = UNITS.iter().find(|(name, _)| *name == &after[..unit])?;
-        nanoseconds += (amount.parse::<f64>().ok()? * length).round();
-        rest = &after[unit..];
-    }
-    (!text.is_empty() && nanoseconds < i64::MAX as f64).then_some(sign * (nanoseconds / 1e9) as i64)
 }
 
 #[cfg(test)]

@@ -140,7 +140,7 @@ fn integer(text: &str) -> Result<i64, Status> {
 
 /// A Go duration: `30s`, `1m30s`, `500ms`, `0`. A negative one is none, as zero is.
 fn duration(text: &str) -> Option<Duration> {
-    api_cel::parse_duration(text).map(|ns| Duration::from_nanos(u64::try_from(ns).unwrap_or(0)))
+    api_duration::parse_ns(text).map(|ns| Duration::from_nanos(u64::try_from(ns).unwrap_or(0)))
 }
 
 #[cfg(test)]

@@ -54,8 +54,8 @@ pub struct Flags {
         default_value = "memory.available<100Mi,nodefs.available<5%,nodefs.inodesFree<5%,pid.available<2%"
     )]
     pub eviction_hard: Vec<Threshold>,
-    /// Seconds that the node still reports a pressure after it has ended.
-    #[arg(long, default_value_t = 300)]
+    /// How long the node still reports a pressure after it has ended: 5m, or seconds.
+    #[arg(long, default_value_t = 300, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub eviction_pressure_transition_seconds: u32,
     /// Unused images are removed when their disk is fuller than this, in percent.
     #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(..=100))]
@@ -63,8 +63,8 @@ pub struct Flags {
     /// A container's log is rotated at this size.
     #[arg(long, default_value = "10Mi", value_parser = quantity)]
     pub container_log_max_size: Quantity,
-    /// Seconds that pods get to end when the machine shuts down.
-    #[arg(long, default_value_t = 30)]
+    /// How long pods get to end when the machine shuts down: 30s, or seconds.
+    #[arg(long, default_value_t = 30, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub shutdown_grace_seconds: u32,
     /// Labels of a new node: key=value.
     #[arg(long, value_delimiter = ',', value_parser = pair)]

@@ -182,6 +182,6 @@ pub fn within(field: &str, value: i64, range: RangeInclusive<i64>) -> Result<i64
 
 /// Reads a duration of the configuration, as `1m30s`.
 pub fn duration(field: &str, text: &str) -> Result<Duration, String> {
-    let parsed = text.parse::<jiff::SignedDuration>().and_then(Duration::try_from);
-    parsed.map_err(|_| format!("{field}: Invalid value: {text:?}: must be a duration such as 30s"))
+    api_duration::parse_setting(text)
+        .ok_or_else(|| format!("{field}: Invalid value: {text:?}: must be a duration such as 30s"))
 }

@@ -164,5 +164,5 @@ fn texts<'a>(object: &'a Value, list: &str) -> Vec<&'a str> {
 /// A duration in Go's form, such as `1h30m`.
 fn duration(text: &Value) -> Result<Duration> {
     let text = text.as_str().context("it is missing")?;
-    Ok(if text == "0" { Duration::ZERO } else { text.parse::<jiff::SignedDuration>()?.try_into()? })
+    api_duration::parse_setting(text).with_context(|| format!("{text:?} is no duration such as 1h30m"))
 }
