@@ -28,7 +28,7 @@ const MANAGED_BY: &str = "trireme";
 #[inline(never)] // Boxed, to be compiled in this crate alone.
 pub fn ensure<'a>(api: &'a Api, caller: &'a Caller, members: &'a [Member]) -> BoxFuture<'a, Result<(), Status>> {
     Box::pin(async move {
-        give_back_claim(api, caller, &service_address(api)).await?;
+        release_claim(api, caller, &service_address(api)).await?;
         keep(api, caller, members).await?;
         defaults::ensure_policy(api, caller).await
     })
@@ -99,7 +99,7 @@ async fn service_cidr(api: &Api, caller: &Caller) -> Result<(), Status> {
 
 /// Releases the Service's address when an earlier manager ended between allocating it and creating the Service: otherwise no
 /// manager could create the Service. Writes of the earlier manager that are still under way are void by their epoch.
-async fn give_back_claim(api: &Api, caller: &Caller, address: &str) -> Result<(), Status> {
+async fn release_claim(api: &Api, caller: &Caller, address: &str) -> Result<(), Status> {
     let snapshot = api.store.snapshot();
     let (service, key) = (SERVICE.key("default", "kubernetes"), IP_ADDRESS.key("", address));
     let Some(claim) = snapshot.get(key.as_bytes()).filter(|_| snapshot.get(service.as_bytes()).is_none()) else {
@@ -118,7 +118,7 @@ async fn give_back_claim(api: &Api, caller: &Caller, address: &str) -> Result<()
     };
     let outcomes = api.store.propose(vec![Command::Object(command)], caller.deadline).await;
     // When the command is refused, creating the Service fails with the reason.
-    outcomes.map(drop).map_err(|error| Status::proposing(&error))
+    outcomes.map(drop).map_err(|error| Status::from_propose_error(&error))
 }
 
 /// Writes the EndpointSlices of the `kubernetes` Service: one with its name, and one for each further port of the members.

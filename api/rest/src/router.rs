@@ -138,7 +138,7 @@ async fn dispatch(
         "delete" => handlers::delete::serve(&api, &context, &name, &query, &RequestBody::read(request).await?).await,
         _ => handlers::delete_collection::serve(&api, &context, &query, &RequestBody::read(request).await?).await,
     };
-    warning::about_kind(answer, &context)
+    warning::add_kind_warning(answer, &context)
 }
 
 /// Refuses names that no object can have, and writes without a namespace: a script whose variable is empty means no object.

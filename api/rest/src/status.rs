@@ -124,7 +124,7 @@ impl Status {
     }
 
     /// A webhook's Status with another message. Its code is that of an error, whatever the webhook says.
-    pub(crate) fn relayed(status: &api_types::meta::Status, message: String) -> Self {
+    pub(crate) fn from_webhook(status: &api_types::meta::Status, message: String) -> Self {
         use StatusReason::{
             AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound, Unauthorized,
         };
@@ -404,7 +404,7 @@ impl Status {
     }
 
     /// The response to a failed proposal. Clients repeat every request with a `Retry-After`, POST and PATCH too.
-    pub(crate) fn proposing(error: &ProposeError) -> Self {
+    pub(crate) fn from_propose_error(error: &ProposeError) -> Self {
         let late = || Self::timeout(format!("request did not complete within the allotted timeout: {error}"));
         match error {
             ProposeError::NotApplied(rejection) => match rejection {
@@ -421,7 +421,7 @@ impl Status {
     }
 
     /// The response to a failed read.
-    pub(crate) fn reading(error: &ReadError, requested: Option<u64>) -> Self {
+    pub(crate) fn from_read_error(error: &ReadError, requested: Option<u64>) -> Self {
         match (error, requested) {
             (ReadError::DeadlineExceeded { current }, Some(requested)) => Self::revision_too_large(requested, *current),
             (ReadError::DeadlineExceeded { .. }, None) => {
@@ -443,7 +443,7 @@ impl Status {
     }
 
     /// The response to a refused watch.
-    pub(crate) fn watching(error: &WatchError) -> Self {
+    pub(crate) fn from_watch_error(error: &WatchError) -> Self {
         match error {
             WatchError::Compacted { requested, floor } => {
                 Self::expired(format!("too old resource version: {requested} ({floor})"))
@@ -527,7 +527,7 @@ mod tests {
     use super::*;
 
     /// The code, the reason, and after how many seconds client-go sends the request again, whatever its method.
-    fn told(status: Status) -> (u16, &'static str, Option<u64>) {
+    fn retry_advice(status: Status) -> (u16, &'static str, Option<u64>) {
         let (code, reason) = (status.code, status.reason.as_str());
         let response = status.into_response();
         let seconds = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
@@ -538,9 +538,9 @@ mod tests {
     #[test]
     fn only_a_write_that_was_not_applied_is_sent_again() {
         let check = |error: ProposeError, expected: (u16, &str, Option<u64>), write: Option<WriteFailure>| {
-            let status = Status::proposing(&error);
+            let status = Status::from_propose_error(&error);
             assert_eq!(status.write, write, "{error}");
-            assert_eq!(told(status), expected, "{error}");
+            assert_eq!(retry_advice(status), expected, "{error}");
         };
         let why = || "the member is stopping".to_owned();
         let refusal = WriteRefusal { reason: RefusalReason::NoSpace, message: "the disk is full".to_owned() };
@@ -564,7 +564,7 @@ mod tests {
         let check = |refusal: Refusal, expected: (u16, &str), write: Option<WriteFailure>| {
             let status = Status::refused(&refusal, kind, "a");
             assert_eq!(status.write, write, "{refusal}");
-            assert_eq!(told(status), (expected.0, expected.1, None), "{refusal}");
+            assert_eq!(retry_advice(status), (expected.0, expected.1, None), "{refusal}");
         };
         check(Refusal::Conflict { mod_revision: 4 }, (409, "Conflict"), None);
         check(Refusal::StaleEpoch { current: 4 }, (409, "Conflict"), Some(WriteFailure::StaleEpoch));
@@ -575,14 +575,14 @@ mod tests {
     fn a_read_is_sent_again_where_another_member_may_answer() {
         let stopping = || "the member is stopping".to_owned();
         let reading = |error: ReadError, requested, expected: (u16, &str, Option<u64>)| {
-            assert_eq!(told(Status::reading(&error, requested)), expected, "{error}");
+            assert_eq!(retry_advice(Status::from_read_error(&error, requested)), expected, "{error}");
         };
         reading(ReadError::Stopping(stopping()), None, (503, "ServiceUnavailable", Some(1)));
         reading(ReadError::DeadlineExceeded { current: 4 }, None, (504, "Timeout", None));
         reading(ReadError::DeadlineExceeded { current: 4 }, Some(9), (504, "Timeout", Some(1)));
         reading(ReadError::Compacted { requested: 1, floor: 4 }, Some(1), (410, "Expired", None));
         let watching = |error: WatchError, expected: (u16, &str, Option<u64>)| {
-            assert_eq!(told(Status::watching(&error)), expected, "{error}");
+            assert_eq!(retry_advice(Status::from_watch_error(&error)), expected, "{error}");
         };
         watching(WatchError::Stopping(stopping()), (503, "ServiceUnavailable", Some(1)));
         watching(WatchError::Compacted { requested: 1, floor: 4 }, (410, "Expired", None));

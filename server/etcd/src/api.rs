@@ -81,7 +81,7 @@ impl EtcdApi {
     }
 
     /// A header at this member's latest revision.
-    pub(crate) fn header_now(&self) -> pb::ResponseHeader {
+    pub(crate) fn current_header(&self) -> pb::ResponseHeader {
         self.header(self.store.snapshot().revision())
     }
 

@@ -179,7 +179,7 @@ async fn renew(api: Arc<EtcdApi>, ids: Vec<i64>, needs_leader: bool, caller: Cal
         ids.iter().try_for_each(|id| access.lease(*id, &state, Type::Write))?;
     }
     // The header is older than the renewal: a lease must not seem to be renewed at the revision of its end or later.
-    let header = api.header_now();
+    let header = api.current_header();
     let times = match api.store.lease_keep_alive(ids.clone(), deadline(None)).await {
         Ok(times) => times,
         Err(ReadError::Compacted { .. } | ReadError::DeadlineExceeded { .. }) => return Err(Status::TIMEOUT),

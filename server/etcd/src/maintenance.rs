@@ -35,7 +35,7 @@ impl EtcdApi {
         errors
             .extend(raised.map(|alarm| format!("memberID:{} alarm:{} ", alarm.member_id, alarm.alarm().as_str_name())));
         pb::StatusResponse {
-            header: Some(self.header_now()),
+            header: Some(self.current_header()),
             version: API_VERSION.to_owned(),
             db_size: size,
             leader: status.leader.unwrap_or(0),
@@ -85,9 +85,11 @@ impl EtcdApi {
         match request.action() {
             AlarmAction::Get => {
                 let alarms = alarms(&self.store_status().borrow());
-                Ok(pb::AlarmResponse { header: Some(self.header_now()), alarms })
+                Ok(pb::AlarmResponse { header: Some(self.current_header()), alarms })
             }
-            AlarmAction::Deactivate => Ok(pb::AlarmResponse { header: Some(self.header_now()), alarms: Vec::new() }),
+            AlarmAction::Deactivate => {
+                Ok(pb::AlarmResponse { header: Some(self.current_header()), alarms: Vec::new() })
+            }
             AlarmAction::Activate => Err(Status::new(
                 Code::FailedPrecondition,
                 "etcdserver: alarms are raised by the members themselves, none can be set",

@@ -75,7 +75,7 @@ fn run_on(snapshot: Snapshot, request: &Request<'_>, phase: &mut Phase<'_>) -> (
 /// A snapshot with every write that was acknowledged so far.
 pub(super) async fn current_snapshot(api: &Api, request: &Request<'_>) -> Result<Snapshot, Status> {
     let read = api.store.read(ReadLevel::Linearizable, request.context.deadline).await;
-    read.map_err(|error| Status::reading(&error, None))
+    read.map_err(|error| Status::from_read_error(&error, None))
 }
 
 async fn is_granted(api: &Api, request: &Request<'_>, permission: &Permission) -> bool {

@@ -48,7 +48,7 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
         return Ok(warnings);
     }
     if request.operation != Operation::Delete {
-        escalation::prevent(api, request.context, object, request.old).await?;
+        escalation::check(api, request.context, object, request.old).await?;
     }
     chain::validate(api, request, object, &mut warnings).await?;
     dynamic::validate(api, request, object, &mut warnings).await?;

@@ -26,7 +26,7 @@ impl RemoteApi {
     pub(crate) async fn proxy(&self, api: &Api, identity: &Identity, request: Request) -> Result<Response, Status> {
         self.require_available()?;
         let target = forward::target(request.uri().path(), query_of(&request));
-        if self.is_stand_in() {
+        if self.is_builtin_metrics() {
             return match *request.method() {
                 http::Method::GET => Ok(axum::Json(resource_metrics::get(api, &target).await?).into_response()),
                 _ => Err(Status::method_not_allowed()),
@@ -54,7 +54,7 @@ impl RemoteApi {
     }
 
     async fn get_as(&self, api: &Api, identity: &Identity, path: &str, timeout: Duration) -> Result<Bytes, DialError> {
-        if self.is_stand_in() {
+        if self.is_builtin_metrics() {
             let answer = Box::pin(resource_metrics::get(api, path)).await;
             return answer
                 .map(|json| json.to_string().into())

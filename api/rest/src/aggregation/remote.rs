@@ -43,13 +43,13 @@ impl RemoteApi {
     }
 
     /// The masters' own resource metrics, unless an APIService has their name.
-    fn stand_in(snapshot: &Snapshot) -> Option<Arc<Self>> {
+    fn builtin_metrics(snapshot: &Snapshot) -> Option<Arc<Self>> {
         let unclaimed = snapshot.get(API_SERVICE.key("", resource_metrics::NAME).as_bytes()).is_none();
         Self::new(unclaimed.then(|| resource_metrics::api_service(snapshot))??).map(Arc::new)
     }
 
     /// Whether it has no stored APIService, and the master answers itself.
-    pub(crate) fn is_stand_in(&self) -> bool {
+    pub(crate) fn is_builtin_metrics(&self) -> bool {
         !has(&self.object, "metadata")
     }
 
@@ -94,7 +94,7 @@ pub(crate) fn remote_apis(snapshot: &Snapshot) -> Vec<Arc<RemoteApi>> {
     snapshot
         .range(API_SERVICE.key_prefix().as_bytes(), None)
         .filter_map(|entry| RemoteApi::of(entry))
-        .chain(RemoteApi::stand_in(snapshot))
+        .chain(RemoteApi::builtin_metrics(snapshot))
         .collect()
 }
 
@@ -105,7 +105,7 @@ pub(crate) fn for_path(api: &Api, path: &str) -> Option<Arc<RemoteApi>> {
         segments.next().zip(segments.next()).filter(|(group, version)| !is_builtin(group, version))?;
     let (snapshot, name) = (api.store.snapshot(), format!("{version}.{group}"));
     let remote = match snapshot.get(API_SERVICE.key("", &name).as_bytes()) {
-        None if name == resource_metrics::NAME => RemoteApi::stand_in(&snapshot),
+        None if name == resource_metrics::NAME => RemoteApi::builtin_metrics(&snapshot),
         stored => RemoteApi::of(stored?),
     };
     remote.filter(|remote| remote.group == group)

@@ -59,7 +59,7 @@ pub(crate) async fn authorize_request(
     if is_always_allowed(identity, attributes) {
         return Ok(Decision::allow(""));
     }
-    barrier.before_allowing(api).await.map_err(|error| Status::reading(&error, None))?;
+    barrier.before_allowing(api).await.map_err(|error| Status::from_read_error(&error, None))?;
     let decision = authorize(api, identity, attributes, barrier.deadline).await;
     if decision.allowed || barrier.is_passed() || barrier.before_refusing(api).await.is_err() {
         return Ok(decision);

@@ -25,7 +25,7 @@ const COMPARISONS_MAX: usize = 100_000_000;
 const SHOWN_MAX: usize = 1000;
 
 /// Checks an object that is about to be written; objects other than roles and bindings pass.
-pub(crate) async fn prevent(api: &Api, context: &Context, object: &Value, old: Option<&Value>) -> Result<(), Status> {
+pub(crate) async fn check(api: &Api, context: &Context, object: &Value, old: Option<&Value>) -> Result<(), Status> {
     if context.kind.group != ROLE.group
         || context.identity.is_administrator()
         || old.is_some_and(|old| differs_in_ownership_only(object, old))

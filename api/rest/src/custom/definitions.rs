@@ -54,7 +54,7 @@ pub(crate) async fn resolve(
     let mut found = by_resource(&api.store.snapshot(), resource);
     if found.is_none() && resource.group.contains('.') {
         let newest = api.store.read(ReadLevel::Linearizable, Instant::now() + api.config.request_timeout).await;
-        found = by_resource(&newest.map_err(|error| Status::reading(&error, None))?, resource);
+        found = by_resource(&newest.map_err(|error| Status::from_read_error(&error, None))?, resource);
     }
     Ok(found.map(|version| (version.kind(), Some(version))))
 }

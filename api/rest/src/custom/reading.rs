@@ -48,7 +48,7 @@ pub(crate) async fn serve_all(api: &Api, version: &CustomVersion, entries: Vec<&
         if entry.mod_revision > version.resource().revision() && entry.value.starts_with(head.as_bytes()) {
             continue;
         }
-        if let Some(known) = recall(version, entry) {
+        if let Some(known) = cached_conversion(version, entry) {
             *entry = known;
             continue;
         }
@@ -95,7 +95,7 @@ fn with_value(entry: &Entry, encoded: &codec::EncodedObject) -> Entry {
     Entry { key: entry.key.clone(), value, spliced, forms: OnceLock::new(), ..*entry }
 }
 
-fn recall(version: &CustomVersion, entry: &Arc<Entry>) -> Option<Arc<Entry>> {
+fn cached_conversion(version: &CustomVersion, entry: &Arc<Entry>) -> Option<Arc<Entry>> {
     let forms = cached_forms::derived(entry, ServedForms::default)?.lock();
     let known = forms
         .iter()

@@ -25,7 +25,7 @@ pub(super) const CONTROLLER: Controller =
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
     let mut remotes = remote_apis(&pass.snapshot);
-    remotes.retain(|remote| !remote.is_stand_in());
+    remotes.retain(|remote| !remote.is_builtin_metrics());
     let checks: Vec<_> = remotes.iter().map(|remote| contain_future(Part::Controller, check(&pass, remote))).collect();
     // One that panicked is checked again with the others.
     join_all(checks).await.into_iter().flatten().collect::<Result<(), _>>()?;

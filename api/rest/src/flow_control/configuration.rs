@@ -160,7 +160,7 @@ mod tests {
             let queues = Arc::<Mutex<QueueSet>>::default();
             let level = PriorityLevel::read(&json!({"spec": {"type": "Limited", "limited": limited}}), queues.clone());
             configuration.levels.insert(name.to_owned(), level);
-            (0..demand).for_each(|_| drop(queues.lock().arrive(0).unwrap()));
+            (0..demand).for_each(|_| drop(queues.lock().enqueue_request(0).unwrap()));
         }
         for expected in [[10, 10, 10], [12, 16, 10]] {
             configuration.share_seats(30);

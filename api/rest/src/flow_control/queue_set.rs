@@ -65,10 +65,10 @@ pub(crate) struct QueueSet {
 
 impl QueueSet {
     /// Takes a request in. It has a seat at once, or when the receiver says so.
-    pub(super) fn arrive(&mut self, flow: u64) -> Result<(Ticket, Option<oneshot::Receiver<()>>), Rejection> {
+    pub(super) fn enqueue_request(&mut self, flow: u64) -> Result<(Ticket, Option<oneshot::Receiver<()>>), Rejection> {
         self.peak_demand = self.peak_demand.max(self.executing + self.waiting + 1);
         let load = |index: &u64| self.queues.get(index).map_or((0, 0), |queue| (queue.waiting.len(), queue.executing));
-        let index = hand(flow, self.queuing).into_iter().min_by_key(load).unwrap_or(0);
+        let index = shuffle_shard(flow, self.queuing).into_iter().min_by_key(load).unwrap_or(0);
         let is_full = self.executing >= self.limit;
         if is_full && load(&index).0 >= self.queuing.length_limit {
             return Err(if self.queuing.queues == 0 { Rejection::ConcurrencyLimit } else { Rejection::QueueFull });
@@ -146,7 +146,7 @@ impl QueueSet {
 }
 
 /// The distinct queues of a flow, ascending: each digit of its hash picks one of those that are left.
-fn hand(mut flow: u64, queuing: Queuing) -> Vec<u64> {
+fn shuffle_shard(mut flow: u64, queuing: Queuing) -> Vec<u64> {
     let mut hand = Vec::new();
     for left in (queuing.queues.saturating_sub(queuing.hand_size) + 1..=queuing.queues).rev() {
         let queue = hand.iter().fold(flow % left, |queue, taken| queue + u64::from(*taken <= queue));
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn every_hand_of_distinct_queues_is_dealt() {
         let queuing = Queuing { queues: 6, hand_size: 3, length_limit: 1 };
-        let hands: BTreeSet<Vec<u64>> = (0..120).map(|flow| hand(flow, queuing)).collect();
+        let hands: BTreeSet<Vec<u64>> = (0..120).map(|flow| shuffle_shard(flow, queuing)).collect();
         assert_eq!(hands.len(), 20);
         assert!(hands.iter().all(|hand| hand[0] < hand[1] && hand[1] < hand[2] && hand[2] < 6));
     }
@@ -177,9 +177,9 @@ mod tests {
     #[test]
     fn a_quiet_flow_passes_the_backlog_of_a_noisy_one() {
         let mut set = one_seat(2, 5);
-        let noisy: Vec<Ticket> = (0..6).map(|_| set.arrive(0).unwrap().0).collect();
-        assert_eq!(set.arrive(0).err(), Some(Rejection::QueueFull));
-        let (quiet, Some(mut turn)) = set.arrive(1).unwrap() else { panic!("the seat is taken") };
+        let noisy: Vec<Ticket> = (0..6).map(|_| set.enqueue_request(0).unwrap().0).collect();
+        assert_eq!(set.enqueue_request(0).err(), Some(Rejection::QueueFull));
+        let (quiet, Some(mut turn)) = set.enqueue_request(1).unwrap() else { panic!("the seat is taken") };
         set.leave(noisy[0], ESTIMATE);
         assert_eq!(turn.try_recv(), Ok(()));
         noisy[1..].iter().chain([&quiet]).for_each(|ticket| set.leave(*ticket, Duration::ZERO));
@@ -189,7 +189,8 @@ mod tests {
     #[test]
     fn backlogged_flows_get_equal_seat_time() {
         let mut set = one_seat(2, 100);
-        let mut flows = [0, 1].map(|flow| (0..100).map(|_| set.arrive(flow).unwrap().0).collect::<VecDeque<_>>());
+        let mut flows =
+            [0, 1].map(|flow| (0..100).map(|_| set.enqueue_request(flow).unwrap().0).collect::<VecDeque<_>>());
         for _ in 0..55 {
             let flow = set.queues[&1].executing;
             set.leave(flows[flow].pop_front().unwrap(), Duration::from_millis([10, 1][flow]));

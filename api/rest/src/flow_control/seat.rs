@@ -49,7 +49,7 @@ impl Classification {
             self.schema.dispatched.inc();
             return Ok(None);
         };
-        let (ticket, turn) = queues.lock().arrive(*flow).map_err(|rejection| self.reject(rejection))?;
+        let (ticket, turn) = queues.lock().enqueue_request(*flow).map_err(|rejection| self.reject(rejection))?;
         self.schema.queued.inc();
         let mut seat = Seat { queues: queues.clone(), schema: self.schema.clone(), ticket, taken_at: None, deadline };
         let arrived_at = Instant::now();

@@ -264,7 +264,7 @@ async fn try_create(
         if let Some(entry) = api.store.snapshot().get(context.key(name).as_bytes()) {
             return Err(WriteError::Refused(Refusal::Exists { mod_revision: entry.mod_revision }));
         }
-        return Ok(Written { bytes: encoded.unrevised(), revision: 0, created: true, warnings: take(warnings) });
+        return Ok(Written { bytes: encoded.without_revision(), revision: 0, created: true, warnings: take(warnings) });
     }
     match admission::put(api, &request, &object, Expect::Absent, &encoded).await {
         Ok(revision) => {

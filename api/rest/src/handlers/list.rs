@@ -157,7 +157,7 @@ async fn at(api: &Api, context: &Context, token: &ContinueToken) -> Result<Snaps
     match api.store.read(level, context.deadline).await {
         Ok(snapshot) => Ok(snapshot),
         Err(ReadError::Compacted { .. }) => Err(expired()),
-        Err(error) => Err(Status::reading(&error, Some(token.revision))),
+        Err(error) => Err(Status::from_read_error(&error, Some(token.revision))),
     }
 }
 

@@ -33,14 +33,15 @@ pub(crate) async fn serve(api: &Api, query: &Query) -> Result<Response, Status> 
 
 async fn list(api: &Api) -> Result<Body, Status> {
     let read = api.store.read(ReadLevel::Linearizable, Instant::now() + api.config.request_timeout);
-    let (snapshot, prefix) = (read.await.map_err(|error| Status::reading(&error, None))?, POD.key_prefix());
+    let (snapshot, prefix) = (read.await.map_err(|error| Status::from_read_error(&error, None))?, POD.key_prefix());
     let pods: Vec<_> = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| reduce(entry)).collect();
     Ok(json!({"metadata": {"resourceVersion": snapshot.revision().to_string()}, "items": pods}).to_string().into())
 }
 
 fn watch(api: &Api, query: &Query) -> Result<Body, Status> {
     let after = revision(query)?.ok_or_else(|| Status::bad_request("a watch needs the resourceVersion of a list"))?;
-    let cursor = api.store.watch(POD.key_prefix().as_bytes(), after).map_err(|error| Status::watching(&error))?;
+    let cursor =
+        api.store.watch(POD.key_prefix().as_bytes(), after).map_err(|error| Status::from_watch_error(&error))?;
     Ok(Body::from_stream(stream::unfold(cursor, |mut cursor| async move {
         Some((Ok::<_, Infallible>(next_lines(&mut *cursor).await?), cursor))
     })))

@@ -131,7 +131,7 @@ async fn try_update(
     check_preconditions(context, name, &old, &new, change.is_patch).map_err(WriteError::OnSnapshot)?;
     let patched_uid =
         new["metadata"]["uid"].as_str().filter(|uid| change.is_patch && !uid.is_empty()).map(str::to_owned);
-    carry_metadata(&old, &mut new);
+    keep_system_metadata(&old, &mut new);
     if let Some(uid) = patched_uid {
         // Validation refuses it with everything else that is wrong.
         new["metadata"]["uid"] = uid.into();
@@ -346,7 +346,7 @@ pub(crate) fn check_name_and_namespace(context: &Context, name: &str, object: &V
 }
 
 /// Metadata that only the server writes stays as it was.
-fn carry_metadata(old: &Value, new: &mut Value) {
+fn keep_system_metadata(old: &Value, new: &mut Value) {
     let metadata = metadata(new);
     metadata.remove("selfLink");
     for field in [

@@ -109,7 +109,7 @@ pub(super) async fn begin(
         filter = filter.named(name);
     }
     list_options::check(query, true)?;
-    let (start, initial) = beginning(api, context, query, &filter).await?;
+    let (start, initial) = start_position(api, context, query, &filter).await?;
     let cursor = match (context.custom(), filter.indexed(context.kind)) {
         (Some(version), _) => custom::cursor(api, version.clone(), &context.prefix(), start),
         (None, Some(term)) => api.watch_index.watch(&api.store, context.kind, context.prefix(), term, start),
@@ -118,7 +118,11 @@ pub(super) async fn begin(
     let cursor = match cursor {
         Ok(cursor) => cursor,
         Err(error) => {
-            return Ok(WatchStart::Refused(framed(format.encoding, "ERROR", &Status::watching(&error).to_json())));
+            return Ok(WatchStart::Refused(framed(
+                format.encoding,
+                "ERROR",
+                &Status::from_watch_error(&error).to_json(),
+            )));
         }
     };
     let now = Instant::now();
@@ -153,7 +157,7 @@ pub(super) async fn begin(
 
 /// The revision after which a watch starts, and its initial objects: all that exist when the client names no revision or 0,
 /// unless `sendInitialEvents` says otherwise.
-async fn beginning(
+async fn start_position(
     api: &Api,
     context: &Context,
     query: &Query,
@@ -268,7 +272,7 @@ impl Watcher {
             Err(error) => {
                 // A member that stops ends its watches without an error: clients resume on another member.
                 if let raft_state::store::WatchError::Compacted { .. } = &error {
-                    self.pending.push_back(Pending::Error(Box::new(Status::watching(&error))));
+                    self.pending.push_back(Pending::Error(Box::new(Status::from_watch_error(&error))));
                 }
                 self.done = true;
             }

@@ -53,7 +53,7 @@ pub(super) fn first(report: &EventReport, now_us: i64) -> Value {
 }
 
 /// The event object with one more report counted.
-pub(super) fn again(old: &Value, now_us: i64) -> Value {
+pub(super) fn count_repeat(old: &Value, now_us: i64) -> Value {
     let mut event = old.clone();
     event["count"] = (old["count"].as_i64().unwrap_or(1) + 1).into();
     event["lastTimestamp"] = rfc3339(now_us).into();

@@ -169,7 +169,7 @@ impl Api {
             let address = Address { group: "", plural: "events", namespace, name: name.clone() };
             let context = self.context(caller, &address)?;
             let now_us = self.now_us();
-            let make = |old: &Value| Ok(event_recorder::again(old, now_us));
+            let make = |old: &Value| Ok(event_recorder::count_repeat(old, now_us));
             let exists = self.store.snapshot().get(context.key(&name).as_bytes()).is_some();
             if exists {
                 let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };

@@ -44,7 +44,7 @@ pub(crate) fn write(headers: &mut HeaderMap, warnings: &[String]) {
 }
 
 /// Puts the warning that every client of a kind gets (a deprecation) before all others.
-pub(crate) fn about_kind(answer: Result<Response, Status>, context: &Context) -> Result<Response, Status> {
+pub(crate) fn add_kind_warning(answer: Result<Response, Status>, context: &Context) -> Result<Response, Status> {
     let custom = context.custom().and_then(api_crd::CustomVersion::deprecation_warning);
     let Some(text) = custom.as_deref().or(context.kind.warning) else { return answer };
     let mut answer = answer.map_err(|refusal| refusal.with_warnings(vec![text.to_owned()]))?;

@@ -63,7 +63,7 @@ async fn take(api: &Api, context: &Context, key: &str, payload: Payload) -> Resu
         action: Action::Put(payload),
     };
     let outcomes = api.store.propose(vec![Command::Object(command)], context.deadline).await;
-    match outcomes.map_err(|error| Status::proposing(&error))?.first() {
+    match outcomes.map_err(|error| Status::from_propose_error(&error))?.first() {
         Some(Outcome::Done { .. }) => Ok(true),
         Some(Outcome::Refused(Refusal::Exists { .. })) => Ok(false),
         other => Err(Status::internal(format!("an allocation came to {other:?}"))),

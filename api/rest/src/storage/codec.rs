@@ -87,7 +87,7 @@ impl EncodedObject {
     }
 
     /// The response to a dry run, which has no revision.
-    pub(crate) fn unrevised(&self) -> Bytes {
+    pub(crate) fn without_revision(&self) -> Bytes {
         self.served.as_ref().map_or(&self.json, |served| &served.json).clone()
     }
 

@@ -67,14 +67,18 @@ pub(crate) struct Turn<'a> {
 
 impl Turn<'_> {
     /// Pauses when it is time to let other masters in.
-    pub(crate) async fn give_way(&mut self, store: &dyn Store, deadline: Instant) -> Result<(), WriteError> {
+    pub(crate) async fn yield_to_other_masters(
+        &mut self,
+        store: &dyn Store,
+        deadline: Instant,
+    ) -> Result<(), WriteError> {
         *self.turns += u32::from(self.has_waited);
         if *self.turns == TURNS_MAX {
             *self.turns = 0;
             // One round trip for another master to learn of the last commit, and one for its proposal to arrive.
             for _ in 0..2 {
                 let read = store.read(ReadLevel::Linearizable, deadline).await;
-                read.map_err(|error| WriteError::OnSnapshot(Status::reading(&error, None)))?;
+                read.map_err(|error| WriteError::OnSnapshot(Status::from_read_error(&error, None)))?;
             }
         }
         Ok(())

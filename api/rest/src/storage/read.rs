@@ -37,10 +37,10 @@ pub(crate) async fn snapshot(api: &Api, context: &Context, query: &Query, exact:
     match read {
         Ok(Ok(snapshot)) if requested.is_none() && !is_defined(context.kind, &snapshot) => Err(Status::no_such_path()),
         Ok(Ok(snapshot)) => Ok(snapshot),
-        Ok(Err(error)) => Err(Status::reading(&error, requested)),
+        Ok(Err(error)) => Err(Status::from_read_error(&error, requested)),
         Err(_) => {
             let current = api.store.snapshot().revision();
-            Err(Status::reading(&ReadError::DeadlineExceeded { current }, requested))
+            Err(Status::from_read_error(&ReadError::DeadlineExceeded { current }, requested))
         }
     }
 }

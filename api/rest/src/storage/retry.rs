@@ -63,7 +63,7 @@ where
         };
         let asks = matches!(newer, ReadLevel::Linearizable);
         let read = api.store.read(newer, context.deadline).await;
-        snapshot = read.map_err(|error| WriteError::Final(Status::reading(&error, None)))?;
+        snapshot = read.map_err(|error| WriteError::Final(Status::from_read_error(&error, None)))?;
         fresh = true;
         if asks && snapshot.get(key.as_bytes()).map(|entry| entry.mod_revision) == seen {
             return answered(tried);

@@ -39,8 +39,10 @@ pub(crate) async fn propose(
 
 /// Proposes a command on one object or several, and returns the revision of the first.
 pub(crate) async fn commit(store: &dyn Store, command: Command, deadline: Instant) -> Result<Revision, WriteError> {
-    let outcomes =
-        store.propose(vec![command], deadline).await.map_err(|error| WriteError::Final(Status::proposing(&error)))?;
+    let outcomes = store
+        .propose(vec![command], deadline)
+        .await
+        .map_err(|error| WriteError::Final(Status::from_propose_error(&error)))?;
     match outcomes.into_iter().next() {
         Some(Outcome::Done { revision }) => Ok(revision),
         Some(Outcome::Refused(refusal)) => Err(WriteError::Refused(refusal)),

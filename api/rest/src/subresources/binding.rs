@@ -32,7 +32,7 @@ pub(super) async fn serve(
     if binding.target().name().is_empty() {
         return Err(Status::unprocessable(format!("Binding {name:?} is invalid: target.name: Required value")));
     }
-    carry_out(api, context, name, binding).await?;
+    apply_binding(api, context, name, binding).await?;
     Ok(super::created(&[]))
 }
 
@@ -44,11 +44,11 @@ pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, no
         metadata: { name, namespace: context.namespace, uid },
         target: { kind: "Node", name: node },
     });
-    carry_out(api, context, name, binding).await
+    apply_binding(api, context, name, binding).await
 }
 
 /// Gives the pod the node, the labels and the annotations of a Binding.
-async fn carry_out(api: &Api, context: &Context, name: &str, mut binding: Binding) -> Result<Written, Status> {
+async fn apply_binding(api: &Api, context: &Context, name: &str, mut binding: Binding) -> Result<Written, Status> {
     admission::admit(api, &Request::subresource(context, Operation::Create, name, "binding"), binding.json_mut())
         .await?;
     let (uid, node, now_us) = (binding.metadata().uid(), binding.target().name(), api.now_us());

@@ -63,7 +63,7 @@ pub(crate) async fn evict(api: &Api, context: &Context, name: &str, options: &De
     loop {
         attempt += 1;
         let read = api.store.read(ReadLevel::Linearizable, context.deadline).await;
-        let snapshot = read.map_err(|error| Status::reading(&error, None))?;
+        let snapshot = read.map_err(|error| Status::from_read_error(&error, None))?;
         let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
         let pod = Pod::from_json(codec::decode(context.kind, entry)?);
         let is_leaving = pod.metadata().deletion_timestamp().is_present();

@@ -88,7 +88,7 @@ impl EtcdApi {
         if revision > 0 || self.store.snapshot().compacted() > 0 {
             self.propose(Command::Compact { revision }, deadline).await?;
         }
-        Ok(pb::CompactionResponse { header: Some(self.header_now()) })
+        Ok(pb::CompactionResponse { header: Some(self.current_header()) })
     }
 
     /// Commits a transaction through the log.

@@ -137,7 +137,7 @@ impl RequestStream {
                     self.leave(&watcher);
                     self.queue.remove(&watcher);
                     // The client already knows of a watch that ended by itself.
-                    let header = Some(self.api.header_now());
+                    let header = Some(self.api.current_header());
                     let watch_id = cancel.watch_id;
                     self.queue.control(pb::WatchResponse { header, watch_id, canceled: true, ..Default::default() });
                 }

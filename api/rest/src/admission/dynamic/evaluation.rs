@@ -57,7 +57,7 @@ impl<'a> Variables<'a> {
     }
 
     /// Whether all conditions hold. One that is false outweighs the errors of others.
-    pub(super) fn meet(&self, conditions: &[Expression]) -> Result<bool, String> {
+    pub(super) fn all_hold(&self, conditions: &[Expression]) -> Result<bool, String> {
         let (mut evaluation, mut verdict) =
             (Evaluation { budget: Budget::new(CONDITIONS_BUDGET), ..self.evaluation(&[]) }, Ok(true));
         for condition in conditions {

@@ -19,7 +19,7 @@ pub(super) async fn mutate(bound: BoundPolicy<'_>, object: &mut Value) -> Result
     let (policy, mut is_changed) = (bound.policy, None);
     let failed = |why: String| if policy.ignores_failure { Ok(false) } else { Err(bound.denial("", &why)) };
     for params in &all_params {
-        if Variables::new(&review, params).meet(&policy.conditions).or_else(failed)? {
+        if Variables::new(&review, params).all_hold(&policy.conditions).or_else(failed)? {
             for mutation in &policy.mutations {
                 let changes = mutated(policy, mutation, &review, params).and_then(|mutated| review.mutate(mutated));
                 *is_changed.get_or_insert(false) |= changes.or_else(failed)?;

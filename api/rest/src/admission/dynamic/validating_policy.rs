@@ -63,7 +63,7 @@ struct Results<'a> {
 impl<'a> Results<'a> {
     fn evaluate(&mut self, bound: BoundPolicy<'a>, variables: &Variables<'_>) {
         let policy = bound.policy;
-        match variables.meet(&policy.conditions) {
+        match variables.all_hold(&policy.conditions) {
             Ok(true) => {}
             Err(why) if !policy.ignores_failure => return self.fail(bound, 0, "", &why),
             _ => return,

@@ -83,7 +83,7 @@ async fn review_for<'a>(
     if webhook.conditions.is_empty() {
         return Ok(Some(review));
     }
-    let verdict = Variables::new(&review, &Value::Null).meet(&webhook.conditions);
+    let verdict = Variables::new(&review, &Value::Null).all_hold(&webhook.conditions);
     match verdict {
         Ok(is_met) => Ok(is_met.then_some(review)),
         Err(_) if webhook.ignores_failure => Ok(None),
@@ -190,5 +190,5 @@ fn decode_patch(response: &AdmissionResponse) -> Result<Value, String> {
 fn denial(webhook: &str, status: &meta::Status) -> Status {
     let why = [status.message(), status.reason()].into_iter().find(|why| !why.is_empty());
     let why = why.map_or_else(|| " without explanation".to_owned(), |why| format!(": {why}"));
-    Status::relayed(status, format!("admission webhook {webhook:?} denied the request{why}"))
+    Status::from_webhook(status, format!("admission webhook {webhook:?} denied the request{why}"))
 }

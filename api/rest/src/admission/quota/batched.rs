@@ -45,7 +45,7 @@ pub(super) async fn put(
     if let Some(outcome) = own.outcome().await {
         return outcome;
     }
-    turn.give_way(&*api.store, context.deadline).await?;
+    turn.yield_to_other_masters(&*api.store, context.deadline).await?;
     let mut takes_others = true;
     loop {
         let mut ledger = Ledger::current(api, request, object).await?;

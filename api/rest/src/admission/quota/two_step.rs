@@ -20,7 +20,7 @@ pub(super) async fn put(
     put: ObjectCommand,
 ) -> Result<Revision, WriteError> {
     let mut turn = api.quota_queues.of(&request.context.namespace).turn().await;
-    turn.give_way(&*api.store, request.context.deadline).await?;
+    turn.yield_to_other_masters(&*api.store, request.context.deadline).await?;
     loop {
         let charges = Ledger::current(api, request, object).await?.charges();
         if let Some(revision) = try_put(api, request, charges, &put).await? {
