@@ -232,7 +232,7 @@ impl Log {
         let mut writes = lock(&self.writes);
         let number = self.write(&mut writes, batch, &synced())?;
         self.check_write(self.db.flush_wal(true))?;
-        lock(&self.tail).mark_now(number).map_err(Error::file(&self.folder))
+        lock(&self.tail).mark_durably(number).map_err(Error::file(&self.folder))
     }
 
     /// Reads the records from `from` to `to` (exclusive): at least one, and no more than fit `bytes_max`. May block.

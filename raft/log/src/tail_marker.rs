@@ -102,7 +102,7 @@ impl TailMarker {
     }
 
     /// Records that the log is synced up to a vote, truncation or purge. The marker is durable when this returns.
-    pub(crate) fn mark_now(&mut self, write: u64) -> std::io::Result<()> {
+    pub(crate) fn mark_durably(&mut self, write: u64) -> std::io::Result<()> {
         self.position.write = write.max(self.position.write);
         self.write()?;
         self.sync()

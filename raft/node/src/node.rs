@@ -359,7 +359,7 @@ impl Node {
             Ok(Err(_)) => Err(guard.stopping()),
             Err(_) => {
                 increment(&self.context.metrics.propose_timeouts);
-                Err(guard.give_up(Rejection::DeadlineExceeded, Interruption::DeadlineExceeded))
+                Err(guard.fail_with(Rejection::DeadlineExceeded, Interruption::DeadlineExceeded))
             }
         }
     }
@@ -494,7 +494,7 @@ struct PendingGuard<'a> {
 
 impl PendingGuard<'_> {
     /// Ends the wait. The error depends on whether the proposal may be in a log.
-    fn give_up(self, rejection: Rejection, interruption: Interruption) -> ProposeError {
+    fn fail_with(self, rejection: Rejection, interruption: Interruption) -> ProposeError {
         match self.pending.remove(self.first) {
             true => ProposeError::OutcomeUnknown(interruption),
             false => ProposeError::NotApplied(rejection),
@@ -503,7 +503,7 @@ impl PendingGuard<'_> {
 
     fn stopping(self) -> ProposeError {
         let why = "the member is stopping".to_owned();
-        self.give_up(Rejection::Stopping(why.clone()), Interruption::Stopping(why))
+        self.fail_with(Rejection::Stopping(why.clone()), Interruption::Stopping(why))
     }
 }
 

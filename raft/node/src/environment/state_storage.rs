@@ -16,7 +16,7 @@ pub trait StateStorage: History + Send + Sync {
     fn compact(&self, to: Revision) -> Result<(), Error>;
     fn checkpoint(&self, path: &Path) -> Result<LastApplied, Error>;
     fn inspect(&self, path: &Path) -> Result<LastApplied, Error>;
-    fn examine(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error>;
+    fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error>;
     fn install(&self, received: &Path, examined: VerifiedCheckpoint) -> Result<(State, LastApplied), Error>;
 }
 
@@ -45,7 +45,7 @@ impl StateStorage for StateStore {
         Self::inspect(path)
     }
 
-    fn examine(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
+    fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
         Self::verify(path, keyring)
     }
 

@@ -151,7 +151,7 @@ impl ConsistencyChecker {
             let own = MemberReport { hash: Some(own_hash), is_disk_low, level: self.responder.levels.own() };
             reports.insert(id, own);
             let was_refusing = refusal.is_some();
-            refusal = self.act_on(id, index, &reports).await;
+            refusal = self.handle_reports(id, index, &reports).await;
             if refusal.is_some() && !was_refusing {
                 // The others take writes, out of the reserve, until the next check tells them.
                 ticks.reset_immediately();
@@ -176,7 +176,7 @@ impl ConsistencyChecker {
     }
 
     /// Acts on the reports. Returns why writes must be refused, if they must.
-    async fn act_on(&self, id: u64, index: u64, reports: &BTreeMap<u64, MemberReport>) -> Option<WriteRefusal> {
+    async fn handle_reports(&self, id: u64, index: u64, reports: &BTreeMap<u64, MemberReport>) -> Option<WriteRefusal> {
         let voters: BTreeSet<u64> = self.raft.metrics().borrow_watched().membership_config.voter_ids().collect();
         let hashes = reports.iter().filter_map(|(id, report)| Some((*id, report.hash?))).collect();
         match compare(&hashes, &voters) {

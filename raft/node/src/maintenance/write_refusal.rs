@@ -37,7 +37,7 @@ impl CurrentRefusal {
 fn frees_space(command: &Command) -> bool {
     match command {
         Command::Object(object) => object.action == Action::Delete,
-        Command::EtcdTxn(txn) => puts_nothing(txn),
+        Command::EtcdTxn(txn) => has_no_put(txn),
         Command::Compact { .. } | Command::LeaseRevoke { .. } | Command::LeaseExpire { .. } => true,
         // A new leader needs them, and a new member whose disk has space.
         Command::OpenEpoch { .. }
@@ -49,11 +49,11 @@ fn frees_space(command: &Command) -> bool {
     }
 }
 
-fn puts_nothing(txn: &Txn) -> bool {
+fn has_no_put(txn: &Txn) -> bool {
     txn.then.iter().chain(&txn.otherwise).all(|op| match op {
         Op::Put(_) => false,
         Op::Range(_) | Op::Delete(_) => true,
-        Op::Txn(inner) => puts_nothing(inner),
+        Op::Txn(inner) => has_no_put(inner),
     })
 }
 

@@ -79,7 +79,7 @@ impl AdminHandler {
         if self.peers.stored_logs.is_rolled_back(id) {
             return "its disk went back in time: it begins anew under another id".to_owned();
         }
-        kind_change::waits_for(view, &self.policy, id).unwrap_or_default()
+        kind_change::promotion_blocker(view, &self.policy, id).unwrap_or_default()
     }
 
     /// Adds a member as a learner. One without an id only asks whether it may join, and gets the id that is reserved

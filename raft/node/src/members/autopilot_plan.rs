@@ -78,7 +78,7 @@ pub(crate) fn next_change(view: &ClusterView, policy: &Autopilot) -> Option<Plan
 pub(crate) fn target_voters(view: &ClusterView, policy: &Autopilot) -> Option<BTreeSet<u64>> {
     let voters = view.voters();
     let mut ready = view.ready(policy);
-    let leaving: BTreeSet<u64> = voters.iter().copied().filter(|id| view.is_to_leave(*id, policy)).collect();
+    let leaving: BTreeSet<u64> = voters.iter().copied().filter(|id| view.should_leave(*id, policy)).collect();
     if leaving.is_empty() {
         return maintain_voters(view, policy, &voters, &ready);
     }
@@ -90,7 +90,7 @@ pub(crate) fn target_voters(view: &ClusterView, policy: &Autopilot) -> Option<BT
     if !target.is_empty() && target.len().is_multiple_of(2) {
         match ready.next() {
             Some(one_more) => drop(target.insert(one_more)),
-            None => drop(target.remove(&view.most_dispensable(&target, policy)?)),
+            None => drop(target.remove(&view.voter_to_demote(&target, policy)?)),
         }
     }
     (!target.is_empty() && view.can_commit(&voters, &target, policy)).then_some(target)
@@ -109,7 +109,7 @@ fn maintain_voters(
     match (dead, ready) {
         (_, [first, ..]) if voters.len().is_multiple_of(2) => drop(target.insert(*first)),
         (_, []) if voters.len().is_multiple_of(2) => {
-            let one = view.most_dispensable(voters, policy)?;
+            let one = view.voter_to_demote(voters, policy)?;
             target.remove(&one);
             dropped = Some(one);
         }
@@ -186,13 +186,13 @@ impl ClusterView {
             .collect()
     }
 
-    fn is_to_leave(&self, id: u64, policy: &Autopilot) -> bool {
+    fn should_leave(&self, id: u64, policy: &Autopilot) -> bool {
         let successor = self.successor(id).filter(|id| self.is_voter(*id) || self.ready(policy).contains(id));
         self.members[&id].kind != MemberKind::Master || successor.is_some()
     }
 
     /// The voter to drop when their number must become odd: a silent one, else the newest, and never the leader.
-    fn most_dispensable(&self, of: &BTreeSet<u64>, policy: &Autopilot) -> Option<u64> {
+    fn voter_to_demote(&self, of: &BTreeSet<u64>, policy: &Autopilot) -> Option<u64> {
         let others = of.iter().copied().filter(|id| *id != self.leader);
         others.max_by_key(|id| (!self.is_fresh(*id, policy), *id))
     }

@@ -43,7 +43,7 @@ pub(crate) fn check(view: &ClusterView, policy: &Autopilot, id: u64, kind: Membe
     match kind {
         MemberKind::Master => KindChange::Set(match target {
             Some(target) if target.contains(&id) => None,
-            _ => Some(waits_for(&changed, policy, id).unwrap_or_else(|| format!("{name} waits"))),
+            _ => Some(promotion_blocker(&changed, policy, id).unwrap_or_else(|| format!("{name} waits"))),
         }),
         _ if !seen.voter => KindChange::Set(None),
         _ => match target {
@@ -67,7 +67,7 @@ fn refusal(view: &ClusterView, policy: &Autopilot, name: &str) -> String {
 }
 
 /// What a master waits for before it can vote; `None` when it votes, or is not meant to.
-pub(crate) fn waits_for(view: &ClusterView, policy: &Autopilot, id: u64) -> Option<String> {
+pub(crate) fn promotion_blocker(view: &ClusterView, policy: &Autopilot, id: u64) -> Option<String> {
     let seen = view.members.get(&id).filter(|seen| !seen.voter && seen.kind == MemberKind::Master)?;
     let name = &seen.name;
     if !view.is_fresh(id, policy) {

@@ -25,7 +25,7 @@ const SEARCH_AGAIN_MAX: Duration = Duration::from_secs(3);
 pub(crate) type Failure = (String, String);
 
 /// Says hello to a member on the connection of a lane, which opens that connection. Takes in what it reports of others.
-pub(crate) async fn hello_on(peers: &Peers, member: u64, hint: &str, lane: Lane) -> Result<(), Failure> {
+pub(crate) async fn send_hello(peers: &Peers, member: u64, hint: &str, lane: Lane) -> Result<(), Failure> {
     let address = peers.addresses.address(member, hint);
     let fail = |why: String| (address.clone(), why);
     let mut client = peers.client(member, &address, lane).map_err(|e| fail(e.to_string()))?;
@@ -67,7 +67,8 @@ fn root_cause(status: &Status) -> String {
 pub(crate) async fn search(peers: &Peers, member: u64) -> Result<(), Vec<Failure>> {
     // Other members may know its address.
     let others = peers.addresses.reached().into_iter().filter(|(other, _)| *other != member);
-    join_all(others.map(|(other, address)| async move { hello_on(peers, other, &address, Lane::Control).await })).await;
+    join_all(others.map(|(other, address)| async move { send_hello(peers, other, &address, Lane::Control).await }))
+        .await;
     let answers = peers.addresses.candidates(member).into_iter().map(|address| async move {
         let (cluster, own) = (&peers.headers.cluster, peers.headers.id);
         let answer = hello(peers, cluster, own, 0, member, &address).await;

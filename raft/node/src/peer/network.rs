@@ -56,7 +56,7 @@ impl SentSnapshotCheck {
             TransferError::Unreadable(error) => self.damage.report(format!("its snapshot cannot be read: {error}")),
             TransferError::Damaged(status) => {
                 tracing::error!("a peer refuses this member's snapshot: {}", status.message());
-                match checkpoint.examine(self.storage.clone(), self.keyring.clone()).await {
+                match checkpoint.verify_checkpoint(self.storage.clone(), self.keyring.clone()).await {
                     Ok(_) => tracing::warn!("the snapshot is sound here: it was damaged on its way"),
                     Err(error) => self.damage.report(format!("its snapshot is damaged: {error}")),
                 }

@@ -49,7 +49,7 @@ fn tasks(peers: &Arc<Peers>, member: &Member) -> JoinSet<()> {
 async fn hold(peers: Arc<Peers>, member: u64, hint: String, lane: Lane) {
     let disconnected = peers.disconnected(member, lane);
     loop {
-        match discovery::hello_on(&peers, member, &hint, lane).await {
+        match discovery::send_hello(&peers, member, &hint, lane).await {
             Ok(()) => disconnected.notified().await,
             Err(_) => tokio::time::sleep(RETRY_AFTER).await,
         }
@@ -61,7 +61,7 @@ async fn hold_control(peers: Arc<Peers>, member: u64, hint: String) {
     let (disconnected, moved) = (peers.disconnected(member, Lane::Control), peers.addresses.moved(member));
     let mut timer = SearchTimer::new();
     loop {
-        let Err(failure) = discovery::hello_on(&peers, member, &hint, Lane::Control).await else {
+        let Err(failure) = discovery::send_hello(&peers, member, &hint, Lane::Control).await else {
             peers.addresses.set_reached(member, Ok(()));
             timer = SearchTimer::new();
             tokio::select! {

@@ -54,16 +54,16 @@ impl Unanswered {
         for proposal in proposals {
             // Of a proposal that is sent again, only the last message waits for the result.
             let before = self.tickets.insert(proposal.ticket, self.sent);
-            self.count_off(before.unwrap_or(0));
+            self.count_down(before.unwrap_or(0));
         }
     }
 
     fn answer(&mut self, ticket: u64) {
         let message = self.tickets.remove(&ticket);
-        self.count_off(message.unwrap_or(0));
+        self.count_down(message.unwrap_or(0));
     }
 
-    fn count_off(&mut self, message: u64) {
+    fn count_down(&mut self, message: u64) {
         let Some(left) = self.messages.get_mut(&message) else { return };
         *left -= 1;
         if *left == 0 {

@@ -66,13 +66,13 @@ impl Checkpoint {
     ) -> io::Result<Self> {
         let checkpoint = Self::at(path);
         checkpoint.mark_obsolete();
-        let examined = checkpoint.examine(storage, keyring).await?;
+        let examined = checkpoint.verify_checkpoint(storage, keyring).await?;
         *checkpoint.0.examined.lock() = Some(examined);
         Ok(checkpoint)
     }
 
     /// Reads and checks all of it, on a thread of its own.
-    pub(crate) async fn examine(
+    pub(crate) async fn verify_checkpoint(
         &self,
         storage: Arc<dyn StateStorage>,
         keyring: Arc<dyn Keyring>,
@@ -81,7 +81,7 @@ impl Checkpoint {
         spawn_thread("examine", move || {
             threads::lower_priority();
             // An error: the caller has given up.
-            drop(done.send(storage.examine(&path, keyring)));
+            drop(done.send(storage.verify_checkpoint(&path, keyring)));
         })?;
         Ok(examined.await.map_err(io::Error::other)??)
     }
@@ -92,7 +92,7 @@ impl Checkpoint {
     }
 
     /// The state of a received checkpoint. It can be taken once.
-    pub(crate) fn take_examined(&self) -> Option<VerifiedCheckpoint> {
+    pub(crate) fn take_verified(&self) -> Option<VerifiedCheckpoint> {
         self.0.examined.lock().take()
     }
 

@@ -290,7 +290,7 @@ impl Applier {
     fn install(&mut self, checkpoint: Checkpoint) -> io::Result<()> {
         let started = Instant::now();
         let examined =
-            checkpoint.take_examined().ok_or_else(|| io::Error::other("a snapshot that nobody has checked"))?;
+            checkpoint.take_verified().ok_or_else(|| io::Error::other("a snapshot that nobody has checked"))?;
         let (state, applied) = self.storage.install(checkpoint.path(), examined)?;
         let position = decode_applied(&applied)?;
         self.membership_hash = membership_hash(&position.last_membership);

@@ -159,7 +159,7 @@ impl StateStorage for StateFiles {
         Ok(self.checkpoints.read(path)?.applied)
     }
 
-    fn examine(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
+    fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
         self.crash_points.reach(CrashPoint::Received);
         let (state, applied) = self.checkpoints.read(path)?.load(keyring)?;
         Ok(VerifiedCheckpoint::from_parts(state, applied))
