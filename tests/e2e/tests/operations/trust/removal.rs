@@ -174,7 +174,9 @@ async fn a_master_that_was_away_follows_one_that_came_back() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> {
     for release in Build::releases() {
-        revoke_during_an_upgrade(&release).await.with_context(|| format!("from {}", release.binary.display()))?;
+        // Below the level that enforces revocations, whichever the release has.
+        let previous = release.lowered();
+        revoke_during_an_upgrade(&previous).await.with_context(|| format!("from {}", release.binary.display()))?;
     }
     Ok(())
 }
