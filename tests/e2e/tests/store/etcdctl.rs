@@ -83,12 +83,18 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
         let environment = vec![endpoints(addresses, "http"), ("ETCDCTL_API".to_owned(), "3".to_owned())];
         Etcdctl { name, binary: etcdctl.clone(), environment }
     };
-    for script in ["commands.txt", "users.txt"] {
-        etcd::compare(&client("etcd", &peer.addresses()), &client("trireme", &addresses), &scripts.join(script))
-            .unwrap();
+    let commands = scripts.join("commands.txt");
+    etcd::compare(&client("etcd", &peer.addresses()), &client("trireme", &addresses), &commands).unwrap();
+    // etcd 3.4 treats roles otherwise, so these are compared with what is recorded; but for a command that its client lacks.
+    let (users, recorded) =
+        (folder.path().join("users.txt"), std::fs::read_to_string(scripts.join("users.txt")).unwrap());
+    std::fs::write(&users, recorded.replace("$ etcdctl auth status | head -1\nAuthentication Status: false\n", ""))
+        .unwrap();
+    let store = Cluster::store(3, "http").expect("a store");
+    let addresses: Vec<_> = (0..3).map(|index| store.etcd(index)).collect();
+    for script in [scripts.join("gateway.txt"), users] {
+        etcd::check(&client("trireme", &addresses), &script).unwrap();
     }
-    let store = Cluster::store(1, "http").expect("a store");
-    etcd::check(&client("trireme", &[store.etcd(0)]), &scripts.join("gateway.txt")).unwrap();
     // With client certificates, as most clusters have them.
     let store = Cluster::store(1, "https").expect("a store");
     let at = |name: &str| store.dir().join(name).display().to_string();
