@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use api_json::{Value, json};
-use api_kinds::path::{items, text};
 use api_kube::Client;
+use api_types::certificates::{
+    CertificateSigningRequest, CertificateSigningRequestSpec, CertificateSigningRequestStatus, KeyUsage,
+};
+use api_types::{View, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{CertificateParams, DnType, KeyPair};
@@ -141,32 +143,36 @@ impl NodeCertificates {
         params.distinguished_name.push(DnType::CommonName, format!("system:node:{}", self.node));
         params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
         let (signer, usage) = match names {
-            [] => ("kubernetes.io/kube-apiserver-client-kubelet", "client auth"),
-            _ => ("kubernetes.io/kubelet-serving", "server auth"),
+            [] => ("kubernetes.io/kube-apiserver-client-kubelet", KeyUsage::ClientAuth),
+            _ => ("kubernetes.io/kubelet-serving", KeyUsage::ServerAuth),
         };
-        let spec = json!({
-            "request": STANDARD.encode(params.serialize_request(&key)?.pem()?), "signerName": signer,
-            "usages": ["digital signature", usage], "expirationSeconds": self.flags.certificate_ttl_s,
+        let spec = typed!(CertificateSigningRequestSpec {
+            request: STANDARD.encode(params.serialize_request(&key)?.pem()?),
+            signer_name: signer,
+            usages: [KeyUsage::DigitalSignature, usage],
+            expiration_seconds: self.flags.certificate_ttl_s,
         });
         CertifiedKey { cert_pem: signed(client, spec).await?, key_pem: key.serialize_pem() }.write(stem)
     }
 }
 
 /// Creates a request, and waits for its certificate.
-async fn signed(client: &Client, spec: Value) -> Result<String> {
-    let request = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"generateName": "csr-"}, "spec": spec});
-    let created = client.create(REQUESTS, &request).await?;
-    let (name, mut pause) = (text(&created["metadata"], "name"), POLL_MIN);
+async fn signed(client: &Client, spec: CertificateSigningRequestSpec) -> Result<String> {
+    let request = typed!(CertificateSigningRequest {
+        api_version: "certificates.k8s.io/v1", kind: "CertificateSigningRequest", metadata: { generate_name: "csr-" }, spec,
+    });
+    let created = CertificateSigningRequest::from_json(client.create(REQUESTS, request.json()).await?);
+    let (name, mut pause) = (created.metadata().name(), POLL_MIN);
     tracing::info!("waiting for the CertificateSigningRequest {name}: a leader with ca.key signs it");
     loop {
         sleep(pause).await;
-        let status = client.get(&format!("{REQUESTS}/{name}")).await?["status"].take();
-        if let Some(certificate) = status["certificate"].as_str() {
+        let stored = client.get(&format!("{REQUESTS}/{name}")).await?;
+        let status = CertificateSigningRequest::of(&stored).status();
+        if let Some(certificate) = status.text(CertificateSigningRequestStatus::CERTIFICATE) {
             return Ok(String::from_utf8(STANDARD.decode(certificate)?)?);
         }
-        if let Some(end) = items(&status, "conditions").iter().find(|c| matches!(text(c, "type"), "Denied" | "Failed"))
-        {
-            bail!("{name} is {}: {}", text(end, "type"), text(end, "message"));
+        if let Some(end) = status.conditions().iter().find(|c| matches!(c.type_(), "Denied" | "Failed")) {
+            bail!("{name} is {}: {}", end.type_(), end.message());
         }
         pause = (pause * 2).min(CHECK_PERIOD);
     }
