@@ -1,6 +1,6 @@
 //! What defaulting needs beyond [`View::set_default`], [`View::entry`] and [`View::get_mut`].
 
-use api_types::{Assign, Field, ListOf, View};
+use api_types::{Amount, Assign, Field, ListOf, MapOf, View, quantity};
 
 /// Defaults of fields whose Go types are not pointers, so that an empty value is the same as none.
 pub(crate) trait Defaults: View {
@@ -28,3 +28,31 @@ pub(crate) trait Defaults: View {
 }
 
 impl<V: View> Defaults for V {}
+
+/// Rewrites an amount, if it is present, as Kubernetes writes it back.
+pub(crate) fn canonicalize(amount: Option<&mut Amount>) {
+    if let Some(amount) = amount {
+        quantity::canonicalize(amount.json_mut());
+    }
+}
+
+/// Rewrites a list of resources, if it is present, as Kubernetes writes it back.
+pub(crate) fn canonicalize_list(resources: Option<&mut MapOf<Amount>>) {
+    if let Some(resources) = resources {
+        quantity::canonicalize_list(resources.json_mut());
+    }
+}
+
+/// Gives a list of resources the amounts of another that it does not have itself.
+pub(crate) fn default_amounts<V: View>(owner: &mut V, to: Field<V, MapOf<Amount>>, from: Field<V, MapOf<Amount>>) {
+    let known = owner.get(from).clone();
+    if known.is_empty() {
+        return;
+    }
+    let amounts = owner.entry(to);
+    for (name, amount) in known.iter() {
+        if !amounts.contains_key(name) {
+            amounts.insert(name, amount);
+        }
+    }
+}

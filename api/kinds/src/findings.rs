@@ -190,20 +190,6 @@ impl Findings {
         self.push(Reason::TooMany, at, format_args!("Too many: {count}: must have at most {max} items"));
     }
 
-    /// The field, when it is a number, must not be negative.
-    pub fn non_negative(&mut self, at: Path<'_>, value: &Value) {
-        if value.as_i64().is_some_and(|n| n < 0) {
-            self.invalid(at, value, NEGATIVE);
-        }
-    }
-
-    /// Fields of `value` that must not be negative.
-    pub fn non_negatives(&mut self, at: Path<'_>, value: &Value, fields: &[&str]) {
-        for field in fields {
-            self.non_negative(at.field(field), &value[*field]);
-        }
-    }
-
     /// The field may not change.
     pub fn immutable(&mut self, at: Path<'_>, new: &Value, old: &Value) {
         if !same(new, old) {

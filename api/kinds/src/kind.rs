@@ -1,6 +1,8 @@
 //! The description of a kind: [`Kind`], and its behaviour at writes, [`Strategy`].
 
 use api_json::{Value, json};
+use api_types::View;
+use api_types::meta::PartialObjectMetadata;
 
 use crate::Causes;
 use crate::equality::same;
@@ -192,32 +194,36 @@ impl Strategy {
     };
 }
 
+/// The fields that any kind may have, built-in or custom, each with a type of its own.
+const SPEC: &str = "spec";
+const STATUS: &str = "status";
+
 /// Gives an object that is being created its first status.
 pub fn set_status(new: &mut Value, status: Value) {
     if let Value::Object(map) = new {
-        map.insert("status".to_owned(), status);
+        map.insert(STATUS.to_owned(), status);
     }
 }
 
 /// Removes the status of an object that is being created.
 pub fn drop_status(new: &mut Value) {
     if let Value::Object(map) = new {
-        map.remove("status");
+        map.remove(STATUS);
     }
 }
 
 /// The old status stands, whatever the new object says.
 pub fn keep_status(new: &mut Value, old: &Value) {
     drop_status(new);
-    if let (Value::Object(map), Some(status)) = (new, old.get("status")) {
-        map.insert("status".to_owned(), status.clone());
+    if let (Value::Object(map), Some(status)) = (new, old.get(STATUS)) {
+        map.insert(STATUS.to_owned(), status.clone());
     }
 }
 
 /// Everything but status and metadata stands as it was.
 pub fn keep_all_but_status(new: &mut Value, old: &Value) {
     let (Value::Object(map), Value::Object(before)) = (new, old) else { return };
-    let taken = |name: &str| matches!(name, "status" | "metadata");
+    let taken = |name: &str| name == STATUS || name == PartialObjectMetadata::METADATA.name();
     map.retain(|name, _| taken(name) || before.contains_key(name));
     for (name, value) in before.iter().filter(|(name, _)| !taken(name)) {
         map.insert(name.clone(), value.clone());
@@ -226,15 +232,15 @@ pub fn keep_all_but_status(new: &mut Value, old: &Value) {
 
 /// Sets `metadata.generation`.
 pub fn set_generation(new: &mut Value, generation: i64) {
-    if let Some(metadata) = new.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.insert("generation".to_owned(), generation.into());
+    if let Some(metadata) = PartialObjectMetadata::of_mut(new).get_mut(PartialObjectMetadata::METADATA) {
+        metadata.set_generation(generation);
     }
 }
 
 /// Bumps `metadata.generation` when the spec has changed.
 pub fn bump_generation(new: &mut Value, old: &Value) {
-    let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
-    let changed = !same(&new["spec"], &old["spec"]);
+    let generation = PartialObjectMetadata::of(old).metadata().generation().unwrap_or(0);
+    let changed = !same(&new[SPEC], &old[SPEC]);
     set_generation(new, generation + i64::from(changed));
 }
 
@@ -273,12 +279,12 @@ pub const SCALE: Subresource = Subresource {
 
 /// The name of an object.
 fn name_cell(object: &Value) -> String {
-    object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
+    PartialObjectMetadata::of(object).metadata().name().to_owned()
 }
 
 /// The age of an object, the last column of most tables.
 pub fn age(object: &Value, now_us: i64) -> Cell {
-    crate::time::age(object["metadata"]["creationTimestamp"].as_str(), now_us).into()
+    crate::time::age(PartialObjectMetadata::of(object).metadata().creation_timestamp().as_str(), now_us).into()
 }
 
 impl Kind {

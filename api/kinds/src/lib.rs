@@ -15,7 +15,6 @@ pub mod batch;
 pub mod cause;
 pub mod certificates;
 pub mod core;
-#[allow(dead_code)]
 mod defaults;
 pub mod equality;
 pub mod findings;
@@ -26,7 +25,7 @@ pub mod names;
 pub mod networking;
 pub mod path;
 pub mod pod;
-pub mod pod_template;
+mod pod_template;
 pub mod policy;
 pub mod rbac;
 pub mod registry;
@@ -37,7 +36,6 @@ pub mod scheduling;
 pub mod selector;
 pub mod storage;
 pub mod strategy;
-#[allow(dead_code)]
 mod validation;
 pub mod version;
 pub mod warnings;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
-use api_types::MapOf;
+use api_types::meta::{ManagedFieldsEntry, ObjectMeta, OwnerReference, PartialObjectMetadata};
+use api_types::{ListOf, MapOf, View};
 
 use crate::findings::Findings;
-use crate::path::{Path, has, integer, is_true, items, text};
-use crate::validation::Cursor;
+use crate::validation::{Cursor, findings_of};
 use crate::{Causes, Kind, names};
 
 /// All annotations together, keys and values.
@@ -16,63 +16,53 @@ const ANNOTATIONS_BYTES_MAX: usize = 256 * 1024;
 const MANAGER_BYTES_MAX: usize = 128;
 const SUBRESOURCE_BYTES_MAX: usize = 256;
 
-const METADATA: Path<'static> = Path::root("metadata");
-
 /// Findings about the metadata of an object, its name already generated. The name is judged by the kind's rule.
 pub fn validate(kind: &Kind, object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let metadata = &object["metadata"];
-    let prefix = text(metadata, "generateName");
-    if !prefix.is_empty() {
-        findings.names(METADATA.field("generateName"), prefix, (kind.name_rule)(&names::masked(prefix)));
-    }
-    let name = text(metadata, "name");
-    if name.is_empty() {
-        findings.required(METADATA.field("name"), "name or generateName is required");
-    } else {
-        findings.names(METADATA.field("name"), name, (kind.name_rule)(name));
-    }
-    let namespace = text(metadata, "namespace");
-    let at = METADATA.field("namespace");
-    match (kind.namespaced(), namespace) {
-        (true, "") => findings.required(at, ""),
-        (true, namespace) => findings.names(at, namespace, names::dns1123_label(namespace)),
-        (false, "") => {}
-        (false, _) => findings.forbidden(at, "not allowed on this type"),
-    }
-    findings.non_negative(METADATA.field("generation"), &metadata["generation"]);
-    labels(metadata, METADATA, "labels", &mut findings);
-    annotations(metadata, METADATA, "annotations", &mut findings);
-    owners(metadata, &mut findings);
-    finalizers(kind, metadata, &mut findings);
-    managed_fields(metadata, &mut findings);
-    findings.done()
+    findings_of::<PartialObjectMetadata>(object, |object, findings| {
+        let metadata = object.field(PartialObjectMetadata::METADATA);
+        let prefix = metadata.field(ObjectMeta::GENERATE_NAME);
+        if !prefix.is_blank() {
+            findings.names(prefix.at, prefix.text(), (kind.name_rule)(&names::masked(prefix.text())));
+        }
+        let name = metadata.field(ObjectMeta::NAME);
+        if name.require("name or generateName is required", findings) {
+            name.name(kind.name_rule, findings);
+        }
+        let namespace = metadata.field(ObjectMeta::NAMESPACE);
+        if kind.namespaced() {
+            namespace.required_name(names::dns1123_label, findings);
+        } else if !namespace.is_blank() {
+            namespace.forbid("not allowed on this type", findings);
+        }
+        metadata.field(ObjectMeta::GENERATION).non_negative(findings);
+        validate_labels(metadata.field(ObjectMeta::LABELS), findings);
+        validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
+        owners(metadata.field(ObjectMeta::OWNER_REFERENCES), findings);
+        finalizers(kind, metadata.field(ObjectMeta::FINALIZERS), findings);
+        for entry in metadata.field(ObjectMeta::MANAGED_FIELDS).items() {
+            managed_fields(entry, findings);
+        }
+    })
 }
 
 /// Further findings about the metadata of an update, beyond those of [`validate`].
 pub fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (new, old) = (&new["metadata"], &old["metadata"]);
-    if has(old, "deletionTimestamp") {
-        new_finalizers(new, old, &mut findings);
-    }
-    if integer(new, "generation") < integer(old, "generation") {
-        findings.invalid(METADATA.field("generation"), &new["generation"], "must not be decremented");
-    }
-    for field in ["name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"] {
-        findings.immutable(METADATA.field(field), &new[field], &old[field]);
-    }
-    findings.done()
-}
-
-/// Findings about the labels in a field of `value`.
-pub fn labels(value: &Value, at: Path<'_>, field: &str, findings: &mut Findings) {
-    validate_labels(Cursor::new(&value[field], at.field(field)), findings);
-}
-
-/// Findings about the annotations in a field of `value`.
-pub fn annotations(value: &Value, at: Path<'_>, field: &str, findings: &mut Findings) {
-    validate_annotations(Cursor::new(&value[field], at.field(field)), findings);
+    findings_of::<PartialObjectMetadata>(new, |object, findings| {
+        let (new, old) = (object.field(PartialObjectMetadata::METADATA), PartialObjectMetadata::of(old).metadata());
+        if old.deletion_timestamp().is_present() {
+            new_finalizers(new.field(ObjectMeta::FINALIZERS), old.finalizers(), findings);
+        }
+        let generation = new.field(ObjectMeta::GENERATION);
+        if generation.integer() < old.generation().unwrap_or(0) {
+            generation.invalid("must not be decremented", findings);
+        }
+        for field in [ObjectMeta::NAME, ObjectMeta::NAMESPACE, ObjectMeta::UID] {
+            new.immutable(field, old, findings);
+        }
+        new.immutable(ObjectMeta::CREATION_TIMESTAMP, old, findings);
+        new.immutable(ObjectMeta::DELETION_TIMESTAMP, old, findings);
+        new.immutable(ObjectMeta::DELETION_GRACE_PERIOD_SECONDS, old, findings);
+    })
 }
 
 /// Findings about labels, or a selector that is a map of them.
@@ -95,54 +85,47 @@ pub(crate) fn validate_annotations(annotations: Cursor<'_, MapOf<String>>, findi
     }
 }
 
-fn owners(metadata: &Value, findings: &mut Findings) {
-    let list = METADATA.field("ownerReferences");
+fn owners(owners: Cursor<'_, ListOf<OwnerReference>>, findings: &mut Findings) {
     let mut controller: Option<String> = None;
-    for (index, owner) in items(metadata, "ownerReferences").iter().enumerate() {
-        let at = list.index(index);
-        let api_version = text(owner, "apiVersion");
-        let version = api_version.rsplit('/').next().unwrap_or_default();
-        if api_version.is_empty() {
-            findings.required(at.field("apiVersion"), "must not be empty");
-        } else if version.is_empty() || api_version.matches('/').count() > 1 {
-            findings.invalid(at.field("apiVersion"), api_version, "must be <group>/<version> or <version>");
+    for owner in owners.items() {
+        let api_version = owner.field(OwnerReference::API_VERSION);
+        let text = api_version.text();
+        if api_version.require("must not be empty", findings) && (text.ends_with('/') || text.matches('/').count() > 1)
+        {
+            api_version.invalid("must be <group>/<version> or <version>", findings);
         }
-        for field in ["kind", "name", "uid"] {
-            if text(owner, field).is_empty() {
-                findings.required(at.field(field), "must not be empty");
+        for field in [OwnerReference::KIND, OwnerReference::NAME, OwnerReference::UID] {
+            owner.field(field).require("must not be empty", findings);
+        }
+        if text == "v1" && owner.kind() == "Event" {
+            owner.invalid("/v1, Kind=Event is disallowed from being an owner", findings);
+        }
+        if owner.controller() != Some(true) {
+            continue;
+        }
+        let name = format!("{}/{}", owner.kind(), owner.name());
+        match &controller {
+            Some(first) => {
+                let message = format!(
+                    "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {name}"
+                );
+                owners.invalid(&message, findings);
             }
-        }
-        if api_version == "v1" && text(owner, "kind") == "Event" {
-            findings.invalid(at, owner, "/v1, Kind=Event is disallowed from being an owner");
-        }
-        if is_true(owner, "controller") {
-            let name = format!("{}/{}", text(owner, "kind"), text(owner, "name"));
-            match &controller {
-                Some(first) => {
-                    let message = format!(
-                        "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {name}"
-                    );
-                    findings.invalid(list, &metadata["ownerReferences"], &message);
-                }
-                None => controller = Some(name),
-            }
+            None => controller = Some(name),
         }
     }
 }
 
-fn finalizers(kind: &Kind, metadata: &Value, findings: &mut Findings) {
+fn finalizers(kind: &Kind, all: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
     let takes_any_name = kind.is_custom() || kind.group == "apiextensions.k8s.io";
-    let at = METADATA.field("finalizers");
-    let all = items(metadata, "finalizers");
-    for (index, finalizer) in all.iter().filter_map(Value::as_str).enumerate() {
-        findings.names(at, finalizer, names::qualified_name(finalizer));
-        if !takes_any_name && !is_standard_finalizer(finalizer) {
-            findings.invalid(at.index(index), finalizer, NO_STANDARD_FINALIZER);
+    for finalizer in all.items() {
+        finalizer.shown_at(all.at).name(names::qualified_name, findings);
+        if !takes_any_name && !is_standard_finalizer(finalizer.text()) {
+            finalizer.invalid(NO_STANDARD_FINALIZER, findings);
         }
     }
-    if all.iter().any(|f| f == "orphan") && all.iter().any(|f| f == "foregroundDeletion") {
-        let message = "finalizer orphan and foregroundDeletion cannot be both set";
-        findings.invalid(at, &metadata["finalizers"], message);
+    if all.contains("orphan") && all.contains("foregroundDeletion") {
+        all.invalid("finalizer orphan and foregroundDeletion cannot be both set", findings);
     }
 }
 
@@ -154,10 +137,9 @@ pub(crate) fn is_standard_finalizer(finalizer: &str) -> bool {
 }
 
 /// Once an object is being deleted its finalizers only go.
-fn new_finalizers(new: &Value, old: &Value, findings: &mut Findings) {
-    let known: BTreeSet<&str> = items(old, "finalizers").iter().filter_map(Value::as_str).collect();
-    let mut added: Vec<&str> =
-        items(new, "finalizers").iter().filter_map(Value::as_str).filter(|f| !known.contains(f)).collect();
+fn new_finalizers(new: Cursor<'_, ListOf<String>>, old: &ListOf<String>, findings: &mut Findings) {
+    let known: BTreeSet<&str> = old.iter().collect();
+    let mut added: Vec<&str> = new.iter().filter(|finalizer| !known.contains(finalizer)).collect();
     if !added.is_empty() {
         added.sort_unstable();
         let list: Vec<String> = added.iter().map(|f| format!("{f:?}")).collect();
@@ -165,29 +147,21 @@ fn new_finalizers(new: &Value, old: &Value, findings: &mut Findings) {
             "no new finalizers can be added if the object is being deleted, found new finalizers []string{{{}}}",
             list.join(", ")
         );
-        findings.forbidden(METADATA.field("finalizers"), &message);
+        new.forbid(&message, findings);
     }
 }
 
-fn managed_fields(metadata: &Value, findings: &mut Findings) {
-    let list = METADATA.field("managedFields");
-    for (index, entry) in items(metadata, "managedFields").iter().enumerate() {
-        let at = list.index(index);
-        match text(entry, "operation") {
-            "" => findings.required(at.field("operation"), "must not be empty"),
-            operation => findings.one_of(at.field("operation"), operation, &["Apply", "Update"]),
-        }
-        let kind = text(entry, "fieldsType");
-        if !kind.is_empty() && kind != "FieldsV1" {
-            findings.invalid(at.field("fieldsType"), kind, "must be `FieldsV1`");
-        }
-        if text(entry, "manager").len() > MANAGER_BYTES_MAX {
-            findings.too_long(at.field("manager"), MANAGER_BYTES_MAX);
-        }
-        if text(entry, "subresource").len() > SUBRESOURCE_BYTES_MAX {
-            findings.too_long(at.field("subresource"), SUBRESOURCE_BYTES_MAX);
-        }
+fn managed_fields(entry: Cursor<'_, ManagedFieldsEntry>, findings: &mut Findings) {
+    let operation = entry.field(ManagedFieldsEntry::OPERATION);
+    if operation.require("must not be empty", findings) {
+        operation.known(findings);
     }
+    let kind = entry.field(ManagedFieldsEntry::FIELDS_TYPE);
+    if !matches!(kind.text(), "" | "FieldsV1") {
+        kind.invalid("must be `FieldsV1`", findings);
+    }
+    entry.field(ManagedFieldsEntry::MANAGER).max_bytes(MANAGER_BYTES_MAX, findings);
+    entry.field(ManagedFieldsEntry::SUBRESOURCE).max_bytes(SUBRESOURCE_BYTES_MAX, findings);
 }
 
 #[cfg(test)]

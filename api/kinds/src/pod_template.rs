@@ -1,96 +1,104 @@
 //! Pod templates, as workloads have them.
 
-use api_json::{Map, Value};
+use api_json::Value;
+use api_types::View;
+use api_types::apps::{ReplicaSet, ReplicaSetSpec};
+use api_types::core::{Container, PodSpec, PodTemplateSpec, RestartPolicy};
+use api_types::meta::{LabelSelector, ObjectMeta, PartialObjectMetadata};
 
+use crate::Cell;
 use crate::findings::Findings;
-use crate::path::{Path, count, items, part, text};
+use crate::selector::Selector;
+use crate::validation::Cursor;
 use crate::warnings::Warnings;
-use crate::{Cell, meta, pod, selector};
+use crate::{meta, pod, selector};
 
-/// Fills in what a template in `spec.template` leaves out.
-pub fn default(owner_spec: &mut Value) {
-    let Value::Object(owner) = owner_spec else { return };
-    // A template is there even when nothing is said of it.
-    let template = owner.entry("template").or_insert_with(|| Value::Object(Map::new()));
-    if let Value::Object(template) = template {
-        template.entry("spec").or_insert_with(|| Value::Object(Map::new()));
-    }
-    if let Some(spec) = part(owner_spec, "template").and_then(|template| part(template, "spec")) {
-        pod::default_spec(spec);
-    }
+/// Fills in what a template leaves out. It has a spec even when nothing is said of it.
+pub(crate) fn default(template: &mut PodTemplateSpec) {
+    pod::default_spec(template.spec_mut());
 }
 
 /// Findings about a template (`ValidatePodTemplateSpec`).
-pub fn validate(template: &Value, at: Path<'_>, findings: &mut Findings) {
-    meta::labels(&template["metadata"], at, "labels", findings);
-    meta::annotations(&template["metadata"], at, "annotations", findings);
-    let at_spec = at.field("spec");
-    pod::validate_spec(&template["spec"], at_spec, findings);
-    if count(&template["spec"], "ephemeralContainers") > 0 {
-        findings.forbidden(at_spec.field("ephemeralContainers"), "ephemeral containers not allowed in pod template");
+pub(crate) fn validate(template: Cursor<'_, PodTemplateSpec>, findings: &mut Findings) {
+    // Kubernetes leaves `metadata` out of these paths.
+    let metadata = template.field(PodTemplateSpec::METADATA).shown_at(template.at);
+    meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
+    meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
+    let spec = template.field(PodTemplateSpec::SPEC);
+    pod::validate_spec(spec, findings);
+    let ephemeral = spec.field(PodSpec::EPHEMERAL_CONTAINERS);
+    if !ephemeral.is_empty() {
+        ephemeral.forbid("ephemeral containers not allowed in pod template", findings);
     }
 }
 
 /// Findings about a template whose pods run for ever, on behalf of a workload of this kind.
-pub fn validate_endless(template: &Value, kind: &str, at: Path<'_>, findings: &mut Findings) {
-    validate(template, at, findings);
-    let (spec, at) = (&template["spec"], at.field("spec"));
-    if text(spec, "restartPolicy") != "Always" {
-        findings.unsupported(at.field("restartPolicy"), text(spec, "restartPolicy"), &["Always"]);
-    }
-    if spec["activeDeadlineSeconds"].is_number() {
-        let message = format!("activeDeadlineSeconds in {kind} is not Supported");
-        findings.forbidden(at.field("activeDeadlineSeconds"), &message);
+pub(crate) fn validate_endless(template: Cursor<'_, PodTemplateSpec>, kind: &str, findings: &mut Findings) {
+    validate(template, findings);
+    let spec = template.field(PodTemplateSpec::SPEC);
+    let policy = spec.field(PodSpec::RESTART_POLICY);
+    findings.one_of(policy.at, policy.text(), &[RestartPolicy::Always.as_str()]);
+    if let Some(deadline) = spec.find(PodSpec::ACTIVE_DEADLINE_SECONDS) {
+        deadline.forbid(&format!("activeDeadlineSeconds in {kind} is not Supported"), findings);
     }
 }
 
 /// Findings about a selector and the template whose pods it must select. The workload is named as in
 /// `empty selector is invalid for deployment`.
-pub fn validate_selector(spec: &Value, workload: &str, at: Path<'_>, findings: &mut Findings) {
-    let wanted = &spec["selector"];
-    let at_selector = at.field("selector");
-    if wanted.is_object() {
+pub(crate) fn validate_selector(
+    wanted: Cursor<'_, LabelSelector>,
+    template: Cursor<'_, PodTemplateSpec>,
+    workload: &str,
+    findings: &mut Findings,
+) {
+    if wanted.require("", findings) {
         let mut found = Findings::default();
-        selector::validate(wanted, at_selector, &mut found);
+        selector::validate_label_selector(wanted, &mut found);
         let unsound = !found.is_empty();
         findings.extend(found.done());
-        if count(wanted, "matchLabels") + count(wanted, "matchExpressions") == 0 {
-            findings.invalid(at_selector, wanted, &format!("empty selector is invalid for {workload}"));
+        if wanted.match_labels().is_empty() && wanted.match_expressions().is_empty() {
+            wanted.invalid(&format!("empty selector is invalid for {workload}"), findings);
         }
         if unsound {
             return match workload {
                 "daemonset" => {}
-                "statefulset" => findings.invalid(at_selector, wanted, ""),
-                _ => findings.invalid(at_selector, wanted, "invalid label selector"),
+                "statefulset" => wanted.invalid("", findings),
+                _ => wanted.invalid("invalid label selector", findings),
             };
         }
-    } else {
-        findings.required(at_selector, "");
     }
-    let labels = &spec["template"]["metadata"]["labels"];
-    if !selector::Selector::from_object(wanted).matches_json(labels) {
-        let at_template = at.field("template");
-        let at_metadata = at_template.field("metadata");
-        findings.invalid(at_metadata.field("labels"), labels, "`selector` does not match template `labels`");
+    validate_selected(template, &Selector::from_object(wanted.value), findings);
+}
+
+/// The selector of a workload must select the pods of its template.
+pub(crate) fn validate_selected(template: Cursor<'_, PodTemplateSpec>, selector: &Selector, findings: &mut Findings) {
+    let metadata = template.field(PodTemplateSpec::METADATA);
+    let labels = metadata.field(ObjectMeta::LABELS);
+    if !selector.matches_json(labels.value) {
+        labels.invalid("`selector` does not match template `labels`", findings);
     }
 }
 
 /// Whether a workload's spec is worth another look: it is new, or has changed.
-pub fn is_news(new: &Value, old: Option<&Value>) -> bool {
-    old.is_none_or(|old| new["metadata"]["generation"] != old["metadata"]["generation"])
+pub(crate) fn is_news(new: &Value, old: Option<&Value>) -> bool {
+    let generation = |object| PartialObjectMetadata::of(object).metadata().generation();
+    old.is_none_or(|old| generation(new) != generation(old))
 }
 
-/// Warnings about a workload with a template, in `spec.template`.
-pub fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+/// Warnings about a workload that has its template where a ReplicaSet has it.
+pub(crate) fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
     if is_news(new, old) {
-        pod::warn_of_template(&new["spec"]["template"], Path::root("spec.template"), &mut warnings);
+        pod::warn_of_template(
+            Cursor::<ReplicaSet>::root(new).field(ReplicaSet::SPEC).field(ReplicaSetSpec::TEMPLATE),
+            &mut warnings,
+        );
     }
     warnings.done()
 }
 
 /// The same, and about a name that pods and their hosts get.
-pub fn warnings_with_name(new: &Value, old: Option<&Value>) -> Vec<String> {
+pub(crate) fn warnings_with_name(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut found = Warnings::default();
     if old.is_none() {
         found.host_name(new, "Pod names and hostnames");
@@ -100,15 +108,14 @@ pub fn warnings_with_name(new: &Value, old: Option<&Value>) -> Vec<String> {
     found
 }
 
-/// The wide columns Containers and Images of a workload's spec.
-pub fn container_cells(spec: &Value) -> [Cell; 2] {
-    let containers = items(&spec["template"]["spec"], "containers");
-    let join = |field: &str| containers.iter().map(|c| text(c, field)).collect::<Vec<_>>().join(",");
-    [join("name").into(), join("image").into()]
+/// The wide columns Containers and Images.
+pub(crate) fn container_cells(template: &PodTemplateSpec) -> [Cell; 2] {
+    let containers = template.spec().containers();
+    [Container::name, Container::image].map(|read| containers.iter().map(read).collect::<Vec<_>>().join(",").into())
 }
 
 /// The wide columns Containers, Images and Selector of a workload.
-pub fn wide_cells(spec: &Value) -> [Cell; 3] {
-    let [names, images] = container_cells(spec);
-    [names, images, selector::format(&spec["selector"]).into()]
+pub(crate) fn wide_cells(template: &PodTemplateSpec, selector: &LabelSelector) -> [Cell; 3] {
+    let [names, images] = container_cells(template);
+    [names, images, selector::format(selector.json()).into()]
 }

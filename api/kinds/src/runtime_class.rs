@@ -9,7 +9,7 @@ use api_types::{View, typed};
 
 use crate::kind::{age, column};
 use crate::quantity::canonicalize_list;
-use crate::validation::{findings_of, immutable_fields};
+use crate::validation::{Cursor, findings_of, immutable_fields};
 use crate::{Causes, Kind, Scope, Strategy, meta, names, pod};
 
 /// RuntimeClass.
@@ -43,10 +43,10 @@ fn validate(object: &Value) -> Causes {
         class.field(RuntimeClass::HANDLER).required_name(names::dns1123_label, findings);
         let overhead = class.field(RuntimeClass::OVERHEAD);
         let resources = typed!(ResourceRequirements { limits: overhead.pod_fixed() });
-        pod::check_resources(resources.json(), overhead.at, findings);
+        pod::check_resources(Cursor::new(resources.json(), overhead.at), findings);
         let scheduling = class.field(RuntimeClass::SCHEDULING);
         meta::validate_labels(scheduling.field(Scheduling::NODE_SELECTOR), findings);
-        pod::check_tolerations(scheduling.value, scheduling.at, findings);
+        pod::check_tolerations(scheduling.field(Scheduling::TOLERATIONS), findings);
         let tolerations = scheduling.field(Scheduling::TOLERATIONS);
         let mut seen = BTreeSet::new();
         for item in tolerations.items() {

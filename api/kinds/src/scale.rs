@@ -1,10 +1,14 @@
 //! Scale (autoscaling/v1), the body of `/scale`: the replicas of a workload. It is not stored.
 
-use api_json::{Map, Value, json};
+use api_json::Value;
+use api_types::apps::ReplicaSet;
+use api_types::autoscaling_v1::{Scale, ScaleSpec};
+use api_types::core::ReplicationController;
+use api_types::meta::ObjectMeta;
+use api_types::{View, typed};
 
-use crate::findings::{Findings, NEGATIVE};
-use crate::path::{Path, integer, set as set_field, text};
 use crate::selector::Selector;
+use crate::validation::findings_of;
 use crate::{Causes, Kind, Strategy};
 
 /// Scale.
@@ -20,37 +24,31 @@ pub static SCALE: Kind = Kind {
 };
 
 fn validate(scale: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let replicas = integer(&scale["spec"], "replicas");
-    if replicas < 0 {
-        findings.invalid(Path::root("spec.replicas"), replicas, NEGATIVE);
-    }
-    findings.done()
+    findings_of::<Scale>(scale, |scale, findings| {
+        scale.field(Scale::SPEC).field(ScaleSpec::REPLICAS).non_negative(findings)
+    })
 }
 
-/// The Scale of a workload.
+/// The Scale of a workload. Every workload has its replicas where a ReplicaSet has them.
 pub fn of(object: &Value) -> Value {
-    let mut metadata = Map::new();
-    for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
-        if let Some(value) = object["metadata"].get(field) {
-            metadata.insert(field.to_owned(), value.clone());
-        }
+    let workload = ReplicaSet::of(object);
+    let mut metadata = ObjectMeta::default();
+    for field in [ObjectMeta::NAME, ObjectMeta::NAMESPACE, ObjectMeta::UID, ObjectMeta::RESOURCE_VERSION] {
+        metadata.copy_from(workload.metadata(), field);
     }
-    let selector = &object["spec"]["selector"];
-    let selector = match text(object, "kind") {
-        "ReplicationController" => Selector::from_map(selector),
-        _ => Selector::from_object(selector),
+    metadata.copy_from(workload.metadata(), ObjectMeta::CREATION_TIMESTAMP);
+    let selector = match workload.kind() {
+        "ReplicationController" => Selector::from_map(ReplicationController::of(object).spec().selector().json()),
+        _ => Selector::from_object(workload.spec().selector().json()),
     };
-    json!({
-        "kind": "Scale",
-        "apiVersion": "autoscaling/v1",
-        "metadata": metadata,
-        "spec": {"replicas": integer(&object["spec"], "replicas")},
-        "status": {
-            "replicas": integer(&object["status"], "replicas"),
-            "selector": selector.to_string(),
-        },
+    typed!(Scale {
+        kind: "Scale",
+        api_version: "autoscaling/v1",
+        metadata,
+        spec: { replicas: workload.spec().replicas().unwrap_or(0) },
+        status: { replicas: workload.status().replicas().unwrap_or(0), selector: selector.to_string() },
     })
+    .into_json()
 }
 
 /// Sets a workload's replicas to those of a Scale.
@@ -58,19 +56,24 @@ pub fn of(object: &Value) -> Value {
 /// # Errors
 /// When the Scale names another object or asks for less than nothing.
 pub fn set(object: &mut Value, scale: &Value) -> Result<(), String> {
-    let name = text(&scale["metadata"], "name");
-    if !name.is_empty() && object["metadata"]["name"] != name {
+    let (workload, wanted) = (ReplicaSet::of_mut(object), Scale::of(scale));
+    let name = wanted.metadata().name();
+    if !name.is_empty() && workload.metadata().name() != name {
         return Err(format!("the name of the scale object ({name}) does not match the name on the URL"));
     }
     if let Some(cause) = validate(scale).first() {
         return Err(cause.to_string());
     }
-    set_field(&mut object["spec"], "replicas", integer(&scale["spec"], "replicas").into());
+    if let Some(spec) = workload.get_mut(ReplicaSet::SPEC) {
+        spec.set_replicas(wanted.spec().replicas().unwrap_or(0));
+    }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

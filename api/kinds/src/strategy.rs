@@ -1,11 +1,12 @@
 //! Strategies that several kinds share.
 
 use api_json::Value;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{Field, View};
 
 use crate::Strategy;
 use crate::equality::same;
 use crate::kind::{bump_generation, keep_all_but_status, keep_status, set_generation, set_status};
-use crate::path::{copy, integer, part};
 
 /// A kind without a status, whose spec bumps the generation.
 pub(crate) const SPEC_ONLY: Strategy =
@@ -36,16 +37,18 @@ pub(crate) fn take_status_alone(new: &mut Value, old: &Value) {
 
 /// The metadata that clients write stays as it was.
 pub(crate) fn keep_metadata(new: &mut Value, old: &Value) {
-    if let Some(metadata) = part(new, "metadata") {
-        for field in ["labels", "annotations", "finalizers", "ownerReferences"] {
-            copy(metadata, &old["metadata"], field);
-        }
+    let old = PartialObjectMetadata::of(old).metadata();
+    if let Some(metadata) = PartialObjectMetadata::of_mut(new).get_mut(PartialObjectMetadata::METADATA) {
+        metadata.copy_from(old, ObjectMeta::LABELS);
+        metadata.copy_from(old, ObjectMeta::ANNOTATIONS);
+        metadata.copy_from(old, ObjectMeta::FINALIZERS);
+        metadata.copy_from(old, ObjectMeta::OWNER_REFERENCES);
     }
 }
 
 /// Bumps the generation when a field has changed, for kinds that have no spec or begin without a generation.
-pub(crate) fn bump_generation_by(field: &str, new: &mut Value, old: &Value) {
-    if !same(&new[field], &old[field]) {
-        set_generation(new, integer(&old["metadata"], "generation") + 1);
+pub(crate) fn bump_generation_by<K: View, T>(field: Field<K, T>, new: &mut Value, old: &Value) {
+    if !same(K::of(new).json_at(field), K::of(old).json_at(field)) {
+        set_generation(new, PartialObjectMetadata::of(old).metadata().generation().unwrap_or(0) + 1);
     }
 }

@@ -1,15 +1,19 @@
 //! Warnings that several kinds share, in Kubernetes' words. Each kind has its own beside its validation
 //! ([`crate::Strategy::warnings`]).
 
-use std::fmt::Display;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use api_json::Value;
+use api_types::core::{NodeSelectorRequirement, NodeSelectorTerm};
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{Amount, MapOf, View};
+use std::fmt::Display;
+use std::net::Ipv4Addr;
 
 use crate::findings::quoted;
 use crate::names;
-use crate::path::{Path, items, text};
-use crate::quantity::Quantity;
+use crate::path::Path;
+use crate::validation::Cursor;
 
 /// Warnings that are kept, and the bytes of each. A response shows 4096 characters of all together.
 const TEXTS_MAX: usize = 256;
@@ -70,16 +74,16 @@ impl Warnings {
     }
 
     /// Annotations without an effect in this version.
-    pub fn annotations(&mut self, metadata: &Value, at: Path<'_>, deprecated: &[(&str, &str)]) {
-        let at = at.field("annotations");
-        for (key, message) in deprecated.iter().filter(|(key, _)| metadata["annotations"].get(*key).is_some()) {
-            self.at(at.key(key), message);
+    pub(crate) fn annotations(&mut self, metadata: Cursor<'_, ObjectMeta>, deprecated: &[(&str, &str)]) {
+        let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
+        for (key, message) in deprecated.iter().filter(|(key, _)| annotations.contains_key(key)) {
+            self.at(annotations.at.key(key), message);
         }
     }
 
     /// Whether the name of an object that pods are named after makes a hostname.
     pub fn host_name(&mut self, object: &Value, used: &str) {
-        let messages = names::dns1123_label(text(&object["metadata"], "name"));
+        let messages = names::dns1123_label(PartialObjectMetadata::of(object).metadata().name());
         if !messages.is_empty() {
             let surprise = "which can result in surprising behavior; a DNS label is recommended";
             self.say(format!("metadata.name: this is used in {used}, {surprise}: [{}]", messages.join(" ")));
@@ -87,30 +91,27 @@ impl Warnings {
     }
 
     /// Labels of nodes that a term selects by. Values count only where a wrong one selects nothing instead of being refused.
-    pub fn node_selector_term(&mut self, term: &Value, at: Path<'_>, with_values: bool) {
-        let list = at.field("matchExpressions");
-        for (index, expression) in items(term, "matchExpressions").iter().enumerate() {
-            let (at, key) = (list.index(index), text(expression, "key"));
-            if let Some(message) = replaced_label(key) {
-                self.at(at.field("key"), format_args!("{key} is {message}"));
+    pub(crate) fn node_selector_term(&mut self, term: Cursor<'_, NodeSelectorTerm>, with_values: bool) {
+        for expression in term.field(NodeSelectorTerm::MATCH_EXPRESSIONS).items() {
+            let key = expression.field(NodeSelectorRequirement::KEY);
+            if let Some(message) = replaced_label(key.text()) {
+                self.at(key.at, format_args!("{} is {message}", key.text()));
             }
-            let values = items(expression, "values").iter().filter_map(Value::as_str).enumerate();
-            for (index, value) in values.filter(|_| with_values) {
-                for message in names::label_value(value) {
-                    self.at(at.field("values").index(index), format_args!("{value} is invalid, {message}"));
+            for value in expression.field(NodeSelectorRequirement::VALUES).items().filter(|_| with_values) {
+                for message in names::label_value(value.text()) {
+                    self.at(value.at, format_args!("{} is invalid, {message}", value.text()));
                 }
             }
         }
     }
 
     /// Amounts of bytes that are no whole number.
-    pub fn fractions(&mut self, resources: &Value, at: Path<'_>, names: &[&str]) {
-        for name in names {
-            let Some(amount) = Quantity::of_json(&resources[*name]).filter(|amount| !amount.is_whole()) else {
-                continue;
-            };
-            let shown = quoted(&amount.to_string());
-            self.at(at.key(name), format_args!("fractional byte value {shown} is invalid, must be an integer"));
+    pub(crate) fn fractions(&mut self, resources: Cursor<'_, MapOf<Amount>>, names: &[&str]) {
+        for field in names.iter().map(|name| resources.key(name)) {
+            if let Some(amount) = field.quantity().filter(|amount| !amount.is_whole()) {
+                let shown = quoted(&amount.to_string());
+                self.at(field.at, format_args!("fractional byte value {shown} is invalid, must be an integer"));
+            }
         }
     }
 
@@ -211,7 +212,7 @@ mod tests {
     fn fractions_of_bytes_are_named() {
         let limits = json!({"memory": "1.2Gi", "ephemeral-storage": "1Gi", "cpu": "100m"});
         assert_eq!(
-            of(|w| w.fractions(&limits, Path::root("limits"), &["memory", "ephemeral-storage"])),
+            of(|w| w.fractions(Cursor::new(&limits, Path::root("limits")), &["memory", "ephemeral-storage"])),
             ["limits[memory]: fractional byte value \"1288490188800m\" is invalid, must be an integer"]
         );
     }

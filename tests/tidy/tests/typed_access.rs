@@ -35,7 +35,6 @@ const OTHER_JSON: &[(&str, &str)] = &[
 
 const PENDING: &[&str] = &[
     //
-    "api/kinds",
     //
     //
     //

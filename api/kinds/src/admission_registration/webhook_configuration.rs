@@ -20,7 +20,7 @@ use crate::{Kind, Strategy, names};
 const CONFIGURATION: Kind = Kind {
     strategy: Strategy {
         default: set_defaults,
-        prepare_update: |new, old| bump_generation_by(Configuration::WEBHOOKS.name(), new, old),
+        prepare_update: |new, old| bump_generation_by(Configuration::WEBHOOKS, new, old),
         validate: |configuration| findings_at(configuration, Configuration::WEBHOOKS, validate),
         ..STRATEGY
     },

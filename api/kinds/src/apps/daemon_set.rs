@@ -79,7 +79,7 @@ fn set_defaults(object: &mut Value) {
         metadata.annotations_mut().insert(TEMPLATE_GENERATION, "0");
     }
     let Some(spec) = set.get_mut(DaemonSet::SPEC) else { return };
-    pod_template::default(spec.json_mut());
+    pod_template::default(spec.template_mut());
     let strategy = spec.update_strategy_mut();
     strategy.default_text(DaemonSetUpdateStrategy::TYPE, StrategyType::RollingUpdate);
     if strategy.type_() == Some(StrategyType::RollingUpdate) {
@@ -108,9 +108,9 @@ fn prepare_update(new: &mut Value, old: &Value) {
 
 fn validate(object: &Value) -> Causes {
     findings_at(object, DaemonSet::SPEC, |spec, findings| {
-        pod_template::validate_selector(spec.value, "daemonset", spec.at, findings);
         let template = spec.field(Spec::TEMPLATE);
-        pod_template::validate_endless(template.value, "DaemonSet", template.at, findings);
+        pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "daemonset", findings);
+        pod_template::validate_endless(template, "DaemonSet", findings);
         spec.non_negatives(&[Spec::MIN_READY_SECONDS, Spec::REVISION_HISTORY_LIMIT], findings);
         let strategy = spec.field(Spec::UPDATE_STRATEGY);
         match strategy.type_() {
@@ -161,7 +161,7 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let set = DaemonSet::of(object);
     let (spec, status) = (set.spec(), set.status());
-    let [containers, images, selector] = wide_cells(spec.json());
+    let [containers, images, selector] = wide_cells(spec.template(), spec.selector());
     vec![
         status.desired_number_scheduled().unwrap_or(0).into(),
         status.current_number_scheduled().unwrap_or(0).into(),

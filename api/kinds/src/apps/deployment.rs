@@ -61,7 +61,7 @@ pub static DEPLOYMENT: Kind = Kind {
 
 fn set_defaults(object: &mut Value) {
     let Some(spec) = Deployment::of_mut(object).get_mut(Deployment::SPEC) else { return };
-    pod_template::default(spec.json_mut());
+    pod_template::default(spec.template_mut());
     spec.set_default(Spec::REPLICAS, 1);
     let strategy = spec.strategy_mut();
     strategy.default_text(DeploymentStrategy::TYPE, StrategyType::RollingUpdate);
@@ -77,9 +77,9 @@ fn set_defaults(object: &mut Value) {
 fn validate(object: &Value) -> Causes {
     findings_at(object, Deployment::SPEC, |spec, findings| {
         spec.field(Spec::REPLICAS).non_negative(findings);
-        pod_template::validate_selector(spec.value, "deployment", spec.at, findings);
         let template = spec.field(Spec::TEMPLATE);
-        pod_template::validate_endless(template.value, "ReplicaSet", template.at, findings);
+        pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings);
+        pod_template::validate_endless(template, "ReplicaSet", findings);
         validate_strategy(spec.field(Spec::STRATEGY), findings);
         spec.non_negatives(
             &[Spec::MIN_READY_SECONDS, Spec::REVISION_HISTORY_LIMIT, Spec::PROGRESS_DEADLINE_SECONDS],
@@ -133,7 +133,7 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let deployment = Deployment::of(object);
     let (spec, status) = (deployment.spec(), deployment.status());
-    let [containers, images, selector] = wide_cells(spec.json());
+    let [containers, images, selector] = wide_cells(spec.template(), spec.selector());
     vec![
         format!("{}/{}", status.ready_replicas().unwrap_or(0), spec.replicas().unwrap_or(0)).into(),
         status.updated_replicas().unwrap_or(0).into(),

@@ -23,7 +23,7 @@ pub static REPLICA_SET: Kind = Kind {
     strategy: Strategy {
         default: |object| {
             if let Some(spec) = ReplicaSet::of_mut(object).get_mut(ReplicaSet::SPEC) {
-                pod_template::default(spec.json_mut());
+                pod_template::default(spec.template_mut());
                 spec.set_default(Spec::REPLICAS, 1);
             }
         },
@@ -77,15 +77,15 @@ pub(crate) fn validate_status(new: &Value, _: &Value) -> Causes {
 fn validate(object: &Value) -> Causes {
     findings_at(object, ReplicaSet::SPEC, |spec, findings| {
         spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
-        pod_template::validate_selector(spec.value, "deployment", spec.at, findings);
         let template = spec.field(Spec::TEMPLATE);
-        pod_template::validate_endless(template.value, "ReplicaSet", template.at, findings);
+        pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings);
+        pod_template::validate_endless(template, "ReplicaSet", findings);
     })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let set = ReplicaSet::of(object);
-    let [containers, images, selector] = wide_cells(set.spec().json());
+    let [containers, images, selector] = wide_cells(set.spec().template(), set.spec().selector());
     vec![
         set.spec().replicas().unwrap_or(0).into(),
         set.status().replicas().unwrap_or(0).into(),

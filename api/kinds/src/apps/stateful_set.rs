@@ -65,7 +65,7 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 
 fn set_defaults(object: &mut Value) {
     let Some(spec) = StatefulSet::of_mut(object).get_mut(StatefulSet::SPEC) else { return };
-    pod_template::default(spec.json_mut());
+    pod_template::default(spec.template_mut());
     spec.default_text(Spec::POD_MANAGEMENT_POLICY, PodManagementPolicyType::OrderedReady);
     let strategy = spec.update_strategy_mut();
     if strategy.text(StatefulSetUpdateStrategy::TYPE).is_none_or(str::is_empty) {
@@ -107,9 +107,18 @@ fn validate(object: &Value) -> Causes {
         spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
         spec.field(Spec::ORDINALS).field(StatefulSetOrdinals::START).non_negative(findings);
         spec.field(Spec::SERVICE_NAME).optional_name(names::dns1123_label, findings);
-        pod_template::validate_selector(spec.value, "statefulset", spec.at, findings);
+        pod_template::validate_selector(
+            spec.field(Spec::SELECTOR),
+            spec.field(Spec::TEMPLATE),
+            "statefulset",
+            findings,
+        );
         let template = with_claims(&spec);
-        pod_template::validate_endless(template.json(), "StatefulSet", spec.at.child(Spec::TEMPLATE), findings);
+        pod_template::validate_endless(
+            Cursor::new(template.json(), spec.at.child(Spec::TEMPLATE)),
+            "StatefulSet",
+            findings,
+        );
     })
 }
 
@@ -183,7 +192,7 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let set = StatefulSet::of(object);
-    let [containers, images] = container_cells(set.spec().json());
+    let [containers, images] = container_cells(set.spec().template());
     let ready = format!("{}/{}", set.status().ready_replicas().unwrap_or(0), set.spec().replicas().unwrap_or(0));
     vec![ready.into(), age(object, now_us), containers, images]
 }

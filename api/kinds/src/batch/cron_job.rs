@@ -10,7 +10,7 @@ use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::{age, boolean, column, integer, status, wide};
 use crate::path::Path;
-use crate::pod_template::{self, wide_cells};
+use crate::pod_template::{self, container_cells};
 use crate::time::{self, Zone};
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
@@ -149,7 +149,7 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
         at => time::age(at, now_us),
     };
     let suspended = if spec.suspend() == Some(true) { "True" } else { "False" };
-    let [containers, images, _] = wide_cells(spec.job_template().spec().json());
+    let [containers, images] = container_cells(spec.job_template().spec().template());
     vec![
         spec.schedule().into(),
         spec.text(CronJobSpec::TIME_ZONE).unwrap_or("<none>").into(),

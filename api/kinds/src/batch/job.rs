@@ -83,7 +83,7 @@ pub(super) fn warn_of_spec(spec: Cursor<'_, JobSpec>, warnings: &mut Warnings) {
         warnings.at(spec.at, message);
     }
     let template = spec.field(JobSpec::TEMPLATE);
-    pod::warn_of_template(template.value, template.at, warnings);
+    pod::warn_of_template(template, warnings);
 }
 
 pub(super) fn is_indexed(spec: &JobSpec) -> bool {
@@ -125,7 +125,7 @@ fn label_as_template(job: &mut Job) {
 
 /// Sets the defaults below the spec of a Job, or of a CronJob's template.
 pub(super) fn default_parts(spec: &mut JobSpec) {
-    pod_template::default(spec.json_mut());
+    pod_template::default(spec.template_mut());
     let Some(policy) = spec.get_mut(JobSpec::POD_FAILURE_POLICY) else { return };
     for rule in policy.each_mut(PodFailurePolicy::RULES) {
         for pattern in rule.each_mut(PodFailurePolicyRule::ON_POD_CONDITIONS) {
@@ -261,7 +261,7 @@ pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) 
     let supported = if has_failure_policy { &["Failed"] } else { PodReplacementPolicy::NAMES };
     spec.field(JobSpec::POD_REPLACEMENT_POLICY).supported(supported, findings);
     let template = spec.field(JobSpec::TEMPLATE);
-    pod_template::validate(template.value, template.at, findings);
+    pod_template::validate(template, findings);
     restart_policy(template.field(PodTemplateSpec::SPEC).field(PodSpec::RESTART_POLICY), has_failure_policy, findings);
 }
 
@@ -389,7 +389,7 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
         () if is("SuccessCriteriaMet") => "SuccessCriteriaMet",
         () => "Running",
     };
-    let [containers, images, selector] = wide_cells(spec.json());
+    let [containers, images, selector] = wide_cells(spec.template(), spec.selector());
     vec![
         state.into(),
         completions.into(),

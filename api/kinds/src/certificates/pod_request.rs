@@ -73,8 +73,7 @@ fn lifetimes_s(signer: &str) -> RangeInclusive<i64> {
 }
 
 /// Findings about what the `podCertificate` of a projected volume asks of its signer.
-pub(crate) fn validate_projection<'a>(projection: impl Into<Cursor<'a, Projection>>, findings: &mut Findings) {
-    let projection = projection.into();
+pub(crate) fn validate_projection(projection: Cursor<'_, Projection>, findings: &mut Findings) {
     signer::validate_name(projection.field(Projection::SIGNER_NAME), findings);
     validate_annotations(projection.field(Projection::USER_ANNOTATIONS), findings);
     let (min, max) = lifetimes_s(projection.signer_name()).into_inner();

@@ -1,7 +1,9 @@
 //! ComponentStatus: the health of the control plane. It is computed for each request, and never stored.
 
+use api_types::View;
+use api_types::core::{ComponentCondition, ComponentStatus};
+
 use crate::kind::column;
-use crate::path::text;
 use crate::{Kind, Scope};
 
 /// ComponentStatus.
@@ -15,9 +17,9 @@ pub static COMPONENT_STATUS: Kind = Kind {
     verbs: &["get", "list"],
     columns: &[column("Status"), column("Message"), column("Error")],
     cells: |component, _| {
-        let healthy = &component["conditions"][0];
-        let status = if healthy["status"] == "True" { "Healthy" } else { "Unhealthy" };
-        vec![status.into(), text(healthy, "message").into(), text(healthy, "error").into()]
+        let health = ComponentStatus::of(component).conditions().first().unwrap_or(ComponentCondition::absent());
+        let status = if health.status() == "True" { "Healthy" } else { "Unhealthy" };
+        vec![status.into(), health.message().into(), health.error().into()]
     },
     warning: Some("v1 ComponentStatus is deprecated in v1.19+"),
     ..Kind::BASE

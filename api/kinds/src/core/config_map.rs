@@ -1,10 +1,12 @@
 //! ConfigMap.
 
 use api_json::Value;
+use api_types::core::ConfigMap;
+use api_types::{Field, MapOf, View};
 
 use crate::findings::Findings;
 use crate::kind::{age, column};
-use crate::path::{Path, count, entries, is_true};
+use crate::validation::{Cursor, findings_of};
 use crate::{Causes, Kind, Strategy, names};
 
 /// ConfigMap.
@@ -17,14 +19,23 @@ pub static CONFIG_MAP: Kind = Kind {
     strategy: Strategy {
         validate,
         validate_update: |new, old| {
-            let mut findings = Findings::default();
-            sealed_off(new, old, &["data", "binaryData"], &mut findings);
-            findings.done()
+            findings_of::<ConfigMap>(new, |new, findings| {
+                immutable_data(
+                    new,
+                    ConfigMap::of(old),
+                    ConfigMap::IMMUTABLE,
+                    &[ConfigMap::DATA, ConfigMap::BINARY_DATA],
+                    findings,
+                );
+            })
         },
         ..Strategy::PLAIN
     },
     columns: &[column("Data"), column("Age")],
-    cells: |object, now_us| vec![(count(object, "data") + count(object, "binaryData")).into(), age(object, now_us)],
+    cells: |object, now_us| {
+        let map = ConfigMap::of(object);
+        vec![(map.data().len() + map.binary_data().len()).into(), age(object, now_us)]
+    },
     ..Kind::BASE
 };
 
@@ -32,46 +43,51 @@ pub static CONFIG_MAP: Kind = Kind {
 pub(super) const DATA_BYTES_MAX: usize = 1024 * 1024;
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let mut bytes = 0;
-    let at = Path::root("data");
-    for (key, value) in entries(object, "data") {
-        findings.names(at.key(key), key, names::config_key(key));
-        if object["binaryData"].get(key).is_some() {
-            findings.invalid(at.key(key), key, "duplicate of key present in binaryData");
+    findings_of::<ConfigMap>(object, |map, findings| {
+        let binary = map.field(ConfigMap::BINARY_DATA);
+        let mut bytes = 0;
+        for (key, value) in map.field(ConfigMap::DATA).entries() {
+            findings.names(value.at, key, names::config_key(key));
+            if binary.contains_key(key) {
+                findings.invalid(value.at, key, "duplicate of key present in binaryData");
+            }
+            bytes += value.text().len();
         }
-        bytes += value.as_str().map_or(0, str::len);
-    }
-    let at = Path::root("binaryData");
-    for (key, value) in entries(object, "binaryData") {
-        findings.names(at.key(key), key, names::config_key(key));
-        bytes += base64_bytes(value);
-    }
-    if bytes > DATA_BYTES_MAX {
-        findings.too_long(Path::root(""), DATA_BYTES_MAX);
-    }
-    findings.done()
+        if bytes + validate_binary_data(binary, findings) > DATA_BYTES_MAX {
+            findings.too_long(map.at, DATA_BYTES_MAX);
+        }
+    })
 }
 
-/// How many bytes a base64 text stands for.
-pub(super) fn base64_bytes(value: &Value) -> usize {
-    let text = value.as_str().unwrap_or_default();
-    text.trim_end_matches('=').len() * 3 / 4
+/// Findings about the keys of data in base64. Returns how many bytes the values stand for.
+pub(super) fn validate_binary_data(data: Cursor<'_, MapOf<String>>, findings: &mut Findings) -> usize {
+    let mut bytes = 0;
+    for (key, value) in data.entries() {
+        findings.names(value.at, key, names::config_key(key));
+        bytes += value.text().trim_end_matches('=').len() * 3 / 4;
+    }
+    bytes
 }
 
 /// What an immutable ConfigMap or Secret may not change.
-pub(super) fn sealed_off(new: &Value, old: &Value, fields: &[&str], findings: &mut Findings) {
+pub(super) fn immutable_data<K: View>(
+    new: Cursor<'_, K>,
+    old: &K,
+    flag: Field<K, bool>,
+    data: &[Field<K, MapOf<String>>],
+    findings: &mut Findings,
+) {
     const MESSAGE: &str = "field is immutable when `immutable` is set";
-    if !is_true(old, "immutable") {
+    if old.get(flag) != Some(true) {
         return;
     }
-    if !is_true(new, "immutable") {
-        findings.forbidden(Path::root("immutable"), MESSAGE);
+    if !new.field(flag).is_true() {
+        findings.forbidden(new.at.child(flag), MESSAGE);
     }
-    for field in fields {
-        let data = |object: &Value| object[*field].as_object().cloned().unwrap_or_default();
-        if data(new) != data(old) {
-            findings.forbidden(Path::root(field), MESSAGE);
+    for field in data {
+        let (after, before) = (new.get(*field), old.get(*field));
+        if after != before && !(after.is_empty() && before.is_empty()) {
+            findings.forbidden(new.at.child(*field), MESSAGE);
         }
     }
 }

@@ -1,11 +1,15 @@
 //! Endpoints, the older form of EndpointSlices.
 
 use api_json::Value;
+use api_types::core::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Protocol};
+use api_types::{Field, ListOf, View};
 
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::{age, column};
-use crate::path::{Path, default_text, each_mut, has, integer, items, text};
+use crate::path::Path;
 use crate::pod::check_port_number;
+use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
 use crate::{Causes, Kind, Strategy, names};
 
@@ -18,8 +22,9 @@ pub static ENDPOINTS: Kind = Kind {
     schema: "io.k8s.api.core.v1.Endpoints",
     strategy: Strategy {
         default: |object| {
-            for port in each_mut(object, "subsets").flat_map(|subset| each_mut(subset, "ports")) {
-                default_text(port, "protocol", "TCP");
+            let subsets = Endpoints::of_mut(object).each_mut(Endpoints::SUBSETS);
+            for port in subsets.flat_map(|subset| subset.each_mut(EndpointSubset::PORTS)) {
+                port.default_text(EndpointPort::PROTOCOL, Protocol::Tcp);
             }
         },
         validate,
@@ -33,15 +38,15 @@ pub static ENDPOINTS: Kind = Kind {
     ..Kind::BASE
 };
 
+const ADDRESSES: [Field<EndpointSubset, ListOf<EndpointAddress>>; 2] =
+    [EndpointSubset::ADDRESSES, EndpointSubset::NOT_READY_ADDRESSES];
+
 fn warnings(endpoints: &Value) -> Vec<String> {
     let mut warnings = Warnings::default();
-    let list = Path::root("subsets");
-    for (index, subset) in items(endpoints, "subsets").iter().enumerate() {
-        let at = list.index(index);
-        for field in ["addresses", "notReadyAddresses"] {
-            let list = at.field(field);
-            for (index, address) in items(subset, field).iter().enumerate() {
-                warnings.ip(text(address, "ip"), list.index(index).field("ip"));
+    for subset in Cursor::<Endpoints>::root(endpoints).field(Endpoints::SUBSETS).items() {
+        for list in ADDRESSES {
+            for address in subset.field(list).items() {
+                warnings.ip(address.ip(), address.at.child(EndpointAddress::IP));
             }
         }
     }
@@ -49,60 +54,48 @@ fn warnings(endpoints: &Value) -> Vec<String> {
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let list = Path::root("subsets");
-    for (index, subset) in items(object, "subsets").iter().enumerate() {
-        let at = list.index(index);
-        if items(subset, "addresses").is_empty() && items(subset, "notReadyAddresses").is_empty() {
-            findings.required(at, "must specify `addresses` or `notReadyAddresses`");
-        }
-        for field in ["addresses", "notReadyAddresses"] {
-            let list = at.field(field);
-            for (index, address) in items(subset, field).iter().enumerate() {
-                endpoint_address(address, list.index(index), &mut findings);
+    findings_of::<Endpoints>(object, |endpoints, findings| {
+        for subset in endpoints.field(Endpoints::SUBSETS).items() {
+            let lists = ADDRESSES.map(|list| subset.field(list));
+            if lists.iter().all(Cursor::is_blank) {
+                findings.required(subset.at, "must specify `addresses` or `notReadyAddresses`");
+            }
+            for address in lists.iter().flat_map(Cursor::items) {
+                endpoint_address(address, findings);
+            }
+            let ports = subset.field(EndpointSubset::PORTS);
+            for port in ports.items() {
+                port_name(port.field(EndpointPort::NAME), ports.len(), findings);
+                check_port_number(port.field(EndpointPort::PORT), findings);
+                protocols(port.field(EndpointPort::PROTOCOL), port.field(EndpointPort::APP_PROTOCOL), findings);
             }
         }
-        let ports = items(subset, "ports");
-        let list = at.field("ports");
-        for (index, port) in ports.iter().enumerate() {
-            endpoint_port(port, ports.len() > 1, list.index(index), &mut findings);
-        }
-    }
-    findings.done()
+    })
 }
 
-fn endpoint_address(address: &Value, at: Path<'_>, findings: &mut Findings) {
-    let ip = text(address, "ip");
-    findings.names(at.field("ip"), ip, names::legacy_ip_address(ip));
-    let (host, node) = (text(address, "hostname"), text(address, "nodeName"));
-    if !host.is_empty() {
-        findings.names(at.field("hostname"), host, names::dns1123_label(host));
+fn endpoint_address(address: Cursor<'_, EndpointAddress>, findings: &mut Findings) {
+    let ip = address.field(EndpointAddress::IP);
+    ip.name(names::legacy_ip_address, findings);
+    address.field(EndpointAddress::HOSTNAME).optional_name(names::dns1123_label, findings);
+    if let Some(node) = address.find(EndpointAddress::NODE_NAME) {
+        node.name(names::dns1123_subdomain, findings);
     }
-    if has(address, "nodeName") {
-        findings.names(at.field("nodeName"), node, names::dns1123_subdomain(node));
-    }
-    endpoint_ip(ip, at.field("ip"), findings);
+    endpoint_ip(ip.text(), ip.at, findings);
 }
 
-fn endpoint_port(port: &Value, needs_name: bool, at: Path<'_>, findings: &mut Findings) {
-    match text(port, "name") {
-        "" if needs_name => findings.required(at.field("name"), ""),
-        "" => {}
-        name => findings.names(at.field("name"), name, names::dns1123_label(name)),
+/// Findings about the name of a port. One of several must have a name.
+pub(super) fn port_name(name: Cursor<'_, String>, ports: usize, findings: &mut Findings) {
+    if ports > 1 {
+        name.require("", findings);
     }
-    check_port_number(at.field("port"), integer(port, "port"), findings);
-    protocol(port, at, findings);
+    name.optional_name(names::dns1123_label, findings);
 }
 
 /// Findings about the protocols of a port.
-pub(crate) fn protocol(port: &Value, at: Path<'_>, findings: &mut Findings) {
-    match text(port, "protocol") {
-        "" => findings.required(at.field("protocol"), ""),
-        protocol => findings.one_of(at.field("protocol"), protocol, &["SCTP", "TCP", "UDP"]),
-    }
-    if has(port, "appProtocol") {
-        let protocol = text(port, "appProtocol");
-        findings.names(at.field("appProtocol"), protocol, names::qualified_name(protocol));
+pub(crate) fn protocols(transport: Cursor<'_, Protocol>, application: Cursor<'_, String>, findings: &mut Findings) {
+    transport.required_known(findings);
+    if application.is_set() {
+        application.name(names::qualified_name, findings);
     }
 }
 
@@ -130,17 +123,18 @@ pub(crate) fn endpoint_ip(ip: &str, at: Path<'_>, findings: &mut Findings) {
 }
 
 fn shown(object: &Value) -> String {
-    if items(object, "subsets").is_empty() {
+    let subsets = Endpoints::of(object).subsets();
+    if subsets.is_empty() {
         return "<none>".to_owned();
     }
     let mut all = Vec::new();
-    for subset in items(object, "subsets") {
-        let addresses = || items(subset, "addresses").iter().map(|a| text(a, "ip"));
-        if items(subset, "ports").is_empty() {
+    for subset in subsets {
+        let addresses = || subset.addresses().iter().map(EndpointAddress::ip);
+        if subset.ports().is_empty() {
             all.extend(addresses().map(str::to_owned));
         }
-        for port in items(subset, "ports") {
-            let port = integer(port, "port");
+        for port in subset.ports() {
+            let port = port.port().unwrap_or(0);
             let joined = |ip: &str| if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") };
             all.extend(addresses().map(joined));
         }

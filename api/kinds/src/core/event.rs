@@ -1,11 +1,15 @@
 //! Event, in core/v1 and as events.k8s.io/v1: two forms of one stored object (the core one).
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{Event, EventSeries, ObjectReference};
+use api_types::events::Event as NewEvent;
+use api_types::{Field, Null, Time, View};
 
 use crate::findings::Findings;
 use crate::kind::{Conversion, column, wide};
-use crate::path::{Path, default, has, integer, remove, set, text};
-use crate::{Causes, Cell, Kind, Strategy, names, time};
+use crate::time;
+use crate::validation::{Cursor, findings_of};
+use crate::{Causes, Cell, Kind, Strategy, names};
 
 /// Event (core/v1).
 pub static EVENT: Kind = Kind {
@@ -30,17 +34,17 @@ pub static EVENT: Kind = Kind {
     ],
     cells,
     selectable: &[
-        ("involvedObject.kind", |o| text(&o["involvedObject"], "kind").to_owned()),
-        ("involvedObject.namespace", |o| text(&o["involvedObject"], "namespace").to_owned()),
-        ("involvedObject.name", |o| text(&o["involvedObject"], "name").to_owned()),
-        ("involvedObject.uid", |o| text(&o["involvedObject"], "uid").to_owned()),
-        ("involvedObject.apiVersion", |o| text(&o["involvedObject"], "apiVersion").to_owned()),
-        ("involvedObject.resourceVersion", |o| text(&o["involvedObject"], "resourceVersion").to_owned()),
-        ("involvedObject.fieldPath", |o| text(&o["involvedObject"], "fieldPath").to_owned()),
-        ("reason", |o| text(o, "reason").to_owned()),
-        ("reportingComponent", |o| text(o, "reportingComponent").to_owned()),
-        ("source", |o| source(o, "component", "reportingComponent").to_owned()),
-        ("type", |o| text(o, "type").to_owned()),
+        ("involvedObject.kind", |event| Event::of(event).involved_object().kind().to_owned()),
+        ("involvedObject.namespace", |event| Event::of(event).involved_object().namespace().to_owned()),
+        ("involvedObject.name", |event| Event::of(event).involved_object().name().to_owned()),
+        ("involvedObject.uid", |event| Event::of(event).involved_object().uid().to_owned()),
+        ("involvedObject.apiVersion", |event| Event::of(event).involved_object().api_version().to_owned()),
+        ("involvedObject.resourceVersion", |event| Event::of(event).involved_object().resource_version().to_owned()),
+        ("involvedObject.fieldPath", |event| Event::of(event).involved_object().field_path().to_owned()),
+        ("reason", |event| Event::of(event).reason().to_owned()),
+        ("reportingComponent", |event| Event::of(event).reporting_component().to_owned()),
+        ("source", |event| component(Event::of(event)).to_owned()),
+        ("type", |event| Event::of(event).type_().to_owned()),
     ],
     ..Kind::BASE
 };
@@ -61,30 +65,32 @@ pub static EVENTS_K8S_IO_EVENT: Kind = Kind {
         cells(&event, now_us)
     },
     selectable: &[
-        ("regarding.kind", |o| text(&o["regarding"], "kind").to_owned()),
-        ("regarding.namespace", |o| text(&o["regarding"], "namespace").to_owned()),
-        ("regarding.name", |o| text(&o["regarding"], "name").to_owned()),
-        ("regarding.uid", |o| text(&o["regarding"], "uid").to_owned()),
-        ("regarding.apiVersion", |o| text(&o["regarding"], "apiVersion").to_owned()),
-        ("regarding.resourceVersion", |o| text(&o["regarding"], "resourceVersion").to_owned()),
-        ("regarding.fieldPath", |o| text(&o["regarding"], "fieldPath").to_owned()),
-        ("reason", |o| text(o, "reason").to_owned()),
-        ("reportingController", |o| text(o, "reportingController").to_owned()),
-        ("type", |o| text(o, "type").to_owned()),
+        ("regarding.kind", |event| NewEvent::of(event).regarding().kind().to_owned()),
+        ("regarding.namespace", |event| NewEvent::of(event).regarding().namespace().to_owned()),
+        ("regarding.name", |event| NewEvent::of(event).regarding().name().to_owned()),
+        ("regarding.uid", |event| NewEvent::of(event).regarding().uid().to_owned()),
+        ("regarding.apiVersion", |event| NewEvent::of(event).regarding().api_version().to_owned()),
+        ("regarding.resourceVersion", |event| NewEvent::of(event).regarding().resource_version().to_owned()),
+        ("regarding.fieldPath", |event| NewEvent::of(event).regarding().field_path().to_owned()),
+        ("reason", |event| NewEvent::of(event).reason().to_owned()),
+        ("reportingController", |event| NewEvent::of(event).reporting_controller().to_owned()),
+        ("type", |event| NewEvent::of(event).type_().to_owned()),
     ],
     stored_as: Some(Conversion { storage: &EVENT, to_storage: to_core, from_storage: from_core }),
     ..EVENT
 };
 
-/// Fields of the core form, and what events.k8s.io calls them.
-const RENAMED: &[(&str, &str)] = &[
-    ("involvedObject", "regarding"),
-    ("message", "note"),
-    ("reportingComponent", "reportingController"),
-    ("source", "deprecatedSource"),
-    ("firstTimestamp", "deprecatedFirstTimestamp"),
-    ("lastTimestamp", "deprecatedLastTimestamp"),
-    ("count", "deprecatedCount"),
+/// A field of one form, and what the other form calls it.
+type Renamed<Source, Target> = (Field<Source, Value>, Field<Target, Value>);
+
+const RENAMED: &[Renamed<Event, NewEvent>] = &[
+    (Event::INVOLVED_OBJECT.untyped(), NewEvent::REGARDING.untyped()),
+    (Event::MESSAGE.untyped(), NewEvent::NOTE.untyped()),
+    (Event::REPORTING_COMPONENT.untyped(), NewEvent::REPORTING_CONTROLLER.untyped()),
+    (Event::SOURCE.untyped(), NewEvent::DEPRECATED_SOURCE.untyped()),
+    (Event::FIRST_TIMESTAMP.untyped(), NewEvent::DEPRECATED_FIRST_TIMESTAMP.untyped()),
+    (Event::LAST_TIMESTAMP.untyped(), NewEvent::DEPRECATED_LAST_TIMESTAMP.untyped()),
+    (Event::COUNT.untyped(), NewEvent::DEPRECATED_COUNT.untyped()),
 ];
 
 /// How long one part of an event may be, in bytes.
@@ -93,21 +99,22 @@ const NOTE_BYTES_MAX: usize = 1024;
 
 /// What decoding into Kubernetes' types gives every core event.
 fn core_defaults(event: &mut Value) {
-    for field in ["firstTimestamp", "lastTimestamp", "eventTime"] {
-        default(event, field, || Value::Null);
+    let event = Event::of_mut(event);
+    for field in [Event::FIRST_TIMESTAMP, Event::LAST_TIMESTAMP, Event::EVENT_TIME] {
+        event.set_default(field, Null);
     }
-    default(event, "source", || json!({}));
-    for field in ["reportingComponent", "reportingInstance"] {
-        default(event, field, || "".into());
-    }
+    event.entry(Event::SOURCE);
+    event.set_default(Event::REPORTING_COMPONENT, "");
+    event.set_default(Event::REPORTING_INSTANCE, "");
 }
 
 /// The same of the events.k8s.io form.
 fn new_form_defaults(event: &mut Value) {
-    for field in ["deprecatedFirstTimestamp", "deprecatedLastTimestamp", "eventTime"] {
-        default(event, field, || Value::Null);
+    let event = NewEvent::of_mut(event);
+    for field in [NewEvent::DEPRECATED_FIRST_TIMESTAMP, NewEvent::DEPRECATED_LAST_TIMESTAMP, NewEvent::EVENT_TIME] {
+        event.set_default(field, Null);
     }
-    default(event, "deprecatedSource", || json!({}));
+    event.entry(NewEvent::DEPRECATED_SOURCE);
 }
 
 /// From the events.k8s.io form to the core form.
@@ -120,159 +127,153 @@ fn from_core(event: &mut Value) {
     rename(event, "events.k8s.io/v1", RENAMED.iter().copied());
 }
 
-fn rename<'a>(event: &mut Value, api_version: &str, names: impl Iterator<Item = (&'a str, &'a str)>) {
+fn rename<Source: View, Target: View>(
+    event: &mut Value,
+    api_version: &str,
+    names: impl Iterator<Item = Renamed<Source, Target>>,
+) {
     for (from, to) in names {
-        if let Some(value) = remove(event, from) {
-            set(event, to, value);
+        if let Some(value) = Source::of_mut(event).remove(from) {
+            Target::of_mut(event).set(to, value);
         }
     }
-    if has(event, "apiVersion") {
-        set(event, "apiVersion", api_version.into());
+    let event = Event::of_mut(event);
+    if event.has(Event::API_VERSION) {
+        event.set_api_version(api_version);
     }
 }
 
 fn validate(event: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let namespace = text(&event["metadata"], "namespace");
-    let regarding = text(&event["involvedObject"], "namespace");
-    let at = Path::root("involvedObject.namespace");
-    if !has(event, "eventTime") {
-        let apart = if regarding.is_empty() { !matches!(namespace, "" | "default") } else { namespace != regarding };
-        if apart {
-            findings.invalid(at, regarding, "does not match event.namespace");
-        }
-        return findings.done();
+    findings_of(event, validate_core_form)
+}
+
+fn validate_core_form(event: Cursor<'_, Event>, findings: &mut Findings) {
+    let (namespace, is_legacy) = (event.metadata().namespace(), !event.event_time().is_present());
+    let involved = event.field(Event::INVOLVED_OBJECT);
+    let regarding = involved.field(ObjectReference::NAMESPACE);
+    let is_in_place = match (regarding.text(), is_legacy) {
+        ("", true) => matches!(namespace, "" | "default"),
+        ("", false) => matches!(namespace, "default" | "kube-system"),
+        (regarding, true) => regarding == namespace,
+        (_, false) => true,
+    };
+    if !is_in_place {
+        findings.invalid(regarding.at, regarding.text(), "does not match event.namespace");
     }
-    if regarding.is_empty() && !matches!(namespace, "default" | "kube-system") {
-        findings.invalid(at, regarding, "does not match event.namespace");
+    if is_legacy {
+        return;
     }
-    let controller = text(event, "reportingComponent");
-    let at = Path::root("reportingComponent");
-    if controller.is_empty() {
-        findings.required(at, "");
+    let controller = event.field(Event::REPORTING_COMPONENT);
+    controller.require("", findings);
+    controller.name(names::qualified_name, findings);
+    for part in [Event::REPORTING_INSTANCE, Event::ACTION, Event::REASON].map(|part| event.field(part)) {
+        part.require("", findings);
+        max_bytes(part, PART_BYTES_MAX, findings);
     }
-    findings.names(at, controller, names::qualified_name(controller));
-    for field in ["reportingInstance", "action", "reason"] {
-        match text(event, field) {
-            "" => findings.required(Path::root(field), ""),
-            long if long.len() > PART_BYTES_MAX => {
-                findings.invalid(Path::root(field), "", &format!("can have at most {PART_BYTES_MAX} characters"));
-            }
-            _ => {}
-        }
+    max_bytes(event.field(Event::MESSAGE), NOTE_BYTES_MAX, findings);
+}
+
+fn max_bytes(part: Cursor<'_, String>, max: usize, findings: &mut Findings) {
+    if part.text().len() > max {
+        findings.invalid(part.at, "", &format!("can have at most {max} characters"));
     }
-    if text(event, "message").len() > NOTE_BYTES_MAX {
-        findings.invalid(Path::root("message"), "", &format!("can have at most {NOTE_BYTES_MAX} characters"));
-    }
-    findings.done()
 }
 
 /// The newer form is judged as what it is stored as, and more strictly.
 fn validate_new_form(event: &Value) -> Causes {
     let mut core = event.clone();
     to_core(&mut core);
-    let mut findings = Findings::default();
-    findings.extend(validate(&core));
-    series(event, &mut findings);
-    if !has(event, "eventTime") {
-        findings.required(Path::root("eventTime"), "");
-    }
-    let kind = text(event, "type");
-    if !["Normal", "Warning"].contains(&kind) {
-        findings.invalid(Path::root("type"), "", &format!("has invalid value: {kind}"));
-    }
-    findings.done()
-}
-
-fn series(event: &Value, findings: &mut Findings) {
-    let series = &event["series"];
-    if !series.is_object() {
-        return;
-    }
-    if integer(series, "count") < 2 {
-        findings.invalid(Path::root("series.count"), "", "should be at least 2");
-    }
-    if !has(series, "lastObservedTime") {
-        findings.required(Path::root("series.lastObservedTime"), "");
-    }
+    findings_of::<Event>(&core, |event, findings| {
+        validate_core_form(event, findings);
+        if let Some(series) = event.find(Event::SERIES) {
+            if series.count().unwrap_or(0) < 2 {
+                findings.invalid(series.at.child(EventSeries::COUNT), "", "should be at least 2");
+            }
+            series.field(EventSeries::LAST_OBSERVED_TIME).require("", findings);
+        }
+        event.field(Event::EVENT_TIME).require("", findings);
+        let kind = event.type_();
+        if !["Normal", "Warning"].contains(&kind) {
+            findings.invalid(event.at.child(Event::TYPE), "", &format!("has invalid value: {kind}"));
+        }
+    })
 }
 
 /// Of an event, only its series goes on.
 fn validate_new_form_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
     let mut forms = [new.clone(), old.clone()];
     forms.iter_mut().for_each(to_core);
-    let [new, old] = &forms;
-    for (field, shown) in [
-        ("involvedObject", "involvedObject"),
-        ("reason", "reason"),
-        ("message", "message"),
-        ("source", "source"),
-        ("firstTimestamp", "firstTimestamp"),
-        ("lastTimestamp", "lastTimestamp"),
-        ("count", "count"),
-        ("type", "type"),
-        ("eventTime", "eventTime"),
-        ("action", "action"),
-        ("related", "related"),
-        ("reportingComponent", "reportingController"),
-        ("reportingInstance", "reportingInstance"),
-    ] {
-        findings.immutable(Path::root(shown), &new[field], &old[field]);
-    }
-    findings.done()
+    findings_of::<Event>(&forms[0], |new, findings| {
+        let old = Event::of(&forms[1]);
+        for field in [
+            Event::INVOLVED_OBJECT.untyped(),
+            Event::REASON.untyped(),
+            Event::MESSAGE.untyped(),
+            Event::SOURCE.untyped(),
+            Event::FIRST_TIMESTAMP.untyped(),
+            Event::LAST_TIMESTAMP.untyped(),
+            Event::COUNT.untyped(),
+            Event::TYPE.untyped(),
+            Event::EVENT_TIME.untyped(),
+            Event::ACTION.untyped(),
+            Event::RELATED.untyped(),
+        ] {
+            new.immutable(field, old, findings);
+        }
+        // The one finding that has the newer form's name.
+        let (component, at) = (Event::REPORTING_COMPONENT, new.at.child(NewEvent::REPORTING_CONTROLLER));
+        findings.immutable(at, new.json_at(component), old.json_at(component));
+        new.immutable(Event::REPORTING_INSTANCE, old, findings);
+    })
 }
 
-/// What of two sources an event has.
-fn source<'a>(event: &'a Value, older: &str, newer: &str) -> &'a str {
-    match text(&event["source"], older) {
-        "" => text(event, newer),
-        source => source,
-    }
+/// The text of an older field, or else of the one that replaces it.
+fn either<'a>(older: &'a str, newer: &'a str) -> &'a str {
+    if older.is_empty() { newer } else { older }
+}
+
+fn component(event: &Event) -> &str {
+    either(event.source().component(), event.reporting_component())
 }
 
 fn cells(event: &Value, now_us: i64) -> Vec<Cell> {
-    let regarding = &event["involvedObject"];
-    let ago = |at: &str| if at.is_empty() { "<unknown>".to_owned() } else { time::age(Some(at), now_us) };
-    let first = match text(event, "firstTimestamp") {
-        "" => ago(text(event, "eventTime")),
-        at => ago(at),
+    let event = Event::of(event);
+    let regarding = event.involved_object();
+    let ago = |at: &Time| time::age(at.as_str(), now_us);
+    let first = ago(event.first_timestamp().present().unwrap_or(event.event_time()));
+    let (last, count) = match event.series().present() {
+        Some(series) => (ago(series.last_observed_time()), series.count().unwrap_or(0)),
+        None => {
+            (event.last_timestamp().present().map_or_else(|| first.clone(), ago), event.count().unwrap_or(0).max(1))
+        }
     };
-    let mut last = match text(event, "lastTimestamp") {
-        "" => first.clone(),
-        at => ago(at),
-    };
-    let mut count = integer(event, "count").max(1);
-    if has(event, "series") {
-        last = ago(text(&event["series"], "lastObservedTime"));
-        count = integer(&event["series"], "count");
-    }
-    let kind = text(regarding, "kind").to_lowercase();
-    let object = match text(regarding, "name") {
+    let kind = regarding.kind().to_lowercase();
+    let object = match regarding.name() {
         "" => kind,
         name => format!("{kind}/{name}"),
     };
-    let component = source(event, "component", "reportingComponent");
-    let component = match source(event, "host", "reportingInstance") {
-        "" => component.to_owned(),
-        host => format!("{component}, {host}"),
+    let source = match either(event.source().host(), event.reporting_instance()) {
+        "" => component(event).to_owned(),
+        host => format!("{}, {host}", component(event)),
     };
     vec![
         last.into(),
-        text(event, "type").into(),
-        text(event, "reason").into(),
+        event.type_().into(),
+        event.reason().into(),
         object.into(),
-        text(regarding, "fieldPath").into(),
-        component.into(),
-        text(event, "message").trim().into(),
+        regarding.field_path().into(),
+        source.into(),
+        event.message().trim().into(),
         first.into(),
         count.into(),
-        text(&event["metadata"], "name").into(),
+        event.metadata().name().into(),
     ]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

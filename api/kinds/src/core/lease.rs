@@ -1,10 +1,11 @@
 //! Lease (coordination.k8s.io/v1).
 
 use api_json::Value;
+use api_types::View;
+use api_types::coordination::{Lease, LeaseSpec};
 
-use crate::findings::{Findings, NEGATIVE};
 use crate::kind::{age, column};
-use crate::path::{Path, has, integer, part, remove, text};
+use crate::validation::findings_of;
 use crate::{Causes, Kind, Strategy};
 
 /// Lease.
@@ -23,27 +24,22 @@ pub static LEASE: Kind = Kind {
         ..Strategy::PLAIN
     },
     columns: &[column("Holder"), column("Age")],
-    cells: |object, now_us| vec![text(&object["spec"], "holderIdentity").into(), age(object, now_us)],
+    cells: |object, now_us| vec![Lease::of(object).spec().holder_identity().into(), age(object, now_us)],
     ..Kind::BASE
 };
 
 /// Coordinated leader election (KEP-4355) is off: its fields are taken for nothing.
 fn drop_coordination(lease: &mut Value) {
-    if let Some(spec) = part(lease, "spec") {
-        for field in ["strategy", "preferredHolder"] {
-            remove(spec, field);
-        }
+    if let Some(spec) = Lease::of_mut(lease).get_mut(Lease::SPEC) {
+        spec.remove(LeaseSpec::STRATEGY);
+        spec.remove(LeaseSpec::PREFERRED_HOLDER);
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, at) = (&object["spec"], Path::root("spec"));
-    if has(spec, "leaseDurationSeconds") && integer(spec, "leaseDurationSeconds") <= 0 {
-        findings.invalid(at.field("leaseDurationSeconds"), &spec["leaseDurationSeconds"], "must be greater than 0");
-    }
-    if integer(spec, "leaseTransitions") < 0 {
-        findings.invalid(at.field("leaseTransitions"), &spec["leaseTransitions"], NEGATIVE);
-    }
-    findings.done()
+    findings_of::<Lease>(object, |lease, findings| {
+        let spec = lease.field(Lease::SPEC);
+        spec.field(LeaseSpec::LEASE_DURATION_SECONDS).within(1.., "must be greater than 0", findings);
+        spec.field(LeaseSpec::LEASE_TRANSITIONS).non_negative(findings);
+    })
 }

@@ -2,12 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Map, Value, json};
+use api_json::Value;
+use api_types::core::{LimitRange, LimitRangeItem, LimitRangeSpec};
+use api_types::{Amount, Field, MapOf, View};
 
+use crate::defaults::Defaults;
+use crate::defaults::{canonicalize_list, default_amounts};
 use crate::findings::Findings;
-use crate::path::{Path, count, each_mut, entries, has, items, part, set, text};
 use crate::pod::resource_name;
-use crate::quantity::{Quantity, canonicalize_list};
+use crate::quantity::Quantity;
+use crate::storage::STORAGE;
+use crate::validation::{Cursor, findings_of};
 use crate::{Causes, Column, Kind, Strategy, names};
 
 /// LimitRange.
@@ -19,128 +24,106 @@ pub static LIMIT_RANGE: Kind = Kind {
     schema: "io.k8s.api.core.v1.LimitRange",
     strategy: Strategy {
         default: |object| {
-            if let Some(spec) = part(object, "spec") {
-                each_mut(spec, "limits").for_each(set_defaults);
+            if let Some(spec) = LimitRange::of_mut(object).get_mut(LimitRange::SPEC) {
+                spec.each_mut(LimitRangeSpec::LIMITS).for_each(set_defaults);
             }
         },
         validate,
         ..Strategy::PLAIN
     },
     columns: &[Column { name: "Created At", kind: "date", format: "", priority: 0 }],
-    cells: |object, _| vec![object["metadata"]["creationTimestamp"].clone()],
+    cells: |object, _| vec![LimitRange::of(object).metadata().creation_timestamp().json().clone()],
     ..Kind::BASE
 };
 
-const LISTS: &[&str] = &["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
+type Amounts = Field<LimitRangeItem, MapOf<Amount>>;
+
+const MAX: Amounts = LimitRangeItem::MAX;
+const MIN: Amounts = LimitRangeItem::MIN;
+const DEFAULT: Amounts = LimitRangeItem::DEFAULT;
+const REQUEST: Amounts = LimitRangeItem::DEFAULT_REQUEST;
+const RATIO: Amounts = LimitRangeItem::MAX_LIMIT_REQUEST_RATIO;
+const LISTS: [Amounts; 5] = [MAX, MIN, DEFAULT, REQUEST, RATIO];
 
 /// For containers, what is not said follows from what is.
-fn set_defaults(limit: &mut Value) {
+fn set_defaults(limit: &mut LimitRangeItem) {
     for list in LISTS {
-        if let Some(list) = part(limit, list) {
-            canonicalize_list(list);
-        }
+        canonicalize_list(limit.get_mut(list));
     }
-    if text(limit, "type") != "Container" {
-        return;
-    }
-    for (to, from) in [("default", "max"), ("defaultRequest", "default"), ("defaultRequest", "min")] {
-        let known: Map = limit[from].as_object().cloned().unwrap_or_default();
-        if !known.is_empty() && !has(limit, to) {
-            set(limit, to, json!({}));
-        }
-        for (name, amount) in known {
-            crate::path::default(&mut limit[to], &name, || amount);
+    if limit.type_() == "Container" {
+        for (to, from) in [(DEFAULT, MAX), (REQUEST, DEFAULT), (REQUEST, MIN)] {
+            default_amounts(limit, to, from);
         }
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let list = Path::root("spec.limits");
-    let mut seen = BTreeSet::new();
-    for (index, limit) in items(&object["spec"], "limits").iter().enumerate() {
-        let at = list.index(index);
-        let kind = text(limit, "type");
-        findings.names(at.field("type"), kind, names::qualified_name(kind));
-        if !kind.contains('/') && !["Pod", "Container", "PersistentVolumeClaim"].contains(&kind) {
-            findings.invalid(at.field("type"), kind, "must be a standard limit type or fully qualified");
-        }
-        if seen.contains(&kind) {
-            findings.duplicate(at.field("type"), kind);
-        }
-        seen.insert(kind);
-        for field in LISTS {
-            for (name, _) in entries(limit, field) {
-                resource_name(name, at.field(field).key(name), &mut findings);
+    findings_of::<LimitRange>(object, |range, findings| {
+        let spec = range.field(LimitRange::SPEC);
+        let limits = spec.field(LimitRangeSpec::LIMITS);
+        let mut seen = BTreeSet::new();
+        for limit in limits.items() {
+            let (kind, at) = (limit.read().type_(), limit.at.child(LimitRangeItem::TYPE));
+            findings.names(at, kind, names::qualified_name(kind));
+            if !kind.contains('/') && !["Pod", "Container", "PersistentVolumeClaim"].contains(&kind) {
+                findings.invalid(at, kind, "must be a standard limit type or fully qualified");
             }
-        }
-        if kind == "Pod" {
-            for field in ["default", "defaultRequest"] {
-                if count(limit, field) > 0 {
-                    findings.forbidden(at.field(field), "may not be specified when `type` is 'Pod'");
-                }
+            if !seen.insert(kind) {
+                findings.duplicate(at, kind);
             }
+            for list in LISTS {
+                limit.field(list).entries().for_each(|(name, amount)| resource_name(name, amount.at, findings));
+            }
+            for list in [DEFAULT, REQUEST].into_iter().filter(|list| kind == "Pod" && !limit.get(*list).is_empty()) {
+                findings.forbidden(limit.at.child(list), "may not be specified when `type` is 'Pod'");
+            }
+            if kind == "PersistentVolumeClaim" && ![MIN, MAX].iter().any(|list| limit.get(*list).contains_key(STORAGE))
+            {
+                let message = "either minimum or maximum storage value is required, but neither was provided";
+                findings.required(limit.at.field("limits"), message);
+            }
+            order(limit, findings);
         }
-        if kind == "PersistentVolumeClaim" && !has(&limit["min"], "storage") && !has(&limit["max"], "storage") {
-            let message = "either minimum or maximum storage value is required, but neither was provided";
-            findings.required(at.field("limits"), message);
-        }
-        order(limit, at, &mut findings);
-    }
-    findings.done()
+    })
 }
 
 /// No amount may contradict another.
-fn order(limit: &Value, at: Path<'_>, findings: &mut Findings) {
-    let mut known: Vec<&str> = LISTS.iter().flat_map(|list| entries(limit, list)).map(|(name, _)| name).collect();
-    known.sort_unstable();
-    known.dedup();
+fn order(limit: Cursor<'_, LimitRangeItem>, findings: &mut Findings) {
+    let known: BTreeSet<&str> = LISTS.iter().flat_map(|list| limit.get(*list).keys()).collect();
     for name in known {
-        let amount = |list: &str| Quantity::of_json(&limit[list][name]);
-        for (small, large, shown, message) in [
-            ("min", "max", "min", "min value {} is greater than max value {}"),
-            ("min", "defaultRequest", "defaultRequest", "min value {} is greater than default request value {}"),
-            ("defaultRequest", "max", "defaultRequest", "default request value {} is greater than max value {}"),
-            (
-                "defaultRequest",
-                "default",
-                "defaultRequest",
-                "default request value {} is greater than default limit value {}",
-            ),
-            ("min", "default", "default", "min value {} is greater than default value {}"),
-            ("default", "max", "default", "default value {} is greater than max value {}"),
+        let amount = |list: Amounts| limit.get(list).at(name);
+        // The smaller and the larger amount, then the path and the value of the finding. Of a default, Kubernetes shows the bound
+        // that it breaks.
+        for (small, large, at, shown, message) in [
+            (MIN, MAX, MIN, MIN, "min value {} is greater than max value {}"),
+            (MIN, REQUEST, REQUEST, REQUEST, "min value {} is greater than default request value {}"),
+            (REQUEST, MAX, REQUEST, REQUEST, "default request value {} is greater than max value {}"),
+            (REQUEST, DEFAULT, REQUEST, REQUEST, "default request value {} is greater than default limit value {}"),
+            (MIN, DEFAULT, DEFAULT, MIN, "min value {} is greater than default value {}"),
+            (DEFAULT, MAX, DEFAULT, MAX, "default value {} is greater than max value {}"),
         ] {
-            let (Some(less), Some(more)) = (amount(small), amount(large)) else { continue };
+            let (Some(less), Some(more)) = (amount(small).quantity(), amount(large).quantity()) else { continue };
             if less > more {
                 let message = message.replacen("{}", &less.to_string(), 1).replacen("{}", &more.to_string(), 1);
-                // Of a default, Kubernetes shows the bound that it breaks.
-                let value = match (small, large) {
-                    ("min", "default") => &limit["min"][name],
-                    ("default", "max") => &limit["max"][name],
-                    _ => &limit[shown][name],
-                };
-                findings.invalid(at.field(shown).key(name), value, &message);
+                findings.invalid(limit.at.child(at).key(name), amount(shown).json(), &message);
             }
         }
-        if let Some(ratio) = amount("maxLimitRequestRatio").filter(|ratio| *ratio < Quantity::from_value(1)) {
-            let message = format!("ratio {ratio} is less than 1");
-            findings.invalid(
-                at.field("maxLimitRequestRatio").key(name),
-                &limit["maxLimitRequestRatio"][name],
-                &message,
-            );
+        if let Some(ratio) = amount(RATIO).quantity().filter(|ratio| *ratio < Quantity::from_value(1)) {
+            limit.field(RATIO).key(name).invalid(&format!("ratio {ratio} is less than 1"), findings);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]
     fn what_is_not_said_follows_from_what_is() {
         let mut limit = json!({"type": "Container", "max": {"cpu": "2000m"}, "min": {"memory": "64Mi"}});
-        set_defaults(&mut limit);
+        set_defaults(LimitRangeItem::of_mut(&mut limit));
         assert_eq!(limit["default"], json!({"cpu": "2"}));
         assert_eq!(limit["defaultRequest"], json!({"cpu": "2", "memory": "64Mi"}));
     }

@@ -1,11 +1,14 @@
 //! Namespace.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{Namespace, NamespacePhase, NamespaceSpec, NamespaceStatus};
+use api_types::{View, typed};
 
-use crate::findings::Findings;
+use crate::defaults::Defaults;
 use crate::kind::{Subresource, age, column, keep_all_but_status, keep_status, status};
 use crate::meta::{NO_STANDARD_FINALIZER, is_standard_finalizer};
-use crate::path::{Path, default, default_text, has, items, part, remove, set, text};
+use crate::path::Path;
+use crate::validation::findings_of;
 use crate::{Causes, Kind, Scope, Strategy, names};
 
 /// The namespaces of every cluster, created at its start and again when they are deleted.
@@ -26,29 +29,25 @@ pub static NAMESPACE: Kind = Kind {
     verbs: &["create", "delete", "get", "list", "patch", "update", "watch"],
     strategy: Strategy {
         default: |object| {
-            name_label(object);
-            if let Some(status) = part(object, "status") {
-                default_text(status, "phase", "Active");
+            let namespace = Namespace::of_mut(object);
+            name_label(namespace);
+            if let Some(status) = namespace.get_mut(Namespace::STATUS) {
+                status.default_text(NamespaceStatus::PHASE, NamespacePhase::Active);
             }
         },
         prepare_create: |object| {
-            name_label(object);
-            set(object, "status", json!({"phase": "Active"}));
-            default(object, "spec", || json!({}));
-            let spec = &mut object["spec"];
-            if !items(spec, "finalizers").iter().any(|f| f == "kubernetes") {
-                let mut finalizers = items(spec, "finalizers").to_vec();
-                finalizers.push("kubernetes".into());
-                set(spec, "finalizers", finalizers.into());
+            let namespace = Namespace::of_mut(object);
+            name_label(namespace);
+            namespace.set_status(typed!(NamespaceStatus { phase: NamespacePhase::Active }));
+            let finalizers = namespace.spec_mut().finalizers_mut();
+            if !finalizers.contains("kubernetes") {
+                finalizers.push("kubernetes");
             }
         },
         prepare_update: |new, old| {
             keep_status(new, old);
             // Finalizers of the spec change through `/finalize` alone.
-            match old.get("spec") {
-                Some(spec) => set(new, "spec", spec.clone()),
-                None => drop(remove(new, "spec")),
-            }
+            Namespace::of_mut(new).copy_from(Namespace::of(old), Namespace::SPEC);
         },
         prepare_status: keep_all_but_status,
         validate,
@@ -56,47 +55,55 @@ pub static NAMESPACE: Kind = Kind {
         ..Strategy::PLAIN
     },
     columns: &[column("Status"), column("Age")],
-    cells: |object, now_us| vec![text(&object["status"], "phase").into(), age(object, now_us)],
-    selectable: &[("status.phase", |object| text(&object["status"], "phase").to_owned())],
+    cells: |object, now_us| vec![phase(object).into(), age(object, now_us)],
+    selectable: &[("status.phase", |object| phase(object).to_owned())],
     name_rule: names::dns1123_label,
     returns_deleted: true,
     ..Kind::BASE
 };
 
+fn phase(namespace: &Value) -> &str {
+    Namespace::of(namespace).status().text(NamespaceStatus::PHASE).unwrap_or_default()
+}
+
 /// Every namespace can be selected by its name.
-fn name_label(object: &mut Value) {
-    let name = text(&object["metadata"], "name").to_owned();
-    let Some(metadata) = part(object, "metadata").filter(|_| !name.is_empty()) else { return };
-    default(metadata, "labels", || json!({}));
-    set(&mut metadata["labels"], "kubernetes.io/metadata.name", name.into());
+fn name_label(namespace: &mut Namespace) {
+    let name = namespace.metadata().name().to_owned();
+    if !name.is_empty() {
+        namespace.metadata_mut().labels_mut().insert("kubernetes.io/metadata.name", name);
+    }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let at = Path::root("spec.finalizers");
-    for finalizer in items(&object["spec"], "finalizers").iter().filter_map(Value::as_str) {
-        findings.names(at, finalizer, names::qualified_name(finalizer));
-        if !is_standard_finalizer(finalizer) {
-            findings.invalid(at, finalizer, NO_STANDARD_FINALIZER);
+    findings_of::<Namespace>(object, |namespace, findings| {
+        let spec = namespace.field(Namespace::SPEC);
+        let finalizers = spec.field(NamespaceSpec::FINALIZERS);
+        for finalizer in finalizers.iter() {
+            findings.names(finalizers.at, finalizer, names::qualified_name(finalizer));
+            if !is_standard_finalizer(finalizer) {
+                findings.invalid(finalizers.at, finalizer, NO_STANDARD_FINALIZER);
+            }
         }
-    }
-    findings.done()
+    })
 }
 
 fn validate_status(new: &Value, _old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (phase, at) = (text(&new["status"], "phase"), Path::root("status.Phase"));
-    let going = has(&new["metadata"], "deletionTimestamp");
-    if going && phase != "Terminating" {
-        findings.invalid(at, phase, "may only be 'Terminating' if `deletionTimestamp` is not empty");
-    } else if !going && phase != "Active" {
-        findings.invalid(at, phase, "may only be 'Active' if `deletionTimestamp` is empty");
-    }
-    findings.done()
+    findings_of::<Namespace>(new, |namespace, findings| {
+        let (expected, message) = if namespace.metadata().deletion_timestamp().is_present() {
+            (NamespacePhase::Terminating, "may only be 'Terminating' if `deletionTimestamp` is not empty")
+        } else {
+            (NamespacePhase::Active, "may only be 'Active' if `deletionTimestamp` is empty")
+        };
+        if namespace.status().phase() != Some(expected) {
+            findings.invalid(Path::root("status.Phase"), phase(new), message);
+        }
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

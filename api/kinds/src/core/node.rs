@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, Taint};
+use api_types::{Amount, ConditionStatus, Field, ListOf, MapOf, View};
 
-use crate::findings::Findings;
+use crate::defaults::canonicalize_list;
+use crate::findings::{Findings, NEGATIVE};
 use crate::kind::{Subresource, age, column, keep_all_but_status, keep_status, status, wide};
-use crate::path::{Path, default, entries, has, is_true, items, part, set, text};
-use crate::pod::taint_effect;
-use crate::quantity::{Quantity, canonicalize_list};
+use crate::path::Path;
+use crate::pod::TAINT_EFFECTS;
+use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Scope, Strategy, names};
 
@@ -41,7 +44,7 @@ pub static NODE: Kind = Kind {
             causes.extend(validate_update(new, old));
             causes
         },
-        warnings: |node, _| warnings(&node["spec"]),
+        warnings: |node, _| warnings(Cursor::<Node>::root(node).field(Node::SPEC)),
         ..Strategy::PLAIN
     },
     columns: &[
@@ -56,130 +59,124 @@ pub static NODE: Kind = Kind {
         wide("Container-Runtime"),
     ],
     cells,
-    selectable: &[("spec.unschedulable", |object| is_true(&object["spec"], "unschedulable").to_string())],
+    selectable: &[("spec.unschedulable", |node| (Node::of(node).spec().unschedulable() == Some(true)).to_string())],
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
+const RESOURCES: [Field<NodeStatus, MapOf<Amount>>; 2] = [NodeStatus::CAPACITY, NodeStatus::ALLOCATABLE];
 
-fn warnings(spec: &Value) -> Vec<String> {
+fn warnings(spec: Cursor<'_, NodeSpec>) -> Vec<String> {
     let mut warnings = Warnings::default();
-    if has(spec, "configSource") {
-        warnings.at(SPEC.field("configSource"), "the feature is removed");
+    if let Some(source) = spec.find(NodeSpec::CONFIG_SOURCE) {
+        warnings.at(source.at, "the feature is removed");
     }
-    if !text(spec, "externalID").is_empty() {
-        warnings.at(SPEC.field("externalID"), "this field is deprecated, and is unused by Kubernetes");
+    if !spec.external_id().is_empty() {
+        warnings.at(spec.at.child(NodeSpec::EXTERNAL_ID), "this field is deprecated, and is unused by Kubernetes");
     }
-    let list = SPEC.field("podCIDRs");
-    for (index, range) in items(spec, "podCIDRs").iter().filter_map(Value::as_str).enumerate() {
-        warnings.cidr(range, list.index(index));
+    for range in spec.field(NodeSpec::POD_CIDRS).items() {
+        warnings.cidr(range.text(), range.at);
     }
     warnings.done()
 }
 
 fn set_defaults(node: &mut Value) {
-    if let Some(spec) = part(node, "spec") {
-        pod_networks(spec);
+    let node = Node::of_mut(node);
+    node.get_mut(Node::SPEC).into_iter().for_each(pod_networks);
+    let Some(status) = node.get_mut(Node::STATUS) else { return };
+    if let Some(capacity) = status.capacity().present().cloned() {
+        status.set_default(NodeStatus::ALLOCATABLE, capacity);
     }
-    let Some(status) = part(node, "status") else { return };
-    if let Some(capacity) = status.get("capacity").filter(|c| c.is_object()).cloned() {
-        default(status, "allocatable", || capacity);
-    }
-    for list in ["capacity", "allocatable"] {
-        if let Some(list) = part(status, list) {
-            canonicalize_list(list);
-        }
+    for list in RESOURCES {
+        canonicalize_list(status.get_mut(list));
     }
 }
 
 /// `podCIDR` is the first of `podCIDRs`.
-fn pod_networks(spec: &mut Value) {
-    let (one, first) = (text(spec, "podCIDR").to_owned(), spec["podCIDRs"][0].as_str().unwrap_or_default().to_owned());
-    if one.is_empty() && !first.is_empty() {
-        set(spec, "podCIDR", first.into());
-    } else if !one.is_empty() && one != first {
-        set(spec, "podCIDRs", json!([one]));
+fn pod_networks(spec: &mut NodeSpec) {
+    match (spec.pod_cidr(), spec.pod_cidrs().first().unwrap_or_default()) {
+        (one, first) if one == first => {}
+        ("", first) => spec.set_pod_cidr(api_json::Text::new(first)),
+        (one, _) => spec.set_pod_cidrs([one.to_owned()]),
     }
 }
 
 fn validate(node: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, status) = (&node["spec"], &node["status"]);
-    taints(spec, &mut findings);
-    for list in ["capacity", "allocatable"] {
-        let at = Path::root("status");
-        let at = at.field(list);
-        for (name, amount) in entries(status, list) {
-            if Quantity::of_json(amount).is_some_and(|q| q.sign().is_lt()) {
-                findings.invalid(at.field(name), amount, crate::findings::NEGATIVE);
+    findings_of::<Node>(node, |node, findings| {
+        let (spec, status) = (node.field(Node::SPEC), node.field(Node::STATUS));
+        // Kubernetes, too, says `metadata.taints` here.
+        taints(spec.field(NodeSpec::TAINTS).shown_at(Path::root("metadata.taints")), findings);
+        for list in RESOURCES.map(|list| status.field(list)) {
+            for (name, amount) in list.iter() {
+                if amount.quantity().is_some_and(|amount| amount.sign().is_lt()) {
+                    findings.invalid(list.at.field(name), amount.json(), NEGATIVE);
+                }
             }
         }
-    }
-    let at = SPEC.field("podCIDRs");
-    let networks: Vec<&str> = items(spec, "podCIDRs").iter().filter_map(Value::as_str).collect();
-    for (index, network) in networks.iter().enumerate() {
-        findings.names(at.index(index), network, names::legacy_cidr(network));
-    }
-    let families = |v6: bool| networks.iter().filter(|n| n.contains(':') == v6).count();
-    if families(true) > 1 || families(false) > 1 {
-        findings.invalid(at, &spec["podCIDRs"], "may specify no more than one CIDR for each IP family");
-    }
-    findings.done()
+        let networks = spec.field(NodeSpec::POD_CIDRS);
+        networks.items().for_each(|network| network.name(names::legacy_cidr, findings));
+        let families = |v6: bool| networks.iter().filter(|network| network.contains(':') == v6).count();
+        if families(true) > 1 || families(false) > 1 {
+            networks.invalid("may specify no more than one CIDR for each IP family", findings);
+        }
+    })
 }
 
-/// Kubernetes, too, says `metadata.taints` here.
-fn taints(spec: &Value, findings: &mut Findings) {
-    let list = Path::root("metadata.taints");
+fn taints(taints: Cursor<'_, ListOf<Taint>>, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for (index, taint) in items(spec, "taints").iter().enumerate() {
-        let at = list.index(index);
-        let (key, value, effect) = (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
-        findings.names(at.field("key"), key, names::qualified_name(key));
-        let messages = names::label_value(value);
+    for taint in taints.items() {
+        taint.field(Taint::KEY).name(names::qualified_name, findings);
+        let messages = names::label_value(taint.value());
         if !messages.is_empty() {
-            findings.invalid(at.field("value"), value, &messages.join(";"));
+            taint.field(Taint::VALUE).invalid(&messages.join(";"), findings);
         }
-        taint_effect(effect, at.field("effect"), findings);
-        if seen.contains(&(key, effect)) {
-            findings.duplicate_because(at, taint, "taints must be unique by key and effect pair");
+        taint.field(Taint::EFFECT).required_one_of(TAINT_EFFECTS, findings);
+        if !seen.insert((taint.read().key(), taint.read().text(Taint::EFFECT).unwrap_or_default())) {
+            findings.duplicate_because(taint.at, taint.value, "taints must be unique by key and effect pair");
         }
-        seen.insert((key, effect));
     }
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let mut seen = BTreeSet::new();
-    let at = Path::root("status.addresses");
-    for (index, address) in items(&new["status"], "addresses").iter().enumerate() {
-        if !seen.insert((text(address, "type"), text(address, "address"))) {
-            findings.duplicate(at.index(index), address);
+    findings_of::<Node>(new, |node, findings| {
+        let (spec, status, old) = (node.field(Node::SPEC), node.field(Node::STATUS), Node::of(old).spec());
+        let addresses = status.field(NodeStatus::ADDRESSES);
+        let mut seen = BTreeSet::new();
+        for address in addresses.items() {
+            if !seen.insert((address.read().type_(), address.read().address())) {
+                findings.duplicate(address.at, address.value);
+            }
         }
-    }
-    let (new, old) = (&new["spec"], &old["spec"]);
-    if !items(old, "podCIDRs").is_empty() && items(new, "podCIDRs") != items(old, "podCIDRs") {
-        let message = "node updates may not change podCIDR except from \"\" to valid";
-        findings.forbidden(SPEC.field("podCIDRs"), message);
-    }
-    let (id, before) = (text(new, "providerID"), text(old, "providerID"));
-    if !before.is_empty() && id != before {
-        let message =
-            if id.is_empty() { "field cannot be cleared once set" } else { "field cannot be modified once set" };
-        findings.invalid(SPEC.field("providerID"), &Value::Null, message);
-    }
-    findings.done()
+        if !old.pod_cidrs().is_empty() && spec.pod_cidrs() != old.pod_cidrs() {
+            let message = "node updates may not change podCIDR except from \"\" to valid";
+            findings.forbidden(spec.at.child(NodeSpec::POD_CIDRS), message);
+        }
+        let (id, before) = (spec.provider_id(), old.provider_id());
+        if !before.is_empty() && id != before {
+            let message =
+                if id.is_empty() { "field cannot be cleared once set" } else { "field cannot be modified once set" };
+            findings.invalid(spec.at.child(NodeSpec::PROVIDER_ID), &Value::Null, message);
+        }
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let (metadata, status) = (&object["metadata"], &object["status"]);
-    let ready = items(status, "conditions").iter().find(|c| c["type"] == "Ready");
-    let mut state = ready.map_or("Unknown", |c| if c["status"] == "True" { "Ready" } else { "NotReady" }).to_owned();
-    if is_true(&object["spec"], "unschedulable") {
+    let node = Node::of(object);
+    let status = node.status();
+    let mut state = match status.conditions().condition("Ready").map(NodeCondition::status) {
+        None => "Unknown",
+        Some(Some(ConditionStatus::True)) => "Ready",
+        Some(_) => "NotReady",
+    }
+    .to_owned();
+    if node.spec().unschedulable() == Some(true) {
         state.push_str(",SchedulingDisabled");
     }
-    let mut roles: Vec<&str> = entries(metadata, "labels")
+    let mut roles: Vec<&str> = node
+        .metadata()
+        .labels()
+        .iter()
         .filter_map(|(key, value)| match key {
-            "kubernetes.io/role" => value.as_str(),
+            "kubernetes.io/role" => Some(value),
             key => key.strip_prefix("node-role.kubernetes.io/"),
         })
         .filter(|role| !role.is_empty())
@@ -188,31 +185,31 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     roles.dedup();
     let roles = if roles.is_empty() { "<none>".to_owned() } else { roles.join(",") };
     let address = |kind: &str| {
-        let found = items(status, "addresses").iter().find(|a| a["type"] == kind);
-        found.map_or("<none>", |a| text(a, "address")).to_owned()
+        status.addresses().iter().find(|address| address.type_() == kind).map_or("<none>", NodeAddress::address)
     };
-    let info = &status["nodeInfo"];
-    let known =
-        |field: &str| if has(info, field) && !text(info, field).is_empty() { text(info, field) } else { "<unknown>" };
-    let kernel = match text(info, "architecture") {
-        "" => known("kernelVersion").to_owned(),
-        architecture => format!("{} ({architecture})", known("kernelVersion")),
+    let info = status.node_info();
+    let known = |text| if str::is_empty(text) { "<unknown>" } else { text };
+    let kernel = match info.architecture() {
+        "" => known(info.kernel_version()).to_owned(),
+        architecture => format!("{} ({architecture})", known(info.kernel_version())),
     };
     vec![
         state.into(),
         roles.into(),
         age(object, now_us),
-        text(info, "kubeletVersion").into(),
+        info.kubelet_version().into(),
         address("InternalIP").into(),
         address("ExternalIP").into(),
-        known("osImage").into(),
+        known(info.os_image()).into(),
         kernel.into(),
-        known("containerRuntimeVersion").into(),
+        known(info.container_runtime_version()).into(),
     ]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

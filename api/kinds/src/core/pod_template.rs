@@ -1,10 +1,13 @@
 //! PodTemplate.
 
+use api_types::View;
+use api_types::core::PodTemplate;
+
 use crate::kind::column;
-use crate::path::Path;
-use crate::validation::check;
+use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
-use crate::{Kind, Strategy, pod, pod_template, selector, strategy};
+use crate::{Kind, Strategy};
+use crate::{pod, pod_template, selector, strategy};
 
 /// PodTemplate.
 pub static POD_TEMPLATE: Kind = Kind {
@@ -13,17 +16,17 @@ pub static POD_TEMPLATE: Kind = Kind {
     singular: "podtemplate",
     schema: "io.k8s.api.core.v1.PodTemplate",
     strategy: Strategy {
-        default: pod_template::default,
-        prepare_update: |new, old| strategy::bump_generation_by("template", new, old),
+        default: |object| pod_template::default(PodTemplate::of_mut(object).template_mut()),
+        prepare_update: |new, old| strategy::bump_generation_by(PodTemplate::TEMPLATE, new, old),
         validate: |object| {
-            check(object, "template", |template, findings| {
-                pod_template::validate(template.value, template.at, findings)
+            findings_of::<PodTemplate>(object, |object, findings| {
+                pod_template::validate(object.field(PodTemplate::TEMPLATE), findings)
             })
         },
         warnings: |new, old| {
             let mut warnings = Warnings::default();
             if pod_template::is_news(new, old) {
-                pod::warn_of_template(&new["template"], Path::root("template"), &mut warnings);
+                pod::warn_of_template(Cursor::<PodTemplate>::root(new).field(PodTemplate::TEMPLATE), &mut warnings);
             }
             warnings.done()
         },
@@ -31,9 +34,26 @@ pub static POD_TEMPLATE: Kind = Kind {
     },
     columns: &[column("Containers"), column("Images"), column("Pod Labels")],
     cells: |object, _| {
-        let [containers, images] = pod_template::container_cells(&object["template"]["spec"]);
-        vec![containers, images, selector::format_labels(&object["template"]["metadata"]["labels"]).into()]
+        let template = PodTemplate::of(object).template();
+        let [containers, images] = pod_template::container_cells(template);
+        vec![containers, images, selector::format_labels(template.metadata().labels().json()).into()]
     },
     returns_deleted: true,
     ..Kind::BASE
 };
+
+#[cfg(test)]
+mod tests {
+    use api_json::Value;
+    use api_types::typed;
+
+    use super::*;
+
+    #[test]
+    fn a_row_shows_containers_images_and_labels() {
+        let object = typed!(PodTemplate {
+            template: { metadata: { labels: { "app" => "web" } }, spec: { containers: [{ name: "c", image: "i:1" }] } },
+        });
+        assert_eq!((POD_TEMPLATE.cells)(object.json(), 0), ["c", "i:1", "app=web"].map(Value::from));
+    }
+}

@@ -1,13 +1,14 @@
 //! ReplicationController, the predecessor of ReplicaSet, with plain label selectors.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{ReplicationController, ReplicationControllerSpec, ReplicationControllerStatus};
+use api_types::{View, typed};
 
 use crate::apps::replica_set;
-use crate::findings::Findings;
-use crate::kind::{SCALE, age, set_generation, set_status, status};
-use crate::path::{self, Path, count, default, part, set};
+use crate::kind::{SCALE, age, set_generation, status};
 use crate::pod_template::{self, container_cells};
 use crate::selector::Selector;
+use crate::validation::findings_of;
 use crate::{Causes, Cell, Kind, Strategy};
 
 /// ReplicationController.
@@ -23,7 +24,7 @@ pub static REPLICATION_CONTROLLER: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             set_generation(object, 1);
-            set_status(object, json!({"replicas": 0}));
+            ReplicationController::of_mut(object).set_status(typed!(ReplicationControllerStatus { replicas: 0 }));
         },
         validate,
         validate_status: replica_set::validate_status,
@@ -33,65 +34,68 @@ pub static REPLICATION_CONTROLLER: Kind = Kind {
     },
     columns: replica_set::COLUMNS,
     cells,
-    selectable: &[("status.replicas", |o| path::integer(&o["status"], "replicas").to_string())],
+    selectable: &[("status.replicas", |object| {
+        ReplicationController::of(object).status().replicas().unwrap_or(0).to_string()
+    })],
     ..Kind::BASE
 };
 
-const SPEC: Path<'static> = Path::root("spec");
-
 /// Labels and selector are those of the template, where nothing else is said.
 fn set_defaults(object: &mut Value) {
-    let labels = object["spec"]["template"]["metadata"]["labels"].clone();
-    let Some(spec) = part(object, "spec") else { return };
-    default(spec, "replicas", || 1.into());
-    if labels.is_object() && count(spec, "selector") == 0 {
-        set(spec, "selector", labels.clone());
+    let controller = ReplicationController::of_mut(object);
+    let Some(spec) = controller.get_mut(ReplicationController::SPEC) else { return };
+    spec.set_default(ReplicationControllerSpec::REPLICAS, 1);
+    let Some(template) = spec.get_mut(ReplicationControllerSpec::TEMPLATE) else { return };
+    pod_template::default(template);
+    let Some(labels) = template.metadata().labels().present().cloned() else { return };
+    if spec.selector().is_empty() {
+        spec.set_selector(&labels);
     }
-    if spec["template"].is_object() {
-        pod_template::default(spec);
-    }
-    if let Some(metadata) = part(object, "metadata").filter(|m| labels.is_object() && count(m, "labels") == 0) {
-        set(metadata, "labels", labels);
+    if let Some(metadata) =
+        controller.get_mut(ReplicationController::METADATA).filter(|metadata| metadata.labels().is_empty())
+    {
+        metadata.set_labels(labels);
     }
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    findings.non_negatives(SPEC, spec, &["minReadySeconds", "replicas"]);
-    if count(spec, "selector") == 0 {
-        findings.required(SPEC.field("selector"), "");
-    }
-    let (template, at) = (&spec["template"], SPEC.field("template"));
-    if !template.is_object() {
-        findings.required(at, "");
-        return findings.done();
-    }
-    let labels = &template["metadata"]["labels"];
-    if count(spec, "selector") > 0 && !Selector::from_map(&spec["selector"]).matches_json(labels) {
-        let at = at.field("metadata");
-        findings.invalid(at.field("labels"), labels, "`selector` does not match template `labels`");
-    }
-    pod_template::validate_endless(template, "ReplicationController", at, &mut findings);
-    findings.done()
+    findings_of::<ReplicationController>(object, |controller, findings| {
+        let spec = controller.field(ReplicationController::SPEC);
+        spec.field(ReplicationControllerSpec::MIN_READY_SECONDS).non_negative(findings);
+        spec.field(ReplicationControllerSpec::REPLICAS).non_negative(findings);
+        let (selector, template) =
+            (spec.field(ReplicationControllerSpec::SELECTOR), spec.field(ReplicationControllerSpec::TEMPLATE));
+        if selector.is_empty() {
+            findings.required(selector.at, "");
+        }
+        if template.require("", findings) {
+            if !selector.is_empty() {
+                pod_template::validate_selected(template, &Selector::from_map(selector.value), findings);
+            }
+            pod_template::validate_endless(template, "ReplicationController", findings);
+        }
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let [containers, images] = container_cells(&object["spec"]);
-    let status = |field: &str| path::integer(&object["status"], field).into();
+    let controller = ReplicationController::of(object);
+    let (spec, status) = (controller.spec(), controller.status());
+    let [containers, images] = container_cells(spec.template());
     vec![
-        path::integer(&object["spec"], "replicas").into(),
-        status("replicas"),
-        status("readyReplicas"),
+        spec.replicas().unwrap_or(0).into(),
+        status.replicas().unwrap_or(0).into(),
+        status.ready_replicas().unwrap_or(0).into(),
         age(object, now_us),
         containers,
         images,
-        Selector::from_map(&object["spec"]["selector"]).to_string().into(),
+        Selector::from_map(spec.selector().json()).to_string().into(),
     ]
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

@@ -1,12 +1,19 @@
 //! ResourceQuota: limits on the sum of what a namespace holds. `api/admission` counts and enforces them.
 
-use api_json::Value;
+use std::collections::BTreeSet;
 
+use api_json::Value;
+use api_types::core::{
+    ResourceQuota, ResourceQuotaScope, ResourceQuotaSpec, ResourceQuotaStatus, ScopeSelector, ScopeSelectorOperator,
+    ScopedResourceSelectorRequirement,
+};
+use api_types::{Amount, ListOf, MapOf, View};
+
+use crate::defaults::canonicalize_list;
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, keep_all_but_status, keep_status, status};
-use crate::path::{Path, entries, items, part, text};
 use crate::pod::{check_quantity, is_standard_resource, resource_name};
-use crate::quantity::{Quantity, canonicalize_list};
+use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy};
 
@@ -20,38 +27,32 @@ pub static RESOURCE_QUOTA: Kind = Kind {
     subresources: &[status("ResourceQuota")],
     strategy: Strategy {
         default: |object| {
-            for (section, lists) in [("spec", &["hard"][..]), ("status", &["hard", "used"])] {
-                for list in lists {
-                    if let Some(list) = part(object, section).and_then(|s| part(s, list)) {
-                        canonicalize_list(list);
-                    }
-                }
+            let quota = ResourceQuota::of_mut(object);
+            canonicalize_list(
+                quota.get_mut(ResourceQuota::SPEC).and_then(|spec| spec.get_mut(ResourceQuotaSpec::HARD)),
+            );
+            if let Some(status) = quota.get_mut(ResourceQuota::STATUS) {
+                canonicalize_list(status.get_mut(ResourceQuotaStatus::HARD));
+                canonicalize_list(status.get_mut(ResourceQuotaStatus::USED));
             }
         },
         prepare_create: crate::kind::drop_status,
         prepare_update: keep_status,
         prepare_status: keep_all_but_status,
-        validate,
-        validate_update: |new, old| {
-            let mut findings = Findings::default();
-            let scopes = |object: &Value| {
-                let mut scopes: Vec<String> = items(&object["spec"], "scopes").iter().map(Value::to_string).collect();
-                scopes.sort();
-                scopes
-            };
-            if scopes(new) != scopes(old) {
-                findings.invalid(Path::root("spec.scopes"), &new["spec"]["scopes"], IMMUTABLE);
-            }
-            findings.done()
+        validate: |object| {
+            findings_of::<ResourceQuota>(object, |quota, findings| validate(quota.field(ResourceQuota::SPEC), findings))
         },
+        validate_update,
         validate_status: |new, _| {
-            let mut findings = Findings::default();
-            for list in ["hard", "used"] {
-                amounts(&new["status"], list, Path::root("status"), &mut findings);
-            }
-            findings.done()
+            findings_of::<ResourceQuota>(new, |quota, findings| {
+                let status = quota.field(ResourceQuota::STATUS);
+                amounts(status.field(ResourceQuotaStatus::HARD), findings);
+                amounts(status.field(ResourceQuotaStatus::USED), findings);
+            })
         },
-        warnings: |quota, old| if old.is_none() { warnings(&quota["spec"]["hard"]) } else { Vec::new() },
+        warnings: |quota, old| {
+            if old.is_none() { warnings(ResourceQuota::of(quota).spec().hard()) } else { Vec::new() }
+        },
         ..Strategy::PLAIN
     },
     columns: &[column("Request"), column("Limit"), column("Age")],
@@ -61,15 +62,13 @@ pub static RESOURCE_QUOTA: Kind = Kind {
 };
 
 /// Requests beyond the limits can never be used up.
-fn warnings(hard: &Value) -> Vec<String> {
+fn warnings(hard: &MapOf<Amount>) -> Vec<String> {
     let mut warnings = Warnings::default();
     for resource in ["cpu", "memory", "storage", "ephemeral-storage"] {
         let (long, limit) = (format!("requests.{resource}"), format!("limits.{resource}"));
-        let short = matches!(resource, "cpu" | "memory") && hard.get(&long).is_none();
+        let short = matches!(resource, "cpu" | "memory") && !hard.contains_key(&long);
         let request = if short { resource } else { &long };
-        let (Some(asked), Some(most)) = (Quantity::of_json(&hard[request]), Quantity::of_json(&hard[&limit])) else {
-            continue;
-        };
+        let (Some(asked), Some(most)) = (hard.at(request).quantity(), hard.at(&limit).quantity()) else { continue };
         if asked > most {
             warnings.say(format!("ResourceQuota {request} ({asked}) should be less than {limit} ({most})"));
         }
@@ -77,24 +76,13 @@ fn warnings(hard: &Value) -> Vec<String> {
     warnings.done()
 }
 
-const SCOPES: &[&str] = &[
-    "Terminating",
-    "NotTerminating",
-    "BestEffort",
-    "NotBestEffort",
-    "PriorityClass",
-    "CrossNamespacePodAffinity",
-    "VolumeAttributesClass",
-];
-
-fn amounts(section: &Value, list: &str, at: Path<'_>, findings: &mut Findings) {
-    let at = at.field(list);
-    for (name, amount) in entries(section, list) {
-        resource_name(name, at.key(name), findings);
+fn amounts(amounts: Cursor<'_, MapOf<Amount>>, findings: &mut Findings) {
+    for (name, amount) in amounts.entries() {
+        resource_name(name, amount.at, findings);
         if !name.contains('/') && !is_quota_resource(name) {
-            findings.invalid(at.key(name), name, "must be a standard resource for quota");
+            findings.invalid(amount.at, name, "must be a standard resource for quota");
         }
-        check_quantity(name, amount, at.key(name), findings);
+        check_quantity(name, amount, findings);
     }
 }
 
@@ -104,72 +92,91 @@ fn is_quota_resource(name: &str) -> bool {
 }
 
 /// Whether a scope narrows down a resource at all.
-fn narrows(scope: &str, resource: &str) -> bool {
+fn narrows(scope: ResourceQuotaScope, resource: &str) -> bool {
+    use ResourceQuotaScope::*;
+
     let computing = ["cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"];
     match scope {
-        "BestEffort" => resource == "pods",
-        "Terminating" | "NotTerminating" | "NotBestEffort" | "PriorityClass" | "CrossNamespacePodAffinity" => {
+        BestEffort => resource == "pods",
+        Terminating | NotTerminating | NotBestEffort | PriorityClass | CrossNamespacePodAffinity => {
             resource == "pods" || computing.contains(&resource)
         }
-        "VolumeAttributesClass" => matches!(resource, "persistentvolumeclaims" | "requests.storage"),
-        _ => true,
+        VolumeAttributesClass => matches!(resource, "persistentvolumeclaims" | "requests.storage"),
     }
 }
 
-fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, at) = (&object["spec"], Path::root("spec"));
-    amounts(spec, "hard", at, &mut findings);
-    let scopes: Vec<&str> = items(spec, "scopes").iter().filter_map(Value::as_str).collect();
-    let at_scopes = at.field("scopes");
-    for _ in scopes.iter().filter(|scope| !SCOPES.contains(scope)) {
-        findings.invalid(at_scopes, &spec["scopes"], "unsupported scope");
+fn validate(spec: Cursor<'_, ResourceQuotaSpec>, findings: &mut Findings) {
+    amounts(spec.field(ResourceQuotaSpec::HARD), findings);
+    let scopes = spec.field(ResourceQuotaSpec::SCOPES);
+    for _ in scopes.iter().filter(Option::is_none) {
+        scopes.invalid("unsupported scope", findings);
     }
-    for scope in &scopes {
-        let limited = entries(spec, "hard").map(|(name, _)| name).filter(|name| is_quota_resource(name));
-        for _ in limited.filter(|name| !narrows(scope, name)) {
-            findings.invalid(at_scopes, &spec["scopes"], "unsupported scope applied to resource");
+    for scope in scopes.iter().flatten() {
+        for _ in spec.hard().keys().filter(|name| is_quota_resource(name) && !narrows(scope, name)) {
+            scopes.invalid("unsupported scope applied to resource", findings);
         }
     }
-    for pair in [["BestEffort", "NotBestEffort"], ["Terminating", "NotTerminating"]] {
-        if pair.iter().all(|scope| scopes.contains(scope)) {
-            findings.invalid(at_scopes, &spec["scopes"], "conflicting scopes");
+    for pair in [
+        [ResourceQuotaScope::BestEffort, ResourceQuotaScope::NotBestEffort],
+        [ResourceQuotaScope::Terminating, ResourceQuotaScope::NotTerminating],
+    ] {
+        if pair.iter().all(|scope| scopes.iter().any(|given| given == Some(*scope))) {
+            scopes.invalid("conflicting scopes", findings);
         }
     }
-    let at_selector = at.field("scopeSelector");
-    let at = at_selector.field("matchExpressions");
-    for requirement in items(&spec["scopeSelector"], "matchExpressions") {
-        let scope = text(requirement, "scopeName");
-        if !SCOPES.contains(&scope) {
-            findings.invalid(at.field("scopeName"), scope, "unsupported scope");
+    let selector = spec.field(ResourceQuotaSpec::SCOPE_SELECTOR);
+    let requirements = selector.field(ScopeSelector::MATCH_EXPRESSIONS);
+    for requirement in requirements.items() {
+        scope_requirement(requirement.shown_at(requirements.at), findings);
+    }
+}
+
+fn scope_requirement(requirement: Cursor<'_, ScopedResourceSelectorRequirement>, findings: &mut Findings) {
+    let scope = requirement.field(ScopedResourceSelectorRequirement::SCOPE_NAME);
+    if scope.read().is_none() {
+        findings.invalid(scope.at, scope.text(), "unsupported scope");
+    }
+    let operator = requirement.field(ScopedResourceSelectorRequirement::OPERATOR);
+    let values = requirement.field(ScopedResourceSelectorRequirement::VALUES);
+    match operator.read() {
+        Some(ScopeSelectorOperator::In | ScopeSelectorOperator::NotIn) => {
+            values
+                .require("must be at least one value when `operator` is 'In' or 'NotIn' for scope selector", findings);
         }
-        let values = items(requirement, "values");
-        match text(requirement, "operator") {
-            "In" | "NotIn" if values.is_empty() => {
-                let message = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector";
-                findings.required(at.field("values"), message);
-            }
-            "Exists" | "DoesNotExist" if !values.is_empty() => {
+        Some(ScopeSelectorOperator::Exists | ScopeSelectorOperator::DoesNotExist) => {
+            if !values.is_empty() {
                 let message = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector";
-                findings.invalid(at.field("values"), &requirement["values"], message);
+                values.invalid(message, findings);
             }
-            "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            other => findings.invalid(at.field("operator"), other, "not a valid selector operator"),
         }
+        None => findings.invalid(operator.at, operator.text(), "not a valid selector operator"),
     }
-    findings.done()
+}
+
+/// The scopes stay, in any order.
+fn validate_update(new: &Value, old: &Value) -> Causes {
+    fn sorted(quota: &Value) -> Vec<&str> {
+        let mut scopes: Vec<&str> =
+            ListOf::<String>::of(ResourceQuota::of(quota).spec().scopes().json()).iter().collect();
+        scopes.sort_unstable();
+        scopes
+    }
+    findings_of::<ResourceQuota>(new, |quota, findings| {
+        if sorted(new) != sorted(old) {
+            quota.field(ResourceQuota::SPEC).field(ResourceQuotaSpec::SCOPES).invalid(IMMUTABLE, findings);
+        }
+    })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let status = &object["status"];
-    let mut names: Vec<&str> = entries(status, "hard").map(|(name, _)| name).collect();
-    names.sort_unstable();
-    let amount = |list: &str, name: &str| Quantity::of_json(&status[list][name]).unwrap_or_default();
+    let status = ResourceQuota::of(object).status();
+    let names: BTreeSet<&str> = status.hard().keys().collect();
+    let usage = |name: &&str| {
+        let [used, hard] = [status.used(), status.hard()].map(|list| list.at(name).quantity().unwrap_or_default());
+        format!("{name}: {used}/{hard}")
+    };
     let shown = |limits: bool| {
-        let chosen = names.iter().filter(|name| name.starts_with("limits.") == limits);
-        let parts: Vec<String> =
-            chosen.map(|name| format!("{name}: {}/{}", amount("used", name), amount("hard", name))).collect();
-        parts.join(", ")
+        names.iter().filter(|name| name.starts_with("limits.") == limits).map(usage).collect::<Vec<_>>().join(", ")
     };
     vec![shown(false).into(), shown(true).into(), age(object, now_us)]
 }

@@ -1,12 +1,18 @@
 //! Secret.
 
-use api_json::{Map, Value};
+use api_json::Value;
+use api_types::core::Secret;
+use api_types::meta::ObjectMeta;
+use api_types::{MapOf, View};
 
-use super::config_map::{DATA_BYTES_MAX, base64_bytes, sealed_off};
-use crate::findings::Findings;
+use crate::defaults::Defaults;
+use crate::validation::findings_of;
+use crate::{Causes, Kind, Strategy};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::config_map::{DATA_BYTES_MAX, immutable_data, validate_binary_data};
 use crate::kind::{age, column};
-use crate::path::{Path, count, default_text, entries, text};
-use crate::{Causes, Kind, Strategy, names};
 
 /// Secret.
 pub static SECRET: Kind = Kind {
@@ -16,16 +22,20 @@ pub static SECRET: Kind = Kind {
     schema: "io.k8s.api.core.v1.Secret",
     strategy: Strategy {
         default: |object| {
-            fold(object);
-            default_text(object, "type", "Opaque");
+            let secret = Secret::of_mut(object);
+            fold(secret);
+            secret.default_text(Secret::TYPE, "Opaque");
         },
         validate,
         validate_update,
         ..Strategy::PLAIN
     },
     columns: &[column("Type"), column("Data"), column("Age")],
-    cells: |object, now_us| vec![text(object, "type").into(), count(object, "data").into(), age(object, now_us)],
-    selectable: &[("type", |object| text(object, "type").to_owned())],
+    cells: |object, now_us| {
+        let secret = Secret::of(object);
+        vec![secret.type_().into(), secret.data().len().into(), age(object, now_us)]
+    },
+    selectable: &[("type", |secret| Secret::of(secret).type_().to_owned())],
     sealed: true,
     ..Kind::BASE
 };
@@ -39,75 +49,43 @@ const REQUIRED: &[(&str, &[&str])] = &[
 ];
 
 /// `stringData` is write-only: it goes into `data`.
-fn fold(object: &mut Value) {
-    let Value::Object(map) = object else { return };
-    let Some(strings) = map.remove("stringData") else { return };
-    let Value::Object(strings) = strings else { return };
-    if strings.is_empty() {
-        return;
+fn fold(secret: &mut Secret) {
+    let Some(strings) = secret.remove(Secret::STRING_DATA) else { return };
+    for (key, value) in MapOf::<String>::of(&strings).iter() {
+        secret.data_mut().insert(key, STANDARD.encode(value));
     }
-    let data = map.entry("data").or_insert_with(|| Value::Object(Map::new()));
-    if data.is_null() {
-        *data = Value::Object(Map::new());
-    }
-    for (key, value) in strings {
-        data[key] = base64(value.as_str().unwrap_or_default().as_bytes()).into();
-    }
-}
-
-/// Standard base64 with padding (RFC 4648), small enough not to need a dependency in a pure crate.
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let group = u32::from(chunk[0]) << 16
-            | u32::from(chunk.get(1).copied().unwrap_or(0)) << 8
-            | u32::from(chunk.get(2).copied().unwrap_or(0));
-        for place in 0..4 {
-            if place <= chunk.len() {
-                text.push(char::from(ALPHABET[(group >> (18 - 6 * place)) as usize & 63]));
-            } else {
-                text.push('=');
-            }
-        }
-    }
-    text
 }
 
 fn validate(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let at = Path::root("data");
-    let mut bytes = 0;
-    for (key, value) in entries(object, "data") {
-        findings.names(at.key(key), key, names::config_key(key));
-        bytes += base64_bytes(value);
-    }
-    if bytes > DATA_BYTES_MAX {
-        findings.too_long(at, DATA_BYTES_MAX);
-    }
-    let kind = text(object, "type");
-    let lacks = |key: &str| object["data"].get(key).is_none();
-    for (_, keys) in REQUIRED.iter().filter(|(name, _)| *name == kind) {
-        for key in keys.iter().filter(|key| lacks(key)) {
-            findings.required(at.key(key), "");
-        }
-    }
-    if kind == "kubernetes.io/basic-auth" && lacks("username") && lacks("password") {
-        findings.required(at.key("username"), "");
-        findings.required(at.key("password"), "");
-    }
     const ACCOUNT: &str = "kubernetes.io/service-account.name";
-    if kind == "kubernetes.io/service-account-token" && text(&object["metadata"]["annotations"], ACCOUNT).is_empty() {
-        findings.required(Path::root("metadata.annotations").key(ACCOUNT), "");
-    }
-    findings.done()
+    findings_of::<Secret>(object, |secret, findings| {
+        let (data, kind) = (secret.field(Secret::DATA), secret.type_());
+        if validate_binary_data(data, findings) > DATA_BYTES_MAX {
+            findings.too_long(data.at, DATA_BYTES_MAX);
+        }
+        for (_, keys) in REQUIRED.iter().filter(|(name, _)| *name == kind) {
+            for key in keys.iter().filter(|key| !data.contains_key(key)) {
+                findings.required(data.at.key(key), "");
+            }
+        }
+        let credentials = ["username", "password"];
+        if kind == "kubernetes.io/basic-auth" && !credentials.iter().any(|key| data.contains_key(key)) {
+            for key in credentials {
+                findings.required(data.at.key(key), "");
+            }
+        }
+        if kind == "kubernetes.io/service-account-token" {
+            secret.field(Secret::METADATA).field(ObjectMeta::ANNOTATIONS).key(ACCOUNT).require("", findings);
+        }
+    })
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    findings.immutable(Path::root("type"), &new["type"], &old["type"]);
-    sealed_off(new, old, &["data"], &mut findings);
-    findings.done()
+    findings_of::<Secret>(new, |new, findings| {
+        let old = Secret::of(old);
+        new.immutable(Secret::TYPE, old, findings);
+        immutable_data(new, old, Secret::IMMUTABLE, &[Secret::DATA], findings);
+    })
 }
 
 #[cfg(test)]
@@ -119,7 +97,7 @@ mod tests {
     #[test]
     fn string_data_becomes_data() {
         let mut secret = json!({"data": {"a": "MQ=="}, "stringData": {"b": "open sesame", "c": "12"}});
-        fold(&mut secret);
+        fold(Secret::of_mut(&mut secret));
         assert_eq!(secret, json!({"data": {"a": "MQ==", "b": "b3BlbiBzZXNhbWU=", "c": "MTI="}}));
     }
 

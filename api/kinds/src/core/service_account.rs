@@ -1,8 +1,12 @@
 //! ServiceAccount.
 
-use crate::path::Path;
+use api_types::View;
+use api_types::core::ServiceAccount;
+
+use crate::Subresource;
+use crate::validation::Cursor;
 use crate::warnings::Warnings;
-use crate::{Kind, Strategy, Subresource};
+use crate::{Kind, Strategy};
 
 const MOUNTABLE: &str = "kubernetes.io/enforce-mountable-secrets";
 
@@ -22,9 +26,12 @@ pub static SERVICE_ACCOUNT: Kind = Kind {
     strategy: Strategy {
         warnings: |account, old| {
             let mut warnings = Warnings::default();
-            if old.is_none_or(|old| old["metadata"]["annotations"].get(MOUNTABLE).is_none()) {
+            if old.is_none_or(|old| !ServiceAccount::of(old).metadata().annotations().contains_key(MOUNTABLE)) {
                 let message = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets";
-                warnings.annotations(&account["metadata"], Path::root("metadata"), &[(MOUNTABLE, message)]);
+                warnings.annotations(
+                    Cursor::<ServiceAccount>::root(account).field(ServiceAccount::METADATA),
+                    &[(MOUNTABLE, message)],
+                );
             }
             warnings.done()
         },

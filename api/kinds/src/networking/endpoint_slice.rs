@@ -7,7 +7,7 @@ use api_types::core::Protocol;
 use api_types::discovery::{AddressType, Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone};
 use api_types::{Field, ListOf, View};
 
-use crate::core::endpoints::{endpoint_ip, protocol, shorten};
+use crate::core::endpoints::{endpoint_ip, protocols, shorten};
 use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
@@ -115,7 +115,7 @@ fn ports(ports: Cursor<'_, ListOf<EndpointPort>>, findings: &mut Findings) {
         if !seen.insert(port.read().name()) {
             findings.duplicate(name.at, name.text());
         }
-        protocol(port.value, port.at, findings);
+        protocols(port.field(EndpointPort::PROTOCOL), port.field(EndpointPort::APP_PROTOCOL), findings);
     }
 }
 

@@ -99,10 +99,10 @@ fn port(port: Cursor<'_, Port>, findings: &mut Findings) {
         findings.names(first.at, name, names::port_name(name));
     } else if first.is_set() {
         let number = first.as_int().unwrap_or(0);
-        crate::pod::check_port_number(first.at, number, findings);
+        crate::pod::check_port_number(first.cast(), findings);
         if let Some(end) = end {
             end.within(number.., "must be greater than or equal to `port`", findings);
-            crate::pod::check_port_number(end.at, end.integer(), findings);
+            crate::pod::check_port_number(end, findings);
         }
     } else if let Some(end) = end {
         end.invalid("may not be specified when `port` is not specified", findings);

@@ -1,9 +1,9 @@
 //! Binding, the body of `pods/binding`. It is not stored.
 
 use api_json::Value;
+use api_types::core::{Binding, ObjectReference};
 
-use crate::findings::Findings;
-use crate::path::{Path, text};
+use crate::validation::findings_of;
 use crate::{Causes, Kind, Strategy, names};
 
 /// Binding.
@@ -18,16 +18,14 @@ pub static BINDING: Kind = Kind {
 };
 
 fn validate(binding: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let at = Path::root("target");
-    let (kind, name) = (text(&binding["target"], "kind"), text(&binding["target"], "name"));
-    if !kind.is_empty() && kind != "Node" {
-        findings.unsupported(at.field("kind"), kind, &["Node", "<empty>"]);
-    }
-    if name.is_empty() {
-        findings.required(at.field("name"), "");
-    } else if kind.is_empty() || kind == "Node" {
-        findings.names(at.field("name"), name, names::dns1123_subdomain(name));
-    }
-    findings.done()
+    findings_of::<Binding>(binding, |binding, findings| {
+        let target = binding.field(Binding::TARGET);
+        let (kind, name) = (target.field(ObjectReference::KIND), target.field(ObjectReference::NAME));
+        if matches!(kind.text(), "" | "Node") {
+            name.required_name(names::dns1123_subdomain, findings);
+        } else {
+            findings.unsupported(kind.at, kind.text(), &["Node", "<empty>"]);
+            name.require("", findings);
+        }
+    })
 }

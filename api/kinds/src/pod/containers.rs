@@ -3,110 +3,98 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
+use api_types::core::{
+    Container, ContainerPort, ContainerResizePolicy, ContainerRestartRule, ContainerRestartRuleOnExitCodes,
+    EphemeralContainer, PodSpec, RestartPolicy, VolumeMount,
+};
+use api_types::{Field, ListOf, View};
 
-use super::field_formats::{port_number, pull_policy};
+use super::field_formats::port_number;
 use super::volumes::Volumes;
-use super::{env, mounts, probes, resources, security};
+use super::{env, is_sidecar, mounts, probes, resources, security};
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, count, has, integer, items, text};
+use crate::validation::Cursor;
 
-const PROTOCOLS: &[&str] = &["SCTP", "TCP", "UDP"];
 const MESSAGE_POLICIES: &[&str] = &["File", "FallbackToLogsOnError"];
 const RESTART_POLICIES: &[&str] = &["Always", "Never", "OnFailure"];
 const RESTART_RULES_MAX: usize = 20;
 const EXIT_CODES_MAX: usize = 255;
 
-/// The pod that containers are validated in.
+/// What the validation of a container needs to know about its pod.
 pub(super) struct PodScope<'a> {
-    pub(super) spec: &'a Value,
     pub(super) volumes: Volumes<'a>,
-}
-
-impl PodScope<'_> {
-    fn host_users(&self) -> bool {
-        self.spec["hostUsers"] != false
-    }
-
-    /// Seconds, when the pod says so.
-    pub(super) fn grace_s(&self) -> Option<i64> {
-        self.spec["terminationGracePeriodSeconds"].as_i64()
-    }
+    pub(super) grace_s: Option<i64>,
+    pub(super) host_users: bool,
+    pub(super) restart_policy: Option<RestartPolicy>,
 }
 
 /// Findings about `containers` and `initContainers` of a spec.
-pub(super) fn validate(pod: &PodScope<'_>, at: Path<'_>, findings: &mut Findings) {
-    let (regular, init) = (items(pod.spec, "containers"), items(pod.spec, "initContainers"));
-    let list = at.field("containers");
+pub(super) fn validate(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, findings: &mut Findings) {
+    let (regular, init) = (spec.field(PodSpec::CONTAINERS), spec.field(PodSpec::INIT_CONTAINERS));
     let mut names = BTreeSet::new();
-    if regular.is_empty() {
-        findings.required(list, "");
+    regular.require("", findings);
+    for container in regular.items() {
+        common(container, pod, findings);
+        unique_name(container, &mut names, findings);
+        hooks_and_probes(container, pod, findings);
+        restarts(container, findings);
     }
     let mut ports = BTreeSet::new();
-    for (index, container) in regular.iter().enumerate() {
-        let at = list.index(index);
-        common(pod, container, at, findings);
-        unique_name(container, at, &mut names, findings);
-        hooks_and_probes(pod, container, at, findings);
-        restarts(container, at, findings);
+    for container in regular.items() {
+        host_ports(container, &mut ports, findings);
     }
-    for (index, container) in regular.iter().enumerate() {
-        host_ports(container, list.index(index), &mut ports, findings);
-    }
-    let list = at.field("initContainers");
-    for (index, container) in init.iter().enumerate() {
-        let at = list.index(index);
-        common(pod, container, at, findings);
-        restarts(container, at, findings);
-        unique_name(container, at, &mut names, findings);
-        host_ports(container, at, &mut BTreeSet::new(), findings);
-        if text(container, "restartPolicy") == "Always" {
-            hooks_and_probes(pod, container, at, findings);
+    for container in init.items() {
+        common(container, pod, findings);
+        restarts(container, findings);
+        unique_name(container, &mut names, findings);
+        host_ports(container, &mut BTreeSet::new(), findings);
+        if is_sidecar(&container) {
+            hooks_and_probes(container, pod, findings);
         } else {
-            for field in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"] {
-                if has(container, field) {
-                    findings
-                        .forbidden(at.field(field), "may not be set for init containers without restartPolicy=Always");
-                }
+            let message = "may not be set for init containers without restartPolicy=Always";
+            container.field(Container::LIFECYCLE).forbid(message, findings);
+            for probe in probes::PROBES {
+                container.field(probe).forbid(message, findings);
             }
         }
     }
 }
 
 /// What containers that are added to a running pod cannot have: it is not to rely on them.
-const NOT_EPHEMERAL: &[&str] = &[
-    "ports",
-    "resources",
-    "resizePolicy",
-    "restartPolicy",
-    "restartPolicyRules",
-    "livenessProbe",
-    "readinessProbe",
-    "startupProbe",
-    "lifecycle",
+const NOT_EPHEMERAL: &[Field<EphemeralContainer, Value>] = &[
+    EphemeralContainer::PORTS.untyped(),
+    EphemeralContainer::RESOURCES.untyped(),
+    EphemeralContainer::RESIZE_POLICY.untyped(),
+    EphemeralContainer::RESTART_POLICY.untyped(),
+    EphemeralContainer::RESTART_POLICY_RULES.untyped(),
+    EphemeralContainer::LIVENESS_PROBE.untyped(),
+    EphemeralContainer::READINESS_PROBE.untyped(),
+    EphemeralContainer::STARTUP_PROBE.untyped(),
+    EphemeralContainer::LIFECYCLE.untyped(),
 ];
 
 /// Findings about `ephemeralContainers` of a spec.
-pub(super) fn validate_ephemeral(pod: &PodScope<'_>, at: Path<'_>, findings: &mut Findings) {
-    let others = items(pod.spec, "containers").iter().chain(items(pod.spec, "initContainers"));
-    let others: BTreeSet<&str> = others.map(|container| text(container, "name")).collect();
+pub(super) fn validate_ephemeral(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, findings: &mut Findings) {
+    const NEVER: &str = "cannot be set for an Ephemeral Container";
+    let Some(list) = spec.find(PodSpec::EPHEMERAL_CONTAINERS) else { return };
+    let others: BTreeSet<&str> = spec.containers().iter().chain(spec.init_containers()).map(Container::name).collect();
     let mut names = others.clone();
-    let (list, never) = (at.field("ephemeralContainers"), "cannot be set for an Ephemeral Container");
-    for (index, container) in items(pod.spec, "ephemeralContainers").iter().enumerate() {
-        let at = list.index(index);
-        common(pod, container, at, findings);
-        unique_name(container, at, &mut names, findings);
-        let target = text(container, "targetContainerName");
-        if !target.is_empty() && !others.contains(&target) {
-            findings.not_found(at.field("targetContainerName"), target);
+    for container in list.items() {
+        common(container.cast(), pod, findings);
+        unique_name(container.cast(), &mut names, findings);
+        let target = container.field(EphemeralContainer::TARGET_CONTAINER_NAME);
+        if !target.is_blank() && !others.contains(target.text()) {
+            findings.not_found(target.at, target.text());
         }
-        for field in NOT_EPHEMERAL.iter().filter(|field| is_set(&container[**field])) {
-            findings.forbidden(at.field(field), never);
+        for field in NOT_EPHEMERAL.iter().filter(|field| is_set(container.json_at(**field))) {
+            findings.forbidden(container.at.child(*field), NEVER);
         }
-        let mounts = at.field("volumeMounts");
-        for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
-            for field in ["subPath", "subPathExpr"].into_iter().filter(|field| !text(mount, field).is_empty()) {
-                findings.forbidden(mounts.index(index).field(field), never);
+        for mount in container.field(EphemeralContainer::VOLUME_MOUNTS).items() {
+            for field in [VolumeMount::SUB_PATH, VolumeMount::SUB_PATH_EXPR] {
+                if !mount.get(field).is_empty() {
+                    findings.forbidden(mount.at.child(field), NEVER);
+                }
             }
         }
     }
@@ -122,134 +110,105 @@ fn is_set(value: &Value) -> bool {
     }
 }
 
-fn unique_name<'a>(container: &'a Value, at: Path<'_>, names: &mut BTreeSet<&'a str>, findings: &mut Findings) {
-    let name = text(container, "name");
+fn unique_name<'a>(container: Cursor<'a, Container>, names: &mut BTreeSet<&'a str>, findings: &mut Findings) {
+    let name = container.read().name();
     if !names.insert(name) {
-        findings.duplicate(at.field("name"), name);
+        findings.duplicate(container.at.child(Container::NAME), name);
     }
 }
 
-fn common(pod: &PodScope<'_>, container: &Value, at: Path<'_>, findings: &mut Findings) {
-    match text(container, "name") {
-        "" => findings.required(at.field("name"), ""),
-        name => findings.names(at.field("name"), name, names::dns1123_label(name)),
+fn common(container: Cursor<'_, Container>, pod: &PodScope<'_>, findings: &mut Findings) {
+    container.field(Container::NAME).required_name(names::dns1123_label, findings);
+    container.field(Container::IMAGE).require("", findings);
+    container.field(Container::TERMINATION_MESSAGE_POLICY).required_one_of(MESSAGE_POLICIES, findings);
+    ports(container.field(Container::PORTS), findings);
+    env::validate(container.field(Container::ENV), findings);
+    env::validate_from(container.field(Container::ENV_FROM), findings);
+    mounts::validate(container, &pod.volumes, findings);
+    container.field(Container::IMAGE_PULL_POLICY).required_known(findings);
+    resources::validate(container.field(Container::RESOURCES), findings);
+    resize_policy(container.field(Container::RESIZE_POLICY), pod, findings);
+    if let Some(context) = container.find(Container::SECURITY_CONTEXT) {
+        security::container(context, pod.host_users, findings);
     }
-    if text(container, "image").is_empty() {
-        findings.required(at.field("image"), "");
-    }
-    match text(container, "terminationMessagePolicy") {
-        "" => findings.required(at.field("terminationMessagePolicy"), ""),
-        policy => findings.one_of(at.field("terminationMessagePolicy"), policy, MESSAGE_POLICIES),
-    }
-    ports(container, at.field("ports"), findings);
-    env::validate(container, at.field("env"), findings);
-    env::validate_from(container, at.field("envFrom"), findings);
-    mounts::validate(container, &pod.volumes, at, findings);
-    pull_policy(container, "imagePullPolicy", at, findings);
-    resources::validate(&container["resources"], at.field("resources"), findings);
-    resize_policy(container, pod.spec, at.field("resizePolicy"), findings);
-    security::container(&container["securityContext"], pod.host_users(), at.field("securityContext"), findings);
 }
 
-fn ports(container: &Value, list: Path<'_>, findings: &mut Findings) {
+fn ports(ports: Cursor<'_, ListOf<ContainerPort>>, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for (index, port) in items(container, "ports").iter().enumerate() {
-        let at = list.index(index);
-        let name = text(port, "name");
+    for port in ports.items() {
+        let (name, at) = (port.read().name(), port.at.child(ContainerPort::NAME));
         if !name.is_empty() {
             let messages = names::port_name(name);
-            if messages.is_empty() && seen.contains(&name) {
-                findings.duplicate(at.field("name"), name);
+            if !seen.insert(name) && messages.is_empty() {
+                findings.duplicate(at, name);
             }
-            findings.names(at.field("name"), name, messages);
-            seen.insert(name);
+            findings.names(at, name, messages);
         }
-        match integer(port, "containerPort") {
-            0 => findings.required(at.field("containerPort"), ""),
-            number => port_number(at.field("containerPort"), number, findings),
+        let (own, on_host) = (port.field(ContainerPort::CONTAINER_PORT), port.field(ContainerPort::HOST_PORT));
+        match own.integer() {
+            0 => findings.required(own.at, ""),
+            _ => port_number(own, findings),
         }
-        match integer(port, "hostPort") {
-            0 => {}
-            number => port_number(at.field("hostPort"), number, findings),
+        if on_host.integer() != 0 {
+            port_number(on_host, findings);
         }
-        match text(port, "protocol") {
-            "" => findings.required(at.field("protocol"), ""),
-            protocol => findings.one_of(at.field("protocol"), protocol, PROTOCOLS),
-        }
+        port.field(ContainerPort::PROTOCOL).required_known(findings);
     }
 }
 
-fn host_ports(container: &Value, at: Path<'_>, taken: &mut BTreeSet<String>, findings: &mut Findings) {
-    let list = at.field("ports");
-    for (index, port) in items(container, "ports").iter().enumerate() {
-        let number = integer(port, "hostPort");
-        if number == 0 {
+fn host_ports(container: Cursor<'_, Container>, taken: &mut BTreeSet<String>, findings: &mut Findings) {
+    for port in container.field(Container::PORTS).items() {
+        let number = port.field(ContainerPort::HOST_PORT);
+        if number.integer() == 0 {
             continue;
         }
-        let id = format!("{}/{}/{number}", text(port, "protocol"), text(port, "hostIP"));
+        let id = format!("{}/{}/{}", port.field(ContainerPort::PROTOCOL).text(), port.host_ip(), number.integer());
         if let Some(id) = taken.replace(id) {
-            findings.duplicate(list.index(index).field("hostPort"), id.as_str());
+            findings.duplicate(number.at, id.as_str());
         }
     }
 }
 
-fn hooks_and_probes(pod: &PodScope<'_>, container: &Value, at: Path<'_>, findings: &mut Findings) {
-    probes::lifecycle(&container["lifecycle"], pod.grace_s(), at.field("lifecycle"), findings);
-    for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        if has(container, probe) {
-            probes::validate(&container[probe], probe, at.field(probe), findings);
-        }
-    }
+fn hooks_and_probes(container: Cursor<'_, Container>, pod: &PodScope<'_>, findings: &mut Findings) {
+    probes::lifecycle(container.field(Container::LIFECYCLE), pod.grace_s, findings);
+    probes::validate(container, findings);
 }
 
 /// The restart policy of a single container, and its rules (KEP-5307).
-fn restarts(container: &Value, at: Path<'_>, findings: &mut Findings) {
-    let rules = items(container, "restartPolicyRules");
-    match text(container, "restartPolicy") {
-        "" if !rules.is_empty() => {
-            findings.required(at.field("restartPolicy"), "must specify restartPolicy when restart rules are used");
-        }
-        "" => {}
-        policy => findings.one_of(at.field("restartPolicy"), policy, RESTART_POLICIES),
+fn restarts(container: Cursor<'_, Container>, findings: &mut Findings) {
+    let (policy, rules) =
+        (container.field(Container::RESTART_POLICY), container.field(Container::RESTART_POLICY_RULES));
+    if !policy.is_blank() {
+        policy.one_of(RESTART_POLICIES, findings);
+    } else if !rules.is_empty() {
+        findings.required(policy.at, "must specify restartPolicy when restart rules are used");
     }
-    let list = at.field("restartPolicyRules");
-    if rules.len() > RESTART_RULES_MAX {
-        findings.too_many(list, rules.len(), RESTART_RULES_MAX);
-    }
-    for (index, rule) in rules.iter().enumerate() {
-        let at = list.index(index);
-        findings.one_of(at.field("action"), text(rule, "action"), &["Restart", "RestartAllContainers"]);
-        let codes = &rule["exitCodes"];
-        if !codes.is_object() {
-            findings.required(at.field("exitCodes"), "must be specified");
-            continue;
-        }
-        let at = at.field("exitCodes");
-        findings.one_of(at.field("operator"), text(codes, "operator"), &["In", "NotIn"]);
-        if count(codes, "values") > EXIT_CODES_MAX {
-            findings.too_many(at.field("values"), count(codes, "values"), EXIT_CODES_MAX);
+    rules.max_items(RESTART_RULES_MAX, findings);
+    for rule in rules.items() {
+        let action = rule.field(ContainerRestartRule::ACTION);
+        findings.one_of(action.at, action.text(), &["Restart", "RestartAllContainers"]);
+        let codes = rule.field(ContainerRestartRule::EXIT_CODES);
+        if codes.require("must be specified", findings) {
+            let operator = codes.field(ContainerRestartRuleOnExitCodes::OPERATOR);
+            findings.one_of(operator.at, operator.text(), &["In", "NotIn"]);
+            codes.field(ContainerRestartRuleOnExitCodes::VALUES).max_items(EXIT_CODES_MAX, findings);
         }
     }
 }
 
-fn resize_policy(container: &Value, spec: &Value, at: Path<'_>, findings: &mut Findings) {
+/// Most findings name the list, not the item or its field.
+fn resize_policy(list: Cursor<'_, ListOf<ContainerResizePolicy>>, pod: &PodScope<'_>, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for (index, policy) in items(container, "resizePolicy").iter().enumerate() {
-        let (resource, restart) = (text(policy, "resourceName"), text(policy, "restartPolicy"));
-        if seen.contains(&resource) {
-            findings.duplicate(at.index(index), resource);
+    for policy in list.items() {
+        if !seen.insert(policy.read().resource_name()) {
+            findings.duplicate(policy.at, policy.resource_name());
         }
-        seen.insert(resource);
-        for (value, supported) in
-            [(resource, &["cpu", "memory"][..]), (restart, &["NotRequired", "RestartContainer"][..])]
-        {
-            match value {
-                "" => findings.required(at, ""),
-                value => findings.one_of(at, value, supported),
-            }
-        }
-        if text(spec, "restartPolicy") == "Never" && restart != "NotRequired" {
-            findings.invalid(at, restart, "must be 'NotRequired' when pod `restartPolicy` is 'Never'");
+        let resource = policy.field(ContainerResizePolicy::RESOURCE_NAME).shown_at(list.at);
+        resource.required_one_of(&["cpu", "memory"], findings);
+        let restart = policy.field(ContainerResizePolicy::RESTART_POLICY).shown_at(list.at);
+        restart.required_one_of(&["NotRequired", "RestartContainer"], findings);
+        if pod.restart_policy == Some(RestartPolicy::Never) && restart.text() != "NotRequired" {
+            findings.invalid(list.at, restart.text(), "must be 'NotRequired' when pod `restartPolicy` is 'Never'");
         }
     }
 }

@@ -1,253 +1,250 @@
 //! Defaults of a pod's spec (Kubernetes' `SetDefaults_PodSpec` and those of containers, probes and volumes).
 
-use api_json::{Map, Value, json};
+use api_json::Value;
+use api_types::core::{
+    AzureDataDiskCachingMode, AzureDataDiskKind, AzureDiskVolumeSource, ConfigMapVolumeSource, Container,
+    ContainerPort, DNSPolicy, DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource,
+    EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource, FileKeySelector, GRPCAction, HTTPGetAction,
+    HostPathType, HostPathVolumeSource, ISCSIVolumeSource, ImageVolumeSource, Lifecycle, LifecycleHandler,
+    ObjectFieldSelector, PersistentVolumeClaimTemplate, Pod, PodCertificateProjection, PodIP, PodSpec, PodStatus,
+    Probe, ProjectedVolumeSource, Protocol, PullPolicy, RBDVolumeSource, ResourceFieldSelector, ResourceRequirements,
+    RestartPolicy, ScaleIOVolumeSource, SecretVolumeSource, ServiceAccountTokenProjection, TerminationMessagePolicy,
+    URIScheme, Volume, VolumeProjection,
+};
+use api_types::{MapOf, View, fill, typed};
 
-use crate::path::{default, default_text, each_mut, has, integer, part, set, text};
-use crate::quantity::{canonicalize, canonicalize_list};
+use super::CONTAINER_LISTS;
+use super::probes::PROBES;
+use crate::defaults::Defaults;
+use crate::defaults::{canonicalize, canonicalize_list, default_amounts};
 
 const FILE_MODE: i64 = 0o644;
 /// Lifetime of projected service account tokens, seconds.
 const TOKEN_EXPIRATION_S: i64 = 3600;
+/// Lifetime of projected pod certificates: a day, as in Kubernetes.
+const CERTIFICATE_EXPIRATION_S: i64 = 86_400;
 
 /// Fills in what a pod leaves out.
 pub(super) fn pod(pod: &mut Value) {
-    let Some(spec) = part(pod, "spec") else { return };
+    let pod = Pod::of_mut(pod);
+    let Some(spec) = pod.get_mut(Pod::SPEC) else { return };
     pod_spec(spec);
-    default(spec, "enableServiceLinks", || true.into());
-    if integer(spec, "terminationGracePeriodSeconds") < 0 {
-        set(spec, "terminationGracePeriodSeconds", 1.into());
+    spec.set_default(PodSpec::ENABLE_SERVICE_LINKS, true);
+    if spec.termination_grace_period_seconds().is_some_and(i64::is_negative) {
+        spec.set_termination_grace_period_seconds(1);
     }
-    let host_network = spec["hostNetwork"] == true;
-    for list in ["initContainers", "containers"] {
-        for container in each_mut(spec, list) {
-            request_what_is_limited(container);
+    let host_network = spec.host_network() == Some(true);
+    for list in CONTAINER_LISTS {
+        for container in spec.each_mut(list) {
+            // What is limited and not requested is requested at its limit. In pods only, not in templates.
+            default_amounts(container.resources_mut(), ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS);
             if host_network {
-                use_host_ports(container);
+                container.each_mut(Container::PORTS).for_each(use_host_port);
             }
         }
     }
-    if let Some(status) = part(pod, "status") {
+    if let Some(status) = pod.get_mut(Pod::STATUS) {
         pod_ips(status);
     }
 }
 
 /// Fills in what a pod's spec leaves out, in a pod or in a template.
-pub fn pod_spec(spec: &mut Value) {
-    default_text(spec, "restartPolicy", "Always");
-    default(spec, "terminationGracePeriodSeconds", || 30.into());
-    default_text(spec, "dnsPolicy", "ClusterFirst");
-    default(spec, "securityContext", || json!({}));
-    default_text(spec, "schedulerName", "default-scheduler");
+pub(crate) fn pod_spec(spec: &mut PodSpec) {
+    spec.default_text(PodSpec::RESTART_POLICY, RestartPolicy::Always);
+    spec.set_default(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS, 30);
+    spec.default_text(PodSpec::DNS_POLICY, DNSPolicy::ClusterFirst);
+    spec.entry(PodSpec::SECURITY_CONTEXT);
+    spec.default_text(PodSpec::SCHEDULER_NAME, "default-scheduler");
     // Two names of one field.
-    let account = match text(spec, "serviceAccountName") {
-        "" => text(spec, "serviceAccount"),
+    let account = match spec.service_account_name() {
+        "" => spec.service_account(),
         name => name,
     };
     if !account.is_empty() {
-        let account = Value::from(account);
-        set(spec, "serviceAccountName", account.clone());
-        set(spec, "serviceAccount", account);
+        let account = api_json::Text::new(account);
+        fill!(spec, service_account_name: account, service_account: account);
     }
-    for list in ["initContainers", "containers", "ephemeralContainers"] {
-        for item in each_mut(spec, list) {
-            container(item);
-        }
+    for list in CONTAINER_LISTS {
+        spec.each_mut(list).for_each(container);
     }
-    for item in each_mut(spec, "volumes") {
-        volume(item);
+    for ephemeral in spec.each_mut(PodSpec::EPHEMERAL_CONTAINERS) {
+        container(Container::of_mut(ephemeral.json_mut()));
     }
-    if let Some(overhead) = part(spec, "overhead") {
-        canonicalize_list(overhead);
-    }
-    if let Some(resources) = part(spec, "resources") {
+    spec.each_mut(PodSpec::VOLUMES).for_each(volume);
+    canonicalize_list(spec.get_mut(PodSpec::OVERHEAD));
+    if let Some(resources) = spec.get_mut(PodSpec::RESOURCES) {
         canonicalize_resources(resources);
     }
 }
 
-fn container(container: &mut Value) {
-    let image = text(container, "image").to_owned();
-    default_text(container, "terminationMessagePath", "/dev/termination-log");
-    default_text(container, "terminationMessagePolicy", "File");
-    default_text(container, "imagePullPolicy", pull_policy(&image));
-    default(container, "resources", || json!({}));
-    if let Some(resources) = part(container, "resources") {
-        canonicalize_resources(resources);
+fn container(container: &mut Container) {
+    container.default_text(Container::TERMINATION_MESSAGE_PATH, "/dev/termination-log");
+    container.default_text(Container::TERMINATION_MESSAGE_POLICY, TerminationMessagePolicy::File);
+    container.default_text(Container::IMAGE_PULL_POLICY, pull_policy(container.image()));
+    canonicalize_resources(container.resources_mut());
+    for port in container.each_mut(Container::PORTS) {
+        port.default_text(ContainerPort::PROTOCOL, Protocol::Tcp);
     }
-    for port in each_mut(container, "ports") {
-        default_text(port, "protocol", "TCP");
+    for name in PROBES {
+        container.get_mut(name).into_iter().for_each(probe);
     }
-    for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        if let Some(item) = part(container, name) {
-            probe(item);
+    if let Some(lifecycle) = container.get_mut(Container::LIFECYCLE) {
+        for hook in [Lifecycle::POST_START, Lifecycle::PRE_STOP] {
+            http_get(lifecycle.get_mut(hook).and_then(|handler| handler.get_mut(LifecycleHandler::HTTP_GET)));
         }
     }
-    for hook in ["postStart", "preStop"] {
-        let handler = part(container, "lifecycle").and_then(|l| part(l, hook));
-        if let Some(get) = handler.and_then(|h| part(h, "httpGet")) {
-            http_get(get);
-        }
-    }
-    for variable in each_mut(container, "env") {
-        if let Some(from) = part(variable, "valueFrom") {
-            references(from);
-            if let Some(key) = part(from, "fileKeyRef") {
-                default(key, "optional", || false.into());
-            }
+    for from in container.each_mut(Container::ENV).filter_map(|variable| variable.get_mut(EnvVar::VALUE_FROM)) {
+        field_ref(from.get_mut(EnvVarSource::FIELD_REF));
+        resource_ref(from.get_mut(EnvVarSource::RESOURCE_FIELD_REF));
+        if let Some(key) = from.get_mut(EnvVarSource::FILE_KEY_REF) {
+            key.set_default(FileKeySelector::OPTIONAL, false);
         }
     }
 }
 
-fn canonicalize_resources(resources: &mut Value) {
-    for list in ["limits", "requests"] {
-        if let Some(list) = part(resources, list) {
-            canonicalize_list(list);
-        }
-    }
+fn canonicalize_resources(resources: &mut ResourceRequirements) {
+    canonicalize_list(resources.get_mut(ResourceRequirements::LIMITS));
+    canonicalize_list(resources.get_mut(ResourceRequirements::REQUESTS));
 }
 
-/// What is limited and not requested is requested at its limit. In pods only, not in templates.
-fn request_what_is_limited(container: &mut Value) {
-    let Some(resources) = part(container, "resources") else { return };
-    let limits: Map = resources["limits"].as_object().cloned().unwrap_or_default();
-    if limits.is_empty() {
-        return;
-    }
-    default(resources, "requests", || json!({}));
-    for (name, limit) in limits {
-        default(&mut resources["requests"], &name, || limit);
-    }
-}
-
-fn use_host_ports(container: &mut Value) {
-    for port in each_mut(container, "ports") {
-        if integer(port, "hostPort") == 0 && has(port, "containerPort") {
-            let number = port["containerPort"].clone();
-            set(port, "hostPort", number);
-        }
+fn use_host_port(port: &mut ContainerPort) {
+    if let Some(number) = port.container_port() {
+        port.default_number(ContainerPort::HOST_PORT, number);
     }
 }
 
 /// `Always` for an image with the tag `latest`, or none.
-fn pull_policy(image: &str) -> &'static str {
+fn pull_policy(image: &str) -> PullPolicy {
     let last = image.rsplit('/').next().unwrap_or_default();
     let latest = !image.contains('@') && last.split_once(':').is_none_or(|(_, tag)| tag == "latest");
-    if latest { "Always" } else { "IfNotPresent" }
+    if latest { PullPolicy::Always } else { PullPolicy::IfNotPresent }
 }
 
-fn probe(probe: &mut Value) {
-    for (field, number) in
-        [("timeoutSeconds", 1), ("periodSeconds", 10), ("successThreshold", 1), ("failureThreshold", 3)]
+fn probe(probe: &mut Probe) {
+    probe.default_number(Probe::TIMEOUT_SECONDS, 1);
+    probe.default_number(Probe::PERIOD_SECONDS, 10);
+    probe.default_number(Probe::SUCCESS_THRESHOLD, 1);
+    probe.default_number(Probe::FAILURE_THRESHOLD, 3);
+    http_get(probe.get_mut(Probe::HTTP_GET));
+    if let Some(grpc) = probe.get_mut(Probe::GRPC) {
+        grpc.set_default(GRPCAction::SERVICE, "");
+    }
+}
+
+fn http_get(action: Option<&mut HTTPGetAction>) {
+    if let Some(action) = action {
+        action.default_text(HTTPGetAction::PATH, "/");
+        action.default_text(HTTPGetAction::SCHEME, URIScheme::Http);
+    }
+}
+
+fn field_ref(reference: Option<&mut ObjectFieldSelector>) {
+    if let Some(reference) = reference {
+        reference.default_text(ObjectFieldSelector::API_VERSION, "v1");
+    }
+}
+
+fn resource_ref(reference: Option<&mut ResourceFieldSelector>) {
+    if let Some(reference) = reference {
+        reference.set_default(ResourceFieldSelector::DIVISOR, "0");
+        canonicalize(reference.get_mut(ResourceFieldSelector::DIVISOR));
+    }
+}
+
+fn downward_file(file: &mut DownwardAPIVolumeFile) {
+    field_ref(file.get_mut(DownwardAPIVolumeFile::FIELD_REF));
+    resource_ref(file.get_mut(DownwardAPIVolumeFile::RESOURCE_FIELD_REF));
+}
+
+fn volume(volume: &mut Volume) {
+    let is_source = |(name, value): (&str, &Value)| name != Volume::NAME.name() && !value.is_null();
+    if !MapOf::<Value>::of(volume.json()).iter().any(is_source) {
+        volume.entry(Volume::EMPTY_DIR);
+    }
+    if let Some(secret) = volume.get_mut(Volume::SECRET) {
+        secret.set_default(SecretVolumeSource::DEFAULT_MODE, FILE_MODE);
+    }
+    if let Some(config_map) = volume.get_mut(Volume::CONFIG_MAP) {
+        config_map.set_default(ConfigMapVolumeSource::DEFAULT_MODE, FILE_MODE);
+    }
+    if let Some(api) = volume.get_mut(Volume::DOWNWARD_API) {
+        api.set_default(DownwardAPIVolumeSource::DEFAULT_MODE, FILE_MODE);
+        api.each_mut(DownwardAPIVolumeSource::ITEMS).for_each(downward_file);
+    }
+    if let Some(projected) = volume.get_mut(Volume::PROJECTED) {
+        projected.set_default(ProjectedVolumeSource::DEFAULT_MODE, FILE_MODE);
+        projected.each_mut(ProjectedVolumeSource::SOURCES).for_each(projection);
+    }
+    if let Some(path) = volume.get_mut(Volume::HOST_PATH) {
+        path.set_default(HostPathVolumeSource::TYPE, HostPathType::Unset);
+    }
+    if let Some(directory) = volume.get_mut(Volume::EMPTY_DIR) {
+        canonicalize(directory.get_mut(EmptyDirVolumeSource::SIZE_LIMIT));
+    }
+    if let Some(image) = volume.get_mut(Volume::IMAGE) {
+        image.default_text(ImageVolumeSource::PULL_POLICY, pull_policy(image.reference()));
+    }
+    if let Some(ephemeral) = volume.get_mut(Volume::EPHEMERAL)
+        && let Some(template) = ephemeral.get_mut(EphemeralVolumeSource::VOLUME_CLAIM_TEMPLATE)
+        && let Some(spec) = template.get_mut(PersistentVolumeClaimTemplate::SPEC)
     {
-        if integer(probe, field) == 0 {
-            set(probe, field, number.into());
-        }
-    }
-    if let Some(get) = part(probe, "httpGet") {
-        http_get(get);
-    }
-    if let Some(grpc) = part(probe, "grpc") {
-        default(grpc, "service", || "".into());
-    }
-}
-
-fn http_get(get: &mut Value) {
-    default_text(get, "path", "/");
-    default_text(get, "scheme", "HTTP");
-}
-
-/// `fieldRef` and `resourceFieldRef`, of a variable or a file.
-fn references(from: &mut Value) {
-    if let Some(reference) = part(from, "fieldRef") {
-        default_text(reference, "apiVersion", "v1");
-    }
-    if let Some(reference) = part(from, "resourceFieldRef") {
-        default(reference, "divisor", || "0".into());
-        canonicalize(&mut reference["divisor"]);
-    }
-}
-
-fn volume(volume: &mut Value) {
-    let has_source = volume.as_object().is_some_and(|map| map.iter().any(|(name, v)| name != "name" && !v.is_null()));
-    if !has_source {
-        set(volume, "emptyDir", json!({}));
-    }
-    for name in ["secret", "configMap", "downwardAPI", "projected"] {
-        if let Some(source) = part(volume, name) {
-            default(source, "defaultMode", || FILE_MODE.into());
-        }
-    }
-    if let Some(path) = part(volume, "hostPath") {
-        default(path, "type", || "".into());
-    }
-    if let Some(limit) = part(volume, "emptyDir").and_then(|e| part(e, "sizeLimit")) {
-        canonicalize(limit);
-    }
-    if let Some(image) = part(volume, "image") {
-        let policy = pull_policy(text(image, "reference"));
-        default_text(image, "pullPolicy", policy);
-    }
-    if let Some(spec) =
-        part(volume, "ephemeral").and_then(|e| part(e, "volumeClaimTemplate")).and_then(|t| part(t, "spec"))
-    {
-        crate::storage::claim::default_spec(spec);
-    }
-    if let Some(api) = part(volume, "downwardAPI") {
-        each_mut(api, "items").for_each(references);
-    }
-    for source in part(volume, "projected").into_iter().flat_map(|p| each_mut(p, "sources")) {
-        if let Some(token) = part(source, "serviceAccountToken") {
-            default(token, "expirationSeconds", || TOKEN_EXPIRATION_S.into());
-        }
-        if let Some(api) = part(source, "downwardAPI") {
-            each_mut(api, "items").for_each(references);
-        }
-        if let Some(certificate) = part(source, "podCertificate") {
-            default(certificate, "maxExpirationSeconds", || 86_400.into());
-        }
+        crate::storage::claim::default_claim_spec(spec);
     }
     old_sources(volume);
 }
 
+fn projection(source: &mut VolumeProjection) {
+    if let Some(token) = source.get_mut(VolumeProjection::SERVICE_ACCOUNT_TOKEN) {
+        token.set_default(ServiceAccountTokenProjection::EXPIRATION_SECONDS, TOKEN_EXPIRATION_S);
+    }
+    if let Some(api) = source.get_mut(VolumeProjection::DOWNWARD_API) {
+        api.each_mut(DownwardAPIProjection::ITEMS).for_each(downward_file);
+    }
+    if let Some(certificate) = source.get_mut(VolumeProjection::POD_CERTIFICATE) {
+        certificate.set_default(PodCertificateProjection::MAX_EXPIRATION_SECONDS, CERTIFICATE_EXPIRATION_S);
+    }
+}
+
 /// Volumes that few clusters have still have their defaults.
-fn old_sources(volume: &mut Value) {
-    if let Some(iscsi) = part(volume, "iscsi") {
-        default_text(iscsi, "iscsiInterface", "default");
+fn old_sources(volume: &mut Volume) {
+    if let Some(iscsi) = volume.get_mut(Volume::ISCSI) {
+        iscsi.default_text(ISCSIVolumeSource::ISCSI_INTERFACE, "default");
     }
-    if let Some(rbd) = part(volume, "rbd") {
-        default_text(rbd, "pool", "rbd");
-        default_text(rbd, "user", "admin");
-        default_text(rbd, "keyring", "/etc/ceph/keyring");
+    if let Some(rbd) = volume.get_mut(Volume::RBD) {
+        rbd.default_text(RBDVolumeSource::POOL, "rbd");
+        rbd.default_text(RBDVolumeSource::USER, "admin");
+        rbd.default_text(RBDVolumeSource::KEYRING, "/etc/ceph/keyring");
     }
-    if let Some(disk) = part(volume, "azureDisk") {
-        default(disk, "cachingMode", || "ReadWrite".into());
-        default(disk, "kind", || "Shared".into());
-        default(disk, "fsType", || "ext4".into());
-        default(disk, "readOnly", || false.into());
+    if let Some(disk) = volume.get_mut(Volume::AZURE_DISK) {
+        disk.set_default(AzureDiskVolumeSource::CACHING_MODE, AzureDataDiskCachingMode::ReadWrite);
+        disk.set_default(AzureDiskVolumeSource::KIND, AzureDataDiskKind::Shared);
+        disk.set_default(AzureDiskVolumeSource::FS_TYPE, "ext4");
+        disk.set_default(AzureDiskVolumeSource::READ_ONLY, false);
     }
-    if let Some(scale_io) = part(volume, "scaleIO") {
-        default_text(scale_io, "storageMode", "ThinProvisioned");
-        default_text(scale_io, "fsType", "xfs");
+    if let Some(scale_io) = volume.get_mut(Volume::SCALE_IO) {
+        scale_io.default_text(ScaleIOVolumeSource::STORAGE_MODE, "ThinProvisioned");
+        scale_io.default_text(ScaleIOVolumeSource::FS_TYPE, "xfs");
     }
 }
 
 /// `podIP` is the first of `podIPs`.
-fn pod_ips(status: &mut Value) {
-    let first = status["podIPs"][0]["ip"].as_str().unwrap_or_default().to_owned();
-    let ip = text(status, "podIP").to_owned();
-    if ip.is_empty() && !first.is_empty() {
-        set(status, "podIP", first.into());
-    } else if !ip.is_empty() && ip != first {
-        set(status, "podIPs", json!([{"ip": ip}]));
+fn pod_ips(status: &mut PodStatus) {
+    match (status.pod_ip(), status.pod_ips().first().map_or("", PodIP::ip)) {
+        (ip, first) if ip == first => {}
+        ("", first) => status.set_pod_ip(api_json::Text::new(first)),
+        (ip, _) => status.set_pod_ips([typed!(PodIP { ip })]),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]
     fn an_image_without_a_tag_is_pulled_always() {
-        let check = |image: &str, expected: &str| assert_eq!(pull_policy(image), expected, "{image}");
+        let check = |image: &str, expected: &str| assert_eq!(pull_policy(image).as_str(), expected, "{image}");
         check("nginx", "Always");
         check("nginx:latest", "Always");
         check("nginx:1.29", "IfNotPresent");
@@ -295,7 +292,7 @@ mod tests {
     fn templates_do_not_request_what_they_limit() {
         let mut spec =
             json!({"containers": [{"name": "c", "image": "i:1", "resources": {"limits": {"memory": "1024Mi"}}}]});
-        pod_spec(&mut spec);
+        pod_spec(PodSpec::of_mut(&mut spec));
         assert_eq!(spec["containers"][0]["resources"], json!({"limits": {"memory": "1Gi"}}));
         assert!(spec.get("enableServiceLinks").is_none());
     }

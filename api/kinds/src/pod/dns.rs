@@ -1,10 +1,10 @@
 //! Validation of a pod's DNS configuration and hostname.
 
-use api_json::Value;
+use api_types::core::{DNSPolicy, HostAlias, PodDNSConfig, PodSpec};
 
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, has, items, text};
+use crate::validation::Cursor;
 
 const NAMESERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
@@ -12,75 +12,55 @@ const SEARCH_CHARS_MAX: usize = 2048;
 const HOSTNAME_BYTES_MAX: usize = 64;
 
 /// Findings about `dnsConfig`.
-pub(super) fn config(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let config = &spec["dnsConfig"];
-    let at = at.field("dnsConfig");
-    let servers = items(config, "nameservers");
-    if text(spec, "dnsPolicy") == "None" {
-        if !config.is_object() {
-            return findings.required(at, "must provide `dnsConfig` when `dnsPolicy` is None");
-        }
-        if servers.is_empty() {
-            let message = "must provide at least one DNS nameserver when `dnsPolicy` is None";
-            return findings.required(at.field("nameservers"), message);
-        }
+pub(super) fn config(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let config = spec.field(PodSpec::DNS_CONFIG);
+    let (servers, searches) = (config.field(PodDNSConfig::NAMESERVERS), config.field(PodDNSConfig::SEARCHES));
+    if spec.dns_policy() == Some(DNSPolicy::None)
+        && !(config.require("must provide `dnsConfig` when `dnsPolicy` is None", findings)
+            && servers.require("must provide at least one DNS nameserver when `dnsPolicy` is None", findings))
+    {
+        return;
     }
     if servers.len() > NAMESERVERS_MAX {
-        let message = format!("must not have more than {NAMESERVERS_MAX} nameservers");
-        findings.invalid(at.field("nameservers"), &config["nameservers"], &message);
+        servers.invalid(&format!("must not have more than {NAMESERVERS_MAX} nameservers"), findings);
     }
-    for (index, server) in servers.iter().filter_map(Value::as_str).enumerate() {
-        findings.names(at.field("nameservers").index(index), server, names::legacy_ip_address(server));
+    for server in servers.items() {
+        server.name(names::legacy_ip_address, findings);
     }
-    let searches: Vec<&str> = items(config, "searches").iter().filter_map(Value::as_str).collect();
-    let at_searches = at.field("searches");
     if searches.len() > SEARCHES_MAX {
-        let message = format!("must not have more than {SEARCHES_MAX} search paths");
-        findings.invalid(at_searches, &config["searches"], &message);
+        searches.invalid(&format!("must not have more than {SEARCHES_MAX} search paths"), findings);
     }
-    if searches.join(" ").len() > SEARCH_CHARS_MAX {
+    if searches.iter().collect::<Vec<_>>().join(" ").len() > SEARCH_CHARS_MAX {
         let message =
             format!("must not have more than {SEARCH_CHARS_MAX} characters (including spaces) in the search list");
-        findings.invalid(at_searches, &config["searches"], &message);
+        searches.invalid(&message, findings);
     }
-    for (index, search) in searches.iter().enumerate().filter(|(_, s)| **s != ".") {
-        let name = search.strip_suffix('.').unwrap_or(search);
-        findings.names(at_searches.index(index), name, names::dns1123_subdomain_with_underscore(name));
+    for search in searches.items().filter(|search| search.text() != ".") {
+        let name = search.text().strip_suffix('.').unwrap_or(search.text());
+        findings.names(search.at, name, names::dns1123_subdomain_with_underscore(name));
     }
-    for (index, option) in items(config, "options").iter().enumerate() {
-        if text(option, "name").is_empty() {
-            findings.required(at.field("options").index(index), "must not be empty");
-        }
+    for option in config.field(PodDNSConfig::OPTIONS).items().filter(|option| option.name().is_empty()) {
+        findings.required(option.at, "must not be empty");
     }
 }
 
 /// Findings about host names and aliases.
-pub(super) fn hosts(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    for field in ["hostname", "subdomain"] {
-        let name = text(spec, field);
-        if !name.is_empty() {
-            findings.names(at.field(field), name, names::dns1123_label(name));
+pub(super) fn hosts(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    spec.field(PodSpec::HOSTNAME).optional_name(names::dns1123_label, findings);
+    spec.field(PodSpec::SUBDOMAIN).optional_name(names::dns1123_label, findings);
+    for alias in spec.field(PodSpec::HOST_ALIASES).items() {
+        alias.field(HostAlias::IP).name(names::legacy_ip_address, findings);
+        for name in alias.field(HostAlias::HOSTNAMES).items() {
+            name.name(names::dns1123_subdomain, findings);
         }
     }
-    let list = at.field("hostAliases");
-    for (index, alias) in items(spec, "hostAliases").iter().enumerate() {
-        let at = list.index(index);
-        findings.names(at.field("ip"), text(alias, "ip"), names::legacy_ip_address(text(alias, "ip")));
-        let at = at.field("hostnames");
-        for (index, name) in items(alias, "hostnames").iter().filter_map(Value::as_str).enumerate() {
-            findings.names(at.index(index), name, names::dns1123_subdomain(name));
-        }
-    }
-    if has(spec, "hostnameOverride") {
-        let (name, at) = (text(spec, "hostnameOverride"), at.field("hostnameOverride"));
-        for field in ["setHostnameAsFQDN", "hostNetwork"] {
-            if spec[field] == true {
-                findings.forbidden(at, &format!("may not be specified when {field} is true"));
+    if let Some(name) = spec.find(PodSpec::HOSTNAME_OVERRIDE) {
+        for field in [PodSpec::SET_HOSTNAME_AS_FQDN, PodSpec::HOST_NETWORK] {
+            if spec.field(field).is_true() {
+                name.forbid(&format!("may not be specified when {field} is true"), findings);
             }
         }
-        if name.len() > HOSTNAME_BYTES_MAX {
-            findings.too_long(at, HOSTNAME_BYTES_MAX);
-        }
-        findings.names(at, name, names::dns1123_subdomain(name));
+        name.max_bytes(HOSTNAME_BYTES_MAX, findings);
+        name.name(names::dns1123_subdomain, findings);
     }
 }

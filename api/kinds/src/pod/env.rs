@@ -1,12 +1,15 @@
 //! Validation of environment variables and of references to a pod's own fields.
 
-use api_json::Value;
+use api_types::core::{
+    ConfigMapEnvSource, ConfigMapKeySelector, EnvFromSource, EnvVar, EnvVarSource, FileKeySelector,
+    ObjectFieldSelector, ResourceFieldSelector, SecretEnvSource,
+};
+use api_types::{Amount, ListOf};
 
-use super::field_formats::no_backsteps;
+use super::field_formats::forbid_backsteps;
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, has, items, text};
-use crate::quantity::Quantity;
+use crate::validation::Cursor;
 
 const ENV_FIELDS: &[&str] = &[
     "metadata.name",
@@ -36,143 +39,107 @@ const RESOURCES: &[&str] = &[
 const BYTES_DIVISORS: &[&str] = &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
 
 /// Findings about the variables of a container.
-pub(super) fn validate(container: &Value, list: Path<'_>, findings: &mut Findings) {
-    for (index, variable) in items(container, "env").iter().enumerate() {
-        let at = list.index(index);
-        match text(variable, "name") {
-            "" => findings.required(at.field("name"), ""),
-            name => findings.names(at.field("name"), name, names::env_name(name)),
-        }
-        if has(variable, "valueFrom") {
-            value_from(variable, at.field("valueFrom"), findings);
+pub(super) fn validate(variables: Cursor<'_, ListOf<EnvVar>>, findings: &mut Findings) {
+    for variable in variables.items() {
+        variable.field(EnvVar::NAME).required_name(names::env_name, findings);
+        if let Some(from) = variable.find(EnvVar::VALUE_FROM) {
+            value_from(from, variable.value(), findings);
         }
     }
 }
 
-fn value_from(variable: &Value, at: Path<'_>, findings: &mut Findings) {
-    let from = &variable["valueFrom"];
-    if has(from, "fieldRef") {
-        field_ref(&from["fieldRef"], ENV_FIELDS, at.field("fieldRef"), findings);
-    }
-    if has(from, "resourceFieldRef") {
-        resource_ref(&from["resourceFieldRef"], false, at.field("resourceFieldRef"), findings);
-    }
-    for source in ["configMapKeyRef", "secretKeyRef"] {
-        if has(from, source) {
-            key_ref(&from[source], at.field(source), findings);
-        }
-    }
-    if has(from, "fileKeyRef") {
-        file_key(&from["fileKeyRef"], at.field("fileKeyRef"), findings);
-    }
-    let sources = ["fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef"];
-    match sources.iter().filter(|source| has(from, source)).count() {
-        0 => {
-            let message = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`";
-            findings.invalid(at, "", message);
-        }
-        _ if !text(variable, "value").is_empty() => {
-            findings.invalid(at, "", "may not be specified when `value` is not empty");
-        }
-        1 => {}
-        _ => findings.invalid(at, "", "may not have more than one field specified at a time"),
-    }
+fn value_from(from: Cursor<'_, EnvVarSource>, value: &str, findings: &mut Findings) {
+    let checked = [
+        from.find(EnvVarSource::FIELD_REF).map(|reference| field_ref(reference, ENV_FIELDS, findings)),
+        from.find(EnvVarSource::RESOURCE_FIELD_REF).map(|reference| resource_ref(reference, false, findings)),
+        from.find(EnvVarSource::CONFIG_MAP_KEY_REF).map(|reference| key_ref(reference, findings)),
+        from.find(EnvVarSource::SECRET_KEY_REF).map(|reference| key_ref(reference.cast(), findings)),
+        from.find(EnvVarSource::FILE_KEY_REF).map(|reference| file_key(reference, findings)),
+    ];
+    let message = match checked.iter().flatten().count() {
+        0 => "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`",
+        _ if !value.is_empty() => "may not be specified when `value` is not empty",
+        1 => return,
+        _ => "may not have more than one field specified at a time",
+    };
+    findings.invalid(from.at, "", message);
 }
 
-fn file_key(reference: &Value, at: Path<'_>, findings: &mut Findings) {
-    match text(reference, "key") {
-        "" => findings.required(at.field("key"), ""),
-        key => findings.names(at.field("key"), key, names::env_name(key)),
-    }
-    match text(reference, "volumeName") {
-        "" => findings.required(at.field("volumeName"), ""),
-        name => findings.names(at.field("volumeName"), name, names::dns1123_label(name)),
-    }
-    match text(reference, "path") {
-        "" => findings.required(at.field("path"), ""),
-        path if !no_backsteps(path) => findings.invalid(at.field("path"), path, "must not contain '..'"),
-        _ => {}
-    }
+fn file_key(reference: Cursor<'_, FileKeySelector>, findings: &mut Findings) {
+    reference.field(FileKeySelector::KEY).required_name(names::env_name, findings);
+    reference.field(FileKeySelector::VOLUME_NAME).required_name(names::dns1123_label, findings);
+    let path = reference.field(FileKeySelector::PATH);
+    path.require("", findings);
+    forbid_backsteps(path, findings);
 }
 
-fn key_ref(reference: &Value, at: Path<'_>, findings: &mut Findings) {
-    let name = text(reference, "name");
-    findings.names(at.field("name"), name, names::dns1123_subdomain(name));
-    match text(reference, "key") {
-        "" => findings.required(at.field("key"), ""),
-        key => findings.names(at.field("key"), key, names::config_key(key)),
-    }
+/// The key of a ConfigMap, or of a Secret, whose selector has the same fields.
+fn key_ref(reference: Cursor<'_, ConfigMapKeySelector>, findings: &mut Findings) {
+    reference.field(ConfigMapKeySelector::NAME).name(names::dns1123_subdomain, findings);
+    reference.field(ConfigMapKeySelector::KEY).required_name(names::config_key, findings);
 }
 
 /// Findings about `envFrom`.
-pub(super) fn validate_from(container: &Value, list: Path<'_>, findings: &mut Findings) {
-    for (index, source) in items(container, "envFrom").iter().enumerate() {
-        let at = list.index(index);
-        let prefix = text(source, "prefix");
-        if !prefix.is_empty() {
-            findings.names(at.field("prefix"), prefix, names::env_name(prefix));
+pub(super) fn validate_from(sources: Cursor<'_, ListOf<EnvFromSource>>, findings: &mut Findings) {
+    let rule = |name: &str| names::dns1123_subdomain(&names::masked(name));
+    for source in sources.items() {
+        source.field(EnvFromSource::PREFIX).optional_name(names::env_name, findings);
+        let (config_map, secret) = (source.find(EnvFromSource::CONFIG_MAP_REF), source.find(EnvFromSource::SECRET_REF));
+        if let Some(config_map) = config_map {
+            config_map.field(ConfigMapEnvSource::NAME).required_name(rule, findings);
         }
-        let mut sources = 0;
-        for field in ["configMapRef", "secretRef"].into_iter().filter(|f| has(source, f)) {
-            sources += 1;
-            let at = at.field(field);
-            match text(&source[field], "name") {
-                "" => findings.required(at.field("name"), ""),
-                name => findings.names(at.field("name"), name, names::dns1123_subdomain(&names::masked(name))),
+        if let Some(secret) = secret {
+            secret.field(SecretEnvSource::NAME).required_name(rule, findings);
+        }
+        match (config_map, secret) {
+            (None, None) => findings.invalid(sources.at, "", "must specify one of: `configMapRef` or `secretRef`"),
+            (Some(_), Some(_)) => {
+                findings.invalid(sources.at, "", "may not have more than one field specified at a time")
             }
-        }
-        match sources {
-            0 => findings.invalid(list, "", "must specify one of: `configMapRef` or `secretRef`"),
-            1 => {}
-            _ => findings.invalid(list, "", "may not have more than one field specified at a time"),
+            _ => {}
         }
     }
 }
 
 /// Findings about a `fieldRef` that may name one of these fields.
-pub(super) fn field_ref(reference: &Value, supported: &[&str], at: Path<'_>, findings: &mut Findings) {
-    if text(reference, "apiVersion").is_empty() {
-        return findings.required(at.field("apiVersion"), "");
+pub(super) fn field_ref(reference: Cursor<'_, ObjectFieldSelector>, supported: &[&str], findings: &mut Findings) {
+    let selected = reference.field(ObjectFieldSelector::FIELD_PATH);
+    if !reference.field(ObjectFieldSelector::API_VERSION).require("", findings) || !selected.require("", findings) {
+        return;
     }
-    let path = text(reference, "fieldPath");
-    if path.is_empty() {
-        return findings.required(at.field("fieldPath"), "");
-    }
+    let path = selected.text();
     if let Some((field, key)) = path.strip_suffix("']").and_then(|p| p.split_once("['")) {
         let key = if field == "metadata.annotations" { key.to_lowercase() } else { key.to_owned() };
         match field {
-            "metadata.annotations" | "metadata.labels" => findings.names(at, &key, names::qualified_name(&key)),
+            "metadata.annotations" | "metadata.labels" => {
+                findings.names(reference.at, &key, names::qualified_name(&key))
+            }
             _ => {
                 let message = format!("error converting fieldPath: field label does not support subscript: {path}");
-                findings.invalid(at.field("fieldPath"), path, &message);
+                selected.invalid(&message, findings);
             }
         }
     } else if !supported.contains(&path) {
         if ENV_FIELDS.contains(&path) || KNOWN_FIELDS.contains(&path) {
-            findings.unsupported(at.field("fieldPath"), path, supported);
+            findings.unsupported(selected.at, path, supported);
         } else {
-            let message = format!("error converting fieldPath: field label not supported: {path}");
-            findings.invalid(at.field("fieldPath"), path, &message);
+            selected.invalid(&format!("error converting fieldPath: field label not supported: {path}"), findings);
         }
     }
 }
 
 /// Findings about a `resourceFieldRef`; in a file it must name its container.
-pub(super) fn resource_ref(reference: &Value, in_file: bool, at: Path<'_>, findings: &mut Findings) {
-    let resource = text(reference, "resource");
-    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|p| resource.starts_with(p));
-    if in_file && text(reference, "containerName").is_empty() {
-        findings.required(at.field("containerName"), "");
-    } else if resource.is_empty() {
-        findings.required(at.field("resource"), "");
-    } else if !RESOURCES.contains(&resource) && !huge {
-        findings.unsupported(at.field("resource"), resource, RESOURCES);
+pub(super) fn resource_ref(reference: Cursor<'_, ResourceFieldSelector>, in_file: bool, findings: &mut Findings) {
+    let resource = reference.field(ResourceFieldSelector::RESOURCE);
+    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|prefix| resource.text().starts_with(prefix));
+    if (!in_file || reference.field(ResourceFieldSelector::CONTAINER_NAME).require("", findings)) && !huge {
+        resource.required_one_of(RESOURCES, findings);
     }
-    divisor(reference, resource, huge, at, findings);
+    divisor(reference.field(ResourceFieldSelector::DIVISOR), resource.text(), huge, findings);
 }
 
-fn divisor(reference: &Value, resource: &str, huge: bool, at: Path<'_>, findings: &mut Findings) {
-    let Some(divisor) = Quantity::of_json(&reference["divisor"]).filter(|d| d.sign().is_ne()) else { return };
+fn divisor(field: Cursor<'_, Amount>, resource: &str, huge: bool, findings: &mut Findings) {
+    let Some(divisor) = field.quantity().filter(|divisor| divisor.sign().is_ne()) else { return };
     let divisor = divisor.to_string();
     let bytes = |what: &str| {
         format!(
@@ -187,6 +154,6 @@ fn divisor(reference: &Value, resource: &str, huge: bool, at: Path<'_>, findings
         _ => return,
     };
     if !supported.contains(&divisor.as_str()) {
-        findings.invalid(at.field("divisor"), resource, &message);
+        findings.invalid(field.at, resource, &message);
     }
 }

@@ -2,15 +2,15 @@
 //! changed or removed.
 
 use api_json::Value;
+use api_types::View;
+use api_types::core::{EphemeralContainer, Pod, PodSpec};
 
+use super::by_name;
 use crate::Causes;
 use crate::equality::same;
-use crate::findings::Findings;
 use crate::kind::bump_generation;
-use crate::path::{Path, by_name, items, part, remove, set, text};
 use crate::strategy::PartialUpdate;
-
-const FIELD: &str = "ephemeralContainers";
+use crate::validation::findings_of;
 
 /// The rules of the subresource.
 pub const EPHEMERAL_CONTAINERS: PartialUpdate = PartialUpdate {
@@ -20,17 +20,14 @@ pub const EPHEMERAL_CONTAINERS: PartialUpdate = PartialUpdate {
 
 /// Everything else stands as it was.
 pub fn prepare(new: &mut Value, old: &Value) {
-    let wanted = part(new, "spec").and_then(|spec| remove(spec, FIELD));
-    let managers = part(new, "metadata").and_then(|metadata| remove(metadata, "managedFields"));
-    *new = old.clone();
-    if let Some(spec) = part(new, "spec") {
-        match wanted {
-            Some(wanted) => set(spec, FIELD, wanted),
-            None => drop(remove(spec, FIELD)),
-        }
+    let pod = Pod::of_mut(new);
+    let wanted = std::mem::replace(pod, Pod::of(old).clone());
+    if let Some(spec) = pod.get_mut(Pod::SPEC) {
+        spec.copy_from(wanted.spec(), PodSpec::EPHEMERAL_CONTAINERS);
     }
-    if let (Some(metadata), Some(managers)) = (part(new, "metadata"), managers) {
-        set(metadata, "managedFields", managers);
+    if let (Some(metadata), Some(managers)) = (pod.get_mut(Pod::METADATA), wanted.metadata().managed_fields().present())
+    {
+        metadata.set_managed_fields(managers);
     }
     bump_generation(new, old);
 }
@@ -40,36 +37,34 @@ const CONTAINERS_MAX: usize = 1000;
 
 /// A pod begins without, and with a bounded number of the others. A stored pod may have more.
 pub(super) fn validate_create(pod: &Value) -> Causes {
-    let mut findings = Findings::default();
-    if !items(&pod["spec"], FIELD).is_empty() {
-        findings.forbidden(Path::root("spec").field(FIELD), "cannot be set on create");
-    }
-    for list in ["initContainers", "containers"] {
-        let count = items(&pod["spec"], list).len();
-        if count > CONTAINERS_MAX {
-            findings.too_many(Path::root("spec").field(list), count, CONTAINERS_MAX);
+    findings_of::<Pod>(pod, |pod, findings| {
+        let spec = pod.field(Pod::SPEC);
+        let ephemeral = spec.field(PodSpec::EPHEMERAL_CONTAINERS);
+        if !ephemeral.is_empty() {
+            ephemeral.forbid("cannot be set on create", findings);
         }
-    }
-    findings.done()
+        spec.field(PodSpec::INIT_CONTAINERS).max_items(CONTAINERS_MAX, findings);
+        spec.field(PodSpec::CONTAINERS).max_items(CONTAINERS_MAX, findings);
+    })
 }
 
 /// Findings about an update: those that are there stay.
 pub fn validate_update(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let at = Path::root("spec");
-    let count = items(&new["spec"], FIELD).len();
-    if count > CONTAINERS_MAX.max(items(&old["spec"], FIELD).len()) {
-        findings.too_many(at.field(FIELD), count, CONTAINERS_MAX);
-    }
-    let now = by_name(&new["spec"], FIELD);
-    for before in items(&old["spec"], FIELD) {
-        let name = text(before, "name");
-        let message = match now.get(name) {
-            None => "removed",
-            Some(after) if !same(after, before) => "changed",
-            Some(_) => continue,
-        };
-        findings.forbidden(at.field(FIELD), &format!("existing ephemeral containers {name:?} may not be {message}\n"));
-    }
-    findings.done()
+    findings_of::<Pod>(new, |pod, findings| {
+        let spec = pod.field(Pod::SPEC);
+        let (list, old) = (spec.field(PodSpec::EPHEMERAL_CONTAINERS), Pod::of(old).spec().ephemeral_containers());
+        if list.len() > old.len() {
+            list.max_items(CONTAINERS_MAX, findings);
+        }
+        let now = by_name(&list, EphemeralContainer::NAME);
+        for before in old {
+            let name = before.name();
+            let message = match now.get(name) {
+                None => "removed",
+                Some(after) if !same(after.json(), before.json()) => "changed",
+                Some(_) => continue,
+            };
+            findings.forbidden(list.at, &format!("existing ephemeral containers {name:?} may not be {message}\n"));
+        }
+    })
 }

@@ -1,43 +1,38 @@
 //! Formats of fields that several parts of a pod spec have: ports, relative paths, user ids, pull policies.
 
-use api_json::Value;
+use api_types::IntOrString;
 
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, has, integer, text};
+use crate::validation::Cursor;
 
-const PULL_POLICIES: &[&str] = &["Always", "IfNotPresent", "Never"];
-
-/// Findings about a policy of pulling images.
-pub(super) fn pull_policy(value: &Value, field: &str, at: Path<'_>, findings: &mut Findings) {
-    match text(value, field) {
-        "" => findings.required(at.field(field), ""),
-        policy => findings.one_of(at.field(field), policy, PULL_POLICIES),
-    }
-}
-
-/// Findings about the number of a port.
-pub(crate) fn port_number(at: Path<'_>, number: i64, findings: &mut Findings) {
-    for message in names::port_number(number) {
-        findings.invalid(at, number, &message);
+/// Findings about the number of a port. An absent one is 0.
+pub(crate) fn port_number(port: Cursor<'_, i64>, findings: &mut Findings) {
+    for message in names::port_number(port.integer()) {
+        findings.invalid(port.at, port.integer(), &message);
     }
 }
 
 /// Findings about a port that is given by number or by name.
-pub(crate) fn port_number_or_name(at: Path<'_>, port: &Value, findings: &mut Findings) {
-    match port {
-        Value::String(name) => findings.names(at, name, names::port_name(name)),
-        port => port_number(at, port.as_i64().unwrap_or(0), findings),
+pub(crate) fn port_number_or_name(port: Cursor<'_, IntOrString>, findings: &mut Findings) {
+    match port.as_str() {
+        Some(name) => findings.names(port.at, name, names::port_name(name)),
+        None => port_number(port.cast(), findings),
     }
 }
 
 /// A relative path that stays where it is.
-pub(super) fn relative_path(path: &str, at: Path<'_>, findings: &mut Findings) {
-    if path.starts_with('/') {
-        findings.invalid(at, path, "must be a relative path");
+pub(super) fn relative_path(path: Cursor<'_, String>, findings: &mut Findings) {
+    if path.text().starts_with('/') {
+        path.invalid("must be a relative path", findings);
     }
-    if !no_backsteps(path) {
-        findings.invalid(at, path, "must not contain '..'");
+    forbid_backsteps(path, findings);
+}
+
+/// No segment of the path may go up.
+pub(super) fn forbid_backsteps(path: Cursor<'_, String>, findings: &mut Findings) {
+    if !no_backsteps(path.text()) {
+        path.invalid("must not contain '..'", findings);
     }
 }
 
@@ -47,10 +42,10 @@ pub(super) fn no_backsteps(path: &str) -> bool {
 }
 
 /// Findings about the id of a Unix user or group.
-pub(super) fn id(value: &Value, field: &str, at: Path<'_>, findings: &mut Findings) {
-    if has(value, field) {
-        for message in names::in_range(integer(value, field), 0, i64::from(i32::MAX)) {
-            findings.invalid(at.field(field), &value[field], &message);
+pub(super) fn id(id: Cursor<'_, i64>, findings: &mut Findings) {
+    if id.is_set() {
+        for message in names::in_range(id.integer(), 0, i64::from(i32::MAX)) {
+            id.invalid(&message, findings);
         }
     }
 }

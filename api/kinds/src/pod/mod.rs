@@ -24,23 +24,27 @@ mod update;
 mod volumes;
 mod warnings;
 
-use api_json::{Value, json};
+use std::collections::BTreeMap;
 
-pub use defaults::pod_spec as default_spec;
+use api_json::Value;
+use api_types::core::{Container, Pod, PodCondition, PodPhase, PodSpec, PodStatus};
+use api_types::meta::ObjectMeta;
+use api_types::{AnyCondition, ConditionStatus, Field, ListOf, View, fill, typed};
+
+pub(crate) use defaults::pod_spec as default_spec;
 pub(crate) use field_formats::{port_number as check_port_number, port_number_or_name as check_port};
 pub use qos::class as qos_class;
 pub use resources::is_extended as is_extended_resource;
 pub(crate) use resources::{
     is_standard as is_standard_resource, quantity as check_quantity, resource_name, validate as check_resources,
 };
-pub(crate) use scheduling::{taint_effect, tolerations as check_tolerations};
-pub use spec::validate as validate_spec;
-pub use warnings::template as warn_of_template;
+pub(crate) use scheduling::{TAINT_EFFECTS, tolerations as check_tolerations};
+pub(crate) use spec::validate as validate_spec;
+pub(crate) use warnings::template as warn_of_template;
 
 use crate::kind::{
     Subresource, bump_generation, column, keep_all_but_status, keep_status, set_generation, status, wide,
 };
-use crate::path::{default, has, integer, items, part, set, text};
 use crate::{Kind, Strategy};
 
 /// Pod.
@@ -91,7 +95,7 @@ pub static POD: Kind = Kind {
         validate_update: update::validate,
         validate_status: status::validate,
         warnings: warnings::pod,
-        grace_period_s: |pod| Some(grace_period_s(pod)),
+        grace_period_s: |pod| Some(grace_period_s(Pod::of(pod))),
         ..Strategy::PLAIN
     },
     columns: &[
@@ -106,59 +110,75 @@ pub static POD: Kind = Kind {
     ],
     cells: printing::cells,
     selectable: &[
-        ("spec.nodeName", |o| text(&o["spec"], "nodeName").to_owned()),
-        ("spec.restartPolicy", |o| text(&o["spec"], "restartPolicy").to_owned()),
-        ("spec.schedulerName", |o| text(&o["spec"], "schedulerName").to_owned()),
-        ("spec.serviceAccountName", |o| text(&o["spec"], "serviceAccountName").to_owned()),
-        ("spec.hostNetwork", |o| (o["spec"]["hostNetwork"] == true).to_string()),
-        ("status.phase", |o| text(&o["status"], "phase").to_owned()),
-        ("status.podIP", |o| text(&o["status"], "podIP").to_owned()),
-        ("status.nominatedNodeName", |o| text(&o["status"], "nominatedNodeName").to_owned()),
+        ("spec.nodeName", |pod| Pod::of(pod).spec().node_name().to_owned()),
+        ("spec.restartPolicy", |pod| Pod::of(pod).spec().text(PodSpec::RESTART_POLICY).unwrap_or_default().to_owned()),
+        ("spec.schedulerName", |pod| Pod::of(pod).spec().scheduler_name().to_owned()),
+        ("spec.serviceAccountName", |pod| Pod::of(pod).spec().service_account_name().to_owned()),
+        ("spec.hostNetwork", |pod| (Pod::of(pod).spec().host_network() == Some(true)).to_string()),
+        ("status.phase", |pod| Pod::of(pod).status().text(PodStatus::PHASE).unwrap_or_default().to_owned()),
+        ("status.podIP", |pod| Pod::of(pod).status().pod_ip().to_owned()),
+        ("status.nominatedNodeName", |pod| Pod::of(pod).status().nominated_node_name().to_owned()),
     ],
     returns_deleted: true,
     ..Kind::BASE
 };
 
+/// The containers that a pod is created with. Findings come in this order, unless a check says otherwise.
+const CONTAINER_LISTS: [Field<PodSpec, ListOf<Container>>; 2] = [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
+
+/// The items of a list by their names. Of several with one name the first counts.
+fn by_name<T: View>(list: &ListOf<T>, name: Field<T, String>) -> BTreeMap<&str, &T> {
+    list.iter().rev().map(|item| (item.get(name), item)).collect()
+}
+
+/// Whether an init container runs as long as the pod does.
+fn is_sidecar(container: &Container) -> bool {
+    container.restart_policy() == "Always"
+}
+
 /// A new pod waits for its node; the class of its service is decided here, once.
 fn prepare_create(pod: &mut Value) {
     set_generation(pod, 1);
+    let pod = Pod::of_mut(pod);
     scheduling::merge_label_keys(pod);
-    let now = pod["metadata"]["creationTimestamp"].clone();
-    if let Some(spec) = part(pod, "spec") {
+    if let Some(spec) = pod.get_mut(Pod::SPEC) {
         resources::default_pod(spec);
     }
-    let mut status = json!({"phase": "Pending", "qosClass": qos::class(&pod["spec"])});
-    if !items(&pod["spec"], "schedulingGates").is_empty() {
-        status["conditions"] = json!([{
-            "type": "PodScheduled", "status": "False", "lastProbeTime": null, "lastTransitionTime": now,
-            "reason": "SchedulingGated", "message": "Scheduling is blocked due to non-empty scheduling gates",
-        }]);
+    let mut status = typed!(PodStatus { phase: PodPhase::Pending, qos_class: qos::class_of(pod.spec()) });
+    if !pod.spec().scheduling_gates().is_empty() {
+        let mut gated =
+            typed!(PodCondition { type: "PodScheduled", status: ConditionStatus::False, last_probe_time: null });
+        if let Some(created_us) = pod.metadata().creation_timestamp().us() {
+            gated.stamp_transition(None, created_us);
+        }
+        fill!(gated, reason: "SchedulingGated", message: "Scheduling is blocked due to non-empty scheduling gates");
+        status.conditions_mut().push(gated);
     }
-    set(pod, "status", status);
+    pod.set_status(status);
 }
 
 fn prepare_status(new: &mut Value, old: &Value) {
     keep_all_but_status(new, old);
-    if let Some(owners) = old["metadata"].get("ownerReferences") {
-        set(&mut new["metadata"], "ownerReferences", owners.clone());
-    } else if let Some(metadata) = new["metadata"].as_object_mut() {
-        metadata.remove("ownerReferences");
+    let (new, old) = (Pod::of_mut(new), Pod::of(old));
+    if let Some(metadata) = new.get_mut(Pod::METADATA) {
+        metadata.copy_from(old.metadata(), ObjectMeta::OWNER_REFERENCES);
     }
-    if let (Some(status), Some(class)) = (new.get_mut("status"), old["status"].get("qosClass")) {
-        default(status, "qosClass", || class.clone());
+    if let Some(status) = new.get_mut(Pod::STATUS).filter(|status| !status.has(PodStatus::QOS_CLASS)) {
+        status.copy_from(old.status(), PodStatus::QOS_CLASS);
     }
 }
 
 /// How long a pod has to end: its own grace; none before it has a node, and none when it has ended already.
-fn grace_period_s(pod: &Value) -> i64 {
-    if text(&pod["spec"], "nodeName").is_empty() || matches!(text(&pod["status"], "phase"), "Failed" | "Succeeded") {
+fn grace_period_s(pod: &Pod) -> i64 {
+    if pod.spec().node_name().is_empty() || has_ended(pod.status()) {
         return 0;
     }
-    match &pod["spec"] {
-        spec if !has(spec, "terminationGracePeriodSeconds") => 0,
-        spec => match integer(spec, "terminationGracePeriodSeconds") {
-            negative if negative < 0 => 1,
-            seconds => seconds,
-        },
+    match pod.spec().termination_grace_period_seconds().unwrap_or(0) {
+        ..0 => 1,
+        seconds => seconds,
     }
+}
+
+fn has_ended(status: &PodStatus) -> bool {
+    matches!(status.phase(), Some(PodPhase::Failed | PodPhase::Succeeded))
 }

@@ -2,127 +2,124 @@
 
 use std::collections::BTreeSet;
 
-use api_json::Value;
+use api_types::core::{Container, MountPropagationMode, Volume, VolumeDevice, VolumeMount};
+use api_types::{ListOf, View};
 
 use super::field_formats::{no_backsteps, relative_path};
 use super::volumes::Volumes;
 use crate::findings::Findings;
-use crate::path::{Path, has, items, text};
+use crate::validation::Cursor;
 
 /// Findings about a container's `volumeMounts` and `volumeDevices`.
-pub(super) fn validate(container: &Value, volumes: &Volumes<'_>, at: Path<'_>, findings: &mut Findings) {
-    mounts(container, volumes, at.field("volumeMounts"), findings);
-    devices(container, volumes, at.field("volumeDevices"), findings);
-}
-
-/// One field of each item of a list.
-fn texts<'a>(container: &'a Value, list: &str, field: &str) -> BTreeSet<&'a str> {
-    items(container, list).iter().map(|item| text(item, field)).collect()
-}
-
-fn mounts(container: &Value, volumes: &Volumes<'_>, list: Path<'_>, findings: &mut Findings) {
-    let [device_names, device_paths] = ["name", "devicePath"].map(|field| texts(container, "volumeDevices", field));
-    let mut seen = BTreeSet::new();
-    for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
-        let at = list.index(index);
-        let (name, target) = (text(mount, "name"), text(mount, "mountPath"));
+pub(super) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, findings: &mut Findings) {
+    let (mounts, devices) = (container.field(Container::VOLUME_MOUNTS), container.field(Container::VOLUME_DEVICES));
+    let device_names: BTreeSet<&str> = devices.iter().map(VolumeDevice::name).collect();
+    let device_paths: BTreeSet<&str> = devices.iter().map(VolumeDevice::device_path).collect();
+    let mut targets = BTreeSet::new();
+    for mount in mounts.items() {
+        let (name, at_name) = (mount.read().name(), mount.at.child(VolumeMount::NAME));
+        let (target, at_target) = (mount.read().mount_path(), mount.at.child(VolumeMount::MOUNT_PATH));
         if name.is_empty() {
-            findings.required(at.field("name"), "");
+            findings.required(at_name, "");
         }
         if !volumes.contains_key(name) {
-            findings.not_found(at.field("name"), name);
+            findings.not_found(at_name, name);
         }
         if target.is_empty() {
-            findings.required(at.field("mountPath"), "");
+            findings.required(at_target, "");
         }
-        if seen.contains(&target) {
-            findings.invalid(at.field("mountPath"), target, "must be unique");
+        if !targets.insert(target) {
+            findings.invalid(at_target, target, "must be unique");
         }
-        seen.insert(target);
         if device_names.contains(name) {
-            findings.invalid(at.field("name"), name, "must not already exist in volumeDevices");
+            findings.invalid(at_name, name, "must not already exist in volumeDevices");
         }
         if device_paths.contains(target) {
-            findings.invalid(at.field("mountPath"), target, "must not already exist as a path in volumeDevices");
+            findings.invalid(at_target, target, "must not already exist as a path in volumeDevices");
         }
-        let (path, expression) = (text(mount, "subPath"), text(mount, "subPathExpr"));
-        if !path.is_empty() {
-            relative_path(path, list.field("subPath"), findings);
+        // These findings name the field without the index of its mount.
+        let unindexed = mount.shown_at(mounts.at);
+        let (path, expression) = (unindexed.field(VolumeMount::SUB_PATH), unindexed.field(VolumeMount::SUB_PATH_EXPR));
+        if !path.is_blank() {
+            relative_path(path, findings);
         }
-        if !expression.is_empty() {
-            if !path.is_empty() {
-                let message = "subPathExpr and subPath are mutually exclusive";
-                findings.invalid(at.field("subPathExpr"), expression, message);
+        if !expression.is_blank() {
+            if !path.is_blank() {
+                mount
+                    .field(VolumeMount::SUB_PATH_EXPR)
+                    .invalid("subPathExpr and subPath are mutually exclusive", findings);
             }
-            relative_path(expression, list.field("subPathExpr"), findings);
+            relative_path(expression, findings);
         }
-        propagation(mount, container, list, findings);
+        propagation(unindexed, &container, findings);
+    }
+    if !devices.is_empty() {
+        validate_devices(devices, &mounts.iter().map(VolumeMount::name).collect(), &targets, volumes, findings);
     }
 }
 
-fn propagation(mount: &Value, container: &Value, list: Path<'_>, findings: &mut Findings) {
-    let propagation = text(mount, "mountPropagation");
-    if has(mount, "mountPropagation") {
-        let at = list.field("mountPropagation");
-        findings.one_of(at, propagation, &["Bidirectional", "HostToContainer", "None"]);
-        if propagation == "Bidirectional" && container["securityContext"]["privileged"] != true {
-            findings.forbidden(at, "Bidirectional mount propagation is available only to privileged containers");
-        }
+fn propagation(mount: Cursor<'_, VolumeMount>, container: &Container, findings: &mut Findings) {
+    let propagation = mount.field(VolumeMount::MOUNT_PROPAGATION);
+    propagation.known(findings);
+    if propagation.read() == Some(MountPropagationMode::Bidirectional)
+        && container.security_context().privileged() != Some(true)
+    {
+        propagation.forbid("Bidirectional mount propagation is available only to privileged containers", findings);
     }
-    let at = list.field("recursiveReadOnly");
-    match text(mount, "recursiveReadOnly") {
+    let recursive = mount.field(VolumeMount::RECURSIVE_READ_ONLY);
+    match recursive.text() {
         "" | "Disabled" => {}
         "Enabled" | "IfPossible" => {
-            if mount["readOnly"] != true {
-                findings.forbidden(at, "may only be specified when readOnly is true");
+            if mount.read_only() != Some(true) {
+                recursive.forbid("may only be specified when readOnly is true", findings);
             }
-            if !matches!(propagation, "" | "None") {
-                findings.forbidden(at, "may only be specified when mountPropagation is None or not specified");
+            if !propagation.is_blank() && propagation.read() != Some(MountPropagationMode::None) {
+                recursive.forbid("may only be specified when mountPropagation is None or not specified", findings);
             }
         }
-        other => findings.unsupported(at, other, &["Disabled", "Enabled", "IfPossible"]),
+        other => findings.unsupported(recursive.at, other, &["Disabled", "Enabled", "IfPossible"]),
     }
 }
 
-fn devices(container: &Value, volumes: &Volumes<'_>, list: Path<'_>, findings: &mut Findings) {
-    if items(container, "volumeDevices").is_empty() {
-        return;
-    }
-    let [mount_names, mount_paths] = ["name", "mountPath"].map(|field| texts(container, "volumeMounts", field));
+fn validate_devices(
+    devices: Cursor<'_, ListOf<VolumeDevice>>,
+    mount_names: &BTreeSet<&str>,
+    mount_paths: &BTreeSet<&str>,
+    volumes: &Volumes<'_>,
+    findings: &mut Findings,
+) {
     let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
-    for (index, device) in items(container, "volumeDevices").iter().enumerate() {
-        let at = list.index(index);
-        let (name, path) = (text(device, "name"), text(device, "devicePath"));
+    for device in devices.items() {
+        let (name, at_name) = (device.read().name(), device.at.child(VolumeDevice::NAME));
+        let (path, at_path) = (device.read().device_path(), device.at.child(VolumeDevice::DEVICE_PATH));
         if name.is_empty() {
-            findings.required(at.field("name"), "");
+            findings.required(at_name, "");
         }
-        if names.contains(&name) {
-            findings.invalid(at.field("name"), name, "must be unique");
+        if !names.insert(name) {
+            findings.invalid(at_name, name, "must be unique");
         }
         match volumes.get(name) {
-            None => findings.not_found(at.field("name"), name),
-            Some(volume) if !has(volume, "persistentVolumeClaim") && !has(volume, "ephemeral") => {
+            None => findings.not_found(at_name, name),
+            Some(volume) if !volume.has(Volume::PERSISTENT_VOLUME_CLAIM) && !volume.has(Volume::EPHEMERAL) => {
                 let message = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
-                findings.invalid(at.field("name"), name, message);
+                findings.invalid(at_name, name, message);
             }
             Some(_) => {}
         }
         if path.is_empty() {
-            findings.required(at.field("devicePath"), "");
+            findings.required(at_path, "");
         }
-        if paths.contains(&path) {
-            findings.invalid(at.field("devicePath"), path, "must be unique");
+        if !paths.insert(path) {
+            findings.invalid(at_path, path, "must be unique");
         }
         if !no_backsteps(path) {
-            findings.invalid(at.field("devicePath"), path, "can not contain backsteps ('..')");
+            findings.invalid(at_path, path, "can not contain backsteps ('..')");
         }
         if mount_names.contains(name) {
-            findings.invalid(at.field("name"), name, "must not already exist in volumeMounts");
+            findings.invalid(at_name, name, "must not already exist in volumeMounts");
         }
         if mount_paths.contains(path) {
-            findings.invalid(at.field("devicePath"), path, "must not already exist as a path in volumeMounts");
+            findings.invalid(at_path, path, "must not already exist as a path in volumeMounts");
         }
-        names.insert(name);
-        paths.insert(path);
     }
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use api_json::Value;
+use api_types::View;
+use api_types::core::{ClusterTrustBundleProjection, DownwardAPIVolumeFile, KeyToPath, Volume, VolumeProjection};
 
 use crate::findings::quoted;
-use crate::path::{has, items, shown_key, text};
+use crate::path::shown_key;
 use crate::warnings::Warnings;
 
 /// Overlaps of one volume that are looked for: more than a response shows. A thousand files can have half a million.
@@ -29,19 +30,19 @@ impl File {
 }
 
 /// Warnings about the files of volumes.
-pub(super) fn of_volumes(volumes: &[Value], warnings: &mut Warnings) {
+pub(super) fn of_volumes(volumes: &[Volume], warnings: &mut Warnings) {
     for volume in volumes {
-        let name = quoted(text(volume, "name"));
-        for (source, kind, named) in
-            [("configMap", "ConfigMap", "name"), ("secret", "Secret", "secretName"), ("downwardAPI", "DownwardAPI", "")]
-        {
-            let of = &volume[source];
-            let what = if named.is_empty() { kind.to_owned() } else { format!("{kind} {}", quoted(text(of, named))) };
-            report(&name, &what, files(of, ""), warnings);
+        let name = quoted(volume.name());
+        if let Some(source) = volume.config_map().present() {
+            report(&name, &named("ConfigMap", source.name()), keys(source.items(), ""), warnings);
         }
+        if let Some(source) = volume.secret().present() {
+            report(&name, &named("Secret", source.secret_name()), keys(source.items(), ""), warnings);
+        }
+        report(&name, "DownwardAPI", downward_files(volume.downward_api().items(), ""), warnings);
         let mut projected = Vec::new();
-        for source in items(&volume["projected"], "sources") {
-            if source.as_object().is_none_or(api_json::Map::is_empty) {
+        for source in volume.projected().sources() {
+            if source.json().as_object().is_none_or(api_json::Map::is_empty) {
                 warnings.say(format!("volume {name} (Projected) has no sources provided"));
             }
             projected.extend(projected_files(source));
@@ -70,42 +71,50 @@ fn report(volume: &str, what: &str, files: Vec<File>, warnings: &mut Warnings) {
     }
 }
 
-fn files(source: &Value, named: &str) -> Vec<File> {
-    items(source, "items").iter().map(|item| File::new(text(item, "path"), named)).collect()
+fn named(kind: &str, name: &str) -> String {
+    format!("{kind} {}", quoted(name))
 }
 
-fn projected_files(source: &Value) -> Vec<File> {
-    let of = |field: &str, kind: &str| {
-        let name = format!("{kind} {}", quoted(text(&source[field], "name")));
-        files(&source[field], &name)
-    };
-    if has(source, "configMap") {
-        return of("configMap", "ConfigMap");
+fn keys(items: &[KeyToPath], source: &str) -> Vec<File> {
+    items.iter().map(|item| File::new(item.path(), source)).collect()
+}
+
+fn downward_files(items: &[DownwardAPIVolumeFile], source: &str) -> Vec<File> {
+    items.iter().map(|item| File::new(item.path(), source)).collect()
+}
+
+fn projected_files(source: &VolumeProjection) -> Vec<File> {
+    if let Some(config_map) = source.config_map().present() {
+        return keys(config_map.items(), &named("ConfigMap", config_map.name()));
     }
-    if has(source, "secret") {
-        return of("secret", "Secret");
+    if let Some(secret) = source.secret().present() {
+        return keys(secret.items(), &named("Secret", secret.name()));
     }
-    if has(source, "downwardAPI") {
-        return files(&source["downwardAPI"], "DownwardAPI");
+    if let Some(api) = source.downward_api().present() {
+        return downward_files(api.items(), "DownwardAPI");
     }
-    if has(source, "serviceAccountToken") {
-        return vec![File::new(text(&source["serviceAccountToken"], "path"), "ServiceAccountToken")];
+    if let Some(token) = source.service_account_token().present() {
+        return vec![File::new(token.path(), "ServiceAccountToken")];
     }
-    let (bundle, certificate) = (&source["clusterTrustBundle"], &source["podCertificate"]);
-    if bundle.is_object() {
-        let name = if has(bundle, "name") { text(bundle, "name") } else { text(bundle, "signerName") };
-        return vec![File::new(text(bundle, "path"), &format!("ClusterTrustBundle {}", quoted(name)))];
+    if let Some(bundle) = source.cluster_trust_bundle().present() {
+        let name = bundle.text(ClusterTrustBundleProjection::NAME).unwrap_or(bundle.signer_name());
+        return vec![File::new(bundle.path(), &named("ClusterTrustBundle", name))];
     }
-    [("certificateChainPath", "chain"), ("keyPath", "key"), ("credentialBundlePath", "credential bundle")]
-        .iter()
-        .filter(|(field, _)| !text(certificate, field).is_empty())
-        .map(|(field, what)| File::new(text(certificate, field), &format!("PodCertificate {what}")))
-        .collect()
+    let certificate = source.pod_certificate();
+    [
+        (certificate.certificate_chain_path(), "chain"),
+        (certificate.key_path(), "key"),
+        (certificate.credential_bundle_path(), "credential bundle"),
+    ]
+    .iter()
+    .filter(|(path, _)| !path.is_empty())
+    .map(|(path, what)| File::new(path, &format!("PodCertificate {what}")))
+    .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use api_json::json;
+    use api_json::{Value, json};
 
     use super::*;
 
@@ -113,7 +122,7 @@ mod tests {
     fn files_in_one_place_are_named() {
         let check = |volume: Value, expected: &[&str]| {
             let mut warnings = Warnings::default();
-            of_volumes(std::slice::from_ref(&volume), &mut warnings);
+            of_volumes(std::slice::from_ref(Volume::of(&volume)), &mut warnings);
             assert_eq!(warnings.done(), expected, "{volume}");
         };
         let list = |paths: &[&str]| paths.iter().map(|path| json!({"key": "k", "path": path})).collect::<Vec<_>>();

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
+use api_types::core::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP, PodStatus};
+use api_types::{ConditionStatus, View};
 
+use super::{by_name, has_ended, is_sidecar};
+use crate::Cell;
 use crate::kind::age;
-use crate::path::{by_name, has, integer, is_true, items, text};
-use crate::{Cell, time};
+use crate::time;
 
 /// What the containers of a pod come to.
 #[derive(Default)]
@@ -17,92 +20,83 @@ struct Sum {
 }
 
 impl Sum {
-    fn count(&mut self, container: &Value) {
-        self.restarts += integer(container, "restartCount");
-        let at = text(&container["lastState"]["terminated"], "finishedAt");
-        if let Some(at) = time::parse(at) {
-            self.last_restart_us = Some(self.last_restart_us.map_or(at, |known| known.max(at)));
-        }
+    fn count(&mut self, container: &ContainerStatus) {
+        self.restarts += container.restart_count().unwrap_or(0);
+        self.last_restart_us = self.last_restart_us.max(container.last_state().terminated().finished_at().us());
     }
 }
 
 pub(super) fn cells(pod: &Value, now_us: i64) -> Vec<Cell> {
-    let (spec, status) = (&pod["spec"], &pod["status"]);
-    let phase = text(status, "phase");
-    let mut reason = match text(status, "reason") {
-        "" => phase.to_owned(),
+    let pod = Pod::of(pod);
+    let (spec, status) = (pod.spec(), pod.status());
+    let mut reason = match status.reason() {
+        "" => status.text(PodStatus::PHASE).unwrap_or_default().to_owned(),
         reason => reason.to_owned(),
     };
-    if conditions(status).any(|c| c["type"] == "PodScheduled" && c["reason"] == "SchedulingGated") {
+    if status.conditions().iter().any(|c| c.type_() == "PodScheduled" && c.reason() == "SchedulingGated") {
         reason = "SchedulingGated".to_owned();
     }
     let (mut all, mut sidecars) = (Sum::default(), Sum::default());
     let initializing = init(pod, &mut reason, &mut all, &mut sidecars);
-    if !initializing || conditions(status).any(|c| c["type"] == "Initialized" && c["status"] == "True") {
+    if !initializing || true_conditions(status).any(|kind| kind == "Initialized") {
         all = sidecars;
         regular(status, &mut reason, &mut all);
     } else {
         all.ready = sidecars.ready;
     }
-    if has(&pod["metadata"], "deletionTimestamp") {
-        if text(status, "reason") == "NodeLost" {
+    if pod.metadata().deletion_timestamp().is_present() {
+        if status.reason() == "NodeLost" {
             reason = "Unknown".to_owned();
-        } else if !matches!(phase, "Failed" | "Succeeded") {
+        } else if !has_ended(status) {
             reason = "Terminating".to_owned();
         }
     }
-    let total =
-        items(spec, "containers").len() + items(spec, "initContainers").iter().filter(|c| is_sidecar(c)).count();
+    let total = spec.containers().len() + spec.init_containers().iter().filter(|c| is_sidecar(c)).count();
     let restarts = match all.last_restart_us {
         Some(at) if all.restarts != 0 => format!("{} ({} ago)", all.restarts, time::human_duration(now_us - at)),
         _ => all.restarts.to_string(),
     };
     let or_none = |value: &str| if value.is_empty() { "<none>".to_owned() } else { value.to_owned() };
-    let ip = items(status, "podIPs").first().map_or_else(|| text(status, "podIP"), |first| text(first, "ip"));
+    let ip = status.pod_ips().first().map_or_else(|| status.pod_ip(), PodIP::ip);
     vec![
         format!("{}/{total}", all.ready).into(),
         reason.into(),
         restarts.into(),
-        age(pod, now_us),
+        age(pod.json(), now_us),
         or_none(ip).into(),
-        or_none(text(spec, "nodeName")).into(),
-        or_none(text(status, "nominatedNodeName")).into(),
+        or_none(spec.node_name()).into(),
+        or_none(status.nominated_node_name()).into(),
         gates(pod).into(),
     ]
 }
 
-fn conditions(status: &Value) -> impl Iterator<Item = &Value> {
-    items(status, "conditions").iter()
-}
-
-fn is_sidecar(container: &Value) -> bool {
-    text(container, "restartPolicy") == "Always"
+/// The types of the conditions that are true.
+fn true_conditions(status: &PodStatus) -> impl Iterator<Item = &str> {
+    status.conditions().iter().filter(|c| c.status() == Some(ConditionStatus::True)).map(PodCondition::type_)
 }
 
 /// Whether init containers still run, and what the first of them says.
-fn init(pod: &Value, reason: &mut String, all: &mut Sum, sidecars: &mut Sum) -> bool {
-    let (specs, named) = (items(&pod["spec"], "initContainers"), by_name(&pod["spec"], "initContainers"));
-    for (index, container) in items(&pod["status"], "initContainerStatuses").iter().enumerate() {
+fn init(pod: &Pod, reason: &mut String, all: &mut Sum, sidecars: &mut Sum) -> bool {
+    let specs = pod.spec().init_containers();
+    let named = by_name(specs, Container::NAME);
+    for (index, container) in pod.status().init_container_statuses().iter().enumerate() {
         all.count(container);
-        let sidecar = named.get(text(container, "name")).is_some_and(|spec| is_sidecar(spec));
+        let sidecar = named.get(container.name()).is_some_and(|spec| is_sidecar(spec));
         if sidecar {
             sidecars.count(container);
         }
-        let (waiting, ended) = (&container["state"]["waiting"], &container["state"]["terminated"]);
-        if ended.is_object() && integer(ended, "exitCode") == 0 {
+        let ended = container.state().terminated().present();
+        if ended.is_some_and(|ended| ended.exit_code().unwrap_or(0) == 0) {
             continue;
         }
-        if sidecar && is_true(container, "started") {
-            sidecars.ready += usize::from(is_true(container, "ready"));
+        if sidecar && container.started() == Some(true) {
+            sidecars.ready += usize::from(container.ready() == Some(true));
             continue;
         }
-        *reason = if ended.is_object() {
-            format!("Init:{}", why(ended))
-        } else {
-            match text(waiting, "reason") {
-                "" | "PodInitializing" => format!("Init:{index}/{}", specs.len()),
-                why => format!("Init:{why}"),
-            }
+        *reason = match (ended, container.state().waiting().reason()) {
+            (Some(ended), _) => format!("Init:{}", why(ended)),
+            (None, "" | "PodInitializing") => format!("Init:{index}/{}", specs.len()),
+            (None, why) => format!("Init:{why}"),
         };
         return true;
     }
@@ -110,43 +104,41 @@ fn init(pod: &Value, reason: &mut String, all: &mut Sum, sidecars: &mut Sum) -> 
 }
 
 /// Why a container ended.
-fn why(ended: &Value) -> String {
-    match (text(ended, "reason"), integer(ended, "signal")) {
-        ("", 0) => format!("ExitCode:{}", integer(ended, "exitCode")),
+fn why(ended: &ContainerStateTerminated) -> String {
+    match (ended.reason(), ended.signal().unwrap_or(0)) {
+        ("", 0) => format!("ExitCode:{}", ended.exit_code().unwrap_or(0)),
         ("", signal) => format!("Signal:{signal}"),
         (reason, _) => reason.to_owned(),
     }
 }
 
-fn regular(status: &Value, reason: &mut String, all: &mut Sum) {
+fn regular(status: &PodStatus, reason: &mut String, all: &mut Sum) {
     let mut running = false;
-    for container in items(status, "containerStatuses").iter().rev() {
+    for container in status.container_statuses().iter().rev() {
         all.count(container);
-        let (waiting, ended) = (&container["state"]["waiting"], &container["state"]["terminated"]);
-        if !text(waiting, "reason").is_empty() {
-            *reason = text(waiting, "reason").to_owned();
-        } else if ended.is_object() {
+        let state = container.state();
+        if !state.waiting().reason().is_empty() {
+            *reason = state.waiting().reason().to_owned();
+        } else if let Some(ended) = state.terminated().present() {
             *reason = why(ended);
-        } else if is_true(container, "ready") && has(&container["state"], "running") {
+        } else if container.ready() == Some(true) && state.running().is_present() {
             running = true;
             all.ready += 1;
         }
     }
     if reason == "Completed" && running {
-        let is_ready = conditions(status).any(|c| c["type"] == "Ready" && c["status"] == "True");
+        let is_ready = true_conditions(status).any(|kind| kind == "Ready");
         *reason = if is_ready { "Running" } else { "NotReady" }.to_owned();
     }
 }
 
-fn gates(pod: &Value) -> String {
-    let gates = items(&pod["spec"], "readinessGates");
+fn gates(pod: &Pod) -> String {
+    let gates = pod.spec().readiness_gates();
     if gates.is_empty() {
         return "<none>".to_owned();
     }
-    let met: BTreeSet<&str> =
-        conditions(&pod["status"]).filter(|c| c["status"] == "True").map(|c| text(c, "type")).collect();
-    let open = |gate: &&Value| met.contains(text(gate, "conditionType"));
-    format!("{}/{}", gates.iter().filter(open).count(), gates.len())
+    let met: BTreeSet<&str> = true_conditions(pod.status()).collect();
+    format!("{}/{}", gates.iter().filter(|gate| met.contains(gate.condition_type())).count(), gates.len())
 }
 
 #[cfg(test)]

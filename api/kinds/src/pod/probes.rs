@@ -1,83 +1,122 @@
 //! Validation of probes and lifecycle hooks.
 
-use api_json::Value;
+use api_types::Field;
+use api_types::core::{
+    Container, ExecAction, GRPCAction, HTTPGetAction, HTTPHeader, Lifecycle, LifecycleHandler, Probe, SleepAction,
+    TCPSocketAction,
+};
 
 use super::field_formats::{port_number, port_number_or_name};
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, count, has, integer, items, text};
+use crate::path::Path;
+use crate::validation::Cursor;
 
-const HANDLERS: &[&str] = &["exec", "httpGet", "tcpSocket", "grpc", "sleep"];
+/// The probes of a container, in the order of their findings.
+pub(super) const PROBES: [Field<Container, Probe>; 3] =
+    [Container::LIVENESS_PROBE, Container::READINESS_PROBE, Container::STARTUP_PROBE];
 
-/// Findings about one of a container's probes, by its name.
-pub(super) fn validate(probe: &Value, name: &str, at: Path<'_>, findings: &mut Findings) {
-    handler(probe, None, at, findings);
-    findings.non_negatives(
-        at,
-        probe,
-        &["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"],
-    );
-    let grace = &probe["terminationGracePeriodSeconds"];
-    if grace.as_i64().is_some_and(|seconds| seconds <= 0) {
-        findings.invalid(at.field("terminationGracePeriodSeconds"), grace, "must be greater than 0");
-    }
-    if name == "readinessProbe" {
-        if has(probe, "terminationGracePeriodSeconds") {
-            findings.invalid(at.field("terminationGracePeriodSeconds"), grace, "must not be set for readinessProbes");
+/// Findings about a container's probes.
+pub(super) fn validate(container: Cursor<'_, Container>, findings: &mut Findings) {
+    for name in PROBES {
+        if let Some(found) = container.find(name) {
+            probe(found, name.name() == Container::READINESS_PROBE.name(), findings);
         }
-    } else if integer(probe, "successThreshold") != 1 {
-        findings.invalid(at.field("successThreshold"), integer(probe, "successThreshold"), "must be 1");
+    }
+}
+
+fn probe(probe: Cursor<'_, Probe>, is_readiness: bool, findings: &mut Findings) {
+    let mut actions = Actions::common(probe.cast(), findings);
+    if let Some(grpc) = probe.find(Probe::GRPC).filter(|grpc| actions.is_first(grpc.at, findings)) {
+        port_number(grpc.field(GRPCAction::PORT), findings);
+    }
+    actions.require(probe.at, findings);
+    for field in [
+        Probe::INITIAL_DELAY_SECONDS,
+        Probe::TIMEOUT_SECONDS,
+        Probe::PERIOD_SECONDS,
+        Probe::SUCCESS_THRESHOLD,
+        Probe::FAILURE_THRESHOLD,
+    ] {
+        probe.field(field).non_negative(findings);
+    }
+    let grace = probe.field(Probe::TERMINATION_GRACE_PERIOD_SECONDS);
+    grace.within(1.., "must be greater than 0", findings);
+    if !is_readiness {
+        let threshold = probe.field(Probe::SUCCESS_THRESHOLD);
+        if threshold.integer() != 1 {
+            findings.invalid(threshold.at, threshold.integer(), "must be 1");
+        }
+    } else if grace.is_set() {
+        grace.invalid("must not be set for readinessProbes", findings);
     }
 }
 
 /// Findings about a container's hooks.
-pub(super) fn lifecycle(lifecycle: &Value, grace_s: Option<i64>, at: Path<'_>, findings: &mut Findings) {
-    for hook in ["postStart", "preStop"] {
-        if has(lifecycle, hook) {
-            handler(&lifecycle[hook], grace_s, at.field(hook), findings);
+pub(super) fn lifecycle(lifecycle: Cursor<'_, Lifecycle>, grace_s: Option<i64>, findings: &mut Findings) {
+    for hook in [Lifecycle::POST_START, Lifecycle::PRE_STOP] {
+        let Some(handler) = lifecycle.find(hook) else { continue };
+        let mut actions = Actions::common(handler, findings);
+        if let Some(action) =
+            handler.find(LifecycleHandler::SLEEP).filter(|action| actions.is_first(action.at, findings))
+        {
+            sleep(action, grace_s, findings);
         }
+        actions.require(handler.at, findings);
     }
 }
 
-fn handler(handler: &Value, grace_s: Option<i64>, at: Path<'_>, findings: &mut Findings) {
-    let mut handlers = 0;
-    for name in HANDLERS.iter().filter(|name| has(handler, name)) {
-        handlers += 1;
-        let (action, at) = (&handler[*name], at.field(name));
-        if handlers > 1 {
+/// Whether a probe or a hook has an action. It must have exactly one, and only the first is looked into.
+struct Actions {
+    any: bool,
+}
+
+impl Actions {
+    /// Checks the actions that probes and hooks both have.
+    fn common(handler: Cursor<'_, LifecycleHandler>, findings: &mut Findings) -> Self {
+        let mut actions = Self { any: false };
+        if let Some(exec) = handler.find(LifecycleHandler::EXEC).filter(|exec| actions.is_first(exec.at, findings)) {
+            exec.field(ExecAction::COMMAND).require("", findings);
+        }
+        if let Some(get) = handler.find(LifecycleHandler::HTTP_GET).filter(|get| actions.is_first(get.at, findings)) {
+            http_get(get, findings);
+        }
+        if let Some(tcp) = handler.find(LifecycleHandler::TCP_SOCKET).filter(|tcp| actions.is_first(tcp.at, findings)) {
+            port_number_or_name(tcp.field(TCPSocketAction::PORT), findings);
+        }
+        actions
+    }
+
+    /// Counts an action, and refuses it unless it is the first.
+    fn is_first(&mut self, at: Path<'_>, findings: &mut Findings) -> bool {
+        if self.any {
             findings.forbidden(at, "may not specify more than 1 handler type");
-            continue;
         }
-        match *name {
-            "exec" if count(action, "command") == 0 => findings.required(at.field("command"), ""),
-            "httpGet" => http_get(action, at, findings),
-            "tcpSocket" => port_number_or_name(at.field("port"), &action["port"], findings),
-            "grpc" => port_number(at.field("port"), integer(action, "port"), findings),
-            "sleep" => sleep(action, grace_s, at, findings),
-            _ => {}
-        }
+        !std::mem::replace(&mut self.any, true)
     }
-    if handlers == 0 {
-        findings.required(at, "must specify a handler type");
+
+    fn require(self, at: Path<'_>, findings: &mut Findings) {
+        if !self.any {
+            findings.required(at, "must specify a handler type");
+        }
     }
 }
 
-fn http_get(action: &Value, at: Path<'_>, findings: &mut Findings) {
-    if text(action, "path").is_empty() {
-        findings.required(at.field("path"), "");
-    }
-    port_number_or_name(at.field("port"), &action["port"], findings);
-    findings.one_of(at.field("scheme"), text(action, "scheme"), &["HTTP", "HTTPS"]);
-    for header in items(action, "httpHeaders") {
-        let name = text(header, "name");
-        findings.names(at.field("httpHeaders"), name, names::http_header(name));
+fn http_get(action: Cursor<'_, HTTPGetAction>, findings: &mut Findings) {
+    action.field(HTTPGetAction::PATH).require("", findings);
+    port_number_or_name(action.field(HTTPGetAction::PORT), findings);
+    let scheme = action.field(HTTPGetAction::SCHEME);
+    findings.one_of(scheme.at, scheme.text(), &["HTTP", "HTTPS"]);
+    let headers = action.field(HTTPGetAction::HTTP_HEADERS);
+    for name in headers.iter().map(HTTPHeader::name) {
+        findings.names(headers.at, name, names::http_header(name));
     }
 }
 
-fn sleep(action: &Value, grace_s: Option<i64>, at: Path<'_>, findings: &mut Findings) {
-    let seconds = integer(action, "seconds");
+fn sleep(action: Cursor<'_, SleepAction>, grace_s: Option<i64>, findings: &mut Findings) {
+    let seconds = action.seconds().unwrap_or(0);
     if let Some(grace) = grace_s.filter(|grace| !(0..=*grace).contains(&seconds)) {
         let message = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
-        findings.invalid(at, seconds, &message);
+        findings.invalid(action.at, seconds, &message);
     }
 }

@@ -1,31 +1,34 @@
 //! The quality-of-service class of a pod.
 
 use api_json::Value;
+use api_types::View;
+use api_types::core::{Container, PodQOSClass, PodSpec, ResourceRequirements};
 
-use crate::path::items;
-use crate::quantity::Quantity;
+/// The name of the class of a pod's spec.
+pub fn class(spec: &Value) -> &'static str {
+    class_of(PodSpec::of(spec)).as_str()
+}
 
 /// `Guaranteed` when every container limits cpu and memory to what it requests; `BestEffort` when none asks for either;
 /// else `Burstable`. Resources of the pod as a whole, if there are any, count alone.
-pub fn class(spec: &Value) -> &'static str {
+pub(super) fn class_of(spec: &PodSpec) -> PodQOSClass {
     let (mut any, mut all_equal) = (false, true);
-    let mut judge = |resources: &Value| {
+    let mut judge = |resources: &ResourceRequirements| {
+        let lists = [resources.requests(), resources.limits()];
         for name in ["cpu", "memory"] {
-            let amount = |list: &str| Quantity::of_json(&resources[list][name]).filter(|q| q.sign().is_gt());
-            let (request, limit) = (amount("requests"), amount("limits"));
+            let [request, limit] = lists.map(|list| list.at(name).quantity().filter(|amount| amount.sign().is_gt()));
             any |= request.is_some() || limit.is_some();
             all_equal &= limit.is_some() && request == limit;
         }
     };
-    if spec["resources"].is_object() {
-        judge(&spec["resources"]);
-    } else {
-        items(spec, "containers").iter().chain(items(spec, "initContainers")).for_each(|c| judge(&c["resources"]));
+    match spec.resources().present() {
+        Some(resources) => judge(resources),
+        None => spec.containers().iter().chain(spec.init_containers()).map(Container::resources).for_each(judge),
     }
     match (any, all_equal) {
-        (false, _) => "BestEffort",
-        (true, true) => "Guaranteed",
-        (true, false) => "Burstable",
+        (false, _) => PodQOSClass::BestEffort,
+        (true, true) => PodQOSClass::Guaranteed,
+        (true, false) => PodQOSClass::Burstable,
     }
 }
 

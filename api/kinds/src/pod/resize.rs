@@ -1,20 +1,21 @@
 //! `pods/resize` (KEP-1287): the processor and memory of a pod change while it runs.
 
 use api_json::Value;
+use api_types::View;
+use api_types::core::{Container, Pod, PodSpec, ResourceRequirements};
 
-use super::{qos, spec};
+use super::{CONTAINER_LISTS, is_sidecar, qos, spec};
 use crate::Causes;
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::{bump_generation, keep_status};
-use crate::path::{Path, copy, each_mut, entries, has, items, text};
+use crate::path::Path;
 use crate::strategy::{PartialUpdate, keep_metadata};
-use crate::validation::{Field, check};
+use crate::validation::{Cursor, findings_of};
 
 /// The rules of the subresource.
 pub const RESIZE: PartialUpdate = PartialUpdate { prepare, validate };
-
-const LISTS: [&str; 2] = ["containers", "initContainers"];
 
 /// Takes resources and resize policies. Other containers than the old ones are left for validation to refuse.
 fn prepare(new: &mut Value, old: &Value) {
@@ -23,81 +24,88 @@ fn prepare(new: &mut Value, old: &Value) {
     if !validate_order(new, old).is_empty() {
         return;
     }
-    let wanted = std::mem::replace(&mut new["spec"], old["spec"].clone());
-    copy(&mut new["spec"], &wanted, "resources");
-    for list in LISTS {
-        for (container, wanted) in each_mut(&mut new["spec"], list).zip(items(&wanted, list)) {
-            copy(container, wanted, "resources");
-            copy(container, wanted, "resizePolicy");
+    let spec = Pod::of_mut(new).spec_mut();
+    let wanted = std::mem::replace(spec, Pod::of(old).spec().clone());
+    spec.copy_from(&wanted, PodSpec::RESOURCES);
+    for list in CONTAINER_LISTS {
+        for (container, wanted) in spec.each_mut(list).zip(wanted.get(list)) {
+            container.copy_from(wanted, Container::RESOURCES);
+            container.copy_from(wanted, Container::RESIZE_POLICY);
         }
     }
     bump_generation(new, old);
 }
 
 fn validate_order(new: &Value, old: &Value) -> Causes {
-    check(new, "spec", |spec, findings| {
-        for list in LISTS {
-            let (containers, before) = (spec.get(list), items(&old["spec"], list));
-            if containers.count() != before.len() {
+    findings_of::<Pod>(new, |pod, findings| {
+        let spec = pod.field(Pod::SPEC);
+        for list in CONTAINER_LISTS {
+            let (containers, before) = (spec.field(list), Pod::of(old).spec().get(list));
+            if containers.len() != before.len() {
                 findings.forbidden(containers.at, &format!("{list} may not be added or removed on resize"));
                 continue;
             }
-            for (container, _) in containers.items().zip(before).filter(|(new, old)| new.value["name"] != old["name"]) {
-                findings.forbidden(
-                    container.at.field("name"),
-                    &format!("{list} may not be renamed or reordered on resize"),
-                );
+            for (container, _) in containers.items().zip(before).filter(|(new, old)| new.name() != old.name()) {
+                let message = format!("{list} may not be renamed or reordered on resize");
+                findings.forbidden(container.at.child(Container::NAME), &message);
             }
         }
     })
 }
 
 fn validate(new: &Value, old: &Value) -> Causes {
-    check(new, "spec", |spec, findings| {
-        if has(&old["metadata"]["annotations"], "kubernetes.io/config.mirror") {
-            findings.forbidden(Path::root(""), "static pods cannot be resized");
-        } else if old["spec"]["os"]["name"] == "windows" {
-            findings.forbidden(Path::root(""), "windows pods cannot be resized");
+    findings_of::<Pod>(new, |pod, findings| {
+        let (spec, before) = (pod.field(Pod::SPEC), Pod::of(old).spec());
+        if Pod::of(old).metadata().annotations().contains_key("kubernetes.io/config.mirror") {
+            findings.forbidden(pod.at, "static pods cannot be resized");
+        } else if before.os().name() == "windows" {
+            findings.forbidden(pod.at, "windows pods cannot be resized");
         }
         findings.extend(validate_order(new, old));
         if !findings.is_empty() {
             return;
         }
         findings.extend(spec::validate_pod(new));
-        let class = qos::class(&old["spec"]);
-        if qos::class(spec.value) != class {
-            findings.invalid(spec.at, class, "Pod QOS Class may not change as a result of resizing");
+        let class = qos::class_of(before);
+        if qos::class_of(&spec) != class {
+            findings.invalid(spec.at, class.as_str(), "Pod QOS Class may not change as a result of resizing");
         }
-        validate_resources(spec.get("resources"), &old["spec"]["resources"], "pod-level resource", findings);
-        for list in LISTS {
-            for (container, before) in spec.get(list).items().zip(items(&old["spec"], list)) {
-                validate_resources(container.get("resources"), &before["resources"], "resource", findings);
-                if list == "initContainers" && would_rerun(container.value) && !same(container.value, before) {
-                    let message =
-                        "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
-                    container.forbid(message, findings);
-                }
+        validate_resources(spec.field(PodSpec::RESOURCES), before.resources(), "pod-level resource", findings);
+        for (container, before) in spec.field(PodSpec::CONTAINERS).items().zip(before.containers()) {
+            validate_resources(container.field(Container::RESOURCES), before.resources(), "resource", findings);
+        }
+        for (container, before) in spec.field(PodSpec::INIT_CONTAINERS).items().zip(before.init_containers()) {
+            validate_resources(container.field(Container::RESOURCES), before.resources(), "resource", findings);
+            if would_rerun(&container) && !same(container.value, before.json()) {
+                let message = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
+                container.forbid(message, findings);
             }
         }
     })
 }
 
 /// Whether a resize would restart an init container that is to run once.
-fn would_rerun(container: &Value) -> bool {
-    text(container, "restartPolicy") != "Always"
-        && items(container, "resizePolicy").iter().any(|policy| policy["restartPolicy"] == "RestartContainer")
+fn would_rerun(container: &Container) -> bool {
+    !is_sidecar(container)
+        && container.resize_policy().iter().any(|policy| policy.restart_policy() == "RestartContainer")
 }
 
-fn validate_resources(new: Field<'_>, old: &Value, noun: &str, findings: &mut Findings) {
-    let mut others_change = !same(&new.value["claims"], &old["claims"]);
-    for list in ["requests", "limits"] {
-        if entries(old, list).any(|(name, _)| !has(&new.value[list], name)) {
-            findings.forbidden(new.at.field(list), &format!("{noun} {list} cannot be removed"));
+fn validate_resources(
+    new: Cursor<'_, ResourceRequirements>,
+    old: &ResourceRequirements,
+    noun: &str,
+    findings: &mut Findings,
+) {
+    let mut others_change = !same(new.claims().json(), old.claims().json());
+    for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
+        let (amounts, before) = (new.field(list), old.get(list));
+        if before.keys().any(|name| !amounts.contains_key(name)) {
+            findings.forbidden(amounts.at, &format!("{noun} {list} cannot be removed"));
         }
-        others_change |= entries(new.value, list)
-            .any(|(name, amount)| !matches!(name, "cpu" | "memory") && old[list][name] != *amount);
+        others_change |=
+            amounts.iter().any(|(name, amount)| !matches!(name, "cpu" | "memory") && before.at(name) != amount);
     }
     if others_change {
-        findings.forbidden(Path::root("spec"), "only cpu and memory resources are mutable");
+        findings.forbidden(Path::OBJECT.child(Pod::SPEC), "only cpu and memory resources are mutable");
     }
 }

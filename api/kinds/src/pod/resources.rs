@@ -2,42 +2,46 @@
 
 use std::collections::BTreeSet;
 
-use api_json::Value;
+use api_types::core::{Container, PodResourceClaim, PodSpec, ResourceRequirements};
+use api_types::{Amount, View};
 
+use super::{CONTAINER_LISTS, is_sidecar};
 use crate::findings::{Findings, NEGATIVE};
 use crate::names;
-use crate::path::{Path, count, default, entries, has, items, text};
+use crate::path::Path;
 use crate::quantity::Quantity;
+use crate::validation::Cursor;
 
 /// Unless they are said, a pod asks as a whole for what its containers ask for together, or for its limits.
-pub(super) fn default_pod(spec: &mut Value) {
-    if count(&spec["resources"], "limits") + count(&spec["resources"], "requests") == 0 {
+pub(super) fn default_pod(spec: &mut PodSpec) {
+    if spec.resources().limits().is_empty() && spec.resources().requests().is_empty() {
         return;
     }
     for name in ["cpu", "memory"] {
-        let request = match (asked(spec, name), &spec["resources"]["limits"][name]) {
-            (Some(sum), _) => sum.to_string().into(),
-            (None, Value::Null) => continue,
-            (None, limit) => limit.clone(),
-        };
-        default(&mut spec["resources"], "requests", || Value::Object(api_json::Map::new()));
-        default(&mut spec["resources"]["requests"], name, || request);
+        if spec.resources().requests().contains_key(name) {
+            continue;
+        }
+        if let Some(sum) = asked(spec, name) {
+            spec.resources_mut().requests_mut().insert(name, sum);
+        } else if let Some(limit) = spec.resources().limits().get(name).cloned() {
+            spec.resources_mut().requests_mut().insert(name, limit);
+        }
     }
 }
 
 /// What the containers of a pod request of a resource, all running at once and the init containers one by one.
-fn asked(spec: &Value, name: &str) -> Option<Quantity> {
-    let request = |c: &Value| Quantity::of_json(&c["resources"]["requests"][name]);
+fn asked(spec: &PodSpec, name: &str) -> Option<Quantity> {
+    let request = |container: &Container| container.resources().requests().at(name).quantity();
     let (mut running, mut most): (Option<Quantity>, Option<Quantity>) = (None, None);
-    for container in items(spec, "initContainers") {
+    for container in spec.init_containers() {
         let Some(amount) = request(container) else { continue };
         let with = running.unwrap_or_default().plus(amount);
         most = most.max(Some(with));
-        if text(container, "restartPolicy") == "Always" {
+        if is_sidecar(container) {
             running = Some(with);
         }
     }
-    for amount in items(spec, "containers").iter().filter_map(request) {
+    for amount in spec.containers().iter().filter_map(request) {
         running = Some(running.unwrap_or_default().plus(amount));
     }
     running.max(most)
@@ -80,69 +84,56 @@ const COUNTED: &[&str] = &[
 ];
 
 /// Findings about the resources of a container.
-pub(crate) fn validate(resources: &Value, at: Path<'_>, findings: &mut Findings) {
-    let (at_limits, at_requests) = (at.field("limits"), at.field("requests"));
+pub(crate) fn validate(resources: Cursor<'_, ResourceRequirements>, findings: &mut Findings) {
+    let (limits, requests) =
+        (resources.field(ResourceRequirements::LIMITS), resources.field(ResourceRequirements::REQUESTS));
     let (mut huge, mut computing) = (false, false);
-    for (name, amount) in entries(resources, "limits") {
-        container_resource(name, at_limits.key(name), findings);
-        quantity(name, amount, at_limits.key(name), findings);
+    let mut check = |name: &str, amount: Cursor<'_, Amount>, findings: &mut Findings| {
+        container_resource(name, amount.at, findings);
         huge |= is_huge_page(name);
         computing |= matches!(name, "cpu" | "memory");
+        quantity(name, amount, findings)
+    };
+    for (name, amount) in limits.entries() {
+        check(name, amount, findings);
     }
-    for (name, amount) in entries(resources, "requests") {
-        container_resource(name, at_requests.key(name), findings);
-        quantity(name, amount, at_requests.key(name), findings);
-        huge |= is_huge_page(name);
-        computing |= matches!(name, "cpu" | "memory");
-        let requested = Quantity::of_json(amount).unwrap_or_default();
-        match Quantity::of_json(&resources["limits"][name]) {
+    for (name, amount) in requests.entries() {
+        let requested = check(name, amount, findings);
+        match limits.key(name).quantity() {
             Some(limit) if requested != limit && !may_overcommit(name) => {
-                findings.invalid(at_requests, amount, &format!("must be equal to {name} limit of {limit}"));
+                findings.invalid(requests.at, amount.value, &format!("must be equal to {name} limit of {limit}"));
             }
             Some(limit) if requested > limit => {
-                findings.invalid(
-                    at_requests,
-                    amount,
-                    &format!("must be less than or equal to {name} limit of {limit}"),
-                );
+                let message = format!("must be less than or equal to {name} limit of {limit}");
+                findings.invalid(requests.at, amount.value, &message);
             }
             None if !may_overcommit(name) => {
-                findings.required(at_limits, "Limit must be set for non overcommitable resources");
+                findings.required(limits.at, "Limit must be set for non overcommitable resources");
             }
             _ => {}
         }
     }
     if huge && !computing {
-        findings.forbidden(at, "HugePages require cpu or memory");
+        resources.forbid("HugePages require cpu or memory", findings);
     }
 }
 
 /// Findings about the resources of a pod as a whole (KEP-2837).
-pub(super) fn validate_pod(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let resources = &spec["resources"];
-    if !resources.is_object() {
-        return;
-    }
-    let at = at.field("resources");
-    if has(resources, "claims") {
-        findings.forbidden(at.field("claims"), "claims may not be set for Resources at pod-level");
-    }
-    for list in ["limits", "requests"] {
-        let at = at.field(list);
-        for (name, amount) in entries(resources, list) {
-            if !matches!(name, "cpu" | "memory") && !is_huge_page(name) {
-                findings.unsupported(at.key(name), name, &["cpu", "hugepages-", "memory"]);
-            }
-            quantity(name, amount, at.key(name), findings);
+pub(super) fn validate_pod(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let Some(resources) = spec.find(PodSpec::RESOURCES) else { return };
+    resources.field(ResourceRequirements::CLAIMS).forbid("claims may not be set for Resources at pod-level", findings);
+    let requests = resources.field(ResourceRequirements::REQUESTS);
+    for (name, amount) in resources.field(ResourceRequirements::LIMITS).entries().chain(requests.entries()) {
+        if !matches!(name, "cpu" | "memory") && !is_huge_page(name) {
+            findings.unsupported(amount.at, name, &["cpu", "hugepages-", "memory"]);
         }
+        quantity(name, amount, findings);
     }
-    let at_requests = at.field("requests");
-    for (name, amount) in entries(resources, "requests") {
-        let sum: Quantity =
-            items(spec, "containers").iter().filter_map(|c| Quantity::of_json(&c["resources"]["requests"][name])).sum();
-        if sum > Quantity::of_json(amount).unwrap_or_default() {
-            let message = format!("must be greater than or equal to aggregate container requests of {sum}");
-            findings.invalid(at_requests.key(name), amount, &message);
+    for (name, amount) in requests.entries() {
+        let sum: Quantity = spec.containers().iter().filter_map(|c| c.resources().requests().at(name).quantity()).sum();
+        if sum > amount.quantity().unwrap_or_default() {
+            amount
+                .invalid(&format!("must be greater than or equal to aggregate container requests of {sum}"), findings);
         }
     }
 }
@@ -173,16 +164,17 @@ fn container_resource(name: &str, at: Path<'_>, findings: &mut Findings) {
     }
 }
 
-/// Findings about an amount of a resource.
-pub(crate) fn quantity(name: &str, amount: &Value, at: Path<'_>, findings: &mut Findings) {
-    let value = Quantity::of_json(amount).unwrap_or_default();
+/// Findings about an amount of a resource. Returns the quantity, so that it is parsed once.
+pub(crate) fn quantity(name: &str, amount: Cursor<'_, Amount>, findings: &mut Findings) -> Quantity {
+    let value = amount.quantity().unwrap_or_default();
     if value.sign().is_lt() {
-        findings.invalid(at, amount, NEGATIVE);
+        amount.invalid(NEGATIVE, findings);
     }
     let counted = COUNTED.contains(&name) || (!is_native(name) && !name.starts_with("requests."));
     if counted && !value.is_whole() {
-        findings.invalid(at, amount, "must be an integer");
+        amount.invalid("must be an integer", findings);
     }
+    value
 }
 
 /// Whether requests of a resource may stay below its limit.
@@ -204,56 +196,42 @@ fn is_huge_page(name: &str) -> bool {
 }
 
 /// Findings about the names of a pod's claims on devices.
-pub(super) fn claims(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("resourceClaims");
-    let mut seen = BTreeSet::new();
-    for (index, claim) in items(spec, "resourceClaims").iter().enumerate() {
-        let (at, name) = (list.index(index), text(claim, "name"));
-        if name.is_empty() {
-            findings.required(at.field("name"), "");
-        } else if seen.contains(&name) {
-            findings.duplicate(at.field("name"), name);
+pub(super) fn claims(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let claims = spec.field(PodSpec::RESOURCE_CLAIMS);
+    let mut known = BTreeSet::new();
+    for claim in claims.items() {
+        let name = claim.field(PodResourceClaim::NAME);
+        if known.insert(claim.read().name()) || name.is_blank() {
+            name.required_name(names::dns1123_label, findings);
         } else {
-            findings.names(at.field("name"), name, names::dns1123_label(name));
+            findings.duplicate(name.at, name.text());
         }
-        seen.insert(name);
-        match (has(claim, "resourceClaimName"), has(claim, "resourceClaimTemplateName")) {
-            (true, true) => {
-                let message = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified";
-                findings.invalid(at, claim, message);
-            }
-            (false, false) => {
-                let message = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
-                findings.invalid(at, claim, message);
-            }
-            _ => {}
-        }
+        let message = match (
+            claim.has(PodResourceClaim::RESOURCE_CLAIM_NAME),
+            claim.has(PodResourceClaim::RESOURCE_CLAIM_TEMPLATE_NAME),
+        ) {
+            (true, true) => "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified",
+            (false, false) => "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`",
+            _ => continue,
+        };
+        claim.invalid(message, findings);
     }
-    for field in ["containers", "initContainers"] {
-        let list = at.field(field);
-        for (index, container) in items(spec, field).iter().enumerate() {
-            if count(&container["resources"], "claims") > 0 {
-                let at = list.index(index);
-                let at = at.field("resources");
-                container_claims(&container["resources"], &seen, at.field("claims"), findings);
+    for list in CONTAINER_LISTS {
+        for container in spec.field(list).items() {
+            for claim in container.field(Container::RESOURCES).field(ResourceRequirements::CLAIMS).items() {
+                match claim.name() {
+                    "" => findings.required(claim.at, ""),
+                    name if !known.contains(name) => findings.not_found(claim.at, name),
+                    _ => {}
+                }
             }
-        }
-    }
-}
-
-fn container_claims(resources: &Value, known: &BTreeSet<&str>, list: Path<'_>, findings: &mut Findings) {
-    for (index, claim) in items(resources, "claims").iter().enumerate() {
-        match text(claim, "name") {
-            "" => findings.required(list.index(index), ""),
-            name if !known.contains(&name) => findings.not_found(list.index(index), name),
-            _ => {}
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use api_json::json;
+    use api_json::{Value, json};
 
     use super::*;
 
@@ -261,7 +239,7 @@ mod tests {
     fn resources_are_judged_as_kubernetes_judges_them() {
         let check = |resources: Value, expected: &[&str]| {
             let mut findings = Findings::default();
-            validate(&resources, Path::root("resources"), &mut findings);
+            validate(Cursor::new(&resources, Path::root("resources")), &mut findings);
             let found: Vec<String> = findings.done().iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };

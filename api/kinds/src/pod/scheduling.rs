@@ -2,230 +2,215 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::{Value, json};
+use api_types::core::{
+    Affinity, NodeAffinity, Pod, PodAffinity, PodAffinityTerm, PodReadinessGate, PodSpec, PreferredSchedulingTerm,
+    TaintEffect, Toleration, TolerationOperator, TopologySpreadConstraint, UnsatisfiableConstraintAction,
+    WeightedPodAffinityTerm,
+};
+use api_types::meta::{LabelSelector, LabelSelectorRequirement};
+use api_types::{Field, ListOf, MapOf, View, typed};
 
+use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, default, each_mut, has, integer, items, part, text};
-use crate::selector::{self, validate_node_selector, validate_node_selector_term};
+use crate::selector;
+use crate::validation::Cursor;
 
-const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+/// The effects of a taint, in the order of Kubernetes' findings.
+pub(crate) const TAINT_EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
+const REQUIRED: Field<PodAffinity, ListOf<PodAffinityTerm>> =
+    PodAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION;
+const PREFERRED: Field<PodAffinity, ListOf<WeightedPodAffinityTerm>> =
+    PodAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION;
 
 /// Findings about the affinity of a spec.
-pub(super) fn affinity(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let affinity = &spec["affinity"];
-    let at = at.field("affinity");
-    let node = &affinity["nodeAffinity"];
-    let at_node = at.field("nodeAffinity");
-    if has(node, REQUIRED) {
-        validate_node_selector(&node[REQUIRED], at_node.field(REQUIRED), findings);
+pub(super) fn affinity(affinity: Cursor<'_, Affinity>, findings: &mut Findings) {
+    let node = affinity.field(Affinity::NODE_AFFINITY);
+    if let Some(required) = node.find(NodeAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION) {
+        selector::validate_nodes(required, findings);
     }
-    let list = at_node.field(PREFERRED);
-    for (index, preferred) in items(node, PREFERRED).iter().enumerate() {
-        let at = list.index(index);
-        weight(preferred, at, findings);
-        validate_node_selector_term(&preferred["preference"], at.field("preference"), findings);
+    for preferred in node.field(NodeAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+        weight(preferred.field(PreferredSchedulingTerm::WEIGHT), findings);
+        selector::validate_node_term(preferred.field(PreferredSchedulingTerm::PREFERENCE), findings);
     }
-    for name in ["podAffinity", "podAntiAffinity"] {
-        let (pod, at) = (&affinity[name], at.field(name));
-        let list = at.field(REQUIRED);
-        for (index, term) in items(pod, REQUIRED).iter().enumerate() {
-            pod_term(term, list.index(index), findings);
+    // An anti-affinity has the fields of an affinity.
+    for pod in [affinity.field(Affinity::POD_AFFINITY), affinity.field(Affinity::POD_ANTI_AFFINITY).cast()] {
+        for term in pod.field(REQUIRED).items() {
+            pod_term(term, findings);
         }
-        let list = at.field(PREFERRED);
-        for (index, preferred) in items(pod, PREFERRED).iter().enumerate() {
-            let at = list.index(index);
-            weight(preferred, at, findings);
-            pod_term(&preferred["podAffinityTerm"], at.field("podAffinityTerm"), findings);
+        for preferred in pod.field(PREFERRED).items() {
+            weight(preferred.field(WeightedPodAffinityTerm::WEIGHT), findings);
+            pod_term(preferred.field(WeightedPodAffinityTerm::POD_AFFINITY_TERM), findings);
         }
     }
 }
 
-fn weight(preferred: &Value, at: Path<'_>, findings: &mut Findings) {
-    let weight = integer(preferred, "weight");
-    if !(1..=100).contains(&weight) {
-        findings.invalid(at.field("weight"), weight, "must be in the range 1-100");
+fn weight(weight: Cursor<'_, i64>, findings: &mut Findings) {
+    if !(1..=100).contains(&weight.integer()) {
+        findings.invalid(weight.at, weight.integer(), "must be in the range 1-100");
     }
 }
 
-fn pod_term(term: &Value, at: Path<'_>, findings: &mut Findings) {
-    selector::validate(&term["labelSelector"], at.field("labelSelector"), findings);
-    selector::validate(&term["namespaceSelector"], at.field("namespaceSelector"), findings);
-    for namespace in items(term, "namespaces").iter().filter_map(Value::as_str) {
-        findings.names(at.field("namespace"), namespace, names::dns1123_label(namespace));
+fn pod_term(term: Cursor<'_, PodAffinityTerm>, findings: &mut Findings) {
+    for field in [PodAffinityTerm::LABEL_SELECTOR, PodAffinityTerm::NAMESPACE_SELECTOR] {
+        selector::validate_label_selector(term.field(field), findings);
     }
-    label_keys(term, at, findings);
-    let key = text(term, "topologyKey");
-    if key.is_empty() {
-        findings.required(at.field("topologyKey"), "can not be empty");
+    for namespace in term.namespaces() {
+        findings.names(term.at.field("namespace"), namespace, names::dns1123_label(namespace));
     }
-    findings.names(at.field("topologyKey"), key, names::qualified_name(key));
+    let matching = term.field(PodAffinityTerm::MATCH_LABEL_KEYS);
+    let mismatching = term.field(PodAffinityTerm::MISMATCH_LABEL_KEYS);
+    label_keys(matching, term.label_selector(), findings);
+    label_keys(mismatching, term.label_selector(), findings);
+    for key in matching.items().filter(|key| mismatching.contains(key.text())) {
+        key.invalid("exists in both matchLabelKeys and mismatchLabelKeys", findings);
+    }
+    let key = term.field(PodAffinityTerm::TOPOLOGY_KEY);
+    key.require("can not be empty", findings);
+    key.name(names::qualified_name, findings);
 }
 
-/// `matchLabelKeys` and `mismatchLabelKeys` (KEP-3633).
-fn label_keys(term: &Value, at: Path<'_>, findings: &mut Findings) {
-    for field in ["matchLabelKeys", "mismatchLabelKeys"] {
-        let keys = items(term, field);
-        if !keys.is_empty() && !has(term, "labelSelector") {
-            findings.forbidden(at.field(field), "must not be specified when labelSelector is not set");
-            continue;
-        }
-        for (index, key) in keys.iter().filter_map(Value::as_str).enumerate() {
-            findings.names(at.field(field).index(index), key, names::qualified_name(key));
-        }
+/// `matchLabelKeys` or `mismatchLabelKeys` (KEP-3633).
+fn label_keys(keys: Cursor<'_, ListOf<String>>, selector: &LabelSelector, findings: &mut Findings) {
+    if !keys.is_empty() && !selector.is_present() {
+        return keys.forbid("must not be specified when labelSelector is not set", findings);
     }
-    for (index, key) in items(term, "matchLabelKeys").iter().enumerate() {
-        if items(term, "mismatchLabelKeys").contains(key) {
-            let message = "exists in both matchLabelKeys and mismatchLabelKeys";
-            findings.invalid(at.field("matchLabelKeys").index(index), key, message);
-        }
-    }
+    keys.items().for_each(|key| key.name(names::qualified_name, findings));
 }
 
 /// Findings about the tolerations of a spec.
-pub(crate) fn tolerations(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("tolerations");
-    for (index, toleration) in items(spec, "tolerations").iter().enumerate() {
-        let at = list.index(index);
-        let (key, operator) = (text(toleration, "key"), text(toleration, "operator"));
-        let (value, effect) = (text(toleration, "value"), text(toleration, "effect"));
-        if !key.is_empty() {
-            findings.names(at.field("key"), key, names::qualified_name(key));
-        } else if operator != "Exists" {
+pub(crate) fn tolerations(tolerations: Cursor<'_, ListOf<Toleration>>, findings: &mut Findings) {
+    for toleration in tolerations.items() {
+        let (key, operator) = (toleration.field(Toleration::KEY), toleration.field(Toleration::OPERATOR));
+        let (value, effect) = (toleration.value(), toleration.field(Toleration::EFFECT));
+        if !key.is_blank() {
+            key.name(names::qualified_name, findings);
+        } else if operator.read() != Some(TolerationOperator::Exists) {
             let message = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-            findings.invalid(at.field("operator"), operator, message);
+            findings.invalid(operator.at, operator.text(), message);
         }
-        if has(toleration, "tolerationSeconds") && effect != "NoExecute" {
-            let message = "effect must be 'NoExecute' when `tolerationSeconds` is set";
-            findings.invalid(at.field("effect"), effect, message);
+        if toleration.has(Toleration::TOLERATION_SECONDS) && effect.read() != Some(TaintEffect::NoExecute) {
+            findings.invalid(effect.at, effect.text(), "effect must be 'NoExecute' when `tolerationSeconds` is set");
         }
-        match operator {
-            "Equal" | "" => {
+        match operator.read() {
+            Some(TolerationOperator::Exists) if value.is_empty() => {}
+            Some(TolerationOperator::Exists) => {
+                findings.invalid(operator.at, value, "value must be empty when `operator` is 'Exists'");
+            }
+            Some(TolerationOperator::Lt | TolerationOperator::Gt) => {
+                findings.unsupported(operator.at, operator.text(), &["Equal", "Exists", "Lt", "Gt"]);
+            }
+            None if !operator.is_blank() => findings.unsupported(operator.at, operator.text(), &["Equal", "Exists"]),
+            Some(TolerationOperator::Equal) | None => {
                 let messages = names::label_value(value);
                 if !messages.is_empty() {
-                    findings.invalid(at.field("operator"), value, &messages.join(";"));
+                    findings.invalid(operator.at, value, &messages.join(";"));
                 }
             }
-            "Exists" if !value.is_empty() => {
-                findings.invalid(at.field("operator"), value, "value must be empty when `operator` is 'Exists'");
-            }
-            "Exists" => {}
-            "Lt" | "Gt" => findings.unsupported(at.field("operator"), operator, &["Equal", "Exists", "Lt", "Gt"]),
-            other => findings.unsupported(at.field("operator"), other, &["Equal", "Exists"]),
         }
-        if !effect.is_empty() {
-            findings.one_of(at.field("effect"), effect, EFFECTS);
+        if !effect.is_blank() {
+            effect.one_of(TAINT_EFFECTS, findings);
         }
-    }
-}
-
-/// Findings about the effect of a taint.
-pub(crate) fn taint_effect(effect: &str, at: Path<'_>, findings: &mut Findings) {
-    match effect {
-        "" => findings.required(at, ""),
-        effect => findings.one_of(at, effect, EFFECTS),
     }
 }
 
 /// Findings about the topology spread constraints of a spec.
-pub(super) fn spread(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("topologySpreadConstraints");
-    let constraints = items(spec, "topologySpreadConstraints");
-    let keys = constraints.iter().map(|one| (text(one, "topologyKey"), text(one, "whenUnsatisfiable")));
+pub(super) fn spread(constraints: Cursor<'_, ListOf<TopologySpreadConstraint>>, findings: &mut Findings) {
+    type Constraint = TopologySpreadConstraint;
+
+    let keys = constraints
+        .iter()
+        .map(|one| (one.topology_key(), one.text(Constraint::WHEN_UNSATISFIABLE).unwrap_or_default()));
     let last: BTreeMap<_, usize> = keys.zip(0..).collect();
-    for (index, constraint) in constraints.iter().enumerate() {
-        let at = list.index(index);
-        let (key, action) = (text(constraint, "topologyKey"), text(constraint, "whenUnsatisfiable"));
-        if integer(constraint, "maxSkew") <= 0 {
-            findings.invalid(at.field("maxSkew"), integer(constraint, "maxSkew"), "must be greater than zero");
+    for (index, constraint) in constraints.items().enumerate() {
+        let skew = constraint.field(Constraint::MAX_SKEW);
+        if skew.integer() <= 0 {
+            findings.invalid(skew.at, skew.integer(), "must be greater than zero");
         }
-        if key.is_empty() {
-            findings.required(at.field("topologyKey"), "can not be empty");
+        let (key, action) =
+            (constraint.field(Constraint::TOPOLOGY_KEY), constraint.field(Constraint::WHEN_UNSATISFIABLE));
+        key.require("can not be empty", findings);
+        findings.one_of(action.at, action.text(), &["DoNotSchedule", "ScheduleAnyway"]);
+        if last.get(&(key.text(), action.text())) != Some(&index) {
+            let both = format!("{{{}, {}}}", key.text(), action.text());
+            findings.duplicate(constraint.at.field("{topologyKey, whenUnsatisfiable}"), both.as_str());
         }
-        findings.one_of(at.field("whenUnsatisfiable"), action, &["DoNotSchedule", "ScheduleAnyway"]);
-        if last.get(&(key, action)) != Some(&index) {
-            let both = format!("{{{key}, {action}}}");
-            findings.duplicate(at.field("{topologyKey, whenUnsatisfiable}"), both.as_str());
-        }
-        if let Some(domains) = constraint["minDomains"].as_i64() {
-            let at = at.field("minDomains");
-            if domains <= 0 {
-                findings.invalid(at, domains, "must be greater than zero");
-            }
-            if action != "DoNotSchedule" {
-                let message = format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}");
-                findings.invalid(at, domains, &message);
+        if let Some(domains) = constraint.find(Constraint::MIN_DOMAINS) {
+            domains.within(1.., "must be greater than zero", findings);
+            if action.read() != Some(UnsatisfiableConstraintAction::DoNotSchedule) {
+                let message =
+                    format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {}", action.text());
+                domains.invalid(&message, findings);
             }
         }
-        for field in ["nodeAffinityPolicy", "nodeTaintsPolicy"].into_iter().filter(|f| has(constraint, f)) {
-            findings.one_of(at.field(field), text(constraint, field), &["Honor", "Ignore"]);
-        }
-        label_keys(constraint, at, findings);
-        selector::validate(&constraint["labelSelector"], at.field("labelSelector"), findings);
+        constraint.field(Constraint::NODE_AFFINITY_POLICY).known(findings);
+        constraint.field(Constraint::NODE_TAINTS_POLICY).known(findings);
+        let labels = constraint.field(Constraint::LABEL_SELECTOR);
+        label_keys(constraint.field(Constraint::MATCH_LABEL_KEYS), &labels, findings);
+        selector::validate_label_selector(labels, findings);
     }
 }
 
 /// Findings about scheduling gates and readiness gates.
-pub(super) fn gates(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("readinessGates");
-    for (index, gate) in items(spec, "readinessGates").iter().enumerate() {
-        let kind = text(gate, "conditionType");
-        findings.names(list.index(index).field("conditionType"), kind, names::qualified_name(kind));
+pub(super) fn gates(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    for gate in spec.field(PodSpec::READINESS_GATES).items() {
+        gate.field(PodReadinessGate::CONDITION_TYPE).name(names::qualified_name, findings);
     }
-    let list = at.field("schedulingGates");
+    let gates = spec.field(PodSpec::SCHEDULING_GATES);
     let mut seen = BTreeSet::new();
-    for (index, gate) in items(spec, "schedulingGates").iter().enumerate() {
-        let name = text(gate, "name");
-        findings.names(list.index(index), name, names::qualified_name(name));
-        if seen.contains(&name) {
-            findings.duplicate(list.index(index), name);
+    for gate in gates.items() {
+        let name = gate.read().name();
+        findings.names(gate.at, name, names::qualified_name(name));
+        if !seen.insert(name) {
+            findings.duplicate(gate.at, name);
         }
-        seen.insert(name);
     }
 }
 
 /// At create, keys whose values are to be the pod's own become part of the selectors (KEP-3633, KEP-3243).
-pub(super) fn merge_label_keys(pod: &mut Value) {
-    let labels = pod["metadata"]["labels"].clone();
-    let Some(spec) = part(pod, "spec") else { return };
-    for constraint in each_mut(spec, "topologySpreadConstraints") {
-        merge(constraint, &labels);
+pub(super) fn merge_label_keys(pod: &mut Pod) {
+    let labels = pod.metadata().labels().clone();
+    let Some(spec) = pod.get_mut(Pod::SPEC) else { return };
+    for constraint in spec.each_mut(PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS) {
+        let keys = constraint.match_label_keys().clone();
+        merge(constraint.get_mut(TopologySpreadConstraint::LABEL_SELECTOR), &keys, "In", &labels);
     }
-    let Some(affinity) = part(spec, "affinity") else { return };
-    for name in ["podAffinity", "podAntiAffinity"] {
-        let Some(pod) = part(affinity, name) else { continue };
-        for term in each_mut(pod, REQUIRED) {
-            merge(term, &labels);
-        }
-        for preferred in each_mut(pod, PREFERRED) {
-            if let Some(term) = part(preferred, "podAffinityTerm") {
-                merge(term, &labels);
-            }
-        }
+    let Some(affinity) = spec.get_mut(PodSpec::AFFINITY) else { return };
+    if let Some(affinity) = affinity.get_mut(Affinity::POD_AFFINITY) {
+        merge_terms(affinity, &labels);
     }
+    if let Some(anti_affinity) = affinity.get_mut(Affinity::POD_ANTI_AFFINITY) {
+        merge_terms(PodAffinity::of_mut(anti_affinity.json_mut()), &labels);
+    }
+}
+
+fn merge_terms(affinity: &mut PodAffinity, labels: &MapOf<String>) {
+    let merge_term = |term: &mut PodAffinityTerm| {
+        for (field, operator) in
+            [(PodAffinityTerm::MATCH_LABEL_KEYS, "In"), (PodAffinityTerm::MISMATCH_LABEL_KEYS, "NotIn")]
+        {
+            let keys = term.get(field).clone();
+            merge(term.get_mut(PodAffinityTerm::LABEL_SELECTOR), &keys, operator, labels);
+        }
+    };
+    affinity.each_mut(REQUIRED).for_each(merge_term);
+    let preferred = affinity.each_mut(PREFERRED);
+    preferred.filter_map(|weighted| weighted.get_mut(WeightedPodAffinityTerm::POD_AFFINITY_TERM)).for_each(merge_term);
 }
 
 const LABEL_BYTES_MAX: usize = 63;
 
-fn merge(term: &mut Value, labels: &Value) {
-    for (field, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
-        let keys: Vec<Value> = items(term, field).to_vec();
-        let Some(selector) = part(term, "labelSelector") else { return };
-        let identity = |requirement: &Value| ["key", "operator", "values"].map(|part| requirement[part].to_string());
-        let mut present: BTreeSet<_> = items(selector, "matchExpressions").iter().map(identity).collect();
-        for key in keys {
-            // A longer value is no label's, and the pod is refused for it.
-            let is_short = |value: &&Value| value.as_str().is_some_and(|value| value.len() <= LABEL_BYTES_MAX);
-            let Some(value) = key.as_str().and_then(|k| labels.get(k)).filter(is_short) else { continue };
-            let requirement = json!({"key": key, "operator": operator, "values": [value]});
-            default(selector, "matchExpressions", || json!([]));
-            if let Some(list) =
-                selector["matchExpressions"].as_array_mut().filter(|_| present.insert(identity(&requirement)))
-            {
-                list.push(requirement);
-            }
+fn merge(selector: Option<&mut LabelSelector>, keys: &ListOf<String>, operator: &str, labels: &MapOf<String>) {
+    let Some(selector) = selector.filter(|_| !keys.is_empty()) else { return };
+    let identity =
+        |one: &LabelSelectorRequirement| (one.key().to_owned(), one.operator().to_owned(), one.values().to_vec());
+    let mut present: BTreeSet<_> = selector.match_expressions().iter().map(identity).collect();
+    for key in keys {
+        // A longer value is no label's, and the pod is refused for it.
+        let Some(value) = labels.get(key).filter(|value| value.len() <= LABEL_BYTES_MAX) else { continue };
+        let requirement = typed!(LabelSelectorRequirement { key, operator, values: [value] });
+        if present.insert(identity(&requirement)) {
+            selector.match_expressions_mut().push(requirement);
         }
     }
 }

@@ -2,132 +2,113 @@
 
 use std::collections::BTreeSet;
 
-use api_json::Value;
+use api_types::ListOf;
+use api_types::View;
+use api_types::core::{
+    AppArmorProfile, AppArmorProfileType, PodSecurityContext, ProcMountType, SeccompProfile, SeccompProfileType,
+    SecurityContext, Sysctl,
+};
 
 use super::field_formats::{id, relative_path};
 use crate::findings::Findings;
 use crate::names;
-use crate::path::{Path, has, items, text};
+use crate::validation::Cursor;
 
-const PROFILES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
 const SYSCTL_BYTES_MAX: usize = 253;
 const PROFILE_BYTES_MAX: usize = 4095;
 const SYSCTL: &str = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
 /// Findings about the security context of a container.
-pub(super) fn container(context: &Value, host_users: bool, at: Path<'_>, findings: &mut Findings) {
-    if !context.is_object() {
-        return;
+pub(super) fn container(context: Cursor<'_, SecurityContext>, host_users: bool, findings: &mut Findings) {
+    id(context.field(SecurityContext::RUN_AS_USER), findings);
+    id(context.field(SecurityContext::RUN_AS_GROUP), findings);
+    let mount = context.field(SecurityContext::PROC_MOUNT);
+    mount.known(findings);
+    if host_users && mount.read() == Some(ProcMountType::Unmasked) {
+        mount.invalid("`hostUsers` must be false to use `Unmasked`", findings);
     }
-    id(context, "runAsUser", at, findings);
-    id(context, "runAsGroup", at, findings);
-    if has(context, "procMount") {
-        let mount = text(context, "procMount");
-        findings.one_of(at.field("procMount"), mount, &["Default", "Unmasked"]);
-        if host_users && mount == "Unmasked" {
-            findings.invalid(at.field("procMount"), mount, "`hostUsers` must be false to use `Unmasked`");
+    seccomp(context.field(SecurityContext::SECCOMP_PROFILE), findings);
+    app_armor(context.field(SecurityContext::APP_ARMOR_PROFILE), findings);
+    if context.allow_privilege_escalation() == Some(false) {
+        if context.privileged() == Some(true) {
+            context.invalid("cannot set `allowPrivilegeEscalation` to false and `privileged` to true", findings);
         }
-    }
-    profiles(context, at, findings);
-    if context["allowPrivilegeEscalation"] == false {
-        if context["privileged"] == true {
-            let message = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
-            findings.invalid(at, context, message);
-        }
-        if items(&context["capabilities"], "add").iter().any(|c| c == "CAP_SYS_ADMIN") {
+        if context.capabilities().add().contains("CAP_SYS_ADMIN") {
             let message = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
-            findings.invalid(at, context, message);
+            context.invalid(message, findings);
         }
     }
 }
 
 /// Findings about the security context of a pod.
-pub(super) fn pod(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let context = &spec["securityContext"];
-    let at = at.field("securityContext");
-    for field in ["fsGroup", "runAsUser", "runAsGroup"] {
-        id(context, field, at, findings);
+pub(super) fn pod(context: Cursor<'_, PodSecurityContext>, findings: &mut Findings) {
+    for field in [PodSecurityContext::FS_GROUP, PodSecurityContext::RUN_AS_USER, PodSecurityContext::RUN_AS_GROUP] {
+        id(context.field(field), findings);
     }
-    let list = at.field("supplementalGroups");
-    for (index, group) in items(context, "supplementalGroups").iter().enumerate() {
-        for message in names::in_range(group.as_i64().unwrap_or(-1), 0, i64::from(i32::MAX)) {
-            findings.invalid(list.index(index), group, &message);
+    for group in context.field(PodSecurityContext::SUPPLEMENTAL_GROUPS).items() {
+        for message in names::in_range(group.read().unwrap_or(-1), 0, i64::from(i32::MAX)) {
+            group.invalid(&message, findings);
         }
     }
-    sysctls(context, at.field("sysctls"), findings);
-    for (field, supported) in [
-        ("fsGroupChangePolicy", ["Always", "OnRootMismatch"]),
-        ("supplementalGroupsPolicy", ["Merge", "Strict"]),
-        ("seLinuxChangePolicy", ["MountOption", "Recursive"]),
-    ] {
-        if has(context, field) {
-            findings.one_of(at.field(field), text(context, field), &supported);
-        }
-    }
-    profiles(context, at, findings);
+    sysctls(context.field(PodSecurityContext::SYSCTLS), findings);
+    context.field(PodSecurityContext::FS_GROUP_CHANGE_POLICY).known(findings);
+    context.field(PodSecurityContext::SUPPLEMENTAL_GROUPS_POLICY).known(findings);
+    context.field(PodSecurityContext::SE_LINUX_CHANGE_POLICY).one_of(&["MountOption", "Recursive"], findings);
+    seccomp(context.field(PodSecurityContext::SECCOMP_PROFILE), findings);
+    app_armor(context.field(PodSecurityContext::APP_ARMOR_PROFILE), findings);
 }
 
-fn profiles(context: &Value, at: Path<'_>, findings: &mut Findings) {
-    if has(context, "seccompProfile") {
-        seccomp(&context["seccompProfile"], at.field("seccompProfile"), findings);
+fn seccomp(profile: Cursor<'_, SeccompProfile>, findings: &mut Findings) {
+    if !profile.is_present() {
+        return;
     }
-    if has(context, "appArmorProfile") {
-        app_armor(&context["appArmorProfile"], at.field("appArmorProfile"), findings);
+    let (kind, local) = (profile.field(SeccompProfile::TYPE), profile.field(SeccompProfile::LOCALHOST_PROFILE));
+    if kind.require("type is required when seccompProfile is set", findings) {
+        kind.known(findings);
     }
-}
-
-fn seccomp(profile: &Value, at: Path<'_>, findings: &mut Findings) {
-    let kind = text(profile, "type");
-    match kind {
-        "" => findings.required(at.field("type"), "type is required when seccompProfile is set"),
-        kind => findings.one_of(at.field("type"), kind, PROFILES),
-    }
-    let at = at.field("localhostProfile");
-    match (kind == "Localhost", has(profile, "localhostProfile")) {
-        (true, false) => findings.required(at, "must be set when seccomp type is Localhost"),
-        (true, true) => relative_path(text(profile, "localhostProfile"), at, findings),
-        (false, true) => findings.invalid(at, profile, "can only be set when seccomp type is Localhost"),
+    match (kind.read() == Some(SeccompProfileType::Localhost), local.is_set()) {
+        (true, false) => findings.required(local.at, "must be set when seccomp type is Localhost"),
+        (true, true) => relative_path(local, findings),
+        (false, true) => findings.invalid(local.at, profile.value, "can only be set when seccomp type is Localhost"),
         (false, false) => {}
     }
 }
 
-fn app_armor(profile: &Value, at: Path<'_>, findings: &mut Findings) {
-    let local = text(profile, "localhostProfile");
-    let at_local = at.field("localhostProfile");
-    match text(profile, "type") {
-        "Localhost" => {
-            if local.trim().is_empty() {
-                findings.required(at_local, "must be set when AppArmor type is Localhost");
-            } else if local.trim() != local {
-                findings.invalid(at_local, local, "must not be padded with whitespace");
+fn app_armor(profile: Cursor<'_, AppArmorProfile>, findings: &mut Findings) {
+    if !profile.is_present() {
+        return;
+    }
+    let (kind, local) = (profile.field(AppArmorProfile::TYPE), profile.field(AppArmorProfile::LOCALHOST_PROFILE));
+    match kind.read() {
+        Some(AppArmorProfileType::Localhost) => {
+            match local.text().trim() {
+                "" => findings.required(local.at, "must be set when AppArmor type is Localhost"),
+                trimmed if trimmed != local.text() => local.invalid("must not be padded with whitespace", findings),
+                _ => {}
             }
-            if local.len() > PROFILE_BYTES_MAX {
-                findings.too_long(at_local, PROFILE_BYTES_MAX);
+            local.max_bytes(PROFILE_BYTES_MAX, findings);
+        }
+        Some(AppArmorProfileType::RuntimeDefault | AppArmorProfileType::Unconfined) => {
+            if local.is_set() {
+                local.invalid("can only be set when AppArmor type is Localhost", findings);
             }
         }
-        "RuntimeDefault" | "Unconfined" => {
-            if has(profile, "localhostProfile") {
-                findings.invalid(at_local, local, "can only be set when AppArmor type is Localhost");
-            }
-        }
-        "" => findings.required(at.field("type"), "type is required when appArmorProfile is set"),
-        other => findings.unsupported(at.field("type"), other, PROFILES),
+        None if kind.is_blank() => findings.required(kind.at, "type is required when appArmorProfile is set"),
+        None => kind.known(findings),
     }
 }
 
-fn sysctls(context: &Value, list: Path<'_>, findings: &mut Findings) {
+fn sysctls(sysctls: Cursor<'_, ListOf<Sysctl>>, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for (index, sysctl) in items(context, "sysctls").iter().enumerate() {
-        let at = list.index(index);
-        let name = text(sysctl, "name");
+    for sysctl in sysctls.items() {
+        let (name, at) = (sysctl.read().name(), sysctl.at.child(Sysctl::NAME));
         if name.is_empty() {
-            findings.required(at.field("name"), "");
+            findings.required(at, "");
         } else if !is_sysctl(name) {
-            findings.invalid(at.field("name"), name, SYSCTL);
-        } else if seen.contains(&name) {
-            findings.duplicate(at.field("name"), name);
+            findings.invalid(at, name, SYSCTL);
+        } else if !seen.insert(name) {
+            findings.duplicate(at, name);
         }
-        seen.insert(name);
     }
 }
 

@@ -1,156 +1,138 @@
 //! Validation of a pod's spec (`ValidatePodSpec` and what is asked of pods alone).
 
 use api_json::Value;
+use api_types::View;
+use api_types::core::{Container, ContainerPort, Pod, PodOS, PodPhase, PodSpec, ResourceRequirements};
 
 use super::containers::{self, PodScope};
-use super::{dns, resources, scheduling, security, volumes};
+use super::{CONTAINER_LISTS, dns, resources, scheduling, security, volumes};
 use crate::findings::{Findings, NEGATIVE};
-use crate::path::{Path, entries, has, integer, items, text};
-use crate::quantity::Quantity;
-use crate::{Causes, meta, names};
+use crate::meta;
+use crate::validation::{Cursor, findings_of};
+use crate::{Causes, names};
 
 const RESTART_POLICIES: &[&str] = &["Always", "OnFailure", "Never"];
 const DNS_POLICIES: &[&str] = &["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
 
 /// Findings about a pod.
 pub(super) fn validate_pod(pod: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let (spec, at) = (&pod["spec"], Path::root("spec"));
-    inner(spec, text(&pod["metadata"], "name"), true, at, &mut findings);
-    volumes::tokens_need_account(spec, at, &mut findings);
-    findings.non_negative(at.field("terminationGracePeriodSeconds"), &spec["terminationGracePeriodSeconds"]);
-    for field in ["containers", "initContainers"] {
-        let list = at.field(field);
-        for (index, container) in items(spec, field).iter().enumerate() {
-            let image = text(container, "image");
-            if image.trim() != image {
-                let message = "must not have leading or trailing whitespace";
-                findings.invalid(list.index(index).field("image"), image, message);
+    findings_of::<Pod>(pod, |pod, findings| {
+        let spec = pod.field(Pod::SPEC);
+        inner(spec, pod.metadata().name(), true, findings);
+        volumes::tokens_need_account(spec, findings);
+        spec.field(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS).non_negative(findings);
+        for list in CONTAINER_LISTS {
+            for container in spec.field(list).items() {
+                let image = container.field(Container::IMAGE);
+                if image.text().trim() != image.text() {
+                    image.invalid("must not have leading or trailing whitespace", findings);
+                }
             }
         }
-    }
-    let unbound_yet = text(&pod["status"], "phase") == "Pending";
-    if unbound_yet && !text(spec, "nodeName").is_empty() && !items(spec, "schedulingGates").is_empty() {
-        findings.forbidden(at.field("nodeName"), "cannot be set until all schedulingGates have been cleared");
-    }
-    findings.done()
+        let is_pending = pod.status().phase() == Some(PodPhase::Pending);
+        if is_pending && !spec.node_name().is_empty() && !spec.scheduling_gates().is_empty() {
+            spec.field(PodSpec::NODE_NAME)
+                .forbid("cannot be set until all schedulingGates have been cleared", findings);
+        }
+    })
 }
 
 /// Findings about the spec of a pod template.
-pub fn validate(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    inner(spec, "", false, at, findings);
+pub(crate) fn validate(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    inner(spec, "", false, findings);
 }
 
-fn inner(spec: &Value, pod_name: &str, is_pod: bool, at: Path<'_>, findings: &mut Findings) {
-    if !has(spec, "terminationGracePeriodSeconds") {
-        findings.required(at.field("terminationGracePeriodSeconds"), "");
+fn inner(spec: Cursor<'_, PodSpec>, pod_name: &str, is_pod: bool, findings: &mut Findings) {
+    let grace = spec.field(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS);
+    grace.require("", findings);
+    let volumes = spec.field(PodSpec::VOLUMES);
+    let scope = PodScope {
+        volumes: volumes::validate(&volumes, pod_name, findings),
+        grace_s: grace.read(),
+        host_users: spec.host_users() != Some(false),
+        restart_policy: spec.restart_policy(),
+    };
+    resources::claims(spec, findings);
+    containers::validate(spec, &scope, findings);
+    containers::validate_ephemeral(spec, &scope, findings);
+    resources::validate_pod(spec, findings);
+    host_network(spec, is_pod, findings);
+    spec.field(PodSpec::RESTART_POLICY).required_one_of(RESTART_POLICIES, findings);
+    spec.field(PodSpec::DNS_POLICY).required_one_of(DNS_POLICIES, findings);
+    meta::validate_labels(spec.field(PodSpec::NODE_SELECTOR), findings);
+    security::pod(spec.field(PodSpec::SECURITY_CONTEXT), findings);
+    let shares_processes = spec.field(PodSpec::SHARE_PROCESS_NAMESPACE);
+    if shares_processes.is_true() && spec.host_pid() == Some(true) {
+        shares_processes.invalid("ShareProcessNamespace and HostPID cannot both be enabled", findings);
     }
-    let volumes = volumes::validate(spec, pod_name, at.field("volumes"), findings);
-    resources::claims(spec, at, findings);
-    let pod_scope = PodScope { spec, volumes };
-    containers::validate(&pod_scope, at, findings);
-    containers::validate_ephemeral(&pod_scope, at, findings);
-    resources::validate_pod(spec, at, findings);
-    host_network(spec, is_pod, at, findings);
-    for (field, supported) in [("restartPolicy", RESTART_POLICIES), ("dnsPolicy", DNS_POLICIES)] {
-        match text(spec, field) {
-            "" => findings.required(at.field(field), ""),
-            policy => findings.one_of(at.field(field), policy, supported),
+    scheduling::affinity(spec.field(PodSpec::AFFINITY), findings);
+    dns::config(spec, findings);
+    scheduling::gates(spec, findings);
+    scheduling::spread(spec.field(PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS), findings);
+    if !scope.host_users {
+        user_namespace(spec, findings);
+    }
+    names_of_others(spec, findings);
+    dns::hosts(spec, findings);
+    if let Some(deadline) = spec.find(PodSpec::ACTIVE_DEADLINE_SECONDS) {
+        for message in names::in_range(deadline.integer(), 1, i64::from(i32::MAX)) {
+            deadline.invalid(&message, findings);
         }
     }
-    meta::labels(spec, at, "nodeSelector", findings);
-    security::pod(spec, at, findings);
-    if spec["shareProcessNamespace"] == true && spec["hostPID"] == true {
-        let message = "ShareProcessNamespace and HostPID cannot both be enabled";
-        findings.invalid(at.field("shareProcessNamespace"), &spec["shareProcessNamespace"], message);
-    }
-    scheduling::affinity(spec, at, findings);
-    dns::config(spec, at, findings);
-    scheduling::gates(spec, at, findings);
-    scheduling::spread(spec, at, findings);
-    host_users(spec, at, findings);
-    names_of_others(spec, at, findings);
-    dns::hosts(spec, at, findings);
-    if let Some(seconds) = spec["activeDeadlineSeconds"].as_i64() {
-        for message in names::in_range(seconds, 1, i64::from(i32::MAX)) {
-            findings.invalid(at.field("activeDeadlineSeconds"), seconds, &message);
+    scheduling::tolerations(spec.field(PodSpec::TOLERATIONS), findings);
+    spec.field(PodSpec::PREEMPTION_POLICY).one_of(&["PreemptLowerPriority", "Never"], findings);
+    let overhead = spec.field(PodSpec::OVERHEAD);
+    for (name, amount) in overhead.iter() {
+        if amount.quantity().is_some_and(|amount| amount.sign().is_lt()) {
+            findings.invalid(overhead.at.child(ResourceRequirements::LIMITS).key(name), amount.json(), NEGATIVE);
         }
     }
-    scheduling::tolerations(spec, at, findings);
-    if has(spec, "preemptionPolicy") {
-        findings.one_of(
-            at.field("preemptionPolicy"),
-            text(spec, "preemptionPolicy"),
-            &["PreemptLowerPriority", "Never"],
-        );
-    }
-    for (name, amount) in entries(spec, "overhead") {
-        if Quantity::of_json(amount).is_some_and(|q| q.sign().is_lt()) {
-            findings.invalid(at.field("overhead").field("limits").key(name), amount, NEGATIVE);
+    if let Some(os) = spec.find(PodSpec::OS) {
+        let name = os.field(PodOS::NAME);
+        if name.require("", findings) {
+            findings.one_of(os.at, name.text(), &["linux", "windows"]);
         }
     }
-    os(spec, at, findings);
-    volumes::file_keys(spec, at, findings);
+    volumes::file_keys(spec, findings);
 }
 
-fn host_network(spec: &Value, is_pod: bool, at: Path<'_>, findings: &mut Findings) {
-    if spec["hostNetwork"] != true {
+fn host_network(spec: Cursor<'_, PodSpec>, is_pod: bool, findings: &mut Findings) {
+    if spec.host_network() != Some(true) {
         return;
     }
-    let list = at.field("containers");
-    for (index, container) in items(spec, "containers").iter().enumerate() {
-        let at = list.index(index);
-        let ports = at.field("ports");
-        for (index, port) in items(container, "ports").iter().enumerate() {
-            let (host, own) = (integer(port, "hostPort"), integer(port, "containerPort"));
-            if (is_pod || host != 0) && host != own {
-                let message = "must match `containerPort` when `hostNetwork` is true";
-                findings.invalid(ports.index(index).field("hostPort"), host, message);
+    for container in spec.field(PodSpec::CONTAINERS).items() {
+        for port in container.field(Container::PORTS).items() {
+            let host = port.field(ContainerPort::HOST_PORT);
+            if (is_pod || host.integer() != 0) && host.integer() != port.container_port().unwrap_or(0) {
+                findings.invalid(host.at, host.integer(), "must match `containerPort` when `hostNetwork` is true");
             }
         }
     }
 }
 
-fn host_users(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    if spec["hostUsers"] != false {
-        return;
-    }
-    for (field, shown) in [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")] {
-        if spec[field] == true {
-            findings.forbidden(at.field(shown), "when `hostUsers` is false");
+/// A pod with its own users shares no other namespace with the host.
+fn user_namespace(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let shared = [(spec.host_network(), "hostNetwork"), (spec.host_pid(), "HostPID"), (spec.host_ipc(), "HostIPC")];
+    for (is_shared, shown) in shared {
+        if is_shared == Some(true) {
+            findings.forbidden(spec.at.field(shown), "when `hostUsers` is false");
         }
     }
 }
 
 /// Names of other objects that a spec refers to.
-fn names_of_others(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let (account, older) = (text(spec, "serviceAccountName"), text(spec, "serviceAccount"));
-    for (field, name) in [
-        ("serviceAccountName", account),
-        ("nodeName", text(spec, "nodeName")),
-        ("priorityClassName", text(spec, "priorityClassName")),
-    ] {
-        if !name.is_empty() {
-            findings.names(at.field(field), name, names::dns1123_subdomain(name));
-        }
+fn names_of_others(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let account = spec.field(PodSpec::SERVICE_ACCOUNT_NAME);
+    for name in [account, spec.field(PodSpec::NODE_NAME), spec.field(PodSpec::PRIORITY_CLASS_NAME)] {
+        name.optional_name(names::dns1123_subdomain, findings);
     }
+    let (account, older) = (account.text(), spec.service_account());
     if older != account {
         let message = format!("must be the same as serviceAccountName: {account:?}");
-        findings.invalid(at.field("deprecatedServiceAccount"), older, &message);
+        findings.invalid(spec.at.field("deprecatedServiceAccount"), older, &message);
     }
-    if has(spec, "runtimeClassName") {
-        let name = text(spec, "runtimeClassName");
-        findings.names(at.field("runtimeClassName"), name, names::dns1123_subdomain(name));
-    }
-}
-
-fn os(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    if !has(spec, "os") {
-        return;
-    }
-    match text(&spec["os"], "name") {
-        "" => findings.required(at.field("os").field("name"), ""),
-        name => findings.one_of(at.field("os"), name, &["linux", "windows"]),
+    if let Some(class) = spec.find(PodSpec::RUNTIME_CLASS_NAME) {
+        class.name(names::dns1123_subdomain, findings);
     }
 }
 

@@ -3,111 +3,103 @@
 use std::net::IpAddr;
 
 use api_json::Value;
+use api_types::core::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodIP, PodStatus, RestartPolicy};
+use api_types::{ListOf, View};
 
+use super::by_name;
 use crate::findings::Findings;
-use crate::path::{Path, by_name, has, integer, items, text};
+use crate::validation::{Cursor, findings_of};
 use crate::{Causes, names};
 
 /// Findings about an update of a pod's status.
 pub(super) fn validate(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let at = Path::root("status");
-    let (status, before) = (&new["status"], &old["status"]);
-    let list = at.field("conditions");
-    for (index, condition) in items(status, "conditions").iter().enumerate() {
-        let kind = text(condition, "type");
-        if !["PodScheduled", "Ready", "Initialized"].contains(&kind) {
-            findings.names(list.index(index).field("Type"), kind, names::qualified_name(kind));
+    findings_of::<Pod>(new, |pod, findings| {
+        let (status, old) = (pod.field(Pod::STATUS), Pod::of(old));
+        let (spec, before) = (old.spec(), old.status());
+        for condition in status.field(PodStatus::CONDITIONS).items() {
+            let kind = condition.type_();
+            if !["PodScheduled", "Ready", "Initialized"].contains(&kind) {
+                findings.names(condition.at.field("Type"), kind, names::qualified_name(kind));
+            }
         }
-    }
-    let nominated = text(status, "nominatedNodeName");
-    if nominated != text(before, "nominatedNodeName") && !nominated.is_empty() {
-        findings.names(at.field("nominatedNodeName"), nominated, names::dns1123_subdomain(nominated));
-    }
-    if integer(status, "observedGeneration") < 0 {
-        findings.invalid(
-            at.field("observedGeneration"),
-            &status["observedGeneration"],
-            "must be a non-negative integer",
-        );
-    }
-    findings.immutable(at.field("qosClass"), &status["qosClass"], &before["qosClass"]);
-    for field in ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"] {
-        transitions(new, old, field, at.field(field), &mut findings);
-    }
-    addresses(status, at, &mut findings);
-    findings.done()
+        let nominated = status.field(PodStatus::NOMINATED_NODE_NAME);
+        if nominated.text() != before.nominated_node_name() {
+            nominated.optional_name(names::dns1123_subdomain, findings);
+        }
+        status.field(PodStatus::OBSERVED_GENERATION).within(0.., "must be a non-negative integer", findings);
+        status.immutable(PodStatus::QOS_CLASS, before, findings);
+        // The pod's restart policy does not hold for ephemeral containers.
+        for (list, containers, policy) in [
+            (PodStatus::CONTAINER_STATUSES, spec.containers(), spec.restart_policy()),
+            (PodStatus::INIT_CONTAINER_STATUSES, spec.init_containers(), spec.restart_policy()),
+            (PodStatus::EPHEMERAL_CONTAINER_STATUSES, ListOf::of(spec.ephemeral_containers().json()), None),
+        ] {
+            transitions(status.field(list), before.get(list), containers, policy, findings);
+        }
+        let pod_ips = status.field(PodStatus::POD_IPS);
+        if addresses(pod_ips, findings) {
+            primary_address(pod_ips, status.pod_ip(), findings);
+        }
+        addresses(status.field(PodStatus::HOST_IPS).cast(), findings);
+    })
 }
 
 /// A container that ended stays ended, unless it is to be restarted.
-fn transitions(new: &Value, old: &Value, field: &str, list: Path<'_>, findings: &mut Findings) {
-    let containers = match field {
-        "containerStatuses" => "containers",
-        "initContainerStatuses" => "initContainers",
-        _ => "ephemeralContainers",
-    };
-    let (statuses, specs) = (by_name(&new["status"], field), by_name(&old["spec"], containers));
-    for (index, before) in items(&old["status"], field).iter().enumerate() {
-        let ended = &before["state"]["terminated"];
-        let name = text(before, "name");
-        if !ended.is_object() {
-            continue;
-        }
-        let now = statuses.get(name);
-        let revived = now.is_some_and(|s| !has(&s["state"], "terminated"));
-        let container = specs.get(name).copied();
-        if revived && !may_restart(&old["spec"], container, field, ended) {
-            findings.forbidden(list.index(index).field("state"), "may not be transitioned to non-terminated state");
+fn transitions(
+    new: Cursor<'_, ListOf<ContainerStatus>>,
+    old: &[ContainerStatus],
+    containers: &ListOf<Container>,
+    pod_policy: Option<RestartPolicy>,
+    findings: &mut Findings,
+) {
+    let (statuses, specs) = (by_name(&new, ContainerStatus::NAME), by_name(containers, Container::NAME));
+    for (index, before) in old.iter().enumerate() {
+        let Some(ended) = before.state().terminated().present() else { continue };
+        let is_revived = statuses.get(before.name()).is_some_and(|now| !now.state().terminated().is_present());
+        let container = specs.get(before.name()).copied().unwrap_or(Container::absent());
+        if is_revived && !may_restart(container, pod_policy, ended) {
+            let message = "may not be transitioned to non-terminated state";
+            findings.forbidden(new.at.index(index).child(ContainerStatus::STATE), message);
         }
     }
 }
 
-fn may_restart(spec: &Value, container: Option<&Value>, field: &str, ended: &Value) -> bool {
-    let failed = integer(ended, "exitCode") != 0;
-    let own = container.map_or("", |c| text(c, "restartPolicy"));
-    if container.is_some_and(|c| !items(c, "restartPolicyRules").is_empty()) {
+fn may_restart(container: &Container, pod_policy: Option<RestartPolicy>, ended: &ContainerStateTerminated) -> bool {
+    !container.restart_policy_rules().is_empty()
+        || match RestartPolicy::parse(container.restart_policy()).or(pod_policy) {
+            Some(RestartPolicy::Always) => true,
+            Some(RestartPolicy::OnFailure) => ended.exit_code().unwrap_or(0) != 0,
+            Some(RestartPolicy::Never) | None => false,
+        }
+}
+
+/// Findings about `podIPs`, or `hostIPs`, which has the same fields. Returns whether their families can be told.
+fn addresses(list: Cursor<'_, ListOf<PodIP>>, findings: &mut Findings) -> bool {
+    const ONE_EACH: &str = "may specify no more than one IP for each IP family";
+    for address in list.items() {
+        findings.names(address.at, address.ip(), names::legacy_ip_address(address.ip()));
+    }
+    if list.len() <= 1 {
         return true;
     }
-    match (own, text(spec, "restartPolicy")) {
-        ("Always", _) => true,
-        ("OnFailure", _) => failed,
-        ("Never", _) => false,
-        (_, "Always") => field != "ephemeralContainerStatuses",
-        (_, "OnFailure") => failed && field != "ephemeralContainerStatuses",
-        _ => false,
+    if let Some((index, ip)) = list.iter().map(PodIP::ip).enumerate().find(|(_, ip)| ip.parse::<IpAddr>().is_err()) {
+        findings.internal(list.at, &format!("failed to check for dual stack with error:invalid IP[{index}]: {ip}"));
+        list.invalid(ONE_EACH, findings);
+        return false;
     }
+    let families = |v6: bool| list.iter().filter(|address| address.ip().contains(':') == v6).count();
+    if families(true) > 1 || families(false) > 1 {
+        list.invalid(ONE_EACH, findings);
+    }
+    true
 }
 
-fn addresses(status: &Value, at: Path<'_>, findings: &mut Findings) {
-    for (field, one, many) in [("podIPs", "podIP", "podIP and podIPs"), ("hostIPs", "hostIP", "hostIP and hostIPs")] {
-        let list = items(status, field);
-        let at = at.field(field);
-        for (index, ip) in list.iter().map(|i| text(i, "ip")).enumerate() {
-            findings.names(at.index(index), ip, names::legacy_ip_address(ip));
-        }
-        if let Some((index, ip)) = list
-            .iter()
-            .map(|i| text(i, "ip"))
-            .enumerate()
-            .find(|(_, ip)| list.len() > 1 && ip.parse::<IpAddr>().is_err())
-        {
-            findings.internal(at, &format!("failed to check for dual stack with error:invalid IP[{index}]: {ip}"));
-            findings.invalid(at, &status[field], "may specify no more than one IP for each IP family");
-            continue;
-        }
-        let families = |v6: bool| list.iter().filter(|i| text(i, "ip").contains(':') == v6).count();
-        if list.len() > 1 && (families(true) > 1 || families(false) > 1) {
-            findings.invalid(at, &status[field], "may specify no more than one IP for each IP family");
-        }
-        if field == "podIPs" {
-            let first = text(status, one);
-            if first.is_empty() != list.is_empty() {
-                let message = format!("{many} must either both be set or both be unset");
-                findings.invalid(at, &status[field], &message);
-            } else if !list.is_empty() && text(&list[0], "ip") != first {
-                findings.invalid(at.index(0).field("ip"), text(&list[0], "ip"), "must be equal to `podIP`");
-            }
-        }
+/// `podIP` is the first of `podIPs`.
+fn primary_address(list: Cursor<'_, ListOf<PodIP>>, pod_ip: &str, findings: &mut Findings) {
+    if pod_ip.is_empty() != list.is_empty() {
+        list.invalid("podIP and podIPs must either both be set or both be unset", findings);
+    } else if let Some(first) = list.items().next().filter(|first| first.ip() != pod_ip) {
+        findings.invalid(first.at.child(PodIP::IP), first.ip(), "must be equal to `podIP`");
     }
 }
 

@@ -3,12 +3,18 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
+use api_types::core::{
+    Affinity, Container, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSchedulingGate,
+    PodSpec, Toleration,
+};
+use api_types::{Field, ListOf, View};
 
-use crate::Causes;
+use super::{CONTAINER_LISTS, by_name};
+use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
-use crate::names;
-use crate::path::{Path, by_name, has, integer, items, remove, set, text};
+use crate::validation::{Cursor, findings_of};
+use crate::{Causes, names};
 
 const FIXED: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
@@ -16,161 +22,124 @@ const FIXED: &str = "pod updates may not change fields other than `spec.containe
 /// may change. A pod that waits behind gates may be narrowed down to fewer nodes (KEP-3838). Whom it is bound to changes
 /// through `/binding`.
 pub(super) fn validate(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let at = Path::root("spec");
-    let (new, old) = (&new["spec"], &old["spec"]);
-    for list in ["containers", "initContainers"] {
-        if items(new, list).len() != items(old, list).len() {
-            findings.forbidden(at.field(list), "pod updates may not add or remove containers");
-            return findings.done();
+    findings_of::<Pod>(new, |pod, findings| {
+        let (new, old) = (pod.field(Pod::SPEC), Pod::of(old).spec());
+        if let Some(list) = CONTAINER_LISTS.into_iter().find(|list| new.get(*list).len() != old.get(*list).len()) {
+            return findings.forbidden(new.at.child(list), "pod updates may not add or remove containers");
         }
-    }
-    if !deadline(new, old, at, &mut findings) {
-        return findings.done();
-    }
-    tolerations(new, old, at, &mut findings);
-    gates(new, old, at, &mut findings);
-    if same(new, old) {
-        return findings.done();
-    }
-    let munged = munge(new, old, at, &mut findings);
-    if !same(&munged, old) {
-        findings.forbidden(at, &format!("{FIXED}\n{}", differences(&munged, old)));
-    }
-    findings.done()
+        if !deadline(new.field(PodSpec::ACTIVE_DEADLINE_SECONDS), old.active_deadline_seconds(), findings) {
+            return;
+        }
+        tolerations(new.field(PodSpec::TOLERATIONS), old.tolerations(), findings);
+        gates(new.field(PodSpec::SCHEDULING_GATES), old.scheduling_gates(), findings);
+        if same(new.value, old.json()) {
+            return;
+        }
+        let munged = munge(new, old, findings);
+        if !same(munged.json(), old.json()) {
+            findings.forbidden(new.at, &format!("{FIXED}\n{}", differences(munged.json(), old.json())));
+        }
+    })
 }
 
 /// Whether the deadline may become what it is to be.
-fn deadline(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) -> bool {
-    let at = at.field("activeDeadlineSeconds");
-    let before = old["activeDeadlineSeconds"].as_i64();
-    match new["activeDeadlineSeconds"].as_i64() {
+fn deadline(new: Cursor<'_, i64>, before: Option<i64>, findings: &mut Findings) -> bool {
+    match new.read() {
         Some(seconds) => {
-            let messages = names::in_range(seconds, 0, i64::from(i32::MAX));
-            if let Some(message) = messages.first() {
-                findings.invalid(at, seconds, message);
+            if let Some(message) = names::in_range(seconds, 0, i64::from(i32::MAX)).first() {
+                new.invalid(message, findings);
                 return false;
             }
             if before.is_some_and(|before| before < seconds) {
-                findings.invalid(at, seconds, "must be less than or equal to previous value");
+                new.invalid("must be less than or equal to previous value", findings);
                 return false;
             }
         }
-        None if before.is_some() => {
-            findings.invalid(at, &Value::Null, "must not update from a positive integer to nil value");
-        }
+        None if before.is_some() => new.invalid("must not update from a positive integer to nil value", findings),
         None => {}
     }
     true
 }
 
-fn tolerations(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) {
-    fn without_time(toleration: &Value) -> [&str; 4] {
-        ["key", "operator", "value", "effect"].map(|field| text(toleration, field))
+fn tolerations(new: Cursor<'_, ListOf<Toleration>>, old: &[Toleration], findings: &mut Findings) {
+    fn without_time(toleration: &Toleration) -> [&str; 4] {
+        let (operator, effect) = (toleration.text(Toleration::OPERATOR), toleration.text(Toleration::EFFECT));
+        [toleration.key(), operator.unwrap_or_default(), toleration.value(), effect.unwrap_or_default()]
     }
-    let kept: BTreeSet<_> = items(new, "tolerations").iter().map(without_time).collect();
-    let missing = |toleration: &Value| !kept.contains(&without_time(toleration));
-    if items(old, "tolerations").iter().any(missing) {
-        findings
-            .forbidden(at.field("tolerations"), "existing toleration can not be modified except its tolerationSeconds");
+    let kept: BTreeSet<_> = new.iter().map(without_time).collect();
+    if old.iter().any(|toleration| !kept.contains(&without_time(toleration))) {
+        findings.forbidden(new.at, "existing toleration can not be modified except its tolerationSeconds");
     }
 }
 
-fn gates(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) {
-    let list = at.field("schedulingGates");
-    let before = by_name(old, "schedulingGates");
-    for (index, gate) in items(new, "schedulingGates").iter().enumerate() {
-        let name = text(gate, "name");
-        if !before.contains_key(name) {
-            let message = format!("only deletion is allowed, but found new scheduling gate '{name}'");
-            findings.forbidden(list.index(index).field("name"), &message);
-        }
+fn gates(new: Cursor<'_, ListOf<PodSchedulingGate>>, old: &ListOf<PodSchedulingGate>, findings: &mut Findings) {
+    let before = by_name(old, PodSchedulingGate::NAME);
+    for gate in new.items().filter(|gate| !before.contains_key(gate.name())) {
+        let message = format!("only deletion is allowed, but found new scheduling gate '{}'", gate.name());
+        findings.forbidden(gate.at.child(PodSchedulingGate::NAME), &message);
     }
 }
 
 /// The new spec with all that may change put back as it was.
-fn munge(new: &Value, old: &Value, at: Path<'_>, findings: &mut Findings) -> Value {
-    let mut munged = new.clone();
-    for list in ["containers", "initContainers"] {
-        let images: Vec<Value> = items(old, list).iter().map(|c| c["image"].clone()).collect();
-        let containers = munged.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
-        for (container, image) in containers.zip(images) {
-            set(container, "image", image);
+fn munge(new: Cursor<'_, PodSpec>, old: &PodSpec, findings: &mut Findings) -> PodSpec {
+    let mut munged = new.read().clone();
+    for list in CONTAINER_LISTS {
+        for (container, before) in munged.each_mut(list).zip(old.get(list)) {
+            container.copy_from(before, Container::IMAGE);
         }
     }
-    for field in ["activeDeadlineSeconds", "schedulingGates", "tolerations"] {
-        restore(&mut munged, old, field);
+    munged.copy_from(old, PodSpec::ACTIVE_DEADLINE_SECONDS);
+    munged.copy_from(old, PodSpec::SCHEDULING_GATES);
+    munged.copy_from(old, PodSpec::TOLERATIONS);
+    let grace = PodSpec::TERMINATION_GRACE_PERIOD_SECONDS;
+    if old.get(grace).is_some_and(i64::is_negative) && new.get(grace) == Some(1) {
+        munged.copy_from(old, grace);
     }
-    let grace = "terminationGracePeriodSeconds";
-    if has(old, grace) && integer(old, grace) < 0 && integer(&munged, grace) == 1 {
-        restore(&mut munged, old, grace);
-    }
-    if !items(old, "schedulingGates").is_empty() {
-        narrow(&mut munged, old, at, findings);
+    if !old.scheduling_gates().is_empty() {
+        narrow(&mut munged, new, old, findings);
     }
     munged
 }
 
-fn restore(value: &mut Value, old: &Value, field: &str) {
-    match old.get(field) {
-        Some(before) => set(value, field, before.clone()),
-        None => drop(remove(value, field)),
+/// Behind gates, a node selector may grow and a node affinity may get narrower.
+fn narrow(munged: &mut PodSpec, new: Cursor<'_, PodSpec>, old: &PodSpec, findings: &mut Findings) {
+    let selector = new.field(PodSpec::NODE_SELECTOR);
+    if !same(selector.value, old.node_selector().json()) {
+        if old.node_selector().iter().any(|(key, value)| selector.read().get(key) != Some(value)) {
+            selector.invalid("only additions to spec.nodeSelector are allowed (no mutations or deletions)", findings);
+        }
+        munged.copy_from(old, PodSpec::NODE_SELECTOR);
+    }
+    let affinity = new.field(PodSpec::AFFINITY);
+    let (node, before) = (affinity.field(Affinity::NODE_AFFINITY), old.affinity().node_affinity());
+    if same(node.value, before.json()) {
+        return;
+    }
+    let required = NodeAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION;
+    if let Some(before) = before.get(required).present() {
+        narrow_terms(
+            node.field(required).field(NodeSelector::NODE_SELECTOR_TERMS),
+            before.node_selector_terms(),
+            findings,
+        );
+    }
+    munged.affinity_mut().copy_from(old.affinity(), Affinity::NODE_AFFINITY);
+    if *munged.affinity() == Affinity::default() && !old.affinity().is_present() {
+        munged.remove(PodSpec::AFFINITY);
     }
 }
 
-/// Behind gates, a node selector may grow and a node affinity may get narrower.
-fn narrow(munged: &mut Value, old: &Value, at: Path<'_>, findings: &mut Findings) {
-    let kept = |value: &Value| {
-        let before = old["nodeSelector"].as_object().into_iter().flatten();
-        before.clone().all(|(key, v)| value.get(key) == Some(v))
-    };
-    if !same(&munged["nodeSelector"], &old["nodeSelector"]) {
-        if !kept(&munged["nodeSelector"]) {
-            let message = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
-            findings.invalid(at.field("nodeSelector"), &munged["nodeSelector"], message);
-        }
-        restore(munged, old, "nodeSelector");
+fn narrow_terms(terms: Cursor<'_, ListOf<NodeSelectorTerm>>, old: &[NodeSelectorTerm], findings: &mut Findings) {
+    if terms.len() != old.len() {
+        return terms.invalid("no additions/deletions to non-empty NodeSelectorTerms list are allowed", findings);
     }
-    if same(&munged["affinity"]["nodeAffinity"], &old["affinity"]["nodeAffinity"]) {
-        return;
-    }
-    let before = &old["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    let after = munged["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"].clone();
-    let (terms, terms_before) = (items(&after, "nodeSelectorTerms"), items(before, "nodeSelectorTerms"));
-    let at_affinity = at.field("affinity");
-    let at_node = at_affinity.field("nodeAffinity");
-    let at_required = at_node.field("requiredDuringSchedulingIgnoredDuringExecution");
-    let at_terms = at_required.field("nodeSelectorTerms");
-    if before.is_object() && terms.len() != terms_before.len() {
-        findings.invalid(
-            at_terms,
-            &after["nodeSelectorTerms"],
-            "no additions/deletions to non-empty NodeSelectorTerms list are allowed",
-        );
-    } else {
-        let grows = |(new, old): (&Value, &Value)| {
-            ["matchExpressions", "matchFields"].iter().all(|field| {
-                let (new, old) = (items(new, field), items(old, field));
-                new.len() >= old.len() && old.iter().zip(new).all(|(old, new)| same(old, new))
-            })
+    for (term, before) in terms.items().zip(old) {
+        let grows = |field: Field<NodeSelectorTerm, ListOf<NodeSelectorRequirement>>| {
+            let (new, old) = (term.get(field), before.get(field));
+            new.len() >= old.len() && old.iter().zip(new).all(|(old, new)| same(old.json(), new.json()))
         };
-        for (index, pair) in terms.iter().zip(terms_before).enumerate() {
-            if !grows(pair) {
-                findings.invalid(
-                    at_terms.index(index),
-                    pair.0,
-                    "only additions are allowed (no mutations or deletions)",
-                );
-            }
-        }
-    }
-    match old["affinity"].get("nodeAffinity") {
-        Some(node) => munged["affinity"]["nodeAffinity"] = node.clone(),
-        None => {
-            drop(remove(&mut munged["affinity"], "nodeAffinity"));
-            if munged["affinity"].as_object().is_some_and(api_json::Map::is_empty) && !has(old, "affinity") {
-                remove(munged, "affinity");
-            }
+        if !grows(NodeSelectorTerm::MATCH_EXPRESSIONS) || !grows(NodeSelectorTerm::MATCH_FIELDS) {
+            term.invalid("only additions are allowed (no mutations or deletions)", findings);
         }
     }
 }
@@ -193,6 +162,7 @@ mod tests {
     use api_json::json;
 
     use super::*;
+    use crate::path::remove;
 
     fn pod() -> Value {
         json!({"spec": {

@@ -3,100 +3,100 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
+use api_types::core::{
+    AWSElasticBlockStoreVolumeSource, AzureDiskVolumeSource, AzureFileVolumeSource, CSIVolumeSource,
+    CinderVolumeSource, ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource, Container,
+    DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource,
+    FileKeySelector, FlexVolumeSource, GCEPersistentDiskVolumeSource, GitRepoVolumeSource, GlusterfsVolumeSource,
+    HostPathVolumeSource, ISCSIVolumeSource, ImageVolumeSource, KeyToPath, NFSVolumeSource,
+    PersistentVolumeClaimTemplate, PersistentVolumeClaimVolumeSource, PhotonPersistentDiskVolumeSource,
+    PodCertificateProjection, PodSpec, PortworxVolumeSource, ProjectedVolumeSource, QuobyteVolumeSource,
+    RBDVolumeSource, ScaleIOVolumeSource, SecretVolumeSource, ServiceAccountTokenProjection, StorageOSVolumeSource,
+    Volume, VolumeProjection, VsphereVirtualDiskVolumeSource,
+};
+use api_types::meta::ObjectMeta;
+use api_types::{Field, ListOf, MapOf, View};
 
+use super::by_name;
 use super::env::{FILE_FIELDS, field_ref, resource_ref};
-use super::field_formats::{no_backsteps, pull_policy, relative_path};
+use super::field_formats::{forbid_backsteps, relative_path};
 use crate::certificates::pod_request;
 use crate::findings::Findings;
-use crate::path::{Path, by_name, has, items, text};
-use crate::quantity::Quantity;
-use crate::validation::Field;
-use crate::{meta, names, selector, storage};
+use crate::names;
+use crate::path::Path;
+use crate::validation::Cursor;
+use crate::{meta, selector, storage};
 
 /// The sound volumes of a pod, by name.
-pub(super) type Volumes<'a> = BTreeMap<&'a str, &'a Value>;
+pub(super) type Volumes<'a> = BTreeMap<&'a str, &'a Volume>;
 
-const MODE: &str = "must be a number between 0 and 0777 (octal), both inclusive";
-const MANY: &str = "may not specify more than 1 volume type";
-const HOST_PATH_TYPES: &[&str] =
-    &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
 const KEY_TYPES: &[&str] = &["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
+
+/// A source of a volume, and its check.
+type Source = (Field<Volume, Value>, fn(Cursor<'_, Volume>, &mut Findings));
+
+/// Each row has the field of a source, the texts without which it means nothing, and a further check.
+macro_rules! sources {
+    ($($field:ident $(: $view:ident { $($required:ident),+ })? $(=> $check:ident)?;)*) => {
+        &[$((Volume::$field.untyped(), |volume, _findings| {
+            let _source = volume.field(Volume::$field);
+            $($(_source.field($view::$required).require("", _findings);)+)?
+            $($check(_source, _findings);)?
+        })),*]
+    };
+}
+
 /// Volume sources in the order in which Kubernetes looks at them.
-const SOURCES: &[&str] = &[
-    "emptyDir",
-    "hostPath",
-    "gitRepo",
-    "gcePersistentDisk",
-    "awsElasticBlockStore",
-    "secret",
-    "nfs",
-    "iscsi",
-    "glusterfs",
-    "flocker",
-    "persistentVolumeClaim",
-    "rbd",
-    "cinder",
-    "cephfs",
-    "quobyte",
-    "downwardAPI",
-    "fc",
-    "flexVolume",
-    "configMap",
-    "azureFile",
-    "vsphereVolume",
-    "photonPersistentDisk",
-    "portworxVolume",
-    "azureDisk",
-    "storageos",
-    "projected",
-    "scaleIO",
-    "csi",
-    "ephemeral",
-    "image",
-];
-/// Text fields without which a source means nothing.
-const REQUIRED: &[(&str, &[&str])] = &[
-    ("gitRepo", &["repository"]),
-    ("gcePersistentDisk", &["pdName"]),
-    ("awsElasticBlockStore", &["volumeID"]),
-    ("secret", &["secretName"]),
-    ("nfs", &["server", "path"]),
-    ("iscsi", &["targetPortal", "iqn"]),
-    ("glusterfs", &["endpoints", "path"]),
-    ("persistentVolumeClaim", &["claimName"]),
-    ("rbd", &["image"]),
-    ("cinder", &["volumeID"]),
-    ("quobyte", &["registry", "volume"]),
-    ("flexVolume", &["driver"]),
-    ("configMap", &["name"]),
-    ("azureFile", &["secretName", "shareName"]),
-    ("vsphereVolume", &["volumePath"]),
-    ("photonPersistentDisk", &["pdID"]),
-    ("portworxVolume", &["volumeID"]),
-    ("azureDisk", &["diskName", "diskURI"]),
-    ("storageos", &["volumeName"]),
-    ("scaleIO", &["gateway", "system", "volumeName"]),
-    ("csi", &["driver"]),
-    ("image", &["reference"]),
-];
+const SOURCES: &[Source] = sources! {
+    EMPTY_DIR => empty_dir;
+    HOST_PATH => host_path;
+    GIT_REPO: GitRepoVolumeSource { REPOSITORY };
+    GCE_PERSISTENT_DISK: GCEPersistentDiskVolumeSource { PD_NAME };
+    AWS_ELASTIC_BLOCK_STORE: AWSElasticBlockStoreVolumeSource { VOLUME_ID };
+    SECRET: SecretVolumeSource { SECRET_NAME } => secret;
+    NFS: NFSVolumeSource { SERVER, PATH } => nfs;
+    ISCSI: ISCSIVolumeSource { TARGET_PORTAL, IQN };
+    GLUSTERFS: GlusterfsVolumeSource { ENDPOINTS, PATH };
+    FLOCKER;
+    PERSISTENT_VOLUME_CLAIM: PersistentVolumeClaimVolumeSource { CLAIM_NAME };
+    RBD: RBDVolumeSource { IMAGE };
+    CINDER: CinderVolumeSource { VOLUME_ID };
+    CEPHFS;
+    QUOBYTE: QuobyteVolumeSource { REGISTRY, VOLUME };
+    DOWNWARD_API => downward_api;
+    FC;
+    FLEX_VOLUME: FlexVolumeSource { DRIVER };
+    CONFIG_MAP: ConfigMapVolumeSource { NAME } => config_map;
+    AZURE_FILE: AzureFileVolumeSource { SECRET_NAME, SHARE_NAME };
+    VSPHERE_VOLUME: VsphereVirtualDiskVolumeSource { VOLUME_PATH };
+    PHOTON_PERSISTENT_DISK: PhotonPersistentDiskVolumeSource { PD_ID };
+    PORTWORX_VOLUME: PortworxVolumeSource { VOLUME_ID };
+    AZURE_DISK: AzureDiskVolumeSource { DISK_NAME, DISK_URI };
+    STORAGEOS: StorageOSVolumeSource { VOLUME_NAME };
+    PROJECTED => projected;
+    SCALE_IO: ScaleIOVolumeSource { GATEWAY, SYSTEM, VOLUME_NAME };
+    CSI: CSIVolumeSource { DRIVER };
+    EPHEMERAL => ephemeral;
+    IMAGE: ImageVolumeSource { REFERENCE } => image;
+};
 
 /// Findings about the volumes of a spec; the sound ones. A pod's own name is in the names of claims made for it.
-pub(super) fn validate<'a>(spec: &'a Value, pod_name: &str, list: Path<'_>, findings: &mut Findings) -> Volumes<'a> {
+pub(super) fn validate<'a>(
+    list: &'a Cursor<'a, ListOf<Volume>>,
+    pod_name: &str,
+    findings: &mut Findings,
+) -> Volumes<'a> {
     let mut volumes = Volumes::new();
-    for (index, volume) in items(spec, "volumes").iter().enumerate() {
-        let at = list.index(index);
-        let name = text(volume, "name");
+    for volume in list.items() {
+        let name = volume.field(Volume::NAME);
         let mut found = Findings::default();
-        source(volume, pod_name, at, &mut found);
-        match name {
-            "" => found.required(at.field("name"), ""),
-            name => found.names(at.field("name"), name, names::dns1123_label(name)),
-        }
-        if volumes.contains_key(name) {
-            found.duplicate(at.field("name"), name);
+        source(volume, pod_name, &mut found);
+        name.required_name(names::dns1123_label, &mut found);
+        if volumes.contains_key(name.text()) {
+            found.duplicate(name.at, name.text());
         }
         if found.is_empty() {
-            volumes.insert(name, volume);
+            volumes.insert(volume.read().name(), volume.read());
         } else {
             findings.extend(found.done());
         }
@@ -104,267 +104,228 @@ pub(super) fn validate<'a>(spec: &'a Value, pod_name: &str, list: Path<'_>, find
     volumes
 }
 
-fn source(volume: &Value, pod_name: &str, at: Path<'_>, findings: &mut Findings) {
-    let mut sources = 0;
-    for name in SOURCES.iter().filter(|name| has(volume, name)) {
-        sources += 1;
-        let at_source = at.field(name);
-        if sources > 1 {
-            findings.forbidden(at_source, MANY);
-            continue;
-        }
-        let source = &volume[*name];
-        for field in REQUIRED.iter().filter(|(n, _)| n == name).flat_map(|(_, fields)| *fields) {
-            if text(source, field).is_empty() {
-                findings.required(at_source.field(field), "");
-            }
-        }
-        match *name {
-            "emptyDir" => empty_dir(source, at_source, findings),
-            "hostPath" => host_path(source, at_source, findings),
-            "secret" | "configMap" => files(source, at_source, findings),
-            "nfs" if !text(source, "path").starts_with('/') => {
-                findings.invalid(at_source.field("path"), text(source, "path"), "must be an absolute path");
-            }
-            "downwardAPI" => {
-                mode(source, "defaultMode", at_source, findings);
-                for file in items(source, "items") {
-                    downward_file(file, at_source, findings);
-                }
-            }
-            "projected" => projected(source, at_source, findings),
-            "ephemeral" => ephemeral(source, text(volume, "name"), pod_name, at, findings),
-            "image" => pull_policy(source, "pullPolicy", at_source, findings),
-            _ => {}
-        }
+fn source(volume: Cursor<'_, Volume>, pod_name: &str, findings: &mut Findings) {
+    let mut given = SOURCES.iter().filter(|(field, _)| volume.has(*field));
+    let Some((first, check)) = given.next() else { return findings.required(volume.at, "must specify a volume type") };
+    check(volume, findings);
+    if first.name() == Volume::EPHEMERAL.name() {
+        claim_name(volume.field(Volume::NAME), pod_name, findings);
     }
-    if sources == 0 {
-        findings.required(at, "must specify a volume type");
+    for (other, _) in given {
+        findings.forbidden(volume.at.child(*other), "may not specify more than 1 volume type");
     }
 }
 
-fn empty_dir(source: &Value, at: Path<'_>, findings: &mut Findings) {
-    if Quantity::of_json(&source["sizeLimit"]).is_some_and(|limit| limit.sign().is_lt()) {
-        findings.forbidden(at.field("sizeLimit"), "SizeLimit field must be a valid resource quantity");
+fn empty_dir(source: Cursor<'_, EmptyDirVolumeSource>, findings: &mut Findings) {
+    let limit = source.field(EmptyDirVolumeSource::SIZE_LIMIT);
+    if limit.quantity().is_some_and(|limit| limit.sign().is_lt()) {
+        limit.forbid("SizeLimit field must be a valid resource quantity", findings);
     }
-    if source["mode"].as_i64().is_some_and(|mode| !(0..=0o1777).contains(&mode)) {
-        let message = "must be a number between 0 and 01777 (octal), both inclusive";
-        findings.invalid(at.field("mode"), &source["mode"], message);
+    let message = "must be a number between 0 and 01777 (octal), both inclusive";
+    source.field(EmptyDirVolumeSource::MODE).within(0..=0o1777, message, findings);
+}
+
+fn host_path(source: Cursor<'_, HostPathVolumeSource>, findings: &mut Findings) {
+    let path = source.field(HostPathVolumeSource::PATH);
+    if path.require("", findings) {
+        forbid_backsteps(path, findings);
+        source.field(HostPathVolumeSource::TYPE).known(findings);
     }
 }
 
-fn host_path(source: &Value, at: Path<'_>, findings: &mut Findings) {
-    let path = text(source, "path");
-    if path.is_empty() {
-        return findings.required(at.field("path"), "");
-    }
-    if !no_backsteps(path) {
-        findings.invalid(at.field("path"), path, "must not contain '..'");
-    }
-    if has(source, "type") {
-        findings.one_of(at.field("type"), text(source, "type"), HOST_PATH_TYPES);
+fn nfs(source: Cursor<'_, NFSVolumeSource>, findings: &mut Findings) {
+    if !source.path().starts_with('/') {
+        findings.invalid(source.at.child(NFSVolumeSource::PATH), source.path(), "must be an absolute path");
     }
 }
 
-fn files(source: &Value, at: Path<'_>, findings: &mut Findings) {
-    mode(source, "defaultMode", at, findings);
-    let list = at.field("items");
-    for (index, item) in items(source, "items").iter().enumerate() {
-        key_to_path(item, list.index(index), findings);
+fn image(source: Cursor<'_, ImageVolumeSource>, findings: &mut Findings) {
+    source.field(ImageVolumeSource::PULL_POLICY).required_known(findings);
+}
+
+fn secret(source: Cursor<'_, SecretVolumeSource>, findings: &mut Findings) {
+    mode(source.field(SecretVolumeSource::DEFAULT_MODE), findings);
+    keys_to_paths(source.field(SecretVolumeSource::ITEMS), findings);
+}
+
+fn config_map(source: Cursor<'_, ConfigMapVolumeSource>, findings: &mut Findings) {
+    mode(source.field(ConfigMapVolumeSource::DEFAULT_MODE), findings);
+    keys_to_paths(source.field(ConfigMapVolumeSource::ITEMS), findings);
+}
+
+fn keys_to_paths(items: Cursor<'_, ListOf<KeyToPath>>, findings: &mut Findings) {
+    for item in items.items() {
+        item.field(KeyToPath::KEY).require("", findings);
+        local_path(item.field(KeyToPath::PATH), findings);
+        mode(item.field(KeyToPath::MODE), findings);
     }
 }
 
-fn key_to_path(item: &Value, at: Path<'_>, findings: &mut Findings) {
-    for field in ["key", "path"] {
-        if text(item, field).is_empty() {
-            findings.required(at.field(field), "");
-        }
-    }
-    local_path(text(item, "path"), at.field("path"), findings);
-    mode(item, "mode", at, findings);
+fn mode(mode: Cursor<'_, i64>, findings: &mut Findings) {
+    mode.within(0..=0o777, "must be a number between 0 and 0777 (octal), both inclusive", findings);
 }
 
-fn mode(value: &Value, field: &str, at: Path<'_>, findings: &mut Findings) {
-    if value[field].as_i64().is_some_and(|mode| !(0..=0o777).contains(&mode)) {
-        findings.invalid(at.field(field), &value[field], MODE);
+fn downward_api(source: Cursor<'_, DownwardAPIVolumeSource>, findings: &mut Findings) {
+    mode(source.field(DownwardAPIVolumeSource::DEFAULT_MODE), findings);
+    for file in source.items() {
+        downward_file(file, source.at, findings);
     }
 }
 
-fn downward_file(file: &Value, at: Path<'_>, findings: &mut Findings) {
-    let path = text(file, "path");
-    if path.is_empty() {
-        findings.required(at.field("path"), "");
-    }
-    local_path(path, at.field("path"), findings);
-    match (has(file, "fieldRef"), has(file, "resourceFieldRef")) {
-        (true, both) => {
-            field_ref(&file["fieldRef"], FILE_FIELDS, at.field("fieldRef"), findings);
-            if both {
+/// Findings name the source of the file, not the file.
+fn downward_file(file: &DownwardAPIVolumeFile, at: Path<'_>, findings: &mut Findings) {
+    let file = Cursor::<DownwardAPIVolumeFile>::new(file.json(), at);
+    local_path(file.field(DownwardAPIVolumeFile::PATH), findings);
+    match (file.find(DownwardAPIVolumeFile::FIELD_REF), file.find(DownwardAPIVolumeFile::RESOURCE_FIELD_REF)) {
+        (Some(field), resource) => {
+            field_ref(field, FILE_FIELDS, findings);
+            if resource.is_some() {
                 findings.invalid(at, "resource", "fieldRef and resourceFieldRef can not be specified simultaneously");
             }
         }
-        (false, true) => resource_ref(&file["resourceFieldRef"], true, at.field("resourceFieldRef"), findings),
-        (false, false) => findings.required(at, "one of fieldRef and resourceFieldRef is required"),
+        (None, Some(resource)) => resource_ref(resource, true, findings),
+        (None, None) => findings.required(at, "one of fieldRef and resourceFieldRef is required"),
     }
-    mode(file, "mode", at, findings);
+    mode(file.field(DownwardAPIVolumeFile::MODE), findings);
 }
 
-fn local_path(path: &str, at: Path<'_>, findings: &mut Findings) {
-    relative_path(path, at, findings);
-    if path.starts_with("..") && !path.starts_with("../") {
-        findings.invalid(at, path, "must not start with '..'");
+/// The path of a file in its volume. It is required.
+fn local_path(path: Cursor<'_, String>, findings: &mut Findings) {
+    path.require("", findings);
+    relative_path(path, findings);
+    if path.text().starts_with("..") && !path.text().starts_with("../") {
+        path.invalid("must not start with '..'", findings);
     }
 }
 
-fn projected(source: &Value, at: Path<'_>, findings: &mut Findings) {
-    mode(source, "defaultMode", at, findings);
-    let list = at.field("sources");
+fn projected(volume: Cursor<'_, ProjectedVolumeSource>, findings: &mut Findings) {
+    mode(volume.field(ProjectedVolumeSource::DEFAULT_MODE), findings);
+    let sources = volume.field(ProjectedVolumeSource::SOURCES);
     let mut paths = BTreeSet::new();
-    for (index, one) in items(source, "sources").iter().enumerate() {
-        let at_source = list.index(index);
-        for kind in ["secret", "configMap"].into_iter().filter(|kind| has(one, kind)) {
-            let (source, at_kind) = (&one[kind], at_source.field(kind));
-            if text(source, "name").is_empty() {
-                findings.required(at_kind.field("name"), "");
-            }
-            files(source, at_kind, findings);
-            for item in items(source, "items") {
-                once(text(item, "path"), text(source, "name"), &mut paths, at, findings);
-            }
+    // A path that no other source of the volume has taken.
+    let mut take = |path, shown: &str, findings: &mut Findings| {
+        if !str::is_empty(path) && !paths.insert(path) {
+            findings.invalid(volume.at, shown, "conflicting duplicate paths");
         }
-        for file in items(&one["downwardAPI"], "items") {
-            downward_file(file, at_source.field("downwardAPI"), findings);
-            once(text(file, "path"), text(file, "path"), &mut paths, at, findings);
-        }
-        if has(one, "serviceAccountToken") {
-            token(&one["serviceAccountToken"], at_source.field("serviceAccountToken"), at, findings);
-        }
-        if has(one, "clusterTrustBundle") {
-            let bundle = &one["clusterTrustBundle"];
-            trust_bundle(bundle, at_source.field("clusterTrustBundle"), findings);
-            once(text(bundle, "path"), text(bundle, "path"), &mut paths, at, findings);
-        }
-        if has(one, "podCertificate") {
-            let certificate = &one["podCertificate"];
-            pod_certificate(Field { value: certificate, at: at_source.field("podCertificate") }, findings);
-            for path in CERTIFICATE_FILES.map(|file| text(certificate, file)) {
-                once(path, path, &mut paths, at, findings);
+    };
+    for source in sources.items() {
+        let view = source.read();
+        // The projections of a Secret and of a ConfigMap have the same fields.
+        for (field, keys) in [
+            (VolumeProjection::SECRET.untyped(), ConfigMapProjection::of(view.secret().json())),
+            (VolumeProjection::CONFIG_MAP.untyped(), view.config_map()),
+        ] {
+            if keys.is_present() {
+                let projection = Cursor::<ConfigMapProjection>::new(keys.json(), source.at.child(field));
+                projection.field(ConfigMapProjection::NAME).require("", findings);
+                keys_to_paths(projection.field(ConfigMapProjection::ITEMS), findings);
+                keys.items().iter().for_each(|item| take(item.path(), keys.name(), findings));
             }
         }
-        if one.as_object().map_or(0, |map| map.values().filter(|v| !v.is_null()).count()) > 1 {
-            findings.forbidden(at_source, "may not specify more than 1 volume type per source");
+        for file in view.downward_api().items() {
+            downward_file(file, source.at.child(VolumeProjection::DOWNWARD_API), findings);
+            take(file.path(), file.path(), findings);
+        }
+        if let Some(projection) = source.find(VolumeProjection::SERVICE_ACCOUNT_TOKEN) {
+            token(projection, volume.at, findings);
+        }
+        if let Some(bundle) = source.find(VolumeProjection::CLUSTER_TRUST_BUNDLE) {
+            trust_bundle(bundle, findings);
+            take(view.cluster_trust_bundle().path(), bundle.path(), findings);
+        }
+        if let Some(certificate) = source.find(VolumeProjection::POD_CERTIFICATE) {
+            pod_certificate(certificate, findings);
+            for path in CERTIFICATE_FILES.map(|file| view.pod_certificate().get(file)) {
+                take(path, path, findings);
+            }
+        }
+        if MapOf::<Value>::of(source.value).iter().filter(|(_, value)| !value.is_null()).count() > 1 {
+            source.forbid("may not specify more than 1 volume type per source", findings);
         }
     }
 }
 
-const CERTIFICATE_FILES: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
+const CERTIFICATE_FILES: [Field<PodCertificateProjection, String>; 3] = [
+    PodCertificateProjection::CREDENTIAL_BUNDLE_PATH,
+    PodCertificateProjection::KEY_PATH,
+    PodCertificateProjection::CERTIFICATE_CHAIN_PATH,
+];
 
-fn pod_certificate(projection: Field<'_>, findings: &mut Findings) {
+fn pod_certificate(projection: Cursor<'_, PodCertificateProjection>, findings: &mut Findings) {
     pod_request::validate_projection(projection, findings);
-    findings.one_of(projection.at.field("keyType"), text(projection.value, "keyType"), KEY_TYPES);
-    let files = CERTIFICATE_FILES.map(|file| projection.get(file));
-    if files.iter().all(Field::is_empty) {
+    findings.one_of(projection.at.child(PodCertificateProjection::KEY_TYPE), projection.key_type(), KEY_TYPES);
+    let files = CERTIFICATE_FILES.map(|file| projection.field(file));
+    if files.iter().all(Cursor::is_blank) {
         findings
             .required(projection.at, "specify at least one of credentialBundlePath, keyPath, and certificateChainPath");
     }
-    files.iter().filter(|file| !file.is_empty()).for_each(|file| local_path(file.text(), file.at, findings));
+    files.into_iter().filter(|file| !file.is_blank()).for_each(|file| local_path(file, findings));
 }
 
-/// A path that no other source of the same volume has taken.
-fn once<'a>(path: &'a str, shown: &str, paths: &mut BTreeSet<&'a str>, at: Path<'_>, findings: &mut Findings) {
-    if path.is_empty() {
-        return;
-    }
-    if !paths.insert(path) {
-        findings.invalid(at, shown, "conflicting duplicate paths");
-    }
+/// Findings about the token's path name the volume.
+fn token(token: Cursor<'_, ServiceAccountTokenProjection>, volume: Path<'_>, findings: &mut Findings) {
+    let lifetime = token.field(ServiceAccountTokenProjection::EXPIRATION_SECONDS);
+    lifetime.require("", findings);
+    lifetime.within(600.., "may not specify a duration less than 10 minutes", findings);
+    lifetime.within(..=1 << 32, "may not specify a duration larger than 2^32 seconds", findings);
+    local_path(token.shown_at(volume).field(ServiceAccountTokenProjection::PATH), findings);
 }
 
-fn token(token: &Value, at: Path<'_>, volume: Path<'_>, findings: &mut Findings) {
-    match token["expirationSeconds"].as_i64() {
-        None => findings.required(at.field("expirationSeconds"), ""),
-        Some(seconds) if seconds < 600 => {
-            findings.invalid(at.field("expirationSeconds"), seconds, "may not specify a duration less than 10 minutes");
-        }
-        Some(seconds) if seconds > 1 << 32 => {
-            let message = "may not specify a duration larger than 2^32 seconds";
-            findings.invalid(at.field("expirationSeconds"), seconds, message);
-        }
-        Some(_) => {}
-    }
-    match text(token, "path") {
-        "" => findings.required(volume.field("path"), ""),
-        path => local_path(path, volume.field("path"), findings),
-    }
-}
-
-fn trust_bundle(bundle: &Value, at: Path<'_>, findings: &mut Findings) {
-    match (has(bundle, "name"), has(bundle, "signerName")) {
-        (true, true) => findings.invalid(at, bundle, "only one of name and signerName may be used"),
-        (true, false) => {
-            if text(bundle, "name").is_empty() {
-                findings.required(at.field("name"), "must be a valid object name");
-            }
-            if has(bundle, "labelSelector") {
-                let message = "labelSelector must be unset if name is specified";
-                findings.invalid(at.field("labelSelector"), &bundle["labelSelector"], message);
+fn trust_bundle(bundle: Cursor<'_, ClusterTrustBundleProjection>, findings: &mut Findings) {
+    let labels = bundle.field(ClusterTrustBundleProjection::LABEL_SELECTOR);
+    match (bundle.find(ClusterTrustBundleProjection::NAME), bundle.find(ClusterTrustBundleProjection::SIGNER_NAME)) {
+        (Some(_), Some(_)) => bundle.invalid("only one of name and signerName may be used", findings),
+        (Some(name), None) => {
+            name.require("must be a valid object name", findings);
+            if labels.is_set() {
+                labels.invalid("labelSelector must be unset if name is specified", findings);
             }
         }
-        (false, true) => {
-            if text(bundle, "signerName").is_empty() {
-                findings.required(at.field("signerName"), "must be a valid signer name");
-            }
-            selector::validate(&bundle["labelSelector"], at.field("labelSelector"), findings);
+        (None, Some(signer)) => {
+            signer.require("must be a valid signer name", findings);
+            selector::validate_label_selector(labels, findings);
         }
-        (false, false) => findings.required(at, "either name or signerName must be specified"),
+        (None, None) => findings.required(bundle.at, "either name or signerName must be specified"),
     }
-    if text(bundle, "path").is_empty() {
-        findings.required(at.field("path"), "");
-    }
-    local_path(text(bundle, "path"), at.field("path"), findings);
+    local_path(bundle.field(ClusterTrustBundleProjection::PATH), findings);
 }
 
-fn ephemeral(source: &Value, name: &str, pod_name: &str, at: Path<'_>, findings: &mut Findings) {
-    let at_source = at.field("ephemeral");
-    let at_template = at_source.field("volumeClaimTemplate");
-    let template = &source["volumeClaimTemplate"];
-    if !template.is_object() {
-        findings.required(at_template, "");
-    } else {
-        meta::annotations(&template["metadata"], at_template.field("metadata"), "annotations", findings);
-        meta::labels(&template["metadata"], at_template.field("metadata"), "labels", findings);
-        storage::claim::validate_spec(&template["spec"], at_template.field("spec"), findings);
+fn ephemeral(source: Cursor<'_, EphemeralVolumeSource>, findings: &mut Findings) {
+    let template = source.field(EphemeralVolumeSource::VOLUME_CLAIM_TEMPLATE);
+    if template.require("", findings) {
+        let metadata = template.field(PersistentVolumeClaimTemplate::METADATA);
+        meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
+        meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
+        storage::claim::validate_claim_spec(template.field(PersistentVolumeClaimTemplate::SPEC), findings);
     }
-    if !pod_name.is_empty() && !name.is_empty() {
-        let claim = format!("{pod_name}-{name}");
+}
+
+/// The claim of an ephemeral volume is named after the pod and the volume.
+fn claim_name(volume_name: Cursor<'_, String>, pod_name: &str, findings: &mut Findings) {
+    if !pod_name.is_empty() && !volume_name.is_blank() {
+        let claim = format!("{pod_name}-{}", volume_name.text());
         for message in names::dns1123_subdomain(&claim) {
-            findings.invalid(at.field("name"), name, &format!("PVC name {claim:?}: {message}"));
+            volume_name.invalid(&format!("PVC name {claim:?}: {message}"), findings);
         }
     }
 }
 
 /// Volumes that hold files of variables must be empty directories (KEP-3721).
-pub(super) fn file_keys(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    let all = by_name(spec, "volumes");
-    for list in ["initContainers", "containers"] {
-        let at_list = at.field(list);
-        for (index, container) in items(spec, list).iter().enumerate() {
-            let at_container = at_list.index(index);
-            let at_env = at_container.field("env");
-            for (index, variable) in items(container, "env").iter().enumerate() {
-                let reference = &variable["valueFrom"]["fileKeyRef"];
-                let name = text(reference, "volumeName");
-                if name.is_empty() {
+pub(super) fn file_keys(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let mut volumes = None;
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        for container in spec.field(list).items() {
+            for variable in container.field(Container::ENV).items() {
+                let from = variable.field(EnvVar::VALUE_FROM);
+                let reference = from.field(EnvVarSource::FILE_KEY_REF);
+                let name = reference.field(FileKeySelector::VOLUME_NAME);
+                if name.is_blank() {
                     continue;
                 }
-                let at_variable = at_env.index(index);
-                let at_from = at_variable.field("valueFrom");
-                let at_reference = at_from.field("fileKeyRef");
-                match all.get(name) {
-                    None => findings.not_found(at_reference.field("volumeName"), name),
-                    Some(volume) if !has(volume, "emptyDir") => {
-                        let message = "referenced volume must be of type emptyDir";
-                        findings.invalid(at_reference.field("volumeName"), name, message);
+                match volumes.get_or_insert_with(|| by_name(spec.volumes(), Volume::NAME)).get(name.text()) {
+                    None => findings.not_found(name.at, name.text()),
+                    Some(volume) if !volume.has(Volume::EMPTY_DIR) => {
+                        name.invalid("referenced volume must be of type emptyDir", findings);
                     }
                     Some(_) => {}
                 }
@@ -374,20 +335,14 @@ pub(super) fn file_keys(spec: &Value, at: Path<'_>, findings: &mut Findings) {
 }
 
 /// Tokens are made for a service account: a pod needs one to have them projected.
-pub(super) fn tokens_need_account(spec: &Value, at: Path<'_>, findings: &mut Findings) {
-    if !text(spec, "serviceAccountName").is_empty() {
+pub(super) fn tokens_need_account(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    if !spec.service_account_name().is_empty() {
         return;
     }
-    let list = at.field("volumes");
-    for (index, volume) in items(spec, "volumes").iter().enumerate() {
-        let at_volume = list.index(index);
-        let at_projected = at_volume.field("projected");
-        let at_sources = at_projected.field("sources");
-        for (index, source) in items(&volume["projected"], "sources").iter().enumerate() {
-            if has(source, "serviceAccountToken") {
-                let message = "must not be specified when serviceAccountName is not set";
-                findings.forbidden(at_sources.index(index).field("serviceAccountToken"), message);
-            }
+    for volume in spec.field(PodSpec::VOLUMES).items() {
+        for source in volume.field(Volume::PROJECTED).field(ProjectedVolumeSource::SOURCES).items() {
+            let token = source.field(VolumeProjection::SERVICE_ACCOUNT_TOKEN);
+            token.forbid("must not be specified when serviceAccountName is not set", findings);
         }
     }
 }

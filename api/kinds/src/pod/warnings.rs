@@ -2,13 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{
+    Affinity, AppArmorProfile, AppArmorProfileType, Container, ContainerPort, EnvVar, EphemeralVolumeSource, HostAlias,
+    LocalObjectReference, NodeAffinity, NodeSelector, PersistentVolumeClaimTemplate, PodAffinity, PodAffinityTerm,
+    PodDNSConfig, PodSecurityContext, PodSpec, PodTemplateSpec, PreferredSchedulingTerm, ResourceRequirements,
+    TopologySpreadConstraint, Volume, WeightedPodAffinityTerm,
+};
+use api_types::meta::{LabelSelector, ObjectMeta};
+use api_types::{Field, ListOf, MapOf, View, typed};
 
 use super::overlaps;
 use crate::findings::quoted;
-use crate::path::{Path, entries, has, integer, items, text};
 use crate::storage::claim;
-use crate::warnings::{Warnings, replaced_label};
+use crate::validation::Cursor;
+use crate::warnings::Warnings;
+use crate::warnings::replaced_label;
 
 /// Annotations that did something once.
 const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
@@ -24,215 +33,201 @@ const SECCOMP_OF_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.
 const APPARMOR_OF_CONTAINER: &str = "container.apparmor.security.beta.kubernetes.io/";
 const USE_SECCOMP_FIELD: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 
-/// Volume sources whose driver Kubernetes has removed.
-const DEPRECATED_VOLUMES: &[(&str, &str, &str)] = &[
-    ("photonPersistentDisk", "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
-    ("gitRepo", "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
-    ("scaleIO", "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
-    ("flocker", "flocker", "deprecated in v1.22, non-functional in v1.25+"),
-    ("storageos", "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
-    ("quobyte", "quobyte", "deprecated in v1.22, non-functional in v1.25+"),
-    ("glusterfs", "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
-    ("cephfs", "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
-    ("rbd", "rbd", "deprecated in v1.28, non-functional in v1.31+"),
+/// Volume sources whose driver Kubernetes has removed, and what its warnings call them.
+const DEPRECATED_VOLUMES: &[(Field<Volume, Value>, &str, &str)] = &[
+    (Volume::PHOTON_PERSISTENT_DISK.untyped(), "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
+    (Volume::GIT_REPO.untyped(), "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
+    (Volume::SCALE_IO.untyped(), "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
+    (Volume::FLOCKER.untyped(), "flocker", "deprecated in v1.22, non-functional in v1.25+"),
+    (Volume::STORAGEOS.untyped(), "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
+    (Volume::QUOBYTE.untyped(), "quobyte", "deprecated in v1.22, non-functional in v1.25+"),
+    (Volume::GLUSTERFS.untyped(), "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
+    (Volume::CEPHFS.untyped(), "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
+    (Volume::RBD.untyped(), "rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
 /// Resources that are counted in bytes.
 const BYTES: &[&str] = &["memory", "ephemeral-storage"];
 const NO_MATCH: &str = "a null labelSelector results in matching no pod";
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// Warnings about a pod: only about a new one, for updates are many and come from programs.
 pub(super) fn pod(pod: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
     if old.is_none() {
         warnings.host_name(pod, "the Pod's hostname");
-        of_spec_and_metadata(pod, Path::root("spec"), Path::root("metadata"), &mut warnings);
+        // A pod has the metadata and the spec of a template.
+        template(Cursor::root(pod), &mut warnings);
     }
     warnings.done()
 }
 
 /// Warnings about a template of pods.
-pub fn template(template: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    of_spec_and_metadata(template, at.field("spec"), at.field("metadata"), warnings);
-}
-
-fn of_spec_and_metadata(pod: &Value, at: Path<'_>, at_metadata: Path<'_>, warnings: &mut Warnings) {
-    let spec = &pod["spec"];
-    nodes(spec, at, warnings);
-    warnings.annotations(&pod["metadata"], at_metadata, DEPRECATED_ANNOTATIONS);
-    volumes(spec, at, warnings);
-    let aliases = at.field("hostAliases");
-    repeated(items(spec, "hostAliases"), "ip", aliases, warnings);
-    let secrets = at.field("imagePullSecrets");
-    repeated(items(spec, "imagePullSecrets"), "name", secrets, warnings);
-    for (index, _) in
-        items(spec, "imagePullSecrets").iter().enumerate().filter(|(_, secret)| text(secret, "name").is_empty())
-    {
-        warnings.at(secrets.index(index).field("name"), "invalid empty name \"\"");
+pub(crate) fn template(template: Cursor<'_, PodTemplateSpec>, warnings: &mut Warnings) {
+    let (metadata, spec) = (template.field(PodTemplateSpec::METADATA), template.field(PodTemplateSpec::SPEC));
+    let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
+    nodes(spec, warnings);
+    warnings.annotations(metadata, DEPRECATED_ANNOTATIONS);
+    volumes(spec.field(PodSpec::VOLUMES), warnings);
+    let (aliases, secrets) = (spec.field(PodSpec::HOST_ALIASES), spec.field(PodSpec::IMAGE_PULL_SECRETS));
+    repeated(aliases, HostAlias::IP, warnings);
+    repeated(secrets, LocalObjectReference::NAME, warnings);
+    for secret in secrets.items().filter(|secret| secret.name().is_empty()) {
+        warnings.at(secret.at.child(LocalObjectReference::NAME), "invalid empty name \"\"");
     }
-    warnings.fractions(&spec["overhead"], at.field("overhead"), BYTES);
-    let annotations = at_metadata.field("annotations");
-    if !has(&spec["securityContext"], "seccompProfile") && pod["metadata"]["annotations"].get(SECCOMP_OF_POD).is_some()
-    {
-        warnings.at(annotations.key(SECCOMP_OF_POD), USE_SECCOMP_FIELD);
+    warnings.fractions(spec.field(PodSpec::OVERHEAD), BYTES);
+    let context = spec.security_context();
+    if annotations.contains_key(SECCOMP_OF_POD) && !context.seccomp_profile().is_present() {
+        warnings.at(annotations.at.key(SECCOMP_OF_POD), USE_SECCOMP_FIELD);
     }
-    each_container(spec, at, |container, at| {
-        profiles(pod, container, annotations, warnings);
-        let resources = at.field("resources");
-        for list in ["limits", "requests"] {
-            warnings.fractions(&container["resources"][list], resources.field(list), BYTES);
-        }
-        environment(container, at, warnings);
-    });
-    ports(spec, at, warnings);
-    if integer(spec, "terminationGracePeriodSeconds") < 0 {
-        let message = "must be >= 0; negative values are invalid and will be treated as 1";
-        warnings.at(at.field("terminationGracePeriodSeconds"), message);
+    // In the order in which they start.
+    let lists = [
+        spec.field(PodSpec::INIT_CONTAINERS),
+        spec.field(PodSpec::CONTAINERS),
+        spec.field(PodSpec::EPHEMERAL_CONTAINERS).cast(),
+    ];
+    for container in lists.iter().flat_map(Cursor::items) {
+        profiles(&container, context, annotations, warnings);
+        let resources = container.field(Container::RESOURCES);
+        warnings.fractions(resources.field(ResourceRequirements::LIMITS), BYTES);
+        warnings.fractions(resources.field(ResourceRequirements::REQUESTS), BYTES);
+        environment(container.field(Container::ENV), warnings);
     }
-    neighbours(&spec["affinity"], at.field("affinity"), warnings);
-    let servers = at.field("dnsConfig");
-    let servers = servers.field("nameservers");
-    for (index, server) in items(&spec["dnsConfig"], "nameservers").iter().filter_map(Value::as_str).enumerate() {
-        warnings.ip(server, servers.index(index));
+    ports(&lists, warnings);
+    let grace = spec.field(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS);
+    if grace.integer() < 0 {
+        warnings.at(grace.at, "must be >= 0; negative values are invalid and will be treated as 1");
     }
-    for (index, alias) in items(spec, "hostAliases").iter().enumerate() {
-        warnings.ip(text(alias, "ip"), aliases.index(index).field("ip"));
+    if let Some(affinity) = spec.find(PodSpec::AFFINITY) {
+        pod_affinity(affinity.field(Affinity::POD_AFFINITY), warnings);
+        pod_affinity(affinity.field(Affinity::POD_ANTI_AFFINITY).cast(), warnings);
+    }
+    for server in spec.field(PodSpec::DNS_CONFIG).field(PodDNSConfig::NAMESERVERS).items() {
+        warnings.ip(server.text(), server.at);
+    }
+    for alias in aliases.items() {
+        warnings.ip(alias.ip(), alias.at.child(HostAlias::IP));
     }
 }
 
 /// Labels by which nodes are chosen, and spread over.
-fn nodes(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    let selector = at.field("nodeSelector");
-    for (key, message) in entries(spec, "nodeSelector").filter_map(|(key, _)| Some((key, replaced_label(key)?))) {
-        warnings.at(selector.key(key), message);
-    }
-    let (affinity, at_affinity) = (&spec["affinity"]["nodeAffinity"], at.field("affinity"));
-    let at_affinity = at_affinity.field("nodeAffinity");
-    let required = at_affinity.field(REQUIRED);
-    let terms = required.field("nodeSelectorTerms");
-    for (index, term) in items(&affinity[REQUIRED], "nodeSelectorTerms").iter().enumerate() {
-        warnings.node_selector_term(term, terms.index(index), false);
-    }
-    let preferred = at_affinity.field(PREFERRED);
-    for (index, term) in items(affinity, PREFERRED).iter().enumerate() {
-        warnings.node_selector_term(&term["preference"], preferred.index(index).field("preference"), true);
-    }
-    let list = at.field("topologySpreadConstraints");
-    for (index, constraint) in items(spec, "topologySpreadConstraints").iter().enumerate() {
-        let (at, key) = (list.index(index), text(constraint, "topologyKey"));
+fn nodes(spec: Cursor<'_, PodSpec>, warnings: &mut Warnings) {
+    for (key, label) in spec.field(PodSpec::NODE_SELECTOR).entries() {
         if let Some(message) = replaced_label(key) {
-            warnings.at(at.field("topologyKey"), format_args!("{key} is {message}"));
+            warnings.at(label.at, message);
         }
-        if !has(constraint, "labelSelector") {
-            warnings.at(at.field("labelSelector"), NO_MATCH);
+    }
+    if let Some(affinity) = spec.field(PodSpec::AFFINITY).find(Affinity::NODE_AFFINITY) {
+        let required = affinity.field(NodeAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION);
+        for term in required.field(NodeSelector::NODE_SELECTOR_TERMS).items() {
+            warnings.node_selector_term(term, false);
         }
+        for term in affinity.field(NodeAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+            warnings.node_selector_term(term.field(PreferredSchedulingTerm::PREFERENCE), true);
+        }
+    }
+    for constraint in spec.field(PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS).items() {
+        let key = constraint.field(TopologySpreadConstraint::TOPOLOGY_KEY);
+        if let Some(message) = replaced_label(key.text()) {
+            warnings.at(key.at, format_args!("{} is {message}", key.text()));
+        }
+        null_selector(constraint.field(TopologySpreadConstraint::LABEL_SELECTOR), warnings);
     }
 }
 
-fn volumes(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    let list = at.field("volumes");
-    for (index, volume) in items(spec, "volumes").iter().enumerate() {
-        let at = list.index(index);
-        for (_, name, message) in DEPRECATED_VOLUMES.iter().filter(|(source, ..)| has(volume, source)) {
-            warnings.at(at.field(name), message);
+fn volumes(volumes: Cursor<'_, ListOf<Volume>>, warnings: &mut Warnings) {
+    for volume in volumes.items() {
+        for (_, name, message) in DEPRECATED_VOLUMES.iter().filter(|(source, ..)| volume.has(*source)) {
+            warnings.at(volume.at.field(name), message);
         }
-        let template = &volume["ephemeral"]["volumeClaimTemplate"];
-        let at = at.field("ephemeral");
-        claim::warn_of_spec(&template["spec"], at.field("volumeClaimTemplate").field("spec"), warnings);
+        if let Some(template) = volume.field(Volume::EPHEMERAL).find(EphemeralVolumeSource::VOLUME_CLAIM_TEMPLATE) {
+            claim::warn_of_claim_spec(template.field(PersistentVolumeClaimTemplate::SPEC), warnings);
+        }
     }
-    overlaps::of_volumes(items(spec, "volumes"), warnings);
+    overlaps::of_volumes(&volumes, warnings);
 }
 
 /// Items that say the same as an earlier one.
-fn repeated(list: &[Value], field: &str, at: Path<'_>, warnings: &mut Warnings) {
+fn repeated<T: View>(list: Cursor<'_, ListOf<T>>, field: Field<T, String>, warnings: &mut Warnings) {
     let mut seen = BTreeSet::new();
-    for (index, value) in list.iter().map(|item| text(item, field)).enumerate() {
+    for (index, value) in list.iter().map(|item| item.get(field)).enumerate() {
         if !seen.insert(value) {
-            warnings.at(at.index(index).field(field), format_args!("duplicate {field} {}", quoted(value)));
-        }
-    }
-}
-
-/// Visits containers of all sorts, in the order in which they start.
-fn each_container(spec: &Value, at: Path<'_>, mut visit: impl FnMut(&Value, Path<'_>)) {
-    for sort in ["initContainers", "containers", "ephemeralContainers"] {
-        let list = at.field(sort);
-        for (index, container) in items(spec, sort).iter().enumerate() {
-            visit(container, list.index(index));
+            warnings.at(list.at.index(index).child(field), format_args!("duplicate {field} {}", quoted(value)));
         }
     }
 }
 
 /// Profiles that are named by annotations, without the fields that came in their place.
-fn profiles(pod: &Value, container: &Value, annotations: Path<'_>, warnings: &mut Warnings) {
-    let (context, of_pod) = (&container["securityContext"], &pod["spec"]["securityContext"]);
-    let annotation = |prefix: &str| {
-        let key = format!("{prefix}{}", text(container, "name"));
-        pod["metadata"]["annotations"].get(&key).map(|value| (key, value.as_str().unwrap_or_default()))
-    };
-    if let Some((key, _)) = annotation(SECCOMP_OF_CONTAINER).filter(|_| !has(context, "seccompProfile")) {
-        warnings.at(annotations.key(&key), USE_SECCOMP_FIELD);
+fn profiles(
+    container: &Container,
+    of_pod: &PodSecurityContext,
+    annotations: Cursor<'_, MapOf<String>>,
+    warnings: &mut Warnings,
+) {
+    if annotations.is_empty() {
+        return;
     }
-    let apparmor = annotation(APPARMOR_OF_CONTAINER).filter(|_| !has(context, "appArmorProfile"));
-    if let Some((key, value)) = apparmor
-        && apparmor_profile(value).is_none_or(|profile| profile != of_pod["appArmorProfile"])
+    let context = container.security_context();
+    let key = format!("{SECCOMP_OF_CONTAINER}{}", container.name());
+    if annotations.contains_key(&key) && !context.seccomp_profile().is_present() {
+        warnings.at(annotations.at.key(&key), USE_SECCOMP_FIELD);
+    }
+    let key = format!("{APPARMOR_OF_CONTAINER}{}", container.name());
+    if let Some(value) = annotations.read().get(&key)
+        && !context.app_armor_profile().is_present()
+        && apparmor_profile(value).as_ref() != Some(of_pod.app_armor_profile())
     {
-        warnings.at(annotations.key(&key), "deprecated since v1.30; use the \"appArmorProfile\" field instead");
+        warnings.at(annotations.at.key(&key), "deprecated since v1.30; use the \"appArmorProfile\" field instead");
     }
 }
 
-fn apparmor_profile(annotation: &str) -> Option<Value> {
+fn apparmor_profile(annotation: &str) -> Option<AppArmorProfile> {
     match annotation {
-        "unconfined" => Some(json!({"type": "Unconfined"})),
-        "runtime/default" => Some(json!({"type": "RuntimeDefault"})),
+        "unconfined" => Some(typed!(AppArmorProfile { type: AppArmorProfileType::Unconfined })),
+        "runtime/default" => Some(typed!(AppArmorProfile { type: AppArmorProfileType::RuntimeDefault })),
         other => {
             let profile = other.strip_prefix("localhost/").filter(|profile| !profile.is_empty())?;
-            Some(json!({"type": "Localhost", "localhostProfile": profile}))
+            Some(typed!(AppArmorProfile { type: AppArmorProfileType::Localhost, localhost_profile: profile }))
         }
     }
 }
 
 /// Variables that come twice, but where the second is made of the first.
-fn environment(container: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    let (variables, list) = (items(container, "env"), at.field("env"));
+fn environment(variables: Cursor<'_, ListOf<EnvVar>>, warnings: &mut Warnings) {
     let mut seen = BTreeSet::new();
-    for (index, variable) in variables.iter().enumerate() {
-        let name = text(variable, "name");
+    for variable in variables.items() {
+        let name = variable.read().name();
         if seen.insert(name) {
             continue;
         }
-        let (reference, value) = (format!("$({name})"), text(variable, "value"));
-        if has(variable, "valueFrom") || value == reference || !value.contains(&reference) {
+        let (reference, value) = (format!("$({name})"), variable.value());
+        if variable.value_from().is_present() || value == reference || !value.contains(&reference) {
             let hidden = format!("hides previous definition of {}", quoted(name));
-            warnings.at(list.index(index), format_args!("{hidden}, which may be dropped when using apply"));
+            warnings.at(variable.at, format_args!("{hidden}, which may be dropped when using apply"));
         }
     }
 }
 
 /// Ports that other containers, or the same one, have as well.
-fn ports(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
+fn ports(lists: &[Cursor<'_, ListOf<Container>>], warnings: &mut Warnings) {
     // By number and protocol. Ports that differ only in the host's are not warned of, so the comparisons have a bound too.
     const COMPARED_MAX: usize = 64;
-    let mut seen: BTreeMap<(i64, &str), Vec<(&Value, &str)>> = BTreeMap::new();
-    let mut all: Vec<(&Value, String)> = Vec::new();
-    for sort in ["initContainers", "containers", "ephemeralContainers"] {
-        let list = at.field(sort);
-        for (index, container) in items(spec, sort).iter().enumerate() {
-            let (at, ports) = (list.index(index), items(container, "ports").iter().enumerate());
-            all.extend(ports.map(|(index, port)| (port, at.field("ports").index(index).to_string())));
-        }
+    let mut seen: BTreeMap<(i64, &str), Vec<(&ContainerPort, &str)>> = BTreeMap::new();
+    let mut all: Vec<(&ContainerPort, String)> = Vec::new();
+    for container in lists.iter().flat_map(Cursor::items) {
+        let (at, ports) = (container.at.child(Container::PORTS), container.read().ports());
+        all.extend(ports.iter().enumerate().map(|(index, port)| (port, at.index(index).to_string())));
     }
     for (port, at) in &all {
-        let (ip, on_host) = (text(port, "hostIP"), integer(port, "hostPort"));
+        let (ip, on_host) = (port.host_ip(), port.host_port().unwrap_or(0));
+        let (number, protocol) =
+            (port.container_port().unwrap_or(0), port.text(ContainerPort::PROTOCOL).unwrap_or_default());
         if !ip.is_empty() && on_host == 0 {
-            let (name, number, protocol) = (text(port, "name"), integer(port, "containerPort"), text(port, "protocol"));
+            let name = port.name();
             let shown = format!("{{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{ip}}}");
             warnings.say(format!("{at}: hostIP set without hostPort: {shown}"));
         }
-        let same = seen.entry((integer(port, "containerPort"), text(port, "protocol"))).or_default();
+        let same = seen.entry((number, protocol)).or_default();
         for (other, other_at) in same.iter().take(if warnings.is_full() { 0 } else { COMPARED_MAX }) {
-            let (other_ip, other_on_host) = (text(other, "hostIP"), integer(other, "hostPort"));
+            let (other_ip, other_on_host) = (other.host_ip(), other.host_port().unwrap_or(0));
             let how = if ip == other_ip && on_host == other_on_host {
                 "duplicate"
             } else if on_host == 0 || other_on_host == 0 {
@@ -247,8 +242,8 @@ fn ports(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
         same.push((port, at));
     }
     let mut named: BTreeMap<&str, &str> = BTreeMap::new();
-    for (port, at) in all.iter().filter(|(port, _)| !text(port, "name").is_empty()) {
-        let name = text(port, "name");
+    for (port, at) in all.iter().filter(|(port, _)| !port.name().is_empty()) {
+        let name = port.name();
         let first = *named.entry(name).or_insert(at);
         if first != at {
             let name = quoted(name);
@@ -258,28 +253,31 @@ fn ports(spec: &Value, at: Path<'_>, warnings: &mut Warnings) {
     }
 }
 
-/// Terms about other pods that match none.
-fn neighbours(affinity: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    for sort in ["podAffinity", "podAntiAffinity"] {
-        let at = at.field(sort);
-        let list = at.field(REQUIRED);
-        for (index, term) in items(&affinity[sort], REQUIRED).iter().enumerate() {
-            if !has(term, "labelSelector") {
-                warnings.at(list.index(index).field("labelSelector"), NO_MATCH);
-            }
-        }
-        let list = at.field(PREFERRED);
-        for (index, term) in items(&affinity[sort], PREFERRED).iter().enumerate() {
-            if !has(&term["podAffinityTerm"], "labelSelector") {
-                warnings.at(list.index(index).field("podAffinityTerm").field("labelSelector"), NO_MATCH);
-            }
-        }
+/// Terms about other pods that match none. An anti-affinity has the same fields.
+fn pod_affinity(affinity: Cursor<'_, PodAffinity>, warnings: &mut Warnings) {
+    for term in affinity.field(PodAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+        null_selector(term.field(PodAffinityTerm::LABEL_SELECTOR), warnings);
+    }
+    for weighted in affinity.field(PodAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+        let term = weighted.field(WeightedPodAffinityTerm::POD_AFFINITY_TERM);
+        null_selector(term.field(PodAffinityTerm::LABEL_SELECTOR), warnings);
+    }
+}
+
+fn null_selector(selector: Cursor<'_, LabelSelector>, warnings: &mut Warnings) {
+    if !selector.is_set() {
+        warnings.at(selector.at, NO_MATCH);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
+
+    const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+    const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
     /// Warnings about a pod of which this much is said.
     fn check(spec: Value, expected: &[&str]) {

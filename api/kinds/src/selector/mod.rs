@@ -18,25 +18,6 @@ pub(crate) use node::{validate_node_term, validate_nodes};
 pub(crate) use object::validate_label_selector;
 pub use object::{format, format_labels};
 
-use crate::findings::Findings;
-use crate::path::Path;
-use crate::validation::Cursor;
-
-/// [`validate_label_selector`] for a value at a path.
-pub(crate) fn validate(value: &Value, at: Path<'_>, findings: &mut Findings) {
-    validate_label_selector(Cursor::new(value, at), findings);
-}
-
-/// [`validate_nodes`] for a value at a path.
-pub(crate) fn validate_node_selector(value: &Value, at: Path<'_>, findings: &mut Findings) {
-    validate_nodes(Cursor::new(value, at), findings);
-}
-
-/// [`validate_node_term`] for a value at a path.
-pub(crate) fn validate_node_selector_term(value: &Value, at: Path<'_>, findings: &mut Findings) {
-    validate_node_term(Cursor::new(value, at), findings);
-}
-
 /// One requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requirement {

@@ -8,7 +8,7 @@ use api_types::core::{
 };
 use api_types::{View, typed};
 
-use super::{access_modes, short_modes};
+use super::{STORAGE, access_modes, short_modes};
 use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
@@ -44,7 +44,7 @@ pub static PERSISTENT_VOLUME_CLAIM: Kind = Kind {
             let mut warnings = Warnings::default();
             let replaced = "deprecated since v1.8; use \"storageClassName\" attribute instead";
             let metadata = Cursor::top(claim, Claim::METADATA);
-            warnings.annotations(metadata.value, metadata.at, &[(OLD_CLASS, replaced)]);
+            warnings.annotations(metadata, &[(OLD_CLASS, replaced)]);
             warn_of_claim_spec(Cursor::top(claim, Claim::SPEC), &mut warnings);
             warnings.done()
         },
@@ -71,7 +71,7 @@ const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 pub(crate) fn warn_of_claim_spec(spec: Cursor<'_, Spec>, warnings: &mut Warnings) {
     let resources = spec.field(Spec::RESOURCES);
     for list in [resources.field(Resources::REQUESTS), resources.field(Resources::LIMITS)] {
-        warnings.fractions(list.value, list.at, &["storage"]);
+        warnings.fractions(list, &[STORAGE]);
     }
 }
 
@@ -122,7 +122,7 @@ pub(crate) fn validate_claim_spec(spec: Cursor<'_, Spec>, findings: &mut Finding
     access_modes(spec.field(Spec::ACCESS_MODES), "at least 1 access mode is required", findings);
     selector::validate_label_selector(spec.field(Spec::SELECTOR), findings);
     let resources = spec.field(Spec::RESOURCES);
-    let (wanted, at) = (resources.requests().at("storage"), resources.at.key("storage"));
+    let (wanted, at) = (resources.requests().at(STORAGE), resources.at.key(STORAGE));
     match wanted.quantity() {
         None => findings.required(at, ""),
         Some(size) if !size.sign().is_gt() => findings.invalid(at, wanted.json(), "must be greater than zero"),
@@ -160,8 +160,8 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             let message = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
             findings.forbidden(spec.at, message);
         }
-        let size = |claim: &Claim| claim.spec().resources().requests().at("storage").quantity().unwrap_or_default();
-        let given = old.status().capacity().at("storage").quantity().unwrap_or_default();
+        let size = |claim: &Claim| claim.spec().resources().requests().at(STORAGE).quantity().unwrap_or_default();
+        let given = old.status().capacity().at(STORAGE).quantity().unwrap_or_default();
         if size(new) < size(old) && size(new) <= given {
             let at = Path::root("spec.resources.requests.storage");
             findings.forbidden(at, "field can not be less than status.capacity");
@@ -182,28 +182,13 @@ fn without_allowed_changes(new: &Claim, old: &Claim) -> Spec {
     if new.status().phase() == Some(Phase::Bound) {
         spec.copy_from(before, Spec::VOLUME_ATTRIBUTES_CLASS_NAME);
         if let Some(requests) = spec.get_mut(Spec::RESOURCES).and_then(|all| all.get_mut(Resources::REQUESTS)) {
-            match before.resources().requests().get("storage") {
-                Some(size) => requests.insert("storage", size),
-                None => drop(requests.remove("storage")),
+            match before.resources().requests().get(STORAGE) {
+                Some(size) => requests.insert(STORAGE, size),
+                None => drop(requests.remove(STORAGE)),
             }
         }
     }
     spec
-}
-
-/// [`validate_claim_spec`] for a value at a path.
-pub(crate) fn validate_spec(value: &Value, at: Path<'_>, findings: &mut Findings) {
-    validate_claim_spec(Cursor::new(value, at), findings);
-}
-
-/// [`warn_of_claim_spec`] for a value at a path.
-pub(crate) fn warn_of_spec(value: &Value, at: Path<'_>, warnings: &mut Warnings) {
-    warn_of_claim_spec(Cursor::new(value, at), warnings);
-}
-
-/// [`default_claim_spec`] for a value.
-pub(crate) fn default_spec(spec: &mut Value) {
-    default_claim_spec(Spec::of_mut(spec));
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
@@ -212,7 +197,7 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let is_deleted = claim.metadata().deletion_timestamp().is_present();
     let phase = if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
     let bound = !spec.volume_name().is_empty();
-    let capacity = status.capacity().at("storage").quantity().unwrap_or_default().to_string();
+    let capacity = status.capacity().at(STORAGE).quantity().unwrap_or_default().to_string();
     let class = match claim.metadata().annotations().at(OLD_CLASS) {
         "" => spec.storage_class_name(),
         class => class,

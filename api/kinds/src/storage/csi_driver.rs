@@ -18,7 +18,7 @@ pub static CSI_DRIVER: Kind = Kind {
     schema: "io.k8s.api.storage.v1.CSIDriver",
     strategy: Strategy {
         default: set_defaults,
-        prepare_update: |new, old| strategy::bump_generation_by(CSIDriver::SPEC.name(), new, old),
+        prepare_update: |new, old| strategy::bump_generation_by(CSIDriver::SPEC, new, old),
         validate: |driver| findings_at(driver, CSIDriver::SPEC, validate),
         validate_update: |new, old| {
             findings_at(new, CSIDriver::SPEC, |spec, findings| {

@@ -17,6 +17,9 @@ use crate::findings::Findings;
 use crate::validation::Cursor;
 use crate::{Kind, Scope};
 
+/// The resource that is the size of a volume.
+pub(crate) const STORAGE: &str = "storage";
+
 /// What the cluster-wide kinds of CSI share.
 const CSI_BASE: Kind = Kind { group: "storage.k8s.io", scope: Scope::Cluster, returns_deleted: true, ..Kind::BASE };
 

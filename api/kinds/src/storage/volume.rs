@@ -9,7 +9,7 @@ use api_types::core::{
 };
 use api_types::{Enum, Field, View, typed};
 
-use super::{access_modes, short_modes};
+use super::{STORAGE, access_modes, short_modes};
 use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
@@ -106,14 +106,14 @@ fn warnings(volume: &Value) -> Vec<String> {
     let mut warnings = Warnings::default();
     let (metadata, spec) =
         (Cursor::top(volume, PersistentVolume::METADATA), Cursor::top(volume, PersistentVolume::SPEC));
-    warnings.annotations(metadata.value, metadata.at, DEPRECATED_ANNOTATIONS);
+    warnings.annotations(metadata, DEPRECATED_ANNOTATIONS);
     if spec.persistent_volume_reclaim_policy() == Some(ReclaimPolicy::Recycle) {
         let message = "The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.";
         warnings.at(spec.at.child(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY), message);
     }
     let affinity = spec.field(Spec::NODE_AFFINITY);
     for term in affinity.field(VolumeNodeAffinity::REQUIRED).field(NodeSelector::NODE_SELECTOR_TERMS).items() {
-        warnings.node_selector_term(term.value, term.at, false);
+        warnings.node_selector_term(term, false);
     }
     for (_, name, message) in DEPRECATED_SOURCES.iter().filter(|(source, ..)| spec.has(*source)) {
         warnings.at(spec.at.field(name), message);
@@ -145,8 +145,8 @@ fn validate(object: &Value) -> Causes {
         if capacity.is_empty() {
             findings.required(capacity.at, "");
         }
-        if !capacity.contains_key("storage") || capacity.len() > 1 {
-            findings.unsupported(capacity.at, capacity.value, &["storage"]);
+        if !capacity.contains_key(STORAGE) || capacity.len() > 1 {
+            findings.unsupported(capacity.at, capacity.value, &[STORAGE]);
         }
         for (_, amount) in capacity.entries() {
             if amount.quantity().is_none_or(|size| !size.sign().is_gt()) {
@@ -208,7 +208,7 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let phase = if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
     let claim = spec.claim_ref().present().map(|claim| format!("{}/{}", claim.namespace(), claim.name()));
     vec![
-        spec.capacity().at("storage").quantity().unwrap_or_default().to_string().into(),
+        spec.capacity().at(STORAGE).quantity().unwrap_or_default().to_string().into(),
         short_modes(spec.access_modes()).into(),
         spec.text(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY).unwrap_or_default().into(),
         phase.into(),

@@ -41,12 +41,6 @@ impl<T: View> Deref for Cursor<'_, T> {
     }
 }
 
-impl<'a, T> From<super::Field<'a>> for Cursor<'a, T> {
-    fn from(field: super::Field<'a>) -> Self {
-        Self::new(field.value, field.at)
-    }
-}
-
 /// Any field.
 impl<'a, T> Cursor<'a, T> {
     /// Takes a value at a path as this type.

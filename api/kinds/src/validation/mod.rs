@@ -3,11 +3,9 @@
 mod checks;
 pub(crate) mod conditions;
 mod cursor;
-mod field;
 
 pub(crate) use checks::{findings_at, immutable_fields};
 pub(crate) use cursor::Cursor;
-pub(crate) use field::Field;
 
 use api_json::Value;
 use api_types::admissionregistration::ServiceReference;
@@ -25,33 +23,14 @@ pub(crate) fn findings_of<T>(object: &Value, check: impl FnOnce(Cursor<'_, T>, &
     findings.done()
 }
 
-/// The findings of a check about one field of an object.
-pub(crate) fn check(object: &Value, path: &str, check: impl FnOnce(Field<'_>, &mut Findings)) -> Causes {
-    let mut findings = Findings::default();
-    check(Field::of(object, path), &mut findings);
-    findings.done()
-}
-
-/// Findings about fields that an update may not change.
-pub(crate) fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Causes {
-    let mut findings = Findings::default();
-    for path in paths {
-        let field = Field::of(new, path);
-        findings.immutable(field.at, field.value, Field::of(old, path).value);
-    }
-    findings.done()
-}
-
 /// The name of a CSI or DRA driver: a short domain, in any case.
-pub(crate) fn driver_name<'a>(name: impl Into<Cursor<'a, String>>, findings: &mut Findings) {
-    let name = name.into();
+pub(crate) fn driver_name(name: Cursor<'_, String>, findings: &mut Findings) {
     name.max_bytes(DRIVER_NAME_BYTES_MAX, findings);
     name.required_name(|name| names::dns1123_subdomain(&name.to_lowercase()), findings);
 }
 
 /// The Service behind a webhook or an aggregated API. The references of other groups have the same fields: cast them.
-pub(crate) fn service_reference<'a>(service: impl Into<Cursor<'a, ServiceReference>>, findings: &mut Findings) {
-    let service = service.into();
+pub(crate) fn service_reference(service: Cursor<'_, ServiceReference>, findings: &mut Findings) {
     service.field(ServiceReference::NAME).require("", findings);
     service.field(ServiceReference::NAMESPACE).require("", findings);
     let port = service.field(ServiceReference::PORT);

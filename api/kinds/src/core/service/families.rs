@@ -1,102 +1,114 @@
 //! The IP families of a Service. They are no defaults: as its addresses, they depend on the cluster, and no field manager owns them.
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{IPFamily, IPFamilyPolicy, Service, ServiceSpec, ServiceType};
+use api_types::{ListOf, View};
 
-use super::exposure::{is_headless, kind};
-use super::validate::SPEC;
+use super::exposure::Exposure;
 use crate::Causes;
 use crate::findings::Findings;
-use crate::networking::cidr::{Family, parse_all};
-use crate::path::{default, entries, items, part, set, text};
-
-/// The lists with an item for each family, and what errors call an item.
-const LISTS: [(&str, &str, &str); 2] =
-    [("clusterIPs", "cluster IP", "cluster IPs"), ("ipFamilies", "IP family", "IP families")];
+use crate::networking::cidr::Family;
+use crate::validation::Cursor;
 
 /// Whether somebody else chooses the endpoints of a headless Service: then it may have any family.
-fn is_unrestricted(service: &Value) -> bool {
-    is_headless(service) && entries(&service["spec"], "selector").next().is_none()
+fn is_unrestricted(spec: &ServiceSpec) -> bool {
+    spec.is_headless() && spec.selector().is_empty()
+}
+
+fn spec_of(service: Option<&Value>) -> &ServiceSpec {
+    Service::of(service.unwrap_or_default()).spec()
 }
 
 /// Fills in what follows from the Service itself, and from its old form.
 pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
-    if kind(service) == "ExternalName" {
+    let Some(spec) = Service::of_mut(service).get_mut(Service::SPEC) else { return };
+    if spec.is(ServiceType::ExternalName) {
         return;
     }
-    let old = &old.unwrap_or_default()["spec"];
-    let policy = if is_unrestricted(service) { "RequireDualStack" } else { "SingleStack" };
-    let Some(spec) = part(service, "spec") else { return };
-    default(spec, "ipFamilyPolicy", || old["ipFamilyPolicy"].as_str().unwrap_or(policy).into());
-    if !text(spec, "clusterIP").is_empty() && items(spec, "clusterIPs").is_empty() {
-        let is_kept = old["clusterIPs"][0] == spec["clusterIP"];
-        let addresses = if is_kept { old["clusterIPs"].clone() } else { json!([spec["clusterIP"]]) };
-        set(spec, "clusterIPs", addresses);
+    let old = spec_of(old);
+    let policy = if is_unrestricted(spec) { IPFamilyPolicy::RequireDualStack } else { IPFamilyPolicy::SingleStack };
+    spec.set_default(ServiceSpec::IP_FAMILY_POLICY, old.ip_family_policy().unwrap_or(policy));
+    if !spec.cluster_ip().is_empty() && spec.cluster_ips().is_empty() {
+        if old.cluster_ips().first() == Some(spec.cluster_ip()) {
+            spec.set_cluster_ips(old.cluster_ips());
+        } else {
+            spec.set_cluster_ips([spec.cluster_ip().to_owned()]);
+        }
     }
-    if items(spec, "ipFamilies").is_empty() && old["ipFamilies"].is_array() {
-        set(spec, "ipFamilies", old["ipFamilies"].clone());
+    if spec.ip_families().is_empty() && old.ip_families().is_present() {
+        spec.set_ip_families(old.ip_families());
     }
-    for (list, ..) in LISTS {
-        if spec["ipFamilyPolicy"] == "SingleStack" && items(spec, list).len() > 1 && spec[list] == old[list] {
-            set(spec, list, json!([old[list][0]]));
+    if spec.ip_family_policy() == Some(IPFamilyPolicy::SingleStack) {
+        if spec.cluster_ips().len() > 1 && spec.cluster_ips() == old.cluster_ips() {
+            spec.set_cluster_ips([old.cluster_ips().first()]);
+        }
+        if spec.ip_families().len() > 1 && spec.ip_families() == old.ip_families() {
+            spec.set_ip_families([old.ip_families().first()]);
         }
     }
 }
 
 /// Completes `ipFamilies` of a valid Service from the cluster's families, the primary one first. Returns why that cannot be done.
 pub fn assign_families(service: &mut Value, old: Option<&Value>, configured: &[Family]) -> Causes {
-    if kind(service) == "ExternalName" {
+    let root = Cursor::<Service>::root(service);
+    let (spec, old) = (root.field(Service::SPEC), spec_of(old));
+    let is_unchanged = spec.ip_family_policy() == old.ip_family_policy()
+        && spec.ip_families() == old.ip_families()
+        && spec.cluster_ips() == old.cluster_ips();
+    // A Service gets no second address merely because the cluster has got a second family.
+    if spec.is(ServiceType::ExternalName) || is_unchanged {
         return Causes::new();
     }
     let mut available: Vec<_> = configured.iter().map(|family| family.name()).collect();
-    if is_unrestricted(service) && available.len() == 1 {
+    if is_unrestricted(&spec) && available.len() == 1 {
         available.push(if available[0] == "IPv4" { "IPv6" } else { "IPv4" });
     }
-    let (spec, old, mut findings) = (&service["spec"], &old.unwrap_or_default()["spec"], Findings::default());
+    let mut findings = Findings::default();
     check_policy(spec, old, available.len(), &mut findings);
-    let mut families = requested(spec, &available, &mut findings);
-    let is_unchanged = ["ipFamilyPolicy", "ipFamilies", "clusterIPs"].iter().all(|field| spec[*field] == old[*field]);
-    if is_unchanged {
-        // A Service gets no second address merely because the cluster has got a second family.
-        return Causes::new();
-    }
-    let count = if spec["ipFamilyPolicy"] == "SingleStack" { 1 } else { available.len() };
+    let mut families = requested(&spec, &available, &mut findings);
+    let count = if spec.ip_family_policy() == Some(IPFamilyPolicy::SingleStack) { 1 } else { available.len() };
     available.retain(|family| !families.contains(family));
     families.extend(available);
-    families.truncate(count);
-    service["spec"]["ipFamilies"] = json!(families);
+    let families: ListOf<IPFamily> = families.into_iter().take(count).map(IPFamily::parse).collect();
+    Service::of_mut(service).spec_mut().set_ip_families(families);
     findings.done()
 }
 
-fn check_policy(spec: &Value, old: &Value, available: usize, findings: &mut Findings) {
-    let (policy, at) = (text(spec, "ipFamilyPolicy"), SPEC.field("ipFamilyPolicy"));
-    for (list, one, several) in LISTS {
-        let message = match (policy == "SingleStack", items(old, list).len(), items(spec, list).len()) {
+fn check_policy(spec: Cursor<'_, ServiceSpec>, old: &ServiceSpec, available: usize, findings: &mut Findings) {
+    let policy = spec.field(ServiceSpec::IP_FAMILY_POLICY);
+    for (before, after, one, several) in [
+        (old.cluster_ips().len(), spec.cluster_ips().len(), "cluster IP", "cluster IPs"),
+        (old.ip_families().len(), spec.ip_families().len(), "IP family", "IP families"),
+    ] {
+        let message = match (policy.read() == Some(IPFamilyPolicy::SingleStack), before, after) {
             (true, _, 2) => {
                 format!("must be 'RequireDualStack' or 'PreferDualStack' when multiple {several} are specified")
             }
             (false, 2, 1) => format!("must be 'SingleStack' to release the secondary {one}"),
             _ => continue,
         };
-        findings.invalid(at, policy, &message);
+        findings.invalid(policy.at, policy.text(), &message);
     }
-    if policy == "RequireDualStack" && available < 2 {
-        findings.invalid(at, policy, "this cluster is not configured for dual-stack services");
+    if policy.read() == Some(IPFamilyPolicy::RequireDualStack) && available < 2 {
+        policy.invalid("this cluster is not configured for dual-stack services", findings);
     }
 }
 
 /// The families that a Service names, and those of the addresses that it names.
-fn requested<'a>(spec: &'a Value, available: &[&str], findings: &mut Findings) -> Vec<&'a str> {
-    let mut families: Vec<_> = items(spec, "ipFamilies").iter().filter_map(Value::as_str).collect();
-    for (index, family) in families.iter().enumerate().filter(|(_, family)| !available.contains(family)) {
-        findings.invalid(SPEC.field("ipFamilies").index(index), *family, "not configured on this cluster");
+fn requested<'a>(spec: &'a Cursor<'a, ServiceSpec>, available: &[&str], findings: &mut Findings) -> Vec<&'a str> {
+    let (named, addresses) = (spec.field(ServiceSpec::IP_FAMILIES), spec.field(ServiceSpec::CLUSTER_IPS));
+    for family in named.items().filter(|family| !available.contains(&family.text())) {
+        family.invalid("not configured on this cluster", findings);
     }
-    let (at, addresses) = (SPEC.field("clusterIPs"), &spec["clusterIPs"]);
-    for (index, address) in parse_all(spec, "clusterIPs").into_iter().enumerate().skip(families.len()) {
+    let mut families: Vec<&str> = named.cast::<ListOf<String>>().read().iter().collect();
+    let parsed = addresses.iter().filter_map(|address| address.trim().parse().ok());
+    for (index, address) in parsed.enumerate().skip(families.len()) {
         let family = Family::of(address).name();
         if !available.contains(&family) {
-            findings.invalid(at.index(index), addresses, &format!("{family} is not configured on this cluster"));
+            let message = format!("{family} is not configured on this cluster");
+            findings.invalid(addresses.at.index(index), addresses.value, &message);
         } else if families.contains(&family) {
-            findings.invalid(at, addresses, "may specify no more than one IP for each IP family");
+            addresses.invalid("may specify no more than one IP for each IP family", findings);
         }
         families.push(family);
     }

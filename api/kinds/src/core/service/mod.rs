@@ -12,11 +12,17 @@ pub use exposure::{
 };
 pub use families::assign_families;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{
+    ClientIPConfig, LoadBalancerIngress, LoadBalancerStatus, Protocol, Service, ServiceAffinity,
+    ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServicePort, ServiceSpec, ServiceStatus, ServiceType,
+};
+use api_types::meta::ObjectMeta;
+use api_types::{View, typed};
 
-use self::exposure::{is_reachable_from_outside, kind};
+use self::exposure::Exposure;
+use crate::defaults::Defaults;
 use crate::kind::{column, keep_all_but_status, set_generation, status, wide};
-use crate::path::{default, default_text, each_mut, part, remove, set, text};
 use crate::{Kind, Strategy, names};
 
 /// Service.
@@ -39,10 +45,11 @@ pub static SERVICE: Kind = Kind {
     strategy: Strategy {
         default: set_defaults,
         prepare_create: |object| {
-            if let Some(metadata) = object["metadata"].as_object_mut() {
-                metadata.remove("generation");
+            let service = Service::of_mut(object);
+            if let Some(metadata) = service.get_mut(Service::METADATA) {
+                metadata.remove(ObjectMeta::GENERATION);
             }
-            set(object, "status", json!({"loadBalancer": {}}));
+            service.set_status(typed!(ServiceStatus { load_balancer: {} }));
             families::prepare(object, None);
         },
         prepare_update: |new, old| {
@@ -51,7 +58,7 @@ pub static SERVICE: Kind = Kind {
         },
         prepare_status: |new, old| {
             keep_all_but_status(new, old);
-            if let Some(generation) = old["metadata"]["generation"].as_i64() {
+            if let Some(generation) = Service::of(old).metadata().generation() {
                 set_generation(new, generation);
             }
         },
@@ -71,8 +78,8 @@ pub static SERVICE: Kind = Kind {
     ],
     cells: printing::cells,
     selectable: &[
-        ("spec.clusterIP", |o| text(&o["spec"], "clusterIP").to_owned()),
-        ("spec.type", |o| text(&o["spec"], "type").to_owned()),
+        ("spec.clusterIP", |service| Service::of(service).spec().cluster_ip().to_owned()),
+        ("spec.type", |service| Service::of(service).spec().text(ServiceSpec::TYPE).unwrap_or_default().to_owned()),
     ],
     // Since 1.36 a Service's name need not start with a letter (KEP-5311).
     name_rule: names::dns1123_label,
@@ -80,47 +87,54 @@ pub static SERVICE: Kind = Kind {
     ..Kind::BASE
 };
 
+/// How long a client stays with its endpoint: three hours, as in Kubernetes.
+const AFFINITY_TIMEOUT_S: i64 = 10_800;
+
 fn set_defaults(object: &mut Value) {
-    let Some(spec) = part(object, "spec") else { return };
-    default_text(spec, "type", "ClusterIP");
-    default_text(spec, "sessionAffinity", "None");
-    match text(spec, "sessionAffinity") {
-        "None" => drop(remove(spec, "sessionAffinityConfig")),
-        "ClientIP" if !spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].is_number() => {
-            set(spec, "sessionAffinityConfig", json!({"clientIP": {"timeoutSeconds": 10_800}}));
+    let service = Service::of_mut(object);
+    let Some(spec) = service.get_mut(Service::SPEC) else { return };
+    spec.default_text(ServiceSpec::TYPE, ServiceType::ClusterIP);
+    spec.default_text(ServiceSpec::SESSION_AFFINITY, ServiceAffinity::None);
+    match spec.session_affinity() {
+        Some(ServiceAffinity::None) => drop(spec.remove(ServiceSpec::SESSION_AFFINITY_CONFIG)),
+        Some(ServiceAffinity::ClientIP) => {
+            spec.session_affinity_config_mut()
+                .client_ip_mut()
+                .set_default(ClientIPConfig::TIMEOUT_SECONDS, AFFINITY_TIMEOUT_S);
         }
-        _ => {}
+        None => {}
     }
-    for port in each_mut(spec, "ports") {
-        default_text(port, "protocol", "TCP");
-        if port.get("targetPort").is_none_or(|t| t.is_null() || *t == 0 || *t == "") {
-            let number = port["port"].clone();
-            set(port, "targetPort", number);
+    for port in spec.each_mut(ServiceSpec::PORTS) {
+        port.default_text(ServicePort::PROTOCOL, Protocol::Tcp);
+        let target = port.target_port();
+        if !target.is_present() || target.as_int() == Some(0) || target.as_str() == Some("") {
+            port.set_target_port(port.port());
         }
     }
-    traffic(object);
-    let Some(status) = part(object, "status").and_then(|s| part(s, "loadBalancer")) else { return };
-    for ingress in each_mut(status, "ingress").filter(|i| !text(i, "ip").is_empty()) {
-        default(ingress, "ipMode", || "VIP".into());
+    traffic(spec);
+    let balancer = service.get_mut(Service::STATUS).and_then(|status| status.get_mut(ServiceStatus::LOAD_BALANCER));
+    let Some(balancer) = balancer else { return };
+    for ingress in balancer.each_mut(LoadBalancerStatus::INGRESS).filter(|ingress| !ingress.ip().is_empty()) {
+        ingress.set_default(LoadBalancerIngress::IP_MODE, "VIP");
     }
 }
 
-fn traffic(object: &mut Value) {
-    let (outside, kind) = (is_reachable_from_outside(object), kind(object).to_owned());
-    let Some(spec) = part(object, "spec") else { return };
-    if outside {
-        default_text(spec, "externalTrafficPolicy", "Cluster");
+fn traffic(spec: &mut ServiceSpec) {
+    if spec.is_reachable_from_outside() {
+        spec.default_text(ServiceSpec::EXTERNAL_TRAFFIC_POLICY, ServiceExternalTrafficPolicy::Cluster);
     }
-    if matches!(kind.as_str(), "ClusterIP" | "NodePort" | "LoadBalancer") {
-        default(spec, "internalTrafficPolicy", || "Cluster".into());
+    if spec.is_proxied() {
+        spec.set_default(ServiceSpec::INTERNAL_TRAFFIC_POLICY, ServiceInternalTrafficPolicy::Cluster);
     }
-    if kind == "LoadBalancer" {
-        default(spec, "allocateLoadBalancerNodePorts", || true.into());
+    if spec.is(ServiceType::LoadBalancer) {
+        spec.set_default(ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS, true);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     pub(super) fn families(service: &mut Value) -> crate::Causes {

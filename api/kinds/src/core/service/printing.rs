@@ -1,51 +1,53 @@
 //! Table columns of a Service.
 
 use api_json::Value;
+use api_types::View;
+use api_types::core::{Service, ServicePort, ServiceSpec, ServiceType};
 
-use super::exposure::kind;
 use crate::Cell;
 use crate::kind::age;
-use crate::path::{integer, items, text};
 use crate::selector::Selector;
 
 pub(super) fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
-    let spec = &object["spec"];
-    let ports: Vec<String> = items(spec, "ports")
-        .iter()
-        .map(|port| match integer(port, "nodePort") {
-            0 => format!("{}/{}", integer(port, "port"), text(port, "protocol")),
-            node => format!("{}:{node}/{}", integer(port, "port"), text(port, "protocol")),
-        })
-        .collect();
+    let service = Service::of(object);
+    let spec = service.spec();
+    let ports: Vec<String> = spec.ports().iter().map(port).collect();
     let none = |text: String| if text.is_empty() { "<none>".to_owned() } else { text };
-    let address = items(spec, "clusterIPs").first().and_then(Value::as_str).unwrap_or_default();
     vec![
-        kind(object).into(),
-        none(address.to_owned()).into(),
-        external(object).into(),
+        spec.text(ServiceSpec::TYPE).unwrap_or_default().into(),
+        none(spec.cluster_ips().first().unwrap_or_default().to_owned()).into(),
+        external(service).into(),
         none(ports.join(",")).into(),
         age(object, now_us),
-        none(Selector::from_map(&spec["selector"]).to_string()).into(),
+        none(Selector::from_map(spec.selector().json()).to_string()).into(),
     ]
 }
 
-fn external(object: &Value) -> String {
-    let chosen = || items(&object["spec"], "externalIPs").iter().filter_map(Value::as_str);
-    match kind(object) {
-        "ExternalName" => text(&object["spec"], "externalName").to_owned(),
-        "LoadBalancer" => {
-            let mut assigned: Vec<&str> = items(&object["status"]["loadBalancer"], "ingress")
-                .iter()
-                .map(|point| if text(point, "ip").is_empty() { text(point, "hostname") } else { text(point, "ip") })
+fn port(port: &ServicePort) -> String {
+    let (number, protocol) = (port.port().unwrap_or(0), port.text(ServicePort::PROTOCOL).unwrap_or_default());
+    match port.node_port().unwrap_or(0) {
+        0 => format!("{number}/{protocol}"),
+        node => format!("{number}:{node}/{protocol}"),
+    }
+}
+
+fn external(service: &Service) -> String {
+    let chosen = service.spec().external_ips();
+    match service.spec().type_() {
+        Some(ServiceType::ExternalName) => service.spec().external_name().to_owned(),
+        Some(ServiceType::LoadBalancer) => {
+            let points = service.status().load_balancer().ingress().iter();
+            let mut assigned: Vec<&str> = points
+                .map(|point| if point.ip().is_empty() { point.hostname() } else { point.ip() })
                 .filter(|address| !address.is_empty())
                 .collect();
             assigned.sort_unstable();
             assigned.dedup();
-            assigned.extend(chosen());
+            assigned.extend(chosen);
             if assigned.is_empty() { "<pending>".to_owned() } else { assigned.join(",") }
         }
-        _ if chosen().next().is_some() => chosen().collect::<Vec<_>>().join(","),
-        _ => "<none>".to_owned(),
+        _ if chosen.is_empty() => "<none>".to_owned(),
+        _ => chosen.iter().collect::<Vec<_>>().join(","),
     }
 }
 

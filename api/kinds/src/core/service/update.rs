@@ -3,150 +3,149 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
+use api_types::core::{LoadBalancerStatus, Service, ServicePort, ServiceSpec, ServiceType};
+use api_types::{Field, View};
 
-use super::exposure::{
-    has_cluster_ip, has_health_check, is_headless, is_reachable_from_outside, kind, may_have_node_ports,
-};
-use super::validate::SPEC;
+use super::exposure::Exposure;
 use crate::Causes;
+use crate::defaults::Defaults;
 use crate::equality::same;
-use crate::findings::Findings;
+use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::keep_status;
-use crate::path::{each_mut, integer, items, part, remove, set, text};
+use crate::validation::{Cursor, findings_of};
 
 /// Keeps the status, what was allotted and the client does not mention, and drops what the type no longer has.
 pub(super) fn prepare(new: &mut Value, old: &Value) {
     keep_status(new, old);
-    keep_allotted(new, old);
-    drop_dependent(new, old);
-    if kind(new) != "LoadBalancer"
-        && let Some(status) = part(new, "status")
+    let (new, old) = (Service::of_mut(new), Service::of(old).spec());
+    keep_allotted(new.spec_mut(), old);
+    drop_dependent(new.spec_mut(), old);
+    if !new.spec().is(ServiceType::LoadBalancer)
+        && let Some(status) = new.get_mut(Service::STATUS)
     {
-        set(status, "loadBalancer", api_json::json!({}));
+        status.set_load_balancer(LoadBalancerStatus::default());
     }
 }
 
-fn keep_allotted(new: &mut Value, old: &Value) {
-    let both = has_cluster_ip(new) && has_cluster_ip(old);
-    if both && text(&new["spec"], "clusterIP").is_empty() {
-        copy(new, old, "clusterIP");
-        copy(new, old, "clusterIPs");
-    } else if !text(&new["spec"], "clusterIP").is_empty() && new["spec"]["clusterIPs"] == old["spec"]["clusterIPs"] {
-        // Only the older of the two fields was changed.
-        let address = new["spec"]["clusterIP"].clone();
-        if new["spec"]["clusterIPs"][0] != address {
-            set(&mut new["spec"], "clusterIPs", api_json::json!([address]));
+fn keep_allotted(new: &mut ServiceSpec, old: &ServiceSpec) {
+    if new.cluster_ip().is_empty() {
+        if new.has_cluster_ip() && old.has_cluster_ip() {
+            keep(new, old, ServiceSpec::CLUSTER_IP);
+            keep(new, old, ServiceSpec::CLUSTER_IPS);
         }
+    } else if new.cluster_ips() == old.cluster_ips() && new.cluster_ips().first() != Some(new.cluster_ip()) {
+        // Only the older of the two fields was changed.
+        new.set_cluster_ips([new.cluster_ip().to_owned()]);
     }
-    if may_have_node_ports(new) && may_have_node_ports(old) {
+    if new.may_have_node_ports() && old.may_have_node_ports() {
         keep_node_ports(new, old);
     }
-    if has_health_check(new) && has_health_check(old) && integer(&new["spec"], "healthCheckNodePort") == 0 {
-        copy(new, old, "healthCheckNodePort");
+    if new.has_health_check() && old.has_health_check() && new.health_check_node_port().unwrap_or(0) == 0 {
+        keep(new, old, ServiceSpec::HEALTH_CHECK_NODE_PORT);
     }
+}
+
+/// Takes a field from the old spec, if that has it.
+fn keep<T>(new: &mut ServiceSpec, old: &ServiceSpec, field: Field<ServiceSpec, T>) {
+    if old.has(field) {
+        new.copy_from(old, field);
+    }
+}
+
+fn node_port(port: &ServicePort) -> i64 {
+    port.node_port().unwrap_or(0)
 }
 
 /// Ports that name no number on the nodes keep theirs. They are the same port by name, or else by number and protocol.
-fn keep_node_ports(new: &mut Value, old: &Value) {
-    let Some(ports) = new["spec"]["ports"].as_array_mut() else { return };
-    let by_name = |port: &Value| (text(port, "name").to_owned(), 0_i64);
-    let by_place = |port: &Value| (text(port, "protocol").to_owned(), integer(port, "port"));
-    let on_nodes = |port: &Value, number: i64| (text(port, "protocol").to_owned(), number);
-    let mut taken: BTreeSet<_> = ports.iter().map(|port| on_nodes(port, integer(port, "nodePort"))).collect();
-    for key in [&by_name as &dyn Fn(&Value) -> (String, i64), &by_place] {
+fn keep_node_ports(new: &mut ServiceSpec, old: &ServiceSpec) {
+    let Some(ports) = new.get_mut(ServiceSpec::PORTS) else { return };
+    let with_protocol =
+        |port: &ServicePort, number: i64| (port.text(ServicePort::PROTOCOL).unwrap_or_default().to_owned(), number);
+    let by_name = |port: &ServicePort| (port.name().to_owned(), 0_i64);
+    let by_place = |port: &ServicePort| with_protocol(port, port.port().unwrap_or(0));
+    let mut taken: BTreeSet<_> = ports.iter().map(|port| with_protocol(port, node_port(port))).collect();
+    for key in [&by_name as &dyn Fn(&ServicePort) -> (String, i64), &by_place] {
         // In reverse, so that the first of several counts.
-        let before = items(&old["spec"], "ports").iter().rev();
-        let before: BTreeMap<_, _> = before.map(|port| (key(port), integer(port, "nodePort"))).collect();
-        for port in ports.iter_mut().filter(|port| integer(port, "nodePort") == 0) {
+        let before: BTreeMap<_, _> = old.ports().iter().rev().map(|port| (key(port), node_port(port))).collect();
+        for port in ports.iter_mut().filter(|port| node_port(port) == 0) {
             let number = before.get(&key(port)).copied().unwrap_or(0);
-            if number != 0 && taken.insert(on_nodes(port, number)) {
-                set(port, "nodePort", number.into());
+            if number != 0 && taken.insert(with_protocol(port, number)) {
+                port.set_node_port(number);
             }
         }
     }
 }
 
-fn copy(new: &mut Value, old: &Value, field: &str) {
-    if let Some(value) = old["spec"].get(field) {
-        set(&mut new["spec"], field, value.clone());
-    }
-}
-
 /// What belongs to the old type alone, and came back unchanged, goes with it.
-fn drop_dependent(new: &mut Value, old: &Value) {
-    let unchanged = |new: &Value, field: &str| same(&new["spec"][field], &old["spec"][field]);
-    let addressed = |object: &Value| kind(object) != "ExternalName";
-    if addressed(old) && !addressed(new) {
-        if unchanged(new, "clusterIP") && unchanged(new, "clusterIPs") {
-            remove(&mut new["spec"], "clusterIP");
-            remove(&mut new["spec"], "clusterIPs");
+fn drop_dependent(new: &mut ServiceSpec, old: &ServiceSpec) {
+    if !old.is(ServiceType::ExternalName) && new.is(ServiceType::ExternalName) {
+        if is_unchanged(new, old, ServiceSpec::CLUSTER_IP) && is_unchanged(new, old, ServiceSpec::CLUSTER_IPS) {
+            new.remove(ServiceSpec::CLUSTER_IP);
+            new.remove(ServiceSpec::CLUSTER_IPS);
         }
-        for field in ["ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"] {
-            drop_if(unchanged(new, field), new, field);
+        drop_unchanged(new, old, ServiceSpec::IP_FAMILIES);
+        drop_unchanged(new, old, ServiceSpec::IP_FAMILY_POLICY);
+        drop_unchanged(new, old, ServiceSpec::INTERNAL_TRAFFIC_POLICY);
+    }
+    if old.may_have_node_ports() && !new.may_have_node_ports() {
+        let before: BTreeSet<i64> = old.ports().iter().map(node_port).collect();
+        if new.ports().iter().map(node_port).all(|number| number == 0 || before.contains(&number)) {
+            new.each_mut(ServiceSpec::PORTS).for_each(|port| drop(port.remove(ServicePort::NODE_PORT)));
         }
     }
-    if may_have_node_ports(old) && !may_have_node_ports(new) {
-        let before: BTreeSet<i64> = items(&old["spec"], "ports").iter().map(|p| integer(p, "nodePort")).collect();
-        let known =
-            items(&new["spec"], "ports").iter().map(|p| integer(p, "nodePort")).all(|n| n == 0 || before.contains(&n));
-        if known {
-            each_mut(&mut new["spec"], "ports").for_each(|port| drop(remove(port, "nodePort")));
-        }
+    if old.has_health_check() && !new.has_health_check() {
+        drop_unchanged(new, old, ServiceSpec::HEALTH_CHECK_NODE_PORT);
     }
-    drop_if(
-        has_health_check(old) && !has_health_check(new) && unchanged(new, "healthCheckNodePort"),
-        new,
-        "healthCheckNodePort",
-    );
-    if kind(old) == "LoadBalancer" && kind(new) != "LoadBalancer" {
-        for field in ["allocateLoadBalancerNodePorts", "loadBalancerClass"] {
-            drop_if(unchanged(new, field), new, field);
-        }
+    if old.is(ServiceType::LoadBalancer) && !new.is(ServiceType::LoadBalancer) {
+        drop_unchanged(new, old, ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS);
+        drop_unchanged(new, old, ServiceSpec::LOAD_BALANCER_CLASS);
     }
-    let closed = is_reachable_from_outside(old) && !is_reachable_from_outside(new);
-    drop_if(closed && unchanged(new, "externalTrafficPolicy"), new, "externalTrafficPolicy");
+    if old.is_reachable_from_outside() && !new.is_reachable_from_outside() {
+        drop_unchanged(new, old, ServiceSpec::EXTERNAL_TRAFFIC_POLICY);
+    }
 }
 
-fn drop_if(gone: bool, new: &mut Value, field: &str) {
-    if gone {
-        remove(&mut new["spec"], field);
+fn is_unchanged<T>(new: &ServiceSpec, old: &ServiceSpec, field: Field<ServiceSpec, T>) -> bool {
+    same(new.json_at(field), old.json_at(field))
+}
+
+fn drop_unchanged<T>(new: &mut ServiceSpec, old: &ServiceSpec, field: Field<ServiceSpec, T>) {
+    if is_unchanged(new, old, field) {
+        new.remove(field);
     }
 }
 
 /// Findings about an update of a Service.
 pub(super) fn validate(new: &Value, old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    if kind(new) != "ExternalName" && kind(old) != "ExternalName" && !(is_headless(new) && is_headless(old)) {
-        addresses(&new["spec"], &old["spec"], &mut findings);
-    }
-    if kind(new) == "LoadBalancer"
-        && kind(old) == "LoadBalancer"
-        && !same(&new["spec"]["loadBalancerClass"], &old["spec"]["loadBalancerClass"])
-    {
-        let class = &new["spec"]["loadBalancerClass"];
-        findings.invalid(SPEC.field("loadBalancerClass"), class, "may not change once set");
-    }
-    let port = |object: &Value| integer(&object["spec"], "healthCheckNodePort");
-    if has_health_check(new) && has_health_check(old) && port(old) != 0 && port(new) != port(old) {
-        findings.forbidden(SPEC.field("healthCheckNodePort"), "field is immutable");
-    }
-    findings.done()
+    findings_of::<Service>(new, |service, findings| {
+        let (new, old) = (service.field(Service::SPEC), Service::of(old).spec());
+        let both = |holds: fn(&ServiceSpec) -> bool| holds(&new) && holds(old);
+        if both(|spec| !spec.is(ServiceType::ExternalName)) && !both(Exposure::is_headless) {
+            addresses(new, old, findings);
+        }
+        if both(|spec| spec.is(ServiceType::LoadBalancer)) && new.load_balancer_class() != old.load_balancer_class() {
+            new.field(ServiceSpec::LOAD_BALANCER_CLASS).invalid("may not change once set", findings);
+        }
+        let (port, before) =
+            (new.field(ServiceSpec::HEALTH_CHECK_NODE_PORT), old.health_check_node_port().unwrap_or(0));
+        if both(Exposure::has_health_check) && before != 0 && port.integer() != before {
+            findings.forbidden(port.at, IMMUTABLE);
+        }
+    })
 }
 
-fn addresses(new: &Value, old: &Value, findings: &mut Findings) {
-    let (after, before) = (items(new, "clusterIPs"), items(old, "clusterIPs"));
-    let at = SPEC.field("clusterIPs");
-    if after.is_empty() && !before.is_empty() {
-        findings.invalid(at.index(0), &api_json::json!([]), "primary clusterIP can not be unset");
+fn addresses(new: Cursor<'_, ServiceSpec>, old: &ServiceSpec, findings: &mut Findings) {
+    let (addresses, families) = (new.field(ServiceSpec::CLUSTER_IPS), new.field(ServiceSpec::IP_FAMILIES));
+    if addresses.is_empty() && !old.cluster_ips().is_empty() {
+        findings.invalid(addresses.at.index(0), &Value::Array(Vec::new()), "primary clusterIP can not be unset");
     }
-    for (index, (after, before)) in after.iter().zip(before).enumerate() {
-        if after != before {
-            findings.invalid(at.index(index), &new["clusterIPs"], "may not change once set");
+    for (address, before) in addresses.items().zip(old.cluster_ips()) {
+        if address.text() != before {
+            findings.invalid(address.at, addresses.value, "may not change once set");
         }
     }
-    let (after, before) = (items(new, "ipFamilies"), items(old, "ipFamilies"));
-    if before.iter().zip(after).any(|(before, after)| before != after) {
-        findings.invalid(SPEC.field("ipFamilies").index(0), &new["ipFamilies"], "may not change once set");
+    if families.iter().zip(old.ip_families()).any(|(after, before)| after != before) {
+        findings.invalid(families.at.index(0), families.value, "may not change once set");
     }
 }
 
@@ -180,8 +179,8 @@ mod tests {
         let check = |before: Value, after: Value, expected: &[i64]| {
             let old = json!({"spec": {"type": "NodePort", "ports": before}});
             let mut new = json!({"spec": {"type": "NodePort", "ports": after}});
-            keep_node_ports(&mut new, &old);
-            let found: Vec<i64> = items(&new["spec"], "ports").iter().map(|port| integer(port, "nodePort")).collect();
+            keep_node_ports(Service::of_mut(&mut new).spec_mut(), Service::of(&old).spec());
+            let found: Vec<i64> = Service::of(&new).spec().ports().iter().map(node_port).collect();
             assert_eq!(found, expected, "{new}");
         };
         let both = json!([port("t", "TCP", 53, 30_053), port("u", "UDP", 53, 30_053)]);

@@ -1,270 +1,237 @@
 //! Validation of a Service.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
-use api_json::{Value, json};
+use api_json::Value;
+use api_types::core::{
+    ClientIPConfig, IPFamily, LoadBalancerIngress, LoadBalancerStatus, Service, ServiceAffinity, ServicePort,
+    ServiceSpec, ServiceStatus, ServiceType, SessionAffinityConfig,
+};
+use api_types::{View, typed};
 
-use super::exposure::{has_health_check, is_headless, is_reachable_from_outside, kind};
-use crate::core::endpoints::{endpoint_ip, protocol};
+use super::exposure::Exposure;
+use crate::core::endpoints::{endpoint_ip, port_name, protocols};
 use crate::findings::Findings;
-use crate::path::{Path, count, has, integer, items, text};
+use crate::meta;
 use crate::pod::{check_port, check_port_number};
-use crate::{Causes, meta, names};
+use crate::validation::{Cursor, findings_of};
+use crate::{Causes, names};
 
-pub(super) const SPEC: Path<'static> = Path::root("spec");
-const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 const DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameZone", "PreferSameNode"];
 const AFFINITY_SECONDS_MAX: i64 = 86_400;
 
 /// Findings about a Service.
 pub(super) fn service(object: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let spec = &object["spec"];
-    let headless = is_headless(object);
-    if count(spec, "ports") == 0 && !headless && kind(object) != "ExternalName" {
-        findings.required(SPEC.field("ports"), "");
-    }
-    by_type(object, &mut findings);
-    ports(object, &mut findings);
-    meta::labels(spec, SPEC, "selector", &mut findings);
-    affinity(spec, &mut findings);
-    addresses(object, &mut findings);
-    let list = SPEC.field("externalIPs");
-    for (index, ip) in items(spec, "externalIPs").iter().filter_map(Value::as_str).enumerate() {
-        let messages = names::legacy_ip_address(ip);
-        if messages.is_empty() {
-            endpoint_ip(ip, list.index(index), &mut findings);
+    findings_of::<Service>(object, |service, findings| {
+        let spec = service.field(Service::SPEC);
+        if spec.has_cluster_ip() {
+            spec.field(ServiceSpec::PORTS).require("", findings);
         }
-        findings.names(list.index(index), ip, messages);
-    }
-    match kind(object) {
-        "" => findings.required(SPEC.field("type"), ""),
-        kind => findings.one_of(SPEC.field("type"), kind, TYPES),
-    }
-    balancing(object, &mut findings);
-    traffic(object, &mut findings);
-    findings.done()
+        by_type(spec, findings);
+        ports(spec, findings);
+        meta::validate_labels(spec.field(ServiceSpec::SELECTOR), findings);
+        affinity(spec, findings);
+        if !spec.is(ServiceType::ExternalName) {
+            addresses(spec, findings);
+        }
+        for ip in spec.field(ServiceSpec::EXTERNAL_IPS).items() {
+            let messages = names::legacy_ip_address(ip.text());
+            if messages.is_empty() {
+                endpoint_ip(ip.text(), ip.at, findings);
+            }
+            findings.names(ip.at, ip.text(), messages);
+        }
+        spec.field(ServiceSpec::TYPE).required_known(findings);
+        balancing(spec, findings);
+        traffic(spec, findings);
+    })
 }
 
-fn by_type(object: &Value, findings: &mut Findings) {
-    let spec = &object["spec"];
-    match kind(object) {
-        kind @ ("LoadBalancer" | "NodePort") if is_headless(object) => {
+fn by_type(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
+    match spec.type_() {
+        Some(kind @ (ServiceType::LoadBalancer | ServiceType::NodePort)) if spec.is_headless() => {
             let message = format!("may not be set to 'None' for {kind} services");
-            findings.invalid(SPEC.field("clusterIPs").index(0), "None", &message);
+            findings.invalid(spec.at.child(ServiceSpec::CLUSTER_IPS).index(0), "None", &message);
         }
-        "ExternalName" => {
-            for field in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
-                if has(spec, field) && spec[field].as_array().is_none_or(|list| !list.is_empty()) {
-                    findings.forbidden(SPEC.field(field), "may not be set for ExternalName services");
+        Some(ServiceType::ExternalName) => {
+            const NEVER: &str = "may not be set for ExternalName services";
+            for list in [spec.field(ServiceSpec::CLUSTER_IPS), spec.field(ServiceSpec::IP_FAMILIES).cast()] {
+                if !list.is_empty() {
+                    list.forbid(NEVER, findings);
                 }
             }
-            let name = text(spec, "externalName");
-            match name.strip_suffix('.').unwrap_or(name) {
-                "" => findings.required(SPEC.field("externalName"), ""),
-                name => findings.names(SPEC.field("externalName"), name, names::dns1123_subdomain(name)),
+            spec.field(ServiceSpec::IP_FAMILY_POLICY).forbid(NEVER, findings);
+            let name = spec.field(ServiceSpec::EXTERNAL_NAME);
+            match name.text().strip_suffix('.').unwrap_or(name.text()) {
+                "" => findings.required(name.at, ""),
+                host => findings.names(name.at, host, names::dns1123_subdomain(host)),
             }
         }
         _ => {}
     }
 }
 
-fn ports(object: &Value, findings: &mut Findings) {
-    let ports = items(&object["spec"], "ports");
-    let list = SPEC.field("ports");
-    let mut names_seen = BTreeSet::new();
-    for (index, port) in ports.iter().enumerate() {
-        let at = list.index(index);
-        match text(port, "name") {
-            "" if ports.len() > 1 => findings.required(at.field("name"), ""),
-            "" => {}
-            name => {
-                findings.names(at.field("name"), name, names::dns1123_label(name));
-                if names_seen.contains(&name) {
-                    findings.duplicate(at.field("name"), name);
-                }
-                names_seen.insert(name);
-            }
+fn ports(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
+    let ports = spec.field(ServiceSpec::PORTS);
+    let mut names = BTreeSet::new();
+    for port in ports.items() {
+        let name = port.field(ServicePort::NAME);
+        port_name(name, ports.len(), findings);
+        if !name.is_blank() && !names.insert(port.read().name()) {
+            findings.duplicate(name.at, name.text());
         }
-        check_port_number(at.field("port"), integer(port, "port"), findings);
-        protocol(port, at, findings);
-        check_port(at.field("targetPort"), &port["targetPort"], findings);
+        check_port_number(port.field(ServicePort::PORT), findings);
+        protocols(port.field(ServicePort::PROTOCOL), port.field(ServicePort::APP_PROTOCOL), findings);
+        check_port(port.field(ServicePort::TARGET_PORT), findings);
     }
     let (mut own, mut of_nodes) = (BTreeSet::new(), BTreeSet::new());
-    for (index, port) in ports.iter().enumerate() {
-        let at = list.index(index);
-        let (number, node, protocol) = (integer(port, "port"), integer(port, "nodePort"), text(port, "protocol"));
-        if node != 0 {
-            if kind(object) == "ClusterIP" {
-                findings.forbidden(at.field("nodePort"), "may not be used when `type` is 'ClusterIP'");
+    for port in ports.items() {
+        let (number, node) = (port.port().unwrap_or(0), port.field(ServicePort::NODE_PORT));
+        let protocol = port.read().text(ServicePort::PROTOCOL).unwrap_or_default();
+        if node.integer() != 0 {
+            if spec.is(ServiceType::ClusterIP) {
+                node.forbid("may not be used when `type` is 'ClusterIP'", findings);
             }
-            if of_nodes.contains(&(node, protocol)) {
-                findings.duplicate(at.field("nodePort"), node);
+            if !of_nodes.insert((node.integer(), protocol)) {
+                findings.duplicate(node.at, node.integer());
             }
-            of_nodes.insert((node, protocol));
         }
-        if own.contains(&(number, protocol)) {
-            findings.duplicate(at, &json!({"port": number, "protocol": protocol}));
+        if !own.insert((number, protocol)) {
+            let mut shown = typed!(ServicePort { port: number });
+            shown.copy_from(&port, ServicePort::PROTOCOL);
+            findings.duplicate(port.at, shown.json());
         }
-        own.insert((number, protocol));
     }
 }
 
-fn affinity(spec: &Value, findings: &mut Findings) {
-    let affinity = text(spec, "sessionAffinity");
-    match affinity {
-        "" => findings.required(SPEC.field("sessionAffinity"), ""),
-        affinity => findings.one_of(SPEC.field("sessionAffinity"), affinity, &["ClientIP", "None"]),
-    }
-    if affinity == "ClientIP" {
-        let seconds = integer(&spec["sessionAffinityConfig"]["clientIP"], "timeoutSeconds");
-        if !(1..=AFFINITY_SECONDS_MAX).contains(&seconds) {
-            let at = SPEC.field("sessionAffinityConfig");
-            let at = at.field("clientIP");
+fn affinity(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
+    let affinity = spec.field(ServiceSpec::SESSION_AFFINITY);
+    affinity.required_known(findings);
+    if affinity.read() == Some(ServiceAffinity::ClientIP) {
+        let config = spec.field(ServiceSpec::SESSION_AFFINITY_CONFIG);
+        let client_ip = config.field(SessionAffinityConfig::CLIENT_IP);
+        let seconds = client_ip.field(ClientIPConfig::TIMEOUT_SECONDS);
+        if !(1..=AFFINITY_SECONDS_MAX).contains(&seconds.integer()) {
             let message = format!("must be greater than 0 and less than {AFFINITY_SECONDS_MAX}");
-            findings.invalid(at.field("timeoutSeconds"), seconds, &message);
+            findings.invalid(seconds.at, seconds.integer(), &message);
         }
     }
 }
 
 /// Addresses and families of addresses.
-fn addresses(object: &Value, findings: &mut Findings) {
-    if kind(object) == "ExternalName" {
-        return;
-    }
-    let spec = &object["spec"];
-    let list = SPEC.field("clusterIPs");
-    let all: Vec<&str> = items(spec, "clusterIPs").iter().filter_map(Value::as_str).collect();
-    match (text(spec, "clusterIP"), all.first()) {
-        ("", Some(_)) => findings.invalid(list, &spec["clusterIPs"], "must be empty when `clusterIP` is not specified"),
+fn addresses(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
+    let (all, families) = (spec.field(ServiceSpec::CLUSTER_IPS), spec.field(ServiceSpec::IP_FAMILIES));
+    match (spec.cluster_ip(), all.first()) {
+        ("", Some(_)) => all.invalid("must be empty when `clusterIP` is not specified", findings),
         ("", None) => {}
-        (_, None) => findings.required(list, ""),
-        (address, Some(first)) if address != *first => {
-            findings.invalid(list, &spec["clusterIPs"], "first value must match `clusterIP`");
-        }
+        (_, None) => findings.required(all.at, ""),
+        (address, Some(first)) if address != first => all.invalid("first value must match `clusterIP`", findings),
         _ => {}
     }
-    let at = SPEC.field("ipFamilies");
-    let families: Vec<&str> = items(spec, "ipFamilies").iter().filter_map(Value::as_str).collect();
     let mut seen = BTreeSet::new();
-    for (index, family) in families.iter().enumerate() {
-        findings.one_of(at.index(index), family, &["IPv4", "IPv6"]);
-        if !seen.insert(family) {
-            findings.duplicate(at.index(index), *family);
+    for family in families.items() {
+        family.one_of(&["IPv4", "IPv6"], findings);
+        if !seen.insert(family.text()) {
+            findings.duplicate(family.at, family.text());
         }
     }
-    if has(spec, "ipFamilyPolicy") {
-        let supported = ["PreferDualStack", "RequireDualStack", "SingleStack"];
-        findings.one_of(SPEC.field("ipFamilyPolicy"), text(spec, "ipFamilyPolicy"), &supported);
-    }
-    if all.first() == Some(&"None") {
+    spec.field(ServiceSpec::IP_FAMILY_POLICY).known(findings);
+    if all.first() == Some("None") {
         if all.len() > 1 {
-            findings.invalid(list, &spec["clusterIPs"], "'None' must be the first and only value");
+            all.invalid("'None' must be the first and only value", findings);
         }
         return;
     }
-    for (index, address) in all.iter().enumerate() {
-        findings.names(list.index(index), address, names::legacy_ip_address(address));
-        let family = families.get(index).copied().unwrap_or_default();
-        if matches!((family, address.contains(':')), ("IPv4", true) | ("IPv6", false))
-            && names::legacy_ip_address(address).is_empty()
-        {
-            let message = format!("expected an {family} value as indicated by `ipFamilies[{index}]`");
-            findings.invalid(list.index(index), *address, &message);
+    for (index, address) in all.items().enumerate() {
+        let messages = names::legacy_ip_address(address.text());
+        let other = if address.text().contains(':') { IPFamily::IPv4 } else { IPFamily::IPv6 };
+        if messages.is_empty() && families.read().get(index) == Some(Some(other)) {
+            address.invalid(&format!("expected an {other} value as indicated by `ipFamilies[{index}]`"), findings);
         }
+        findings.names(address.at, address.text(), messages);
     }
     if all.len() > 2 {
-        findings.invalid(list, &spec["clusterIPs"], "may only hold up to 2 values");
+        all.invalid("may only hold up to 2 values", findings);
     }
 }
 
-fn balancing(object: &Value, findings: &mut Findings) {
-    let spec = &object["spec"];
-    let balanced = kind(object) == "LoadBalancer";
+fn balancing(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     const ONLY: &str = "may only be used when `type` is 'LoadBalancer'";
-    let ranges = items(spec, "loadBalancerSourceRanges");
-    let list = SPEC.field("LoadBalancerSourceRanges");
-    if !ranges.is_empty() && !balanced {
-        findings.forbidden(list, ONLY);
+    let is_balanced = spec.is(ServiceType::LoadBalancer);
+    let ranges =
+        spec.field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES).shown_at(spec.at.field("LoadBalancerSourceRanges"));
+    if !ranges.is_empty() && !is_balanced {
+        ranges.forbid(ONLY, findings);
     }
-    for (index, range) in ranges.iter().filter_map(Value::as_str).map(str::trim).enumerate() {
-        findings.names(list.index(index), range, names::legacy_cidr(range));
+    for range in ranges.items() {
+        let text = range.text().trim();
+        findings.names(range.at, text, names::legacy_cidr(text));
     }
-    for field in ["allocateLoadBalancerNodePorts", "loadBalancerClass"] {
-        if has(spec, field) && !balanced {
-            findings.forbidden(SPEC.field(field), ONLY);
-        }
-    }
-    if balanced && has(spec, "loadBalancerClass") {
-        let class = text(spec, "loadBalancerClass");
-        findings.names(SPEC.field("loadBalancerClass"), class, names::qualified_name(class));
+    let class = spec.field(ServiceSpec::LOAD_BALANCER_CLASS);
+    if !is_balanced {
+        spec.field(ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS).forbid(ONLY, findings);
+        class.forbid(ONLY, findings);
+    } else if class.is_set() {
+        class.name(names::qualified_name, findings);
     }
 }
 
-fn traffic(object: &Value, findings: &mut Findings) {
-    let spec = &object["spec"];
-    let external = text(spec, "externalTrafficPolicy");
-    let at = SPEC.field("externalTrafficPolicy");
-    if !is_reachable_from_outside(object) {
-        if !external.is_empty() {
-            findings.invalid(at, external, "may only be set for externally-accessible services");
-        }
-    } else if external.is_empty() {
-        findings.required(at, "");
-    } else {
-        findings.one_of(at, external, &["Cluster", "Local"]);
+fn traffic(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
+    let external = spec.field(ServiceSpec::EXTERNAL_TRAFFIC_POLICY);
+    if spec.is_reachable_from_outside() {
+        external.required_known(findings);
+    } else if !external.is_blank() {
+        external.invalid("may only be set for externally-accessible services", findings);
     }
-    let check = integer(spec, "healthCheckNodePort");
-    if check != 0 && !has_health_check(object) {
-        let message = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
-        findings.invalid(SPEC.field("healthCheckNodePort"), check, message);
-    } else if check != 0 {
-        check_port_number(SPEC.field("healthCheckNodePort"), check, findings);
+    let check = spec.field(ServiceSpec::HEALTH_CHECK_NODE_PORT);
+    if check.integer() != 0 && !spec.has_health_check() {
+        check.invalid("may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'", findings);
+    } else if check.integer() != 0 {
+        check_port_number(check, findings);
     }
-    let at = SPEC.field("internalTrafficPolicy");
-    if has(spec, "internalTrafficPolicy") {
-        findings.one_of(at, text(spec, "internalTrafficPolicy"), &["Cluster", "Local"]);
-    } else if matches!(kind(object), "ClusterIP" | "NodePort" | "LoadBalancer") {
-        findings.required(at, "");
+    let internal = spec.field(ServiceSpec::INTERNAL_TRAFFIC_POLICY);
+    if !internal.is_set() && spec.is_proxied() {
+        findings.required(internal.at, "");
     }
-    if has(spec, "trafficDistribution") {
-        findings.one_of(SPEC.field("trafficDistribution"), text(spec, "trafficDistribution"), DISTRIBUTIONS);
-    }
+    internal.known(findings);
+    spec.field(ServiceSpec::TRAFFIC_DISTRIBUTION).one_of(DISTRIBUTIONS, findings);
 }
 
 /// Findings about the status of a Service.
 pub(super) fn load_balancer(new: &Value, _old: &Value) -> Causes {
-    let mut findings = Findings::default();
-    let list = Path::root("status.loadBalancer.ingress");
-    let ingress = items(&new["status"]["loadBalancer"], "ingress");
-    if kind(new) != "LoadBalancer" && !ingress.is_empty() {
-        findings.forbidden(list, "may only be used when `spec.type` is 'LoadBalancer'");
-        return findings.done();
+    findings_of::<Service>(new, |service, findings| {
+        let status = service.field(Service::STATUS);
+        let balancer = status.field(ServiceStatus::LOAD_BALANCER);
+        let ingress = balancer.field(LoadBalancerStatus::INGRESS);
+        if !service.spec().is(ServiceType::LoadBalancer) && !ingress.is_empty() {
+            return ingress.forbid("may only be used when `spec.type` is 'LoadBalancer'", findings);
+        }
+        ingress.items().for_each(|point| ingress_point(point, findings));
+    })
+}
+
+fn ingress_point(point: Cursor<'_, LoadBalancerIngress>, findings: &mut Findings) {
+    let (ip, mode) = (point.field(LoadBalancerIngress::IP), point.field(LoadBalancerIngress::IP_MODE));
+    ip.optional_name(names::legacy_ip_address, findings);
+    if ip.is_blank() {
+        mode.forbid("may not be specified when `ip` is not set", findings);
+    } else if mode.is_set() {
+        mode.one_of(&["Proxy", "VIP"], findings);
+    } else {
+        findings.required(mode.at, "must be specified when `ip` is set");
     }
-    for (index, point) in ingress.iter().enumerate() {
-        let at = list.index(index);
-        let (ip, host) = (text(point, "ip"), text(point, "hostname"));
-        if !ip.is_empty() {
-            findings.names(at.field("ip"), ip, names::legacy_ip_address(ip));
-        }
-        match (has(point, "ipMode"), ip.is_empty()) {
-            (false, false) => findings.required(at.field("ipMode"), "must be specified when `ip` is set"),
-            (true, true) => findings.forbidden(at.field("ipMode"), "may not be specified when `ip` is not set"),
-            (true, false) => findings.one_of(at.field("ipMode"), text(point, "ipMode"), &["Proxy", "VIP"]),
-            (false, true) => {}
-        }
-        if !host.is_empty() {
-            findings.names(at.field("hostname"), host, names::dns1123_subdomain(host));
-            if host.parse::<std::net::IpAddr>().is_ok() {
-                findings.invalid(at.field("hostname"), host, "must be a DNS name, not an IP address");
-            }
-        }
+    let host = point.field(LoadBalancerIngress::HOSTNAME);
+    host.optional_name(names::dns1123_subdomain, findings);
+    if host.text().parse::<IpAddr>().is_ok() {
+        host.invalid("must be a DNS name, not an IP address", findings);
     }
-    findings.done()
 }
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::super::SERVICE;
     use super::*;
 

@@ -1,10 +1,10 @@
 //! Warnings about Services.
 
 use api_json::Value;
+use api_types::core::{Service, ServiceAffinity, ServiceSpec, ServiceType};
 
-use super::exposure::{has_cluster_ip, is_headless, kind};
-use super::validate::SPEC;
-use crate::path::{items, text};
+use super::exposure::Exposure;
+use crate::validation::Cursor;
 use crate::warnings::Warnings;
 
 const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
@@ -12,46 +12,43 @@ const MODE: &str = "service.kubernetes.io/topology-mode";
 
 pub(super) fn service(service: &Value) -> Vec<String> {
     let mut warnings = Warnings::default();
-    let spec = &service["spec"];
-    let external_name = kind(service) == "ExternalName";
-    let headless = kind(service) == "ClusterIP" && is_headless(service);
-    let (external_ips, balancer_ip) = (items(spec, "externalIPs"), text(spec, "loadBalancerIP"));
-    if service["metadata"]["annotations"].get(HINTS).is_some() {
+    let service = Cursor::<Service>::root(service);
+    let spec = service.field(Service::SPEC);
+    let external_name = spec.is(ServiceType::ExternalName);
+    let headless = spec.is(ServiceType::ClusterIP) && spec.is_headless();
+    let (external_ips, balancer_ip) =
+        (spec.field(ServiceSpec::EXTERNAL_IPS), spec.field(ServiceSpec::LOAD_BALANCER_IP));
+    if service.metadata().annotations().contains_key(HINTS) {
         warnings.say(format!("annotation {HINTS} is deprecated, please use {MODE} instead"));
     }
-    let list = |field: &str, warnings: &mut Warnings| {
-        for (index, address) in items(spec, field).iter().filter_map(Value::as_str).enumerate() {
-            warnings.ip(address, SPEC.field(field).index(index));
-        }
-    };
-    if has_cluster_ip(service) {
-        list("clusterIPs", &mut warnings);
+    if spec.has_cluster_ip() {
+        spec.field(ServiceSpec::CLUSTER_IPS).items().for_each(|ip| warnings.ip(ip.text(), ip.at));
     }
     if headless {
         let ignored = [
-            ("loadBalancerIP", !balancer_ip.is_empty()),
-            ("externalIPs", !external_ips.is_empty()),
-            ("SessionAffinity", text(spec, "sessionAffinity") != "None"),
+            (ServiceSpec::LOAD_BALANCER_IP.name(), !balancer_ip.is_blank()),
+            (ServiceSpec::EXTERNAL_IPS.name(), !external_ips.is_empty()),
+            ("SessionAffinity", spec.session_affinity() != Some(ServiceAffinity::None)),
         ];
         for (field, _) in ignored.iter().filter(|(_, said)| *said) {
             warnings.say(format!("spec.{field} is ignored for headless services"));
         }
     }
-    list("externalIPs", &mut warnings);
+    external_ips.items().for_each(|ip| warnings.ip(ip.text(), ip.at));
     if !external_ips.is_empty() && !headless && !external_name {
         warnings.say("spec.externalIPs is deprecated and may no longer be implemented in some clusters");
     }
-    warnings.ip(balancer_ip, SPEC.field("loadBalancerIP"));
-    for (index, range) in items(spec, "loadBalancerSourceRanges").iter().filter_map(Value::as_str).enumerate() {
-        warnings.cidr(range.trim(), SPEC.field("loadBalancerSourceRanges").index(index));
+    warnings.ip(balancer_ip.text(), balancer_ip.at);
+    for range in spec.field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES).items() {
+        warnings.cidr(range.text().trim(), range.at);
     }
     if external_name && !external_ips.is_empty() {
         warnings.say("spec.externalIPs is ignored when spec.type is \"ExternalName\"");
     }
-    if !external_name && !text(spec, "externalName").is_empty() {
+    if !external_name && !spec.external_name().is_empty() {
         warnings.say("spec.externalName is ignored when spec.type is not \"ExternalName\"");
     }
-    if text(spec, "trafficDistribution") == "PreferClose" {
+    if spec.traffic_distribution() == "PreferClose" {
         warnings.say("spec.trafficDistribution: \"PreferClose\" is deprecated; use \"PreferSameZone\"");
     }
     warnings.done()
