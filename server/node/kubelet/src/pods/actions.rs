@@ -42,21 +42,30 @@ pub enum Done {
 pub struct Failed {
     pub reason: &'static str,
     pub message: String,
+    pub warning: Warning,
+}
+
+/// What the event about a container that does not start says.
+#[derive(Clone, Copy)]
+pub enum Warning {
+    /// The failure's own reason and message.
+    Own,
+    /// `Failed`, with the message.
+    Message,
+    /// `Failed`, with the reason: an earlier event has given the message.
+    Reason,
 }
 
 impl Failed {
     /// Records the event of a failed action.
     pub fn record(&self, context: &Context, pod: &Pod, target: &Target) {
-        let Self { reason, message } = self;
+        let Self { reason, message, warning } = self;
         let Target::Container(name) = target else { return context.events.warning(pod, reason, message) };
         let events = context.events.of(pod, containers::named(pod, name));
-        match *reason {
-            // An event of its own has told why.
-            "ErrImagePull" | "ErrImageNeverPull" | "InvalidImageName" => {
-                events.warning("Failed", &format!("Error: {reason}"))
-            }
-            _ if reason.starts_with("Failed") => events.warning(reason, message),
-            _ => events.warning("Failed", &format!("Error: {message}")),
+        match warning {
+            Warning::Own => events.warning(reason, message),
+            Warning::Reason => events.warning("Failed", &format!("Error: {reason}")),
+            Warning::Message => events.warning("Failed", &format!("Error: {message}")),
         }
     }
 }
@@ -77,8 +86,13 @@ pub fn record_backoffs(context: &Context, pod: &Pod, before: &PodStatus, after: 
 }
 
 /// Gives an error the reason that Kubernetes shows for it.
-pub fn failed(reason: &'static str) -> impl Fn(anyhow::Error) -> Failed {
-    move |error| Failed { reason, message: format!("{error:#}") }
+fn failed(reason: &'static str) -> impl Fn(anyhow::Error) -> Failed {
+    failed_with(reason, Warning::Own)
+}
+
+/// As [`failed`], for a reason that only the container's status shows.
+pub fn failed_with(reason: &'static str, warning: Warning) -> impl Fn(anyhow::Error) -> Failed {
+    move |error| Failed { reason, message: format!("{error:#}"), warning }
 }
 
 /// A pod as it was when an action was planned.
@@ -108,7 +122,7 @@ impl Executor {
                 }
                 return Ok(Done::PreStopped(id));
             }
-            Action::Stop { id, grace_s, why } => {
+            Action::Stop { id, grace_s, why, .. } => {
                 self.context.events.of(&self.pod, self.container(&id)).normal("Killing", &why);
                 self.stop(&id, grace_s).await.map_err(failed("FailedKillPod"))?;
             }
@@ -159,13 +173,14 @@ impl Executor {
                 attempt,
                 backoff_us,
             };
-            instance.request().await.map_err(failed("CreateContainerConfigError"))
+            instance.request().await.map_err(failed_with("CreateContainerConfigError", Warning::Message))
         });
         let Some(request) = handle.unless_ending(prepare).await.transpose()? else { return Ok(()) };
         let refused = |reason| {
             move |error: anyhow::Error| Failed {
                 reason,
                 message: redaction::runtime_message(container.spec, format!("{error:#}")),
+                warning: Warning::Message,
             }
         };
         let id = context.runtime.create_container(request).await.map_err(refused("CreateContainerError"))?;

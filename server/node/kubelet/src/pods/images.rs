@@ -13,7 +13,7 @@ use server_pod_planner::spec::projection::{Reference, SourceKind};
 use server_pod_planner::spec::registry::{Keyring, Login};
 use tokio::time::Instant;
 
-use super::actions::{Failed, failed};
+use super::actions::{Failed, Warning, failed_with};
 use super::config::Images;
 use crate::cluster::events::ContainerEvents;
 use crate::cluster::uid;
@@ -50,14 +50,18 @@ impl Puller<'_> {
             self.refuse(
                 "InspectFailed",
                 "InvalidImageName",
+                Warning::Reason,
                 format!("Failed to apply default image tag {name:?}: {why}"),
             )
         })?;
         let present = self.context.runtime.image(name).await.map_err(|error| {
-            self.refuse("InspectFailed", "ImageInspectError", format!("Failed to inspect image {name:?}: {error:#}"))
+            let message = format!("Failed to inspect image {name:?}: {error:#}");
+            self.refuse("InspectFailed", "ImageInspectError", Warning::Message, message)
         })?;
         if let Some(image) = present.filter(|_| policy != Some(PullPolicy::Always))
-            && Box::pin(self.may_use(name, &repository, &image)).await.map_err(failed("ImageInspectError"))?
+            && Box::pin(self.may_use(name, &repository, &image))
+                .await
+                .map_err(failed_with("ImageInspectError", Warning::Message))?
         {
             let message = format!("Container image {name:?} already present on machine and can be accessed by the pod");
             self.events.normal("Pulled", &message);
@@ -65,17 +69,17 @@ impl Puller<'_> {
         }
         if policy == Some(PullPolicy::Never) {
             let message = format!("Container image {name:?} is not present with pull policy of Never");
-            return Err(self.refuse("ErrImageNeverPull", "ErrImageNeverPull", message));
+            return Err(self.refuse("ErrImageNeverPull", "ErrImageNeverPull", Warning::Reason, message));
         }
         Box::pin(self.pull(name, &repository)).await.map_err(|error| {
             self.events.warning("Failed", &format!("Failed to pull image {name:?}: {error:#}"));
-            failed("ErrImagePull")(error)
+            failed_with("ErrImagePull", Warning::Reason)(error)
         })
     }
 
-    fn refuse(&self, event: &str, reason: &'static str, message: String) -> Failed {
+    fn refuse(&self, event: &str, reason: &'static str, warning: Warning, message: String) -> Failed {
         self.events.warning(event, &message);
-        Failed { reason, message }
+        Failed { reason, message, warning }
     }
 
     /// Whether the pod may use an image on the node without asking its registry.

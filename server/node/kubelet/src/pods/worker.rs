@@ -15,7 +15,7 @@ use server_pod_planner::sync::{self, Action, Failure, Kill, Observed, Target, re
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::actions::{Done, Executor, Failed, record_backoffs};
+use super::actions::{Done, Executor, Failed, Warning, record_backoffs};
 use super::prober::Probers;
 use super::{observe, status_writer};
 use crate::cluster::{pod_path, uid};
@@ -188,7 +188,8 @@ impl Worker {
 
     /// Records that the pod begins to end. Returns its `activeDeadlineSeconds` as a time.
     fn notice_end(&mut self, now_us: i64) -> Option<i64> {
-        let deadline_us = sync::active_deadline_us(&self.pod, &self.status);
+        let deadline_us =
+            self.status.start_time().us().and_then(|start_us| sync::active_deadline_us(&self.pod, start_us));
         if deadline_us.is_some_and(|at_us| at_us <= now_us) {
             self.handle.end(Kill::deadline_exceeded());
         }
@@ -221,6 +222,7 @@ impl Worker {
     fn begin(&mut self, action: Action) {
         match &action {
             Action::Start { name, .. } => self.observed.starting = Some(name.clone()),
+            Action::Stop { id, replace: true, .. } => drop(self.observed.replaced.insert(id.clone())),
             // Ends the updates of volumes that are about to go.
             Action::Release => self.volumes = Arc::default(),
             _ => {}
@@ -236,7 +238,12 @@ impl Worker {
         self.tasks.spawn(async move {
             let (target, outcome) =
                 (action.target(), contain_future(Part::Pod, Box::pin(executor.execute(action))).await);
-            (target, outcome.unwrap_or_else(|panic| Err(Failed { reason: EVENT_REASON, message: panic.to_string() })))
+            (
+                target,
+                outcome.unwrap_or_else(|panic| {
+                    Err(Failed { reason: EVENT_REASON, message: panic.to_string(), warning: Warning::Message })
+                }),
+            )
         });
     }
 

@@ -3,35 +3,59 @@
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
+use api_types::View;
 use api_types::core::{HostPathType, HostPathVolumeSource};
 
 use crate::host::files;
 
 /// Makes the path where its type asks for that, and checks the type.
 pub fn prepare(source: &HostPathVolumeSource, local_volumes: &Path) -> Result<PathBuf> {
-    let (path, kind) = (Path::new(source.path()), source.type_().unwrap_or(HostPathType::Unset));
-    match kind {
+    let (path, text) = (Path::new(source.path()), source.text(HostPathVolumeSource::TYPE).unwrap_or_default());
+    let (fits, noun): (fn(&std::fs::FileType) -> bool, _) = match HostPathType::parse(text) {
+        // Not even a stat: the path may lie on a mount that hangs.
+        Some(HostPathType::Unset) => return Ok(path.to_owned()),
+        Some(HostPathType::Directory | HostPathType::DirectoryOrCreate) => (std::fs::FileType::is_dir, "directory"),
+        Some(HostPathType::File | HostPathType::FileOrCreate) => (std::fs::FileType::is_file, "file"),
+        Some(HostPathType::Socket) => (FileTypeExt::is_socket, "socket file"),
+        Some(HostPathType::CharDevice) => (FileTypeExt::is_char_device, "character device"),
+        Some(HostPathType::BlockDevice) => (FileTypeExt::is_block_device, "block device"),
+        None => bail!("hostPath type check failed: {text:?} is not a known type"),
+    };
+    match source.type_() {
         _ if path.exists() => {}
         // A provisioned volume must be writable for whatever user the pod runs as.
-        HostPathType::DirectoryOrCreate => {
+        Some(HostPathType::DirectoryOrCreate) => {
             files::make_folder(path, if path.starts_with(local_volumes) { 0o777 } else { 0o755 })?
         }
-        HostPathType::FileOrCreate => files::write(path, "", 0o644)?,
+        Some(HostPathType::FileOrCreate) => files::write(path, "", 0o644)?,
         _ => {}
     }
-    let (fits, noun): (fn(&std::fs::FileType) -> bool, _) = match kind {
-        HostPathType::Unset => return Ok(path.to_owned()),
-        HostPathType::Directory | HostPathType::DirectoryOrCreate => (std::fs::FileType::is_dir, "directory"),
-        HostPathType::File | HostPathType::FileOrCreate => (std::fs::FileType::is_file, "file"),
-        HostPathType::Socket => (FileTypeExt::is_socket, "socket file"),
-        HostPathType::CharDevice => (FileTypeExt::is_char_device, "character device"),
-        HostPathType::BlockDevice => (FileTypeExt::is_block_device, "block device"),
-    };
     ensure!(
         path.metadata().is_ok_and(|found| fits(&found.file_type())),
         "hostPath type check failed: {} is not a {noun}",
         path.display()
     );
     Ok(path.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_an_unset_type_goes_unchecked() {
+        let check = |source: Value| prepare(HostPathVolumeSource::of(&source), Path::new("/local"));
+        // Nothing can lie below a device.
+        let missing = "/dev/null/missing";
+        assert_eq!(check(json!({"path": missing})).unwrap(), Path::new(missing));
+        assert_eq!(check(json!({"path": missing, "type": ""})).unwrap(), Path::new(missing));
+        assert_eq!(check(json!({"path": "/", "type": "Directory"})).unwrap(), Path::new("/"));
+        for (kind, expected) in [("File", "/ is not a file"), ("Folder", "\"Folder\" is not a known type")] {
+            let error = check(json!({"path": "/", "type": kind})).unwrap_err();
+            assert_eq!(error.to_string(), format!("hostPath type check failed: {expected}"));
+        }
+    }
 }

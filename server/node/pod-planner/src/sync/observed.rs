@@ -36,6 +36,8 @@ pub struct Observed {
     pub starting: Option<String>,
     /// The ids of the instances whose pre-stop hook has run ahead of their stop.
     pub pre_stopped: BTreeSet<String>,
+    /// The ids of the instances that were stopped because their spec changed. They restart whatever the policy.
+    pub replaced: BTreeSet<String>,
     /// The last action of each target, where it failed.
     pub failures: BTreeMap<Target, Failure>,
     /// Why the node ends it, if it does.

@@ -1,7 +1,7 @@
 //! The next actions for a pod.
 
 use api_types::View;
-use api_types::core::{ContainerResizePolicy, Pod, PodStatus};
+use api_types::core::{ContainerResizePolicy, Pod};
 use planted_bugs::planted_panic;
 
 use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
@@ -43,6 +43,8 @@ pub enum Action {
         grace_s: i64,
         /// The message of the event.
         why: String,
+        /// Whether its spec has changed. Who carries out the action then adds the id to [`Observed::replaced`].
+        replace: bool,
     },
     /// Give the running instance of this id the resources of the spec.
     Resize(String),
@@ -103,10 +105,10 @@ pub fn grace_s(pod: &Pod, observed: &Observed) -> i64 {
     asked.unwrap_or(0).min(most_s).clamp(0, GRACE_MAX_S)
 }
 
-/// When a pod that has started reaches its `activeDeadlineSeconds`.
-pub fn active_deadline_us(pod: &Pod, status: &PodStatus) -> Option<i64> {
+/// When a pod that started at `start_us` reaches its `activeDeadlineSeconds`.
+pub fn active_deadline_us(pod: &Pod, start_us: i64) -> Option<i64> {
     let allowed_us = pod.spec().active_deadline_seconds()?.saturating_mul(1_000_000);
-    Some(status.start_time().us()?.saturating_add(allowed_us))
+    Some(start_us.saturating_add(allowed_us))
 }
 
 struct Planner<'a> {
@@ -143,6 +145,7 @@ impl Planner<'_> {
             id: instance.id.clone(),
             grace_s,
             why: format!("Stopping container {}", instance.name),
+            replace: false,
         });
     }
 
@@ -215,12 +218,13 @@ impl Planner<'_> {
                 "Container {name} failed {} probe, will be restarted",
                 probe.field().name().trim_end_matches("Probe")
             );
-            self.propose(Action::Stop { id, grace_s, why });
+            self.propose(Action::Stop { id, grace_s, why, replace: false });
         } else if instance.image != container.spec.image() || container.spec.resize_policy().iter().any(restarts) {
             self.propose(Action::Stop {
                 id,
                 grace_s,
                 why: format!("Container {name} definition changed, will be restarted"),
+                replace: true,
             });
         } else if wanted != instance.resources() {
             self.propose(Action::Resize(id));

@@ -49,6 +49,7 @@ impl<'a> Progress<'a> {
     /// Whether an instance that has ended gets a successor.
     pub fn restarts(&self, container: Container<'_>, ended: &Instance) -> bool {
         (container.role != Role::Ephemeral && self.superseded(ended))
+            || self.observed.replaced.contains(&ended.id)
             || container.restarts(self.pod, ended.exit_code, ended.health.failed.is_some())
     }
 

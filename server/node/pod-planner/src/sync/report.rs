@@ -117,7 +117,7 @@ impl Reporter<'_> {
             self.condition(kind, problem.is_none(), reason, &message)
         };
         let mut conditions = vec![
-            self.condition("PodReadyToStartContainers", observed.sandbox().is_some(), "", ""),
+            self.condition("PodReadyToStartContainers", observed.sandbox().is_some() && !observed.released, "", ""),
             match self.outcome {
                 Some(PodPhase::Succeeded) => self.condition("Initialized", true, "PodCompleted", ""),
                 _ => unless("Initialized", self.uninitialized()),

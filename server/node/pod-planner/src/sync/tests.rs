@@ -65,7 +65,8 @@ impl World {
                 self.observed.pre_stopped.insert(id.clone());
                 format!("hook:{id}")
             }
-            Action::Stop { id, .. } => {
+            Action::Stop { id, replace, .. } => {
+                self.observed.replaced.extend(replace.then(|| id.clone()));
                 self.exit(&id, 0);
                 format!("-{id}")
             }
@@ -211,6 +212,19 @@ fn changes_of_the_spec_resize_or_restart() {
     ] {
         world.pod["spec"]["containers"][0][field] = value;
         assert_eq!(world.settle(), expected);
+    }
+}
+
+#[test]
+fn a_new_image_restarts_what_runs_whatever_the_policy_but_not_what_has_finished() {
+    for policy in ["Never", "OnFailure"] {
+        let mut world = World::new(json!({"restartPolicy": policy, "containers": [{"name": "a"}, {"name": "b"}]}));
+        world.settle();
+        world.exit("b0", 0);
+        world.pod["spec"]["containers"] = json!([{"name": "a", "image": "new"}, {"name": "b", "image": "new"}]);
+        assert_eq!(world.settle(), "-a0 +a1", "{policy}");
+        assert_eq!(world.exit("a1", 0).settle(), "release", "{policy}");
+        assert_eq!(world.status()["phase"], "Succeeded", "{policy}");
     }
 }
 

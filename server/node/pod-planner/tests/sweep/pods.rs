@@ -68,7 +68,7 @@ fn run(pod: &Pod) {
     let (mut pod, sandbox) = (pod.clone(), Sandbox { id: "s".to_owned(), ready: true, ..Sandbox::default() });
     let mut observed = Observed { mounted: true, sandboxes: vec![sandbox], ..Observed::default() };
     observed.recall(&pod, pod.status());
-    sync::active_deadline_us(&pod, pod.status());
+    sync::active_deadline_us(&pod, pod.status().start_time().us().unwrap_or(0));
     for round in 0..5 {
         if round == 4 {
             pod.metadata_mut().set_deletion_timestamp("2027-01-01T00:00:00Z");

@@ -49,6 +49,8 @@ pub(crate) struct Runtime {
     pod: Pod,
     script: PodScript,
     observed: Observed,
+    /// When the node accepted the pod. `startTime` is cut to a whole second, and serves only for an adopted pod.
+    accepted_us: Option<i64>,
     /// In the order in which they fire.
     timers: Vec<Timer>,
     /// When and with which code the containers exit, once the pod has begun to end.
@@ -60,7 +62,7 @@ impl Runtime {
     pub fn new(pod: Pod, script: PodScript, ip: String) -> Self {
         let sandbox = Sandbox { id: SANDBOX.to_owned(), attempt: 0, ready: true, ips: vec![ip] };
         let observed = Observed { mounted: true, sandboxes: vec![sandbox], ..Observed::default() };
-        Self { pod, script, observed, timers: Vec::new(), end: None }
+        Self { pod, script, observed, accepted_us: None, timers: Vec::new(), end: None }
     }
 
     /// Takes over the containers that an earlier process has reported, as real ones outlive their agent.
@@ -147,7 +149,9 @@ impl Runtime {
             return None;
         }
         if !sync::is_ending(&self.pod, &self.observed) {
-            match sync::active_deadline_us(&self.pod, self.pod.status()) {
+            let start_us =
+                *self.accepted_us.get_or_insert_with(|| self.pod.status().start_time().us().unwrap_or(now.us));
+            match sync::active_deadline_us(&self.pod, start_us) {
                 Some(at_us) if at_us <= now.us => self.observed.kill = Some(Kill::deadline_exceeded()),
                 deadline_us => return deadline_us,
             }
@@ -180,12 +184,9 @@ impl Runtime {
                     self.create(container, attempt, backoff_us, now);
                 }
             }
-            Action::Stop { id, .. } => {
-                let has_new_image = self.observed.instances.iter().any(|instance| {
-                    instance.id == id
-                        && containers::named(&pod, &instance.name).is_some_and(|c| c.spec.image() != instance.image)
-                });
-                let delay = if has_new_image { IMAGE_CHANGE } else { self.script.stop };
+            Action::Stop { id, replace, .. } => {
+                self.observed.replaced.extend(replace.then(|| id.clone()));
+                let delay = if replace { IMAGE_CHANGE } else { self.script.stop };
                 let (at, code) = self.end.unwrap_or((now.instant + delay, self.code_after_sigterm()));
                 self.stop(id, at, code, now);
             }

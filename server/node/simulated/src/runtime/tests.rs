@@ -101,6 +101,7 @@ fn annotations_set_the_times_and_the_exit_code() {
     let mut world = World::new(&annotations, spec("Never"));
     let expected = ["0 Pending ContainerCreating/0", "5 Running up/0", "15 Running ready/0", "105 Failed exit3/0"];
     assert_eq!(world.run(1000), expected);
+    assert_eq!(world.written.conditions().status_of("PodReadyToStartContainers"), Some(false.into()));
     assert_eq!(world.pod["status"]["podIP"], "10.0.0.2");
 }
 
@@ -166,6 +167,28 @@ fn the_active_deadline_fails_a_pod() {
     let mut world = World::new(&[], spec);
     assert_eq!(world.run(10_000)[2..], ["2000 Failed exit137/0"]);
     assert_eq!(world.pod["status"]["reason"], "DeadlineExceeded");
+}
+
+#[test]
+fn the_active_deadline_counts_from_the_acceptance_or_an_adopted_start_time() {
+    let mut spec = spec("Always");
+    spec["activeDeadlineSeconds"] = 2.into();
+    let mut world = World::new(&[], spec);
+    world.now_ms = 900;
+    world.run(100);
+    let mut next = World::of(world.pod.clone());
+    next.now_ms = 1000;
+    assert_eq!(world.run(10_000), ["2900 Failed exit137/0"]);
+    assert_eq!(next.run(10_000).pop().unwrap(), "2000 Failed exit137/0");
+}
+
+#[test]
+fn a_new_image_restarts_a_pod_that_never_restarts() {
+    let mut world = World::new(&[], spec("Never"));
+    world.run(1000);
+    world.pod["spec"]["containers"][0]["image"] = "i:2".into();
+    assert_eq!(world.run(10_000), ["4000 Running exit143/0", "4020 Running ready/1"]);
+    assert_eq!(world.pod["status"]["containerStatuses"][0]["image"], "i:2");
 }
 
 #[test]
