@@ -75,13 +75,21 @@ impl Cursor {
         loop {
             let before = self.version.clone();
             if let Err(error) = self.follow().await {
-                tracing::warn!(path = self.path, %error, "cannot watch");
-                if matches!(error, Error::Refused { .. }) {
-                    self.version = None;
-                }
+                self.recover(&error);
             }
             pause = if self.version == before { (pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
             tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Forgets the version after a refusal that may be about it, such as 410 or "too large resource version".
+    fn recover(&mut self, error: &Error) {
+        if is_busy(error.code().into()) {
+            return tracing::debug!(path = self.path, %error, "cannot watch");
+        }
+        tracing::warn!(path = self.path, %error, "cannot watch");
+        if matches!(error, Error::Refused { .. }) {
+            self.version = None;
         }
     }
 
@@ -98,7 +106,10 @@ impl Cursor {
         let mut watch = self.client.watch(&path).await?;
         while let Some(mut event) = watch.next().await? {
             let object = event["object"].take();
-            // The Status of an ERROR event has no version, which leads to a new list.
+            if event["type"] == "ERROR" && object["code"].as_i64().is_some_and(is_busy) {
+                break;
+            }
+            // The Status of another ERROR event has no version, which leads to a new list.
             self.version = version_of(&object);
             let change = match event["type"].as_str() {
                 Some("ADDED" | "MODIFIED") => Change::Applied(object),
@@ -114,4 +125,9 @@ impl Cursor {
 
 fn version_of(object: &Value) -> Option<String> {
     object["metadata"]["resourceVersion"].as_str().map(str::to_owned)
+}
+
+/// Whether a status code asks to come back later. A list from every node would add to the load.
+fn is_busy(code: i64) -> bool {
+    matches!(code, 429 | 503)
 }
