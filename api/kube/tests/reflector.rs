@@ -173,6 +173,17 @@ async fn gone_leads_to_a_new_list_as_a_status_and_as_an_event() {
 }
 
 #[tokio::test]
+async fn a_busy_master_is_watched_again_and_one_that_is_behind_is_listed() {
+    let mut master = Master::start().await;
+    let _reflector = listed(&client(&[&master]), &mut master).await;
+    master.watch("5", 429).await;
+    master.watch("5", 200).await.event("ERROR", json!({"kind": "Status", "code": 503}));
+    master.watch("5", 504).await.send(r#"{"reason": "Timeout", "message": "Too large resource version"}"#);
+    master.list("4", &[]).await;
+    master.watch("4", 200).await;
+}
+
+#[tokio::test]
 async fn a_cut_stream_resumes_after_the_last_whole_event() {
     let mut master = Master::start().await;
     let mut reflector = listed(&client(&[&master]), &mut master).await;
