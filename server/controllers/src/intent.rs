@@ -134,6 +134,11 @@ pub fn merge_patch(old: &Value, new: &Value) -> Option<Value> {
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
+/// As [`merge_patch`], of typed views.
+pub fn difference<V: View>(old: &V, new: &V) -> Option<V> {
+    merge_patch(old.json(), new.json()).map(V::from_json)
+}
+
 /// Merges two merge patches (RFC 7386) into one. Nulls stay: they remove a field.
 fn merge_patches(patch: &mut Value, later: Value) {
     match (patch, later) {
@@ -289,6 +294,13 @@ pub(crate) fn with_field<K: View, T: View>(field: Field<K, T>, value: T) -> K {
     object
 }
 
+/// A merge patch of a status that fails on another object of the same name.
+pub(crate) fn status_patch<K: HasStatus>(meta: &Meta, fields: K::Status) -> Value {
+    let mut patch = K::from_json(typed!(PartialObjectMetadata { metadata: { uid: meta.uid } }).into_json());
+    *patch.entry(K::STATUS_FIELD) = fields;
+    patch.into_json()
+}
+
 impl Intent {
     /// Creates an object. The name is empty when the object has a `generateName`.
     pub fn create<K: Resource>(namespace: &str, name: &str, object: K) -> Self {
@@ -311,6 +323,12 @@ impl Intent {
         Self::patch_status(K::resource(), meta, with_field(K::STATUS_FIELD, fields).into_json())
     }
 
+    /// Merges fields into the status of the object with this UID, if it still has the revision `at` when one is given.
+    pub fn write_status<K: HasStatus>(meta: &Meta, at: Option<Revision>, fields: K::Status) -> Self {
+        let target = Target::of(K::resource(), &meta.namespace, &meta.name);
+        Self::PatchStatus { target, at, patch: status_patch::<K>(meta, fields) }
+    }
+
     /// Merges fields into the metadata of an object of any kind, if the object is still as the view has it.
     pub fn merge_metadata(kind: &'static Kind, meta: &Meta, fields: ObjectMeta) -> Self {
         Self::patch(kind, meta, with_field(PartialObjectMetadata::METADATA, fields).into_json())
@@ -329,6 +347,12 @@ impl Intent {
     /// Deletes an object, if it is still as the view has it.
     pub fn delete(kind: &'static Kind, meta: &Meta) -> Self {
         let deletion = Deletion { uid: Some(meta.uid.clone()), at: Some(meta.revision), ..Deletion::default() };
+        Self::Delete { target: Target::of(kind, &meta.namespace, &meta.name), deletion }
+    }
+
+    /// Deletes the object with this UID, even if it has changed.
+    pub fn delete_by_uid(kind: &'static Kind, meta: &Meta) -> Self {
+        let deletion = Deletion { uid: Some(meta.uid.clone()), ..Deletion::default() };
         Self::Delete { target: Target::of(kind, &meta.namespace, &meta.name), deletion }
     }
 

@@ -5,6 +5,10 @@ use std::sync::Arc;
 
 use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
+use api_types::certificates::CertificateSigningRequest;
+use api_types::core::Secret;
+use api_types::meta::PartialObjectMetadata;
+use api_types::{View, typed};
 use futures::stream::{FuturesUnordered, StreamExt};
 use panic_boundary::{Panic, Part, contain_future};
 use server_controllers::intent::CREATED_NAME;
@@ -209,7 +213,7 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
     match intent {
         Intent::Create { target, object } => api.call(caller, &address(target), Verb::Create(object)).await,
         Intent::Update { target, at, mut object } => {
-            object["metadata"]["resourceVersion"] = at.to_string().into();
+            PartialObjectMetadata::of_mut(&mut object).metadata_mut().set_resource_version(at.to_string());
             api.call(caller, &address(target), Verb::Update(object)).await
         }
         Intent::Patch { target, at, patch } => {
@@ -226,12 +230,13 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         }
         Intent::IssueCertificate { target, at, request, validity_s } => {
             let certificate = executor.runtime.sign(&request, validity_s).map_err(Status::internal)?;
-            let patch = api_json::json!({"status": {"certificate": certificate}});
+            let patch = typed!(CertificateSigningRequest { status: { certificate } }).into_json();
             api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at: Some(at) }).await
         }
         Intent::InOrder(_) | Intent::Get { .. } => Err(Status::internal("a sequence of requests holds writes only")),
         Intent::IssueToken { target, at, mut patch, account, uid } => {
-            patch["data"]["token"] = api.token_for_secret(&target.namespace, &target.name, &account, &uid).into();
+            let token = api.token_for_secret(&target.namespace, &target.name, &account, &uid);
+            Secret::of_mut(&mut patch).data_mut().insert("token", token);
             api.call(caller, &address(target), Verb::Merge { subresource: "", patch, at: Some(at) }).await
         }
         Intent::Delete { target, deletion } => {

@@ -4,16 +4,20 @@
 
 use std::collections::BTreeMap;
 
-use api_json::{Map, Value, json};
+use api_json::Value;
 use api_kinds::equality::same;
 use api_kinds::pod::POD;
 use api_kinds::policy::POD_DISRUPTION_BUDGET;
-use api_kinds::time;
+use api_types::meta::Condition;
+use api_types::policy::{PodDisruptionBudget, PodDisruptionBudgetStatus};
+use api_types::{ConditionStatus, ListOf, MapOf, Null, Time, View as _, typed};
 
 use super::ownership::Workload;
 use super::scale::Scale;
 use crate::objects::{Owner, Pod, amount};
-use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
+
+type Budget<'a> = Workload<'a, PodDisruptionBudget>;
 
 pub(super) static CONTROLLER: Controller =
     Controller::new("disruption-controller", wakes, reconcile).of(&POD_DISRUPTION_BUDGET);
@@ -29,7 +33,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return Vec::new();
     }
     let budgets = view.list(&POD_DISRUPTION_BUDGET, &change.key.namespace);
-    let budgets = budgets.filter_map(|(key, _)| Some((key, Workload::find(view, &POD_DISRUPTION_BUDGET, key)?)));
+    let budgets = budgets.filter_map(|(key, _)| Some((key, Budget::find(view, key)?)));
     let selecting = budgets.filter(|(_, budget)| change.both().any(|meta| budget.selects(meta)));
     selecting.map(|(key, _)| key.clone()).collect()
 }
@@ -43,39 +47,38 @@ struct Expected {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let Some(budget) = Workload::find(view, &POD_DISRUPTION_BUDGET, key) else { return plan };
+    let Some(budget) = Budget::find(view, key) else { return plan };
     let pods: Vec<&Pod> =
         view.pods.in_namespace(&key.namespace).map(|pod| &**pod).filter(|pod| budget.selects(&pod.meta)).collect();
     let mut events = Vec::new();
     if pods.is_empty() {
-        events.push(budget.event("Normal", "NoPods", "No matching pods found".to_owned()));
+        events.push(budget.normal("NoPods", "No matching pods found"));
     }
     let status = match expected(view, &budget, &pods, &mut events) {
-        Ok(expected) => judged(&budget, &pods, expected, now, &mut events, &mut plan),
+        Ok(expected) => compute_status(&budget, &pods, expected, now, &mut events, &mut plan),
         Err(why) => {
             let message = format!("Failed to calculate the number of expected pods: {why}");
-            events.push(budget.event("Warning", "CalculateExpectedPodCountFailed", message));
+            events.push(budget.warning("CalculateExpectedPodCountFailed", message));
             // What cannot be judged is not allowed.
-            let condition = condition(&budget, "False", "SyncFailed", &why, now.wall_us);
-            json!({"disruptionsAllowed": 0, "conditions": conditions(&budget, condition)})
+            let conditions = conditions(&budget, false, "SyncFailed", &why, now.wall_us);
+            typed!(PodDisruptionBudgetStatus { disruptions_allowed: 0, conditions })
         }
     };
-    // Each is told once, as long as nothing else is to be said.
+    // The events are reported once, and again when they change.
     let observation = now.observe(format!("{events:?}"));
     if now.last.as_ref() != Some(&observation) {
         plan.intents.extend(events);
     }
     plan.observation = Some(observation);
-    let old = &budget.object["status"];
-    if status.as_object().into_iter().flatten().any(|(field, value)| !is_as_told(&old[field], value)) {
-        let patch = json!({"metadata": {"uid": budget.meta.uid}, "status": status});
-        plan.push(Intent::PatchStatus { target: budget.target(), at: Some(budget.meta.revision), patch });
+    let old = budget.status().json();
+    if status.json().as_object().into_iter().flatten().any(|(field, value)| !is_unchanged(&old[field], value)) {
+        plan.push(Intent::write_status::<PodDisruptionBudget>(budget.meta, Some(budget.meta.revision), status));
     }
     plan
 }
 
 /// Whether a field has the value that a patch would give it.
-fn is_as_told(old: &Value, new: &Value) -> bool {
+fn is_unchanged(old: &Value, new: &Value) -> bool {
     match new {
         Value::Number(_) => old.as_i64().unwrap_or(0) == new.as_i64().unwrap_or(0),
         Value::Object(fields) => fields.iter().all(|(field, value)| old[field] == *value),
@@ -85,13 +88,13 @@ fn is_as_told(old: &Value, new: &Value) -> bool {
 
 /// How many pods a budget speaks of: those that are there, or, for a share or a number that may be missing, as many as their
 /// workloads are to have.
-fn expected(view: &View, budget: &Workload<'_>, pods: &[&Pod], events: &mut Vec<Intent>) -> Result<Expected, String> {
-    let spec = &budget.object["spec"];
-    if spec["maxUnavailable"].is_null() {
-        if let Some(healthy) = spec["minAvailable"].as_i64() {
+fn expected(view: &View, budget: &Budget<'_>, pods: &[&Pod], events: &mut Vec<Intent>) -> Result<Expected, String> {
+    let spec = budget.spec();
+    if !spec.max_unavailable().is_present() {
+        if let Some(healthy) = spec.min_available().as_int() {
             return Ok(Expected { pods: i64::try_from(pods.len()).unwrap_or(i64::MAX), healthy });
         }
-        if spec["minAvailable"].is_null() {
+        if !spec.min_available().is_present() {
             return Ok(Expected::default());
         }
     }
@@ -114,14 +117,14 @@ fn expected(view: &View, budget: &Workload<'_>, pods: &[&Pod], events: &mut Vec<
             "Pods selected by this PodDisruptionBudget (selector: {}) were found to be unmanaged. As a result, the status of the PDB cannot be calculated correctly, which may result in undefined behavior. To account for these pods please set \".spec.minAvailable\" field of the PDB to an integer value.",
             budget.selector
         );
-        events.push(budget.event("Warning", "UnmanagedPods", message));
+        events.push(budget.warning("UnmanagedPods", message));
     }
     // Several ReplicaSets of one Deployment count once.
     let workloads: BTreeMap<String, i64> = scales.into_values().collect();
     let pods: i64 = workloads.values().sum();
-    let healthy = match &spec["maxUnavailable"] {
-        Value::Null => amount(&spec["minAvailable"], pods, true),
-        unavailable => (pods - amount(unavailable, pods, true)).max(0),
+    let healthy = match spec.max_unavailable().present() {
+        None => amount(spec.min_available(), pods, true),
+        Some(unavailable) => (pods - amount(unavailable, pods, true)).max(0),
     };
     Ok(Expected { pods, healthy })
 }
@@ -151,20 +154,20 @@ fn scale(view: &View, namespace: &str, owner: &Owner) -> Result<Option<(String, 
 type Evictions = BTreeMap<(String, i64), i64>;
 
 /// The status of a budget by the state of its pods.
-fn judged(
-    budget: &Workload<'_>,
+fn compute_status(
+    budget: &Budget<'_>,
     pods: &[&Pod],
     expected: Expected,
     now: &Now,
     events: &mut Vec<Intent>,
     plan: &mut Plan,
-) -> Value {
+) -> PodDisruptionBudgetStatus {
     // Pods that are about to be deleted. A null takes one off the list.
-    let told = budget.object["status"]["disruptedPods"].as_object().cloned().unwrap_or_default();
-    let mut disrupted: Map = told.keys().map(|name| (name.clone(), Value::Null)).collect();
+    let recorded = budget.status().disrupted_pods();
+    let mut disrupted: MapOf<Time> = recorded.keys().map(|name| (name, Null)).collect();
     let (mut healthy, mut observed) = (0, Evictions::new());
     for pod in pods.iter().filter(|pod| !pod.meta.deleting) {
-        let since = told.get(&pod.meta.name).map(|at| at.as_str().and_then(time::parse).unwrap_or(0));
+        let since = recorded.get(&pod.meta.name).map(|at| at.us().unwrap_or(0));
         // A StatefulSet makes the next pod under the same name: that one was not evicted.
         let since = since.filter(|since| pod.meta.created_us <= *since);
         let left_us = since.map(|since| {
@@ -175,7 +178,7 @@ fn judged(
         match left_us {
             Some(left_us @ 0..) => {
                 plan.again_at(now.wall_us + left_us + 1);
-                disrupted.insert(pod.meta.name.clone(), told[&pod.meta.name].clone());
+                disrupted.insert(&pod.meta.name, recorded.at(&pod.meta.name));
                 continue;
             }
             Some(_) => events.push(not_deleted(budget, pod)),
@@ -186,49 +189,34 @@ fn judged(
     plan.remember(observed);
     // A budget without pods allows nothing: the first ones may come before the next look.
     let allowed = if expected.pods > 0 { (healthy - expected.healthy).max(0) } else { 0 };
-    let (status, reason) = if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
-    let disrupted = if disrupted.is_empty() { Value::Null } else { disrupted.into() };
-    json!({
-        "disruptionsAllowed": allowed, "currentHealthy": healthy, "desiredHealthy": expected.healthy,
-        "expectedPods": expected.pods, "observedGeneration": budget.meta.generation, "disruptedPods": disrupted,
-        "conditions": conditions(budget, condition(budget, status, reason, "", now.wall_us)),
+    let reason = if allowed > 0 { "SufficientPods" } else { "InsufficientPods" };
+    typed!(PodDisruptionBudgetStatus {
+        disruptions_allowed: allowed,
+        current_healthy: healthy,
+        desired_healthy: expected.healthy,
+        expected_pods: expected.pods,
+        observed_generation: budget.meta.generation,
+        disrupted_pods: (!disrupted.is_empty()).then_some(disrupted),
+        conditions: conditions(budget, allowed > 0, reason, "", now.wall_us),
     })
 }
 
-fn not_deleted(budget: &Workload<'_>, pod: &Pod) -> Intent {
-    let meta = &pod.meta;
-    Intent::Event {
-        regarding: Target::of(&POD, &meta.namespace, &meta.name),
-        kind: "Pod",
-        api_version: "v1".into(),
-        uid: meta.uid.clone(),
-        severity: "Warning",
-        reason: "NotDeleted",
-        message: format!(
-            "Pod was expected by PDB {}/{} to be deleted but it wasn't",
-            budget.meta.namespace, budget.meta.name
-        ),
-    }
+fn not_deleted(budget: &Budget<'_>, pod: &Pod) -> Intent {
+    let message =
+        format!("Pod was expected by PDB {}/{} to be deleted but it wasn't", budget.meta.namespace, budget.meta.name);
+    Intent::warning(&POD, &pod.meta, "NotDeleted", message)
 }
 
-/// The condition DisruptionAllowed. It keeps its time while its status stays.
-fn condition(budget: &Workload<'_>, status: &str, reason: &str, message: &str, now_us: i64) -> Value {
-    let old = budget.object["status"]["conditions"].as_array().into_iter().flatten().find(|c| c["type"] == ALLOWED);
-    let since = old.filter(|old| old["status"] == status).and_then(|old| old["lastTransitionTime"].as_str());
-    json!({
-        "type": ALLOWED, "status": status, "reason": reason, "message": message, "observedGeneration": budget.meta.generation,
-        "lastTransitionTime": since.map_or_else(|| time::rfc3339(now_us), str::to_owned),
-    })
-}
-
-const ALLOWED: &str = "DisruptionAllowed";
-
-/// All conditions, this one in its place.
-fn conditions(budget: &Workload<'_>, condition: Value) -> Vec<Value> {
-    let mut all = budget.object["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    match all.iter_mut().find(|old| old["type"] == ALLOWED) {
-        Some(old) => *old = condition,
-        None => all.push(condition),
-    }
+/// The conditions of a budget, with DisruptionAllowed set.
+fn conditions(budget: &Budget<'_>, is_allowed: bool, reason: &str, message: &str, now_us: i64) -> ListOf<Condition> {
+    let condition = typed!(Condition {
+        type: "DisruptionAllowed",
+        status: ConditionStatus::from(is_allowed),
+        reason,
+        message,
+        observed_generation: budget.meta.generation,
+    });
+    let mut all = budget.status().conditions().clone();
+    all.set_condition(condition, now_us);
     all
 }

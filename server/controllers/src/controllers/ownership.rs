@@ -1,6 +1,7 @@
 //! Which objects a workload manages: it takes in those that its selector matches and that belong to nobody, and lets go of those
 //! that it matches no longer.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use api_json::{Value, json};
@@ -8,48 +9,64 @@ use api_kinds::Kind;
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
 use api_kinds::pod::POD;
 use api_kinds::selector::Selector;
-use api_types::meta::{ObjectMeta, OwnerReference};
+use api_types::apps::{DaemonSet, StatefulSet};
+use api_types::core::{self, PodTemplateSpec};
+use api_types::meta::{LabelSelector, ObjectMeta, OwnerReference};
+use api_types::policy::PodDisruptionBudget;
 use api_types::{View as _, typed};
 
-use crate::objects::{Meta, Pod};
-use crate::{Change, Intent, Key, Now, Plan, Target, View};
+use crate::objects::{Meta, Object, Pod, Resource};
+use crate::{Change, Intent, Key, Now, Plan, View};
 
-/// A workload that manages pods, and ControllerRevisions of their template.
-pub(super) struct Workload<'a> {
-    pub(super) kind: &'static Kind,
-    pub(super) meta: &'a Arc<Meta>,
-    pub(super) object: &'a Value,
+/// A kind that selects pods by their labels.
+pub(super) trait Selecting: Resource {
+    /// `spec.selector`
+    fn selector(&self) -> &LabelSelector;
+}
+
+impl Selecting for DaemonSet {
+    fn selector(&self) -> &LabelSelector {
+        self.spec().selector()
+    }
+}
+
+impl Selecting for StatefulSet {
+    fn selector(&self) -> &LabelSelector {
+        self.spec().selector()
+    }
+}
+
+impl Selecting for PodDisruptionBudget {
+    fn selector(&self) -> &LabelSelector {
+        self.spec().selector()
+    }
+}
+
+/// An object that selects pods, with its selector parsed.
+pub(super) struct Workload<'a, K> {
+    object: Object<'a, K>,
     pub(super) selector: Selector,
 }
 
-impl<'a> Workload<'a> {
-    pub(super) fn find(view: &'a View, kind: &'static Kind, key: &Key) -> Option<Self> {
-        let object = view.get(kind, key)?;
-        let selector = Selector::from_object(&object["spec"]["selector"]);
-        Some(Self { kind, meta: view.meta(kind, key)?, object, selector })
-    }
+impl<'a, K> Deref for Workload<'a, K> {
+    type Target = Object<'a, K>;
 
+    fn deref(&self) -> &Object<'a, K> {
+        &self.object
+    }
+}
+
+impl<'a, K: Selecting> Workload<'a, K> {
+    pub(super) fn find(view: &'a View, key: &Key) -> Option<Self> {
+        let object = view.find::<K>(key)?;
+        Some(Self { object, selector: Selector::from_object(object.selector().json()) })
+    }
+}
+
+impl<K> Workload<'_, K> {
     /// Whether its selector matches an object.
     pub(super) fn selects(&self, meta: &Meta) -> bool {
         self.selector.matches(|label| meta.labels.get(label))
-    }
-
-    /// Where it is.
-    pub(super) fn target(&self) -> Target {
-        Target::of(self.kind, &self.meta.namespace, &self.meta.name)
-    }
-
-    /// An event about it.
-    pub(super) fn event(&self, severity: &'static str, reason: &'static str, message: String) -> Intent {
-        Intent::Event {
-            regarding: self.target(),
-            kind: self.kind.kind,
-            api_version: self.kind.api_version().into(),
-            uid: self.meta.uid.clone(),
-            severity,
-            reason,
-            message,
-        }
     }
 }
 
@@ -74,6 +91,13 @@ pub(super) fn metadata_from_template(template: &ObjectMeta, kind: &Kind, owner: 
     metadata
 }
 
+/// A pod without a name, made from a template for an owner that manages it.
+pub(super) fn pod_from_template(template: &PodTemplateSpec, kind: &Kind, owner: &Meta) -> core::Pod {
+    let mut metadata = metadata_from_template(template.metadata(), kind, owner);
+    metadata.set_generate_name(format!("{}-", owner.name));
+    typed!(core::Pod { metadata, spec: template.spec() })
+}
+
 /// An object without a name, made from a template for an owner that manages it.
 pub(super) fn from_template(template: &Value, kind: &Kind, owner: &Meta) -> Value {
     json!({"metadata": metadata_from_template(ObjectMeta::of(&template["metadata"]), kind, owner), "spec": template["spec"]})
@@ -88,7 +112,8 @@ pub(super) fn report_refusal(kind: &'static Kind, meta: &Meta, now: &Now, plan: 
 
 /// The workloads of a kind that a change concerns: the one that changed, and those whose pods or revisions did. A revision that is
 /// new was made by its owner.
-pub(super) fn wakes(view: &View, change: &Change, kind: &'static Kind) -> Vec<Key> {
+pub(super) fn wakes<K: Selecting>(view: &View, change: &Change) -> Vec<Key> {
+    let kind = K::resource();
     if change.is(kind) {
         return vec![change.key.clone()];
     }
@@ -104,10 +129,10 @@ pub(super) fn wakes(view: &View, change: &Change, kind: &'static Kind) -> Vec<Ke
             Some(_) => {}
             // It may be taken in.
             None => {
-                let selects = |object: &Value| {
-                    Selector::from_object(&object["spec"]["selector"]).matches(|label| meta.labels.get(label))
+                let selects = |object: &K| {
+                    Selector::from_object(object.selector().json()).matches(|label| meta.labels.get(label))
                 };
-                let selecting = view.list(kind, &meta.namespace).filter(|(_, object)| selects(object));
+                let selecting = view.all::<K>(&meta.namespace).filter(|(_, object)| selects(object));
                 keys.extend(selecting.map(|(key, _)| key.clone()));
             }
         }
@@ -118,7 +143,7 @@ pub(super) fn wakes(view: &View, change: &Change, kind: &'static Kind) -> Vec<Ke
 
 /// Plans what makes the workload manage exactly the pods and revisions that it should. One that is being deleted takes in nothing,
 /// and leaves the rest to the garbage collector.
-pub(super) fn claim(view: &View, workload: &Workload<'_>, is_member: impl Fn(&Pod) -> bool, plan: &mut Plan) {
+pub(super) fn claim<K>(view: &View, workload: &Workload<'_, K>, is_member: impl Fn(&Pod) -> bool, plan: &mut Plan) {
     if workload.meta.deleting {
         return;
     }
@@ -149,7 +174,7 @@ fn revisions<'a>(view: &'a View, namespace: &str) -> impl Iterator<Item = &'a Ar
     view.list(&CONTROLLER_REVISION, namespace).filter_map(|(key, _)| view.meta(&CONTROLLER_REVISION, key))
 }
 
-fn adopt(kind: &'static Kind, meta: &Meta, workload: &Workload<'_>) -> Intent {
+fn adopt<K>(kind: &'static Kind, meta: &Meta, workload: &Workload<'_, K>) -> Intent {
     let mut owners = meta.references_except(|owner| owner.uid == workload.meta.uid);
     owners.push(managed_by(workload.kind, workload.meta));
     own(kind, meta, owners)
@@ -161,9 +186,5 @@ fn release(kind: &'static Kind, meta: &Meta, uid: &str) -> Intent {
 
 /// Gives an object these owners, if it is still as it was seen.
 pub(super) fn own(kind: &'static Kind, meta: &Meta, owners: Vec<OwnerReference>) -> Intent {
-    Intent::Patch {
-        target: Target::of(kind, &meta.namespace, &meta.name),
-        at: Some(meta.revision),
-        patch: json!({"metadata": {"uid": meta.uid, "ownerReferences": owners}}),
-    }
+    Intent::merge_metadata(kind, meta, typed!(ObjectMeta { uid: meta.uid, owner_references: owners }))
 }

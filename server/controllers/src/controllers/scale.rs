@@ -1,8 +1,9 @@
 //! The subresource `scale` of a workload of any kind, read from the view.
 
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::Kind;
-use api_kinds::path::{integer, text};
+use api_types::meta::PartialObjectMetadata;
+use api_types::{View as _, autoscaling_v1, typed};
 
 use crate::{Key, View};
 
@@ -30,26 +31,27 @@ impl Scale {
             return Err(format!("{} does not implement the scale subresource", resource_name(kind)));
         }
         let Some(object) = view.read_object(kind, key) else { return Ok(None) };
-        let scale = custom_scale(view, kind, &object).unwrap_or_else(|| api_kinds::scale::of(&object));
+        let scale = custom_scale(view, kind, &object)
+            .unwrap_or_else(|| autoscaling_v1::Scale::from_json(api_kinds::scale::of(&object)));
         // The fields of a custom object can hold any integer.
-        let replicas = |part: &str| integer(&scale[part], "replicas").clamp(0, i32::MAX.into());
+        let replicas = |count: Option<i64>| count.unwrap_or(0).clamp(0, i32::MAX.into());
         Ok(Some(Self {
             kind,
-            uid: text(&object["metadata"], "uid").to_owned(),
-            desired: replicas("spec"),
-            actual: replicas("status"),
-            selector: text(&scale["status"], "selector").to_owned(),
+            uid: PartialObjectMetadata::of(&object).metadata().uid().to_owned(),
+            desired: replicas(scale.spec().replicas()),
+            actual: replicas(scale.status().replicas()),
+            selector: scale.status().selector().to_owned(),
         }))
     }
 }
 
 /// The Scale of a custom object, from the fields that its definition names.
-fn custom_scale(view: &View, kind: &Kind, object: &Value) -> Option<Value> {
+fn custom_scale(view: &View, kind: &Kind, object: &Value) -> Option<autoscaling_v1::Scale> {
     let versions = &view.definitions.get(&resource_name(kind))?.spec.versions;
     let paths = versions.iter().find(|version| version.name == kind.version)?.subresources.scale.as_ref()?;
     let at = |path: &str| path.split('.').skip(1).fold(object, |value, field| &value[field]);
-    Some(json!({
-        "spec": {"replicas": at(&paths.spec_replicas_path)},
-        "status": {"replicas": at(&paths.status_replicas_path), "selector": at(&paths.label_selector_path).as_str()},
+    Some(typed!(autoscaling_v1::Scale {
+        spec: { replicas: at(&paths.spec_replicas_path).as_i64() },
+        status: { replicas: at(&paths.status_replicas_path).as_i64(), selector: at(&paths.label_selector_path).as_str() },
     }))
 }

@@ -175,36 +175,46 @@ fn ended_us(pod: &JobPodJson<'_>) -> i64 {
     last.or_else(unready).or_else(deleted).or_else(|| at(pod.metadata.creation_timestamp.as_deref())).unwrap_or(0)
 }
 
+/// The reader names its fields for serde, which ignores a misspelt one: in these pods the compiler checks the names.
 #[cfg(test)]
 mod tests {
-    use api_json::{Value, json};
+    use api_types::core::{ContainerStatus, Pod, PodStatus};
+    use api_types::meta::ObjectMeta;
+    use api_types::{ConditionStatus, Time, View, typed};
 
     use super::*;
 
-    fn read(metadata: Value, status: Value) -> JobPod {
-        let spec = json!({"initContainers": [{"name": "i"}, {"name": "s", "restartPolicy": "Always"}]});
-        let pod = json!({"metadata": metadata, "spec": spec, "status": status}).to_string();
-        JobPod::read(pod.as_bytes()).unwrap()
+    fn read(metadata: &ObjectMeta, status: &PodStatus) -> JobPod {
+        let pod = typed!(Pod {
+            metadata,
+            spec: { init_containers: [{ name: "i" }, { name: "s", restart_policy: "Always" }] },
+            status,
+        });
+        JobPod::read(pod.json().to_string().as_bytes()).unwrap()
     }
 
-    fn ended(name: &str, code: i64, second: i64) -> Value {
-        let end = json!({"exitCode": code, "finishedAt": format!("1970-01-01T00:00:{second:02}Z")});
-        json!({"name": name, "restartCount": 1, "state": {"terminated": end}})
+    fn second(second: i64) -> Time {
+        Time::at(second * 1_000_000)
+    }
+
+    fn ended(name: &str, exit_code: i64, at: i64) -> ContainerStatus {
+        typed!(ContainerStatus { name, restart_count: 1, state: { terminated: { exit_code, finished_at: second(at) } } })
     }
 
     #[test]
     fn job_pod_is_parsed_from_json() {
-        let annotations = json!({
-            "batch.kubernetes.io/job-completion-index": "3",
-            "batch.kubernetes.io/job-index-failure-count": "2",
-            "batch.kubernetes.io/job-index-ignored-failure-count": "-1",
+        let metadata = typed!(ObjectMeta {
+            annotations: {
+                "batch.kubernetes.io/job-completion-index" => "3",
+                "batch.kubernetes.io/job-index-failure-count" => "2",
+                "batch.kubernetes.io/job-index-ignored-failure-count" => "-1",
+            },
         });
-        let status = json!({
-            "conditions": [{"type": "DisruptionTarget", "status": "True"}],
-            "containerStatuses": [ended("a", 0, 4), ended("b", 7, 5)],
-            "initContainerStatuses": [ended("i", 9, 1), ended("s", 137, 6)],
+        let status = typed!(PodStatus {
+            conditions: [{ type: "DisruptionTarget", status: ConditionStatus::True }],
+            container_statuses: [ended("a", 0, 4), ended("b", 7, 5)],
+            init_container_statuses: [ended("i", 9, 1), ended("s", 137, 6)],
         });
-        let pod = read(json!({"annotations": annotations}), status);
         let expected = JobPod {
             index: Some(3),
             failures: 2,
@@ -214,20 +224,24 @@ mod tests {
             exit_codes: [("b", 7), ("i", 9), ("s", 137)].map(|(name, code)| (name.into(), code)).into(),
             conditions: [("DisruptionTarget".into(), "True".into())].into(),
         };
-        assert_eq!(pod, expected);
+        assert_eq!(read(&metadata, &status), expected);
     }
 
     #[test]
     fn end_is_estimated_without_a_report_of_the_node() {
-        let metadata = json!({
-            "creationTimestamp": "1970-01-01T00:00:01Z",
-            "deletionTimestamp": "1970-01-01T00:00:40Z", "deletionGracePeriodSeconds": 30,
+        let created = typed!(ObjectMeta { creation_timestamp: second(1) });
+        let deleted = typed!(ObjectMeta {
+            creation_timestamp: second(1),
+            deletion_timestamp: second(40),
+            deletion_grace_period_seconds: 30,
         });
-        let running = json!([{"name": "a", "state": {"running": {}}}]);
-        let unready = json!([{"type": "Ready", "status": "False", "lastTransitionTime": "1970-01-01T00:00:05Z"}]);
-        let ended = |metadata, status| read(metadata, status).ended_us;
-        assert_eq!(ended(metadata.clone(), json!({"containerStatuses": running, "conditions": unready})), 5_000_000);
-        assert_eq!(ended(metadata, json!({"containerStatuses": running})), 10_000_000);
-        assert_eq!(ended(json!({"creationTimestamp": "1970-01-01T00:00:01Z"}), json!({})), 1_000_000);
+        let running = typed!(PodStatus { container_statuses: [{ name: "a", state: { running: {} } }] });
+        let unready = typed!(PodStatus {
+            container_statuses: running.container_statuses(),
+            conditions: [{ type: "Ready", status: ConditionStatus::False, last_transition_time: second(5) }],
+        });
+        assert_eq!(read(&deleted, &unready).ended_us, 5_000_000);
+        assert_eq!(read(&deleted, &running).ended_us, 10_000_000);
+        assert_eq!(read(&created, &PodStatus::default()).ended_us, 1_000_000);
     }
 }

@@ -327,8 +327,10 @@ impl Pod {
 #[cfg(test)]
 mod tests {
     use api_json::json;
+    use api_types::{ConditionStatus, Time, View, core, typed};
 
     use super::*;
+    use crate::objects::Owner;
 
     #[test]
     fn pod_is_parsed_from_json() {
@@ -363,6 +365,96 @@ mod tests {
         );
         assert_eq!(pod.tolerations.iter().map(|t| (&*t.key, t.seconds)).collect::<Vec<_>>(), [("k", Some(300))]);
         assert_eq!(Pod::read(b"{}", 1), None);
+    }
+
+    /// The reader names its fields for serde, which ignores a misspelt one: here the compiler checks the names.
+    #[test]
+    fn every_field_is_read_from_a_typed_pod() {
+        let (yes, in_) = (ConditionStatus::True, core::NodeSelectorOperator::In);
+        let mut stored = typed!(core::Pod {
+            metadata: {
+                namespace: "n", name: "a", uid: "u", generation: 4, labels: { "x" => "y" }, finalizers: ["f"],
+                creation_timestamp: Time::at(1_000_000), deletion_timestamp: Time::at(9_000_000),
+                deletion_grace_period_seconds: 0, annotations: { "controller.kubernetes.io/pod-deletion-cost" => "-5" },
+                owner_references: [
+                    { api_version: "v1", kind: "K", name: "r", uid: "o", controller: true, block_owner_deletion: true }
+                ],
+            },
+            spec: {
+                hostname: "h", subdomain: "s", scheduling_group: { pod_group_name: "g" },
+                volumes: [{ persistent_volume_claim: { claim_name: "c" } }, { name: "e", ephemeral: {} }],
+                resource_claims: [
+                    { name: "given", resource_claim_name: "r1" },
+                    { name: "made", resource_claim_template_name: "t1" },
+                    { name: "pending", resource_claim_template_name: "t2" },
+                ],
+                containers: [{ ports: [{ name: "http", container_port: 80, protocol: core::Protocol::Tcp }] }],
+                init_containers: [{ restart_policy: "Always", ports: [{ name: "side", container_port: 81 }] }],
+                tolerations: [{
+                    key: "k", operator: core::TolerationOperator::Equal, value: "v",
+                    effect: core::TaintEffect::NoExecute, toleration_seconds: 300,
+                }],
+                affinity: { node_affinity: { required_during_scheduling_ignored_during_execution: {
+                    node_selector_terms: [{ match_fields: [{ key: "metadata.name", operator: in_, values: ["n1"] }] }],
+                } } },
+            },
+            status: {
+                phase: core::PodPhase::Running, pod_ip: "10.0.0.1", pod_ips: [{ ip: "10.0.0.1" }, { ip: "fd00::1" }],
+                resource_claim_statuses: [{ name: "made", resource_claim_name: "r2" }],
+                extended_resource_claim_status: { resource_claim_name: "r3" },
+                conditions: [
+                    { type: "Ready", status: yes, last_transition_time: Time::at(2_000_000) },
+                    { type: "DisruptionTarget", status: yes },
+                ],
+                container_statuses: [{ restart_count: 2 }],
+            },
+        });
+        let read = |pod: &core::Pod| Pod::read(pod.json().to_string().as_bytes(), 7).unwrap();
+        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        let [api_version, kind, name, uid] = ["v1", "K", "r", "o"].map(str::to_owned);
+        let meta = Meta {
+            namespace: "n".into(),
+            name: "a".into(),
+            uid: "u".into(),
+            revision: 7,
+            generation: 4,
+            labels: [("x", "y")].into_iter().collect(),
+            owners: [Owner { api_version, kind, name, uid, controller: true, blocks: true }].into(),
+            finalizers: names(&["f"]),
+            deleting: true,
+            created_us: 1_000_000,
+        };
+        let claims = PodClaims {
+            volumes: names(&["c", "a-e"]),
+            ephemeral: names(&["a-e"]),
+            resources: names(&["r1", "r2", "r3"]),
+            pending_templates: names(&["t2"]),
+        };
+        let port =
+            |name: &str, number, protocol: &str| NamedPort { name: name.into(), number, protocol: protocol.into() };
+        let [key, operator, value, effect] = ["k", "Equal", "v", "NoExecute"].map(Box::from);
+        let expected = Pod {
+            meta: Arc::new(meta),
+            node: "".into(),
+            meant_for: "n1".into(),
+            phase: Phase::Running,
+            ready_since_us: Some(2_000_000),
+            ip: "10.0.0.1".into(),
+            second_ip: "fd00::1".into(),
+            dns_name: Some(Box::new(("h".into(), "s".into()))),
+            claims: Some(Box::new(claims)),
+            group_name: Some("g".into()),
+            is_disruption_target: true,
+            is_force_deleted: true,
+            restarts: 2,
+            deletion_cost: -5,
+            ports: [port("http", 80, "TCP"), port("side", 81, "")].into(),
+            tolerations: [Toleration { key, operator, value, effect, seconds: Some(300) }].into(),
+            job: None,
+        };
+        assert_eq!(read(&stored), expected);
+        stored.spec_mut().set_node_name("n2");
+        assert_eq!(&*read(&stored).node, "n2");
     }
 
     #[test]

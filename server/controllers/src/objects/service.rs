@@ -1,15 +1,14 @@
 //! The labels by which the view's indexes join Services and pods, each as `Key::new(namespace, "label=value")`.
 
-use api_json::Value;
-use api_kinds::path::entries;
+use api_types::core::Service;
 
 use super::Pod;
 use crate::Key;
 
 /// The label of its selector under which a Service is listed.
-pub fn label(namespace: &str, service: &Value) -> Option<Key> {
-    let (name, value) = entries(&service["spec"], "selector").next()?;
-    Some(Key::new(namespace, [name, value.as_str()?].join("=")))
+pub fn label(namespace: &str, service: &Service) -> Option<Key> {
+    let (name, value) = service.spec().selector().iter().next()?;
+    Some(Key::new(namespace, [name, value].join("=")))
 }
 
 /// The labels of a pod; none while it has no address, and so cannot be an endpoint.

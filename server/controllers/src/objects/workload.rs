@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use api_json::Value;
 use api_kinds::selector::Selector;
+use api_types::apps::{self, DeploymentStrategyType};
+use api_types::core::ReplicationController;
+use api_types::{IntOrString, View};
 
 use super::Meta;
 
@@ -18,8 +20,8 @@ pub struct ReplicaSet {
     pub min_ready_s: i64,
     /// `spec.selector`
     pub selector: Selector,
-    /// The complete object.
-    pub object: Arc<Value>,
+    /// The complete object. That of a ReplicationController has the same fields, but for the selector.
+    pub object: apps::ReplicaSet,
 }
 
 /// A Deployment, reduced to what controllers read.
@@ -42,7 +44,7 @@ pub struct Deployment {
     /// `spec.progressDeadlineSeconds`
     pub progress_deadline_s: i64,
     /// The complete object.
-    pub object: Arc<Value>,
+    pub object: apps::Deployment,
 }
 
 /// The limits of a rolling update, as numbers of pods.
@@ -56,70 +58,62 @@ pub struct RollingUpdate {
 
 impl ReplicaSet {
     /// Reads a ReplicaSet.
-    pub fn read(object: Value, meta: Arc<Meta>) -> Self {
-        let selector = Selector::from_object(&object["spec"]["selector"]);
-        Self::of(Arc::new(object), meta, selector)
+    pub fn read(object: apps::ReplicaSet, meta: Arc<Meta>) -> Self {
+        let selector = Selector::from_object(object.spec().selector().json());
+        Self::of(object, meta, selector)
     }
 
     /// Reads a ReplicationController, which differs only in its selector.
-    pub fn of_controller(object: &Arc<Value>, meta: Arc<Meta>) -> Self {
-        Self::of(object.clone(), meta, Selector::from_map(&object["spec"]["selector"]))
+    pub fn of_controller(object: &ReplicationController, meta: Arc<Meta>) -> Self {
+        let selector = Selector::from_map(object.spec().selector().json());
+        Self::of(apps::ReplicaSet::of(object.json()).clone(), meta, selector)
     }
 
-    fn of(object: Arc<Value>, meta: Arc<Meta>, selector: Selector) -> Self {
-        let spec = &object["spec"];
-        Self {
-            meta,
-            replicas: spec["replicas"].as_i64().unwrap_or(1),
-            min_ready_s: spec["minReadySeconds"].as_i64().unwrap_or(0),
-            selector,
-            object,
-        }
+    fn of(object: apps::ReplicaSet, meta: Arc<Meta>, selector: Selector) -> Self {
+        let spec = object.spec();
+        let (replicas, min_ready_s) = (spec.replicas().unwrap_or(1), spec.min_ready_seconds().unwrap_or(0));
+        Self { meta, replicas, min_ready_s, selector, object }
     }
 
     /// An annotation.
     pub fn annotation(&self, name: &str) -> Option<&str> {
-        self.object["metadata"]["annotations"][name].as_str()
+        self.object.metadata().annotations().get(name)
     }
 }
 
 impl Deployment {
     /// Reads a Deployment.
-    pub fn read(object: Value, meta: Arc<Meta>) -> Self {
-        let spec = &object["spec"];
-        let replicas = spec["replicas"].as_i64().unwrap_or(1);
-        let rolling = (spec["strategy"]["type"] != "Recreate").then(|| {
-            let bounds = &spec["strategy"]["rollingUpdate"];
-            let surge = amount(&bounds["maxSurge"], replicas, true);
-            let unavailable = amount(&bounds["maxUnavailable"], replicas, false).min(replicas);
+    pub fn read(object: apps::Deployment, meta: Arc<Meta>) -> Self {
+        let spec = object.spec();
+        let replicas = spec.replicas().unwrap_or(1);
+        let rolling = (spec.strategy().type_() != Some(DeploymentStrategyType::Recreate)).then(|| {
+            let bounds = spec.strategy().rolling_update();
+            let surge = amount(bounds.max_surge(), replicas, true);
+            let unavailable = amount(bounds.max_unavailable(), replicas, false).min(replicas);
             // Both can round to 0. As in Kubernetes one pod may be unavailable then, or the update could not proceed.
             RollingUpdate { surge, unavailable: if surge == 0 && unavailable == 0 { 1 } else { unavailable } }
         });
         Self {
             meta,
             replicas,
-            min_ready_s: spec["minReadySeconds"].as_i64().unwrap_or(0),
-            selector: Selector::from_object(&spec["selector"]),
-            paused: spec["paused"] == true,
+            min_ready_s: spec.min_ready_seconds().unwrap_or(0),
+            selector: Selector::from_object(spec.selector().json()),
+            paused: spec.paused() == Some(true),
             rolling,
-            history_limit: spec["revisionHistoryLimit"].as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or(10),
-            progress_deadline_s: spec["progressDeadlineSeconds"].as_i64().unwrap_or(600),
-            object: Arc::new(object),
+            history_limit: spec.revision_history_limit().and_then(|n| usize::try_from(n).ok()).unwrap_or(10),
+            progress_deadline_s: spec.progress_deadline_seconds().unwrap_or(600),
+            object,
         }
     }
 }
 
 /// Resolves a number of pods or a percentage of `replicas`, rounded up for `maxSurge` and down for `maxUnavailable`.
 /// A percentage can be any number; the result has the range of the API's counts.
-pub fn amount(value: &Value, replicas: i64, up: bool) -> i64 {
-    match value {
-        Value::String(text) => {
-            let share: i64 = text.trim_end_matches('%').parse().unwrap_or(0);
-            let scaled = replicas.saturating_mul(share).saturating_add(if up { 99 } else { 0 });
-            (scaled / 100).clamp(0, i32::MAX.into())
-        }
-        number => number.as_i64().unwrap_or(0),
-    }
+pub fn amount(value: &IntOrString, replicas: i64, up: bool) -> i64 {
+    let Some(text) = value.as_str() else { return value.as_int().unwrap_or(0) };
+    let share: i64 = text.trim_end_matches('%').parse().unwrap_or(0);
+    let scaled = replicas.saturating_mul(share).saturating_add(if up { 99 } else { 0 });
+    (scaled / 100).clamp(0, i32::MAX.into())
 }
 
 #[cfg(test)]
@@ -134,7 +128,7 @@ mod tests {
             [(json!("25%"), 10, 3, 2), (json!("25%"), 4, 1, 1), (json!(2), 10, 2, 2), (json!("25%"), 1, 1, 0)]
         {
             assert_eq!(
-                (amount(&value, replicas, true), amount(&value, replicas, false)),
+                (amount(IntOrString::of(&value), replicas, true), amount(IntOrString::of(&value), replicas, false)),
                 (surge, unavailable),
                 "{value}"
             );

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api_json::Value;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, apps, core, pod};
+use api_types::View;
 use planted_bugs::planted_panic;
 use raft_state::{Entry, Revision};
 use server_scheduler::{Daemon, Node};
@@ -61,9 +62,9 @@ impl Decoded {
         let object: Value = api_json::from_slice(bytes).ok()?;
         let meta = Arc::new(Meta::read(&object, revision));
         let content = if kind.is(&apps::replica_set::REPLICA_SET) {
-            Content::ReplicaSet(Arc::new(ReplicaSet::read(object, meta.clone())))
+            Content::ReplicaSet(Arc::new(ReplicaSet::read(View::from_json(object), meta.clone())))
         } else if kind.is(&apps::deployment::DEPLOYMENT) {
-            Content::Deployment(Arc::new(Deployment::read(object, meta.clone())))
+            Content::Deployment(Arc::new(Deployment::read(View::from_json(object), meta.clone())))
         } else {
             Content::Whole {
                 indexes: indexes::of_object(kind, key, &object),

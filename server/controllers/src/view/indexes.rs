@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_kinds::Kind;
-use api_kinds::path::{items, text};
+use api_types::View;
+use api_types::core::{Node, PersistentVolume, PersistentVolumeClaim, Service};
+use api_types::resource::{ResourceClaim, ResourceSlice};
+use api_types::storage::VolumeAttachment;
 
 use crate::Key;
-use crate::objects::{Pod, node, service, storage};
+use crate::objects::{NodeExt, Pod, VolumeOrClaim, service, storage};
 
 /// A set of objects that a controller looks up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,42 +95,55 @@ impl Indexes {
 
 /// The indexes that list an object of a built-in kind.
 pub(super) fn of_object(kind: &Kind, key: &Key, object: &Value) -> Vec<Index> {
-    let spec = &object["spec"];
-    let owned = |value: &Value, field: &str| text(value, field).to_owned();
-    let with_attributes = |first: Index| {
-        let classes = storage::attributes_classes(object).map(|class| Index::UsersOfAttributesClass(class.to_owned()));
-        classes.chain([first]).collect()
-    };
     match kind.kind {
-        "PersistentVolume" => with_attributes(match storage::claim_of(object) {
-            Some(claim) => Index::VolumesOfClaim(claim),
-            None => Index::UnclaimedVolumes(storage::class_name(object).to_owned()),
-        }),
-        "PersistentVolumeClaim" => with_attributes(match text(spec, "volumeName") {
-            "" => Index::UnboundClaims(storage::class_name(object).to_owned()),
-            volume => Index::ClaimsOfVolume(volume.to_owned()),
-        }),
-        "VolumeAttachment" => vec![
-            Index::AttachmentsOfVolume(owned(&spec["source"], "persistentVolumeName")),
-            Index::AttachmentsOfNode(owned(spec, "nodeName")),
-        ],
+        "PersistentVolume" => of_volume(PersistentVolume::of(object)),
+        "PersistentVolumeClaim" => of_claim(PersistentVolumeClaim::of(object)),
+        "VolumeAttachment" => {
+            let spec = VolumeAttachment::of(object).spec();
+            vec![
+                Index::AttachmentsOfVolume(spec.source().persistent_volume_name().to_owned()),
+                Index::AttachmentsOfNode(spec.node_name().to_owned()),
+            ]
+        }
         "ResourceClaim" => {
-            let devices = items(&object["status"]["allocation"]["devices"], "results");
-            devices.iter().map(|device| Index::ClaimsOfDriver(owned(device, "driver"))).collect()
+            let devices = ResourceClaim::of(object).status().allocation().devices().results();
+            devices.iter().map(|device| Index::ClaimsOfDriver(device.driver().to_owned())).collect()
         }
-        "ResourceSlice" if items(spec, "devices").iter().any(|device| !items(device, "taints").is_empty()) => {
-            vec![Index::TaintedSlices(owned(spec, "driver"))]
+        "ResourceSlice" => {
+            let spec = ResourceSlice::of(object).spec();
+            let is_tainted = spec.devices().iter().any(|device| !device.taints().is_empty());
+            is_tainted.then(|| Index::TaintedSlices(spec.driver().to_owned())).into_iter().collect()
         }
-        "Service" => of_service(key, object),
-        "Node" if node::is_unready(object) => vec![Index::UnreadyNodes],
+        "Service" => of_service(key, Service::of(object)),
+        "Node" if Node::of(object).is_unready() => vec![Index::UnreadyNodes],
         _ => Vec::new(),
     }
 }
 
-fn of_service(key: &Key, service: &Value) -> Vec<Index> {
+fn of_volume(volume: &PersistentVolume) -> Vec<Index> {
+    let index = match storage::claim_key(volume) {
+        Some(claim) => Index::VolumesOfClaim(claim),
+        None => Index::UnclaimedVolumes(volume.class_name().to_owned()),
+    };
+    of_attributes_classes(volume).chain([index]).collect()
+}
+
+fn of_claim(claim: &PersistentVolumeClaim) -> Vec<Index> {
+    let index = match claim.spec().volume_name() {
+        "" => Index::UnboundClaims(claim.class_name().to_owned()),
+        volume => Index::ClaimsOfVolume(volume.to_owned()),
+    };
+    of_attributes_classes(claim).chain([index]).collect()
+}
+
+fn of_attributes_classes(object: &impl VolumeOrClaim) -> impl Iterator<Item = Index> {
+    object.attributes_classes().map(|class| Index::UsersOfAttributesClass(class.to_owned()))
+}
+
+fn of_service(key: &Key, service: &Service) -> Vec<Index> {
     let Some(label) = service::label(&key.namespace, service).map(Index::ServicesOfLabel) else { return Vec::new() };
     let modes = ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
-    match modes.iter().find_map(|name| service["metadata"]["annotations"][*name].as_str()) {
+    match modes.iter().find_map(|name| service.metadata().annotations().get(name)) {
         Some("Auto" | "auto") => vec![label, Index::TopologyAwareServices],
         _ => vec![label],
     }

@@ -21,6 +21,8 @@ use std::sync::Arc;
 use api_json::Value;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
+use api_types::View as _;
+use api_types::core::Service;
 use panic_boundary::{Panic, Part, contain};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use server_scheduler::{Daemon, Node};
@@ -261,7 +263,7 @@ impl View {
                 self.nodes.extend(node.map(|node| (key.name.clone(), *node)));
                 self.daemons.extend(daemon.map(|daemon| (key.clone(), *daemon)));
                 if object_ref.0.kind().is(&core::service::SERVICE) {
-                    self.index_selected_pods(&key.namespace, &object);
+                    self.index_selected_pods(&key.namespace, Service::of(&object));
                 }
                 self.indexes.insert(indexes, key);
                 self.whole.insert(object_ref.clone(), Arc::new(object));
@@ -287,7 +289,7 @@ impl View {
     }
 
     /// Lists the pods with the label of a Service that is the first to be listed under it.
-    fn index_selected_pods(&mut self, namespace: &str, service: &Value) {
+    fn index_selected_pods(&mut self, namespace: &str, service: &Service) {
         let Some(label) = service::label(namespace, service).filter(|label| !self.indexes.is_selected(label)) else {
             return;
         };

@@ -10,6 +10,7 @@ mod daemon_sets;
 mod deployments;
 mod extremes;
 mod garbage;
+mod hashes;
 mod jobs;
 mod mirrored;
 mod namespaces;

@@ -1,5 +1,6 @@
 //! The controllers of workloads that keep pods running.
 
+mod counts;
 pub(super) mod daemon_set;
 pub(super) mod deployment;
 pub(super) mod replica_set;

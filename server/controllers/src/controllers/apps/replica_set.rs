@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use api_json::{Value, json};
+use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::apps::replica_set::REPLICA_SET;
 use api_kinds::pod::POD;
+use api_types::apps::{self, ReplicaSetCondition, ReplicaSetStatus};
+use api_types::{ConditionStatus, ListOf, View as _, typed};
 use planted_bugs::planted;
 
-use crate::controllers::ownership::{from_template, managed_by, own, report_refusal};
-use crate::intent::CREATED_NAME;
-use crate::objects::{Meta, Phase, Pod, ReplicaSet, conditions};
+use super::counts::unless_zero;
+use crate::controllers::ownership::{managed_by, own, pod_from_template, report_refusal};
+use crate::intent::{CREATED_NAME, status_patch};
+use crate::objects::{Meta, Phase, Pod, ReplicaSet};
 use crate::size::{burst, bytes_of};
-use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("replicaset-controller", wakes, reconcile).of(&REPLICA_SET);
 
@@ -93,18 +96,16 @@ fn scale(view: &View, kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now:
     let mut budget = now.recall::<EventBudget>().copied().unwrap_or_default();
     let mut event = |reason, message| budget.take(now).then(|| Intent::normal(kind, &set.meta, reason, message));
     if active.len() < wanted {
-        let mut object = from_template(&set.object["spec"]["template"], kind, &set.meta);
-        object["metadata"]["generateName"] = format!("{}-", set.meta.name).into();
-        let count = burst(bytes_of(&object), count);
-        for object in std::iter::repeat_n(object, count) {
-            plan.push(Intent::Create { target: Target::of(&POD, &set.meta.namespace, ""), object });
+        let pod = pod_from_template(set.object.spec().template(), kind, &set.meta);
+        let count = burst(bytes_of(pod.json()), count);
+        for pod in std::iter::repeat_n(pod, count) {
+            plan.push(Intent::create(&set.meta.namespace, "", pod));
             plan.intents.extend(event("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
         }
     } else if count > 0 {
         rank(view, &mut active);
         for pod in &active[..count] {
-            let deletion = Deletion { uid: Some(pod.meta.uid.clone()), ..Deletion::default() };
-            plan.push(Intent::Delete { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), deletion });
+            plan.push(Intent::delete_by_uid(&POD, &pod.meta));
             plan.intents.extend(event("SuccessfulDelete", format!("Deleted pod: {}", pod.meta.name)));
         }
     }
@@ -136,25 +137,27 @@ impl EventBudget {
 }
 
 /// The conditions of a set, if ReplicaFailure comes or goes. Its first message stays: each attempt names another pod.
-fn failure_conditions(set: &ReplicaSet, is_scaling: bool, now: &Now) -> Option<Vec<Value>> {
+fn failure_conditions(set: &ReplicaSet, is_scaling: bool, now: &Now) -> Option<ListOf<ReplicaSetCondition>> {
     const FAILURE: &str = "ReplicaFailure";
     let refused = |(verb, reason)| Some((reason, now.refused(verb).filter(|_| is_scaling)?));
     let failure = [("create", "FailedCreate"), ("delete", "FailedDelete")].into_iter().find_map(refused);
-    match (failure, conditions::find(&set.object, FAILURE)) {
+    let stored = set.object.status().conditions();
+    match (failure, stored.condition(FAILURE)) {
         (Some((reason, message)), None) => {
-            let condition = json!({"type": FAILURE, "status": "True", "reason": reason, "message": message});
-            Some(conditions::with(&set.object, condition, now.wall_us))
+            let mut all = stored.clone();
+            let condition =
+                typed!(ReplicaSetCondition { type: FAILURE, status: ConditionStatus::True, reason, message });
+            all.set_condition(condition, now.wall_us);
+            Some(all)
         }
-        (None, Some(_)) if !is_scaling => {
-            Some(conditions::of(&set.object).iter().filter(|condition| condition["type"] != FAILURE).cloned().collect())
-        }
+        (None, Some(_)) if !is_scaling => Some(stored.iter().filter(|one| one.type_() != FAILURE).collect()),
         _ => None,
     }
 }
 
 /// The order in which pods go (`ActivePodsWithRanks`): what does the least first, and where there are most of them.
 fn rank(view: &View, pods: &mut [&Pod]) {
-    let together = |pod: &Pod| {
+    let colocated = |pod: &Pod| {
         let owner = pod.meta.controller().map(|o| o.uid.clone());
         view.pods
             .on_node(&pod.node)
@@ -171,7 +174,7 @@ fn rank(view: &View, pods: &mut [&Pod]) {
             },
             pod.ready(),
             pod.deletion_cost,
-            std::cmp::Reverse(together(pod)),
+            std::cmp::Reverse(colocated(pod)),
             // Of two that serve, the younger; of two that restart, the one that does so more often.
             std::cmp::Reverse(pod.ready_since_us.unwrap_or(0)),
             std::cmp::Reverse(pod.restarts),
@@ -185,29 +188,25 @@ fn status(
     kind: &'static Kind,
     set: &ReplicaSet,
     pods: &[&Pod],
-    conditions: Option<Vec<Value>>,
+    conditions: Option<ListOf<ReplicaSetCondition>>,
     now_us: i64,
     plan: &mut Plan,
 ) {
-    let labels = set.object["spec"]["template"]["metadata"]["labels"].as_object().cloned().unwrap_or_default();
-    let count = |holds: &dyn Fn(&Pod) -> bool| pods.iter().filter(|pod| holds(pod)).count();
-    let labelled = count(&|pod| pod.active() && labels.iter().all(|(k, v)| pod.meta.labels.get(k) == v.as_str()));
-    let mut wanted = json!({
-        "replicas": count(&|pod| pod.active()),
-        "observedGeneration": set.meta.generation,
+    let labels = set.object.spec().template().metadata().labels();
+    let count = |holds: &dyn Fn(&Pod) -> bool| pods.iter().map(|pod| i64::from(holds(pod))).sum::<i64>();
+    let labelled = count(&|pod| pod.active() && labels.iter().all(|(k, v)| pod.meta.labels.get(k) == Some(v)));
+    let mut wanted = typed!(ReplicaSetStatus {
+        replicas: count(&Pod::active),
+        observed_generation: set.meta.generation,
+        fully_labeled_replicas: unless_zero(labelled),
+        ready_replicas: unless_zero(count(&Pod::ready)),
+        available_replicas: unless_zero(count(&|pod| pod.available(set.min_ready_s, now_us))),
     });
-    for (field, value) in [
-        ("fullyLabeledReplicas", labelled),
-        ("readyReplicas", count(&Pod::ready)),
-        ("availableReplicas", count(&|pod| pod.available(set.min_ready_s, now_us))),
-    ] {
-        wanted[field] = if value == 0 { Value::Null } else { value.into() };
-    }
     if std::ptr::eq(kind, &REPLICA_SET) {
-        wanted["terminatingReplicas"] = count(&|pod| pod.meta.deleting && !pod.finished()).into();
+        wanted.set_terminating_replicas(count(&|pod| pod.meta.deleting && !pod.finished()));
     }
     if let Some(conditions) = conditions {
-        wanted["conditions"] = conditions.into();
+        wanted.set_conditions(conditions);
     }
     // A pod that is ready becomes available by the passing of time alone.
     if set.min_ready_s > 0 {
@@ -220,9 +219,8 @@ fn status(
             plan.again_at(at);
         }
     }
-    let current = &set.object["status"];
-    let fields = wanted.as_object().cloned().unwrap_or_default();
-    let differs = fields.iter().any(|(field, value)| match value {
+    let current = set.object.status().json();
+    let differs = wanted.json().as_object().into_iter().flatten().any(|(field, value)| match value {
         Value::Null => current[field].as_i64().unwrap_or(0) != 0,
         value => current[field] != *value,
     });
@@ -230,7 +228,7 @@ fn status(
         plan.push(Intent::PatchStatus {
             target: Target::of(kind, &set.meta.namespace, &set.meta.name),
             at: None,
-            patch: json!({"metadata": {"uid": set.meta.uid}, "status": wanted}),
+            patch: status_patch::<apps::ReplicaSet>(&set.meta, wanted),
         });
     }
 }

@@ -1,6 +1,7 @@
 //! ReplicationControllers: as ReplicaSets, but for how they select.
 
 use api_kinds::core::replication_controller::REPLICATION_CONTROLLER;
+use api_types::core::ReplicationController;
 
 use super::replica_set;
 use crate::objects::ReplicaSet;
@@ -25,6 +26,6 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 fn read(view: &View, key: &Key) -> Option<ReplicaSet> {
-    let object = view.get(&REPLICATION_CONTROLLER, key)?;
+    let object = view.body::<ReplicationController>(key)?;
     Some(ReplicaSet::of_controller(object, view.meta(&REPLICATION_CONTROLLER, key)?.clone()))
 }

@@ -3,12 +3,15 @@
 
 use std::sync::Arc;
 
-use api_json::{Value, json};
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
+use api_types::apps::{ControllerRevision, DaemonSet, DaemonSetStatus, StatefulSet, StatefulSetStatus};
+use api_types::core::PodTemplateSpec;
+use api_types::meta::PartialObjectMetadata;
+use api_types::{Field, View as _, typed};
 
 use crate::controllers::ownership::{Workload, managed_by};
-use crate::objects::Meta;
-use crate::{Deletion, Intent, Plan, Target, View};
+use crate::objects::{HasStatus, Meta};
+use crate::{Intent, Key, Plan, View};
 
 /// The label of a pod that names the revision it was made of.
 pub(super) const POD_LABEL: &str = "controller-revision-hash";
@@ -16,12 +19,54 @@ pub(super) const POD_LABEL: &str = "controller-revision-hash";
 /// Characters of a workload's name in the names of its revisions: with the hash they are a DNS subdomain.
 const PREFIX_MAX: usize = 223;
 
+/// The directive of a strategic merge patch by which a revision's template replaces the workload's.
+const DIRECTIVE: &str = "$patch";
+
+/// A kind whose templates are kept as ControllerRevisions.
+pub(super) trait Revisioned: HasStatus {
+    /// `status.collisionCount`
+    const COLLISION_COUNT: Field<Self::Status, i64>;
+
+    /// `spec.template`
+    fn template(&self) -> &PodTemplateSpec;
+
+    /// Sets `spec.template`.
+    fn set_template(&mut self, template: &PodTemplateSpec);
+
+    /// `spec.revisionHistoryLimit`
+    fn history_limit(&self) -> Option<i64>;
+}
+
+macro_rules! revisioned {
+    ($kind:ty, $status:ty) => {
+        impl Revisioned for $kind {
+            const COLLISION_COUNT: Field<$status, i64> = <$status>::COLLISION_COUNT;
+
+            fn template(&self) -> &PodTemplateSpec {
+                self.spec().template()
+            }
+
+            fn set_template(&mut self, template: &PodTemplateSpec) {
+                self.spec_mut().set_template(template);
+            }
+
+            fn history_limit(&self) -> Option<i64> {
+                self.spec().revision_history_limit()
+            }
+        }
+    };
+}
+
+revisioned!(DaemonSet, DaemonSetStatus);
+revisioned!(StatefulSet, StatefulSetStatus);
+
 /// One template.
 pub(super) struct Revision {
     pub(super) meta: Arc<Meta>,
     /// Counts up; the newest is in force.
     number: i64,
-    object: Arc<Value>,
+    /// The template of pods.
+    pub(super) template: PodTemplateSpec,
     /// Whether it holds the template that the workload has.
     pub(super) is_current: bool,
 }
@@ -33,17 +78,6 @@ pub(super) struct History {
     pub(super) newest: usize,
 }
 
-impl Revision {
-    /// The template of pods.
-    pub(super) fn template(&self) -> Value {
-        let mut template = self.object["data"]["spec"]["template"].clone();
-        if let Some(fields) = template.as_object_mut() {
-            fields.remove("$patch");
-        }
-        template
-    }
-}
-
 impl History {
     /// The revision in force.
     pub(super) fn newest(&self) -> &Revision {
@@ -53,17 +87,24 @@ impl History {
 
 /// The revisions of a workload. When the one in force is still to be written, that is planned, and there is nothing to decide
 /// on before it is done. Revisions are labelled with the hash of their template under `hash_label`.
-pub(super) fn history(view: &View, workload: &Workload<'_>, hash_label: &str, plan: &mut Plan) -> Option<History> {
-    let template = &workload.object["spec"]["template"];
+pub(super) fn history<K: Revisioned>(
+    view: &View,
+    workload: &Workload<'_, K>,
+    hash_label: &str,
+    plan: &mut Plan,
+) -> Option<History> {
     let uid = &workload.meta.uid;
     let read = |(id, key): &crate::view::ObjectRef| {
         let meta = view.meta(id.kind(), key)?.clone();
         let is_own = meta.controller().is_some_and(|owner| owner.uid == *uid) && !meta.deleting;
-        let object = view.get(&CONTROLLER_REVISION, key).filter(|_| is_own && workload.selects(&meta))?.clone();
-        let number = object["revision"].as_i64().unwrap_or(0);
-        let mut revision = Revision { meta, number, object, is_current: false };
-        revision.is_current = revision.template() == *template;
-        Some(revision)
+        let object = view.body::<ControllerRevision>(key).filter(|_| is_own && workload.selects(&meta))?;
+        // The data is a patch of the workload.
+        let mut template = K::of(object.data()).template().clone();
+        if let Some(fields) = template.json_mut().as_object_mut() {
+            fields.remove(DIRECTIVE);
+        }
+        let is_current = template == *workload.template();
+        Some(Revision { meta, number: object.revision().unwrap_or(0), template, is_current })
     };
     let kept = view.dependents(uid).filter(|(id, _)| std::ptr::eq(id.kind(), &CONTROLLER_REVISION));
     let mut revisions: Vec<Revision> = kept.filter_map(read).collect();
@@ -79,9 +120,7 @@ pub(super) fn history(view: &View, workload: &Workload<'_>, hash_label: &str, pl
         // Rolled back to: it is the newest again.
         Some(index) if !workload.meta.deleting => {
             let meta = &revisions[index].meta;
-            let patch = json!({"metadata": {"uid": meta.uid}, "revision": next});
-            let target = Target::of(&CONTROLLER_REVISION, &meta.namespace, &meta.name);
-            plan.push(Intent::Patch { target, at: Some(meta.revision), patch });
+            plan.push(Intent::merge(meta, typed!(ControllerRevision { metadata: { uid: meta.uid }, revision: next })));
             return None;
         }
         None if !workload.meta.deleting && !is_same_by_default(workload, &revisions[last]) => {
@@ -95,42 +134,53 @@ pub(super) fn history(view: &View, workload: &Workload<'_>, hash_label: &str, pl
 
 /// Whether a revision differs from the workload's template only in what is filled in by default: a build that fills in more than
 /// the one that wrote the revision is no reason to replace pods.
-fn is_same_by_default(workload: &Workload<'_>, revision: &Revision) -> bool {
-    let mut restored = workload.object.clone();
-    restored["spec"]["template"] = revision.template();
-    (workload.kind.strategy.default)(&mut restored);
-    restored["spec"]["template"] == workload.object["spec"]["template"]
+fn is_same_by_default<K: Revisioned>(workload: &Workload<'_, K>, revision: &Revision) -> bool {
+    let mut restored = workload.body.clone();
+    restored.set_template(&revision.template);
+    (workload.kind.strategy.default)(restored.json_mut());
+    restored.template() == workload.template()
 }
 
 /// Plans the revision of the template that the workload has.
-fn create(view: &View, workload: &Workload<'_>, hash_label: &str, number: i64, plan: &mut Plan) {
+fn create<K: Revisioned>(view: &View, workload: &Workload<'_, K>, hash_label: &str, number: i64, plan: &mut Plan) {
     let meta = workload.meta;
     if meta.deleting {
         return;
     }
-    let mut template = workload.object["spec"]["template"].clone();
-    template["$patch"] = "replace".into();
-    let mut data = json!({"spec": {"template": template}});
+    let mut template = workload.template().clone();
+    if let Some(fields) = template.json_mut().as_object_mut() {
+        fields.insert(DIRECTIVE, "replace".into());
+    }
+    let mut patch = K::default();
+    patch.set_template(&template);
+    let mut data = patch.into_json();
     // kubectl compares it, byte by byte, with what it makes of the workload: a map that Go has written.
     data.sort_all_objects();
-    let collisions = workload.object["status"]["collisionCount"].as_i64().unwrap_or(0);
+    let collisions = K::Status::of(workload.json_at(K::STATUS_FIELD)).get(K::COLLISION_COUNT).unwrap_or(0);
     let hash = hash(&format!("{data}{collisions}"));
-    let prefix = &meta.name[..meta.name.floor_char_boundary(PREFIX_MAX)];
-    let target = Target::of(&CONTROLLER_REVISION, &meta.namespace, &format!("{prefix}-{hash}"));
-    if view.meta(&CONTROLLER_REVISION, &crate::Key::new(&meta.namespace, &target.name)).is_some() {
+    let name = format!("{}-{hash}", &meta.name[..meta.name.floor_char_boundary(PREFIX_MAX)]);
+    if view.meta(&CONTROLLER_REVISION, &Key::new(&meta.namespace, &name)).is_some() {
         // Another template, or another's revision, has this name: the next look draws another.
-        let patch = json!({"metadata": {"uid": meta.uid}, "status": {"collisionCount": collisions + 1}});
-        plan.push(Intent::PatchStatus { target: workload.target(), at: Some(meta.revision), patch });
+        let mut status = K::Status::default();
+        status.set(K::COLLISION_COUNT, collisions + 1);
+        plan.push(Intent::write_status::<K>(meta, Some(meta.revision), status));
         return;
     }
-    let mut labels = workload.object["spec"]["template"]["metadata"]["labels"].as_object().cloned().unwrap_or_default();
-    labels.insert(hash_label.to_owned(), hash.into());
-    let annotations = workload.object["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    let metadata = json!({
-        "name": target.name, "namespace": meta.namespace, "labels": labels, "annotations": annotations,
-        "ownerReferences": [managed_by(workload.kind, meta)],
+    let mut labels = template.metadata().labels().clone();
+    labels.insert(hash_label, hash);
+    let annotations = PartialObjectMetadata::of(workload.body.json()).metadata().annotations();
+    let revision = typed!(ControllerRevision {
+        metadata: {
+            name,
+            namespace: meta.namespace,
+            labels,
+            annotations: annotations.present().cloned().unwrap_or_default(),
+            owner_references: [managed_by(workload.kind, meta)],
+        },
+        data,
+        revision: number,
     });
-    plan.push(Intent::Create { target, object: json!({"metadata": metadata, "data": data, "revision": number}) });
+    plan.push(Intent::create(&meta.namespace, &name, revision));
 }
 
 /// FNV-1 in letters that make no words, as Kubernetes names revisions.
@@ -142,13 +192,11 @@ fn hash(text: &str) -> String {
 
 /// Deletes so many revisions, the first ones given first.
 pub(super) fn forget<'a>(revisions: impl Iterator<Item = &'a Revision>, count: usize, plan: &mut Plan) {
-    for meta in revisions.take(count).map(|revision| &revision.meta) {
-        let deletion = Deletion { uid: Some(meta.uid.clone()), ..Deletion::default() };
-        plan.push(Intent::Delete { target: Target::of(&CONTROLLER_REVISION, &meta.namespace, &meta.name), deletion });
-    }
+    plan.intents
+        .extend(revisions.take(count).map(|revision| Intent::delete_by_uid(&CONTROLLER_REVISION, &revision.meta)));
 }
 
 /// How many revisions are kept beside those in use; `None` for all.
-pub(super) fn limit(workload: &Workload<'_>) -> Option<usize> {
-    usize::try_from(workload.object["spec"]["revisionHistoryLimit"].as_i64().unwrap_or(10)).ok()
+pub(super) fn limit<K: Revisioned>(workload: &Workload<'_, K>) -> Option<usize> {
+    usize::try_from(workload.history_limit().unwrap_or(10)).ok()
 }

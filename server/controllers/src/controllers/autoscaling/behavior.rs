@@ -2,9 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use api_json::Value;
-use api_kinds::path::{integer, items, text};
-use api_kinds::quantity::Quantity;
+use api_types::autoscaling::{HPAScalingRules, HorizontalPodAutoscalerSpec};
 
 const SECOND_US: i64 = 1_000_000;
 /// `--horizontal-pod-autoscaler-downscale-stabilization`
@@ -65,24 +63,24 @@ fn recent(series: &[(i64, i64)], seconds: i64, now_us: i64) -> impl Iterator<Ite
     series.iter().filter(move |(at_us, _)| now_us - at_us < seconds * SECOND_US).map(|(_, value)| *value)
 }
 
-/// The rules for both directions, null where the autoscaler has no `behavior`, and its bounds.
+/// The rules for both directions, absent where the autoscaler has no `behavior`, and its bounds.
 pub(super) struct Behavior<'a> {
-    up: &'a Value,
-    down: &'a Value,
+    up: &'a HPAScalingRules,
+    down: &'a HPAScalingRules,
     min: i64,
     max: i64,
 }
 
 impl<'a> Behavior<'a> {
-    pub(super) fn of(spec: &'a Value) -> Self {
-        let (up, down) = (&spec["behavior"]["scaleUp"], &spec["behavior"]["scaleDown"]);
-        Self { up, down, min: integer(spec, "minReplicas"), max: integer(spec, "maxReplicas") }
+    pub(super) fn of(spec: &'a HorizontalPodAutoscalerSpec) -> Self {
+        let (up, down) = (spec.behavior().scale_up(), spec.behavior().scale_down());
+        Self { up, down, min: spec.min_replicas().unwrap_or(0), max: spec.max_replicas().unwrap_or(0) }
     }
 
     /// The ratios of a metric to its target that change nothing.
     pub(super) fn tolerance(&self) -> RangeInclusive<f64> {
         let of =
-            |rules: &Value| Quantity::of_json(&rules["tolerance"]).map_or(TOLERANCE, |own| own.milli() as f64 / 1000.0);
+            |rules: &HPAScalingRules| rules.tolerance().quantity().map_or(TOLERANCE, |own| own.milli() as f64 / 1000.0);
         1.0 - of(self.down)..=1.0 + of(self.up)
     }
 
@@ -94,8 +92,8 @@ impl<'a> Behavior<'a> {
         wanted: i64,
         now_us: i64,
     ) -> (i64, Explanation) {
-        let up_s = integer(self.up, "stabilizationWindowSeconds");
-        let down_s = self.down["stabilizationWindowSeconds"].as_i64().unwrap_or(DOWN_WINDOW_S);
+        let up_s = self.up.stabilization_window_seconds().unwrap_or(0);
+        let down_s = self.down.stabilization_window_seconds().unwrap_or(DOWN_WINDOW_S);
         let lowest = recent(&history.recommendations, up_s, now_us).fold(wanted, i64::min);
         let highest = recent(&history.recommendations, down_s, now_us).fold(wanted, i64::max);
         history.recommendations.retain(|(at_us, _)| now_us - at_us < up_s.max(down_s) * SECOND_US);
@@ -123,18 +121,18 @@ impl<'a> Behavior<'a> {
 }
 
 /// How many replicas the policies allow to add (`sign` 1) or remove (-1) at this moment; `None` without policies.
-fn allowance(rules: &Value, sign: i64, history: &History, current: i64, now_us: i64) -> Option<i64> {
-    let steps = items(rules, "policies").iter().map(|policy| {
-        let changed: i64 = recent(&history.changes, integer(policy, "periodSeconds"), now_us).sum();
-        let value = integer(policy, "value");
-        let in_period = if policy["type"] == "Pods" {
+fn allowance(rules: &HPAScalingRules, sign: i64, history: &History, current: i64, now_us: i64) -> Option<i64> {
+    let steps = rules.policies().iter().map(|policy| {
+        let changed: i64 = recent(&history.changes, policy.period_seconds().unwrap_or(0), now_us).sum();
+        let value = policy.value().unwrap_or(0);
+        let in_period = if policy.type_() == "Pods" {
             value
         } else {
             (current - changed).saturating_mul(value).saturating_add(99) / 100
         };
         (in_period - sign * changed).max(0)
     });
-    match text(rules, "selectPolicy") {
+    match rules.select_policy() {
         "Disabled" => Some(0),
         "Min" => steps.min(),
         _ => steps.max(),

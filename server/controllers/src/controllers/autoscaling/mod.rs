@@ -5,22 +5,26 @@
 //! current size, and so shrinks nothing for one window.
 
 mod behavior;
+mod metric;
 mod metrics_api;
 mod pods;
 mod proposal;
 mod status;
 
-use api_json::json;
 use api_kinds::autoscaling::HORIZONTAL_POD_AUTOSCALER;
-use api_kinds::path::{integer, items, text};
 use api_kinds::selector::Selector;
+use api_types::autoscaling::{HorizontalPodAutoscaler, MetricStatus};
+use api_types::{View as _, autoscaling_v1, typed};
 
 use self::behavior::{Behavior, History};
+use self::metric::Metric;
 use self::proposal::{Proposal, Workload};
 use self::status::{ABLE_TO_SCALE, SCALED_TO_ZERO, SCALING_ACTIVE, SCALING_LIMITED, Status};
 use super::scale::{Scale, resource_name};
-use crate::objects::{Object, Pod, conditions};
+use crate::objects::{Object, Pod};
 use crate::{Controller, Intent, Key, Now, Plan, Target, View};
+
+type Autoscaler<'a> = Object<'a, HorizontalPodAutoscaler>;
 
 pub(crate) static CONTROLLER: Controller =
     Controller::new("horizontal-pod-autoscaler", |_, change| change.key_if(&HORIZONTAL_POD_AUTOSCALER), reconcile)
@@ -56,7 +60,7 @@ enum Decision {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(autoscaler) = view.object(&HORIZONTAL_POD_AUTOSCALER, key) else { return Plan::default() };
+    let Some(autoscaler) = view.find::<HorizontalPodAutoscaler>(key) else { return Plan::default() };
     let remembered = now.recall::<State>().filter(|state| state.uid == autoscaler.meta.uid).cloned();
     let mut state = remembered.unwrap_or_else(|| State { uid: autoscaler.meta.uid.clone(), ..State::default() });
     let mut plan = if let Some((rescale, why)) = state.rescale.take().zip(now.refused("update")) {
@@ -78,7 +82,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-fn cycle(view: &View, autoscaler: Object<'_>, state: &mut State, now: &Now) -> Plan {
+fn cycle(view: &View, autoscaler: Autoscaler<'_>, state: &mut State, now: &Now) -> Plan {
     let mut status = Status::of(autoscaler, now);
     let intents = match target(view, autoscaler) {
         Ok(scale) => match decide(view, autoscaler, &scale, &mut state.history, now, &mut status) {
@@ -104,48 +108,49 @@ fn cycle(view: &View, autoscaler: Object<'_>, state: &mut State, now: &Now) -> P
 }
 
 /// The scale of the workload that an autoscaler names.
-fn target(view: &View, autoscaler: Object<'_>) -> Result<Scale, String> {
-    let reference = &autoscaler.spec()["scaleTargetRef"];
-    let (kind, name) = (metrics_api::kind_of(view, reference)?, text(reference, "name"));
+fn target(view: &View, autoscaler: Autoscaler<'_>) -> Result<Scale, String> {
+    let reference = autoscaler.spec().scale_target_ref();
+    let (kind, name) = (metrics_api::kind_of(view, reference)?, reference.name());
     let scale = Scale::read(view, kind, &Key::new(&autoscaler.meta.namespace, name))?;
     scale.ok_or_else(|| format!("{} {name:?} not found", resource_name(kind)))
 }
 
-fn resize(autoscaler: Object<'_>, scale: &Scale, replicas: i64) -> Intent {
-    let target = Target::of(scale.kind, &autoscaler.meta.namespace, text(&autoscaler.spec()["scaleTargetRef"], "name"));
-    Intent::PatchSubresource { target, subresource: "scale", at: None, patch: json!({"spec": {"replicas": replicas}}) }
+fn resize(autoscaler: Autoscaler<'_>, scale: &Scale, replicas: i64) -> Intent {
+    let target = Target::of(scale.kind, &autoscaler.meta.namespace, autoscaler.spec().scale_target_ref().name());
+    let patch = typed!(autoscaling_v1::Scale { spec: { replicas } }).into_json();
+    Intent::PatchSubresource { target, subresource: "scale", at: None, patch }
 }
 
 fn decide(
     view: &View,
-    autoscaler: Object<'_>,
+    autoscaler: Autoscaler<'_>,
     scale: &Scale,
     history: &mut History,
     now: &Now,
     status: &mut Status<'_>,
 ) -> Decision {
     let (spec, current) = (autoscaler.spec(), scale.desired);
-    let (min, max) = (integer(spec, "minReplicas"), integer(spec, "maxReplicas"));
+    let (min, max) = (spec.min_replicas().unwrap_or(0), spec.max_replicas().unwrap_or(0));
     status.found_scale(current);
     history.begin(current, now.steady_us);
     // A workload that a user has scaled to zero is left there.
-    if current == 0 && !conditions::is(autoscaler.json, SCALED_TO_ZERO, "True") {
+    if current == 0 && !autoscaler.status().conditions().is_true(SCALED_TO_ZERO) {
         let message = "scaling is disabled since the replica count of the target is zero";
         status.condition(SCALING_ACTIVE, false, "ScalingDisabled", message);
-        status.set("desiredReplicas", 0);
+        status.fields.set_desired_replicas(0);
         return Decision::Keep;
     } else if current > max {
         return Decision::Rescale(max, "Current number of replicas above Spec.MaxReplicas".to_owned());
     } else if current < min {
         return Decision::Rescale(min, "Current number of replicas below Spec.MinReplicas".to_owned());
     }
-    if items(spec, "metrics").len() > METRICS_MAX {
+    if spec.metrics().len() > METRICS_MAX {
         let message = format!("the HPA has more than {METRICS_MAX} metrics");
         status.condition(SCALING_ACTIVE, false, "TooManyMetrics", &message);
         status.warn("TooManyMetrics", message);
         return Decision::Keep;
     }
-    let paths = items(spec, "metrics").iter().map(|metric| metrics_api::path(view, autoscaler.meta, scale, metric));
+    let paths = spec.metrics().iter().map(|metric| metrics_api::path(view, autoscaler.meta, scale, Metric::of(metric)));
     let paths: Vec<String> = paths.flatten().collect();
     if paths.iter().any(|path| !now.answers.contains_key(path)) {
         return Decision::Read(paths);
@@ -158,7 +163,7 @@ fn decide(
     status.condition(ABLE_TO_SCALE, true, reason, message);
     let (replicas, (reason, message)) = behavior.limit(history, current, stable, now.steady_us);
     status.condition(SCALING_LIMITED, replicas != stable, reason, message);
-    status.set("desiredReplicas", replicas);
+    status.fields.set_desired_replicas(replicas);
     match replicas - current {
         0 => Decision::Keep,
         1.. => Decision::Rescale(replicas, format!("{} above target", proposal.source)),
@@ -169,7 +174,7 @@ fn decide(
 /// The pods of the workload; `None` when it has no valid selector, or another autoscaler has some of them too.
 fn selected_pods<'a>(
     view: &'a View,
-    autoscaler: Object<'_>,
+    autoscaler: Autoscaler<'_>,
     scale: &Scale,
     status: &mut Status<'_>,
 ) -> Option<Vec<&'a Pod>> {
@@ -200,19 +205,20 @@ fn selected_pods<'a>(
 }
 
 /// Another autoscaler whose workload selects one of these pods.
-fn rival<'a>(view: &'a View, autoscaler: Object<'_>, pods: &[&Pod]) -> Option<&'a Key> {
+fn rival<'a>(view: &'a View, autoscaler: Autoscaler<'_>, pods: &[&Pod]) -> Option<&'a Key> {
     let overlaps = |selector: &Selector| {
         !selector.is_empty() && pods.iter().any(|pod| selector.matches(|label| pod.meta.labels.get(label)))
     };
-    let mut others =
-        view.list(autoscaler.kind, &autoscaler.meta.namespace).filter(|(key, _)| key.name != autoscaler.meta.name);
+    let mut others = view
+        .all::<HorizontalPodAutoscaler>(&autoscaler.meta.namespace)
+        .filter(|(key, _)| key.name != autoscaler.meta.name);
     others.find_map(|(key, other)| {
-        let reference = &other["spec"]["scaleTargetRef"];
+        let reference = other.spec().scale_target_ref();
         // Nearly all targets are Deployments, whose selector the view has parsed.
-        let is_rival = if reference["kind"] == "Deployment" && reference["apiVersion"] == "apps/v1" {
-            overlaps(&view.deployments.get(&Key::new(&key.namespace, text(reference, "name")))?.selector)
+        let is_rival = if reference.kind() == "Deployment" && reference.api_version() == "apps/v1" {
+            overlaps(&view.deployments.get(&Key::new(&key.namespace, reference.name()))?.selector)
         } else {
-            overlaps(&Selector::parse(&target(view, view.object(autoscaler.kind, key)?).ok()?.selector).ok()?)
+            overlaps(&Selector::parse(&target(view, view.find(key)?).ok()?.selector).ok()?)
         };
         is_rival.then_some(key)
     })
@@ -220,16 +226,18 @@ fn rival<'a>(view: &'a View, autoscaler: Object<'_>, pods: &[&Pod]) -> Option<&'
 
 /// The metric that asks for the most replicas. While another one cannot be read, the workload may grow but not shrink.
 fn largest_proposal(workload: &Workload<'_>, status: &mut Status<'_>) -> Option<Proposal> {
-    let metrics = items(workload.autoscaler.spec(), "metrics");
-    let results: Vec<Result<Proposal, String>> = metrics.iter().map(|metric| workload.propose(metric)).collect();
-    let shown =
-        results.iter().map(|result| result.as_ref().map_or_else(|_| json!({"type": ""}), |one| one.status.clone()));
-    status.set("currentMetrics", shown.collect::<Vec<_>>());
+    let metrics = workload.autoscaler.spec().metrics();
+    let results: Vec<Result<Proposal, String>> =
+        metrics.iter().map(|metric| workload.propose(Metric::of(metric))).collect();
+    let shown = results
+        .iter()
+        .map(|result| result.as_ref().map_or_else(|_| typed!(MetricStatus { type: "" }), |one| one.status.clone()));
+    status.fields.set_current_metrics(shown.collect::<Vec<_>>());
     let (mut proposals, mut failures) = (Vec::new(), Vec::new());
     for (metric, result) in metrics.iter().zip(results) {
         match result {
             Ok(proposal) => proposals.push(proposal),
-            Err(why) => failures.push((metrics_api::Source::of(metric).failure, why)),
+            Err(why) => failures.push((Metric::of(metric).failure_reason(), why)),
         }
     }
     failures.iter().for_each(|(reason, why)| status.warn(reason, why.clone()));

@@ -1,11 +1,9 @@
 //! The pods of an autoscaled workload: whose samples count, and what they request.
 
-use api_json::Value;
-use api_kinds::path::{items, text};
-use api_kinds::time;
+use api_types::ConditionStatus;
+use api_types::core::{Container, Pod, ResourceRequirements};
 
 use super::metrics_api::{Sample, milli};
-use crate::objects::conditions;
 
 /// How long after its start a pod's use of the processor may be that of starting (`…-cpu-initialization-period`).
 const INITIALIZATION_US: i64 = 300_000_000;
@@ -13,11 +11,11 @@ const INITIALIZATION_US: i64 = 300_000_000;
 const READINESS_DELAY_US: i64 = 30_000_000;
 
 /// Whether a sample of the processor shows the pod starting, and not serving.
-pub(super) fn is_starting(pod: &Value, sample: Sample, now_us: i64) -> bool {
-    let started_us = time::parse(text(&pod["status"], "startTime"));
-    let Some((ready, started_us)) = conditions::find(pod, "Ready").zip(started_us) else { return true };
-    let changed_us = time::parse(text(ready, "lastTransitionTime")).unwrap_or(0);
-    let is_unready = ready["status"] == "False";
+pub(super) fn is_starting(pod: &Pod, sample: Sample, now_us: i64) -> bool {
+    let started_us = pod.status().start_time().us();
+    let Some((ready, started_us)) = pod.status().conditions().condition("Ready").zip(started_us) else { return true };
+    let changed_us = ready.last_transition_time().us().unwrap_or(0);
+    let is_unready = ready.status() == Some(ConditionStatus::False);
     if now_us - started_us < INITIALIZATION_US {
         is_unready || sample.from_us < changed_us
     } else {
@@ -26,18 +24,18 @@ pub(super) fn is_starting(pod: &Value, sample: Sample, now_us: i64) -> bool {
 }
 
 /// What a pod, or one of its containers, requests of a resource, in thousandths.
-pub(super) fn request(pod: &Value, resource: &str, container: Option<&str>) -> Result<i64, String> {
-    let (spec, name) = (&pod["spec"], text(&pod["metadata"], "name"));
-    let of = |part: &Value| milli(&part["resources"]["requests"][resource]);
-    if let (None, Some(whole)) = (container, of(spec)) {
+pub(super) fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<i64, String> {
+    let (spec, name) = (pod.spec(), pod.metadata().name());
+    let of = |resources: &ResourceRequirements| milli(resources.requests().at(resource));
+    if let (None, Some(whole)) = (container, of(spec.resources())) {
         return Ok(whole);
     }
-    let sidecars = items(spec, "initContainers").iter().filter(|one| one["restartPolicy"] == "Always");
-    let missing =
-        |one: &Value| format!("missing request for {resource} in container {} of Pod {name}", text(one, "name"));
-    let all = items(spec, "containers").iter().chain(sidecars);
-    let counted = all.filter(|one| container.is_none_or(|name| one["name"] == name));
-    let requests: Vec<i64> = counted.map(|one| of(one).ok_or_else(|| missing(one))).collect::<Result<_, _>>()?;
+    let sidecars = spec.init_containers().iter().filter(|one| one.restart_policy() == "Always");
+    let missing = |one: &Container| format!("missing request for {resource} in container {} of Pod {name}", one.name());
+    let all = spec.containers().iter().chain(sidecars);
+    let counted = all.filter(|one| container.is_none_or(|name| one.name() == name));
+    let requests: Vec<i64> =
+        counted.map(|one| of(one.resources()).ok_or_else(|| missing(one))).collect::<Result<_, _>>()?;
     let total = requests.into_iter().reduce(i64::saturating_add);
     total.ok_or_else(|| format!("container {} not found in Pod {name}", container.unwrap_or_default()))
 }

@@ -2,15 +2,16 @@
 
 use std::ops::RangeInclusive;
 
-use api_json::{Value, json};
-use api_kinds::path::{items, remove, text};
-use api_kinds::pod::POD;
-use api_kinds::quantity::Quantity;
+use api_json::Value;
+use api_types::autoscaling::{MetricStatus, MetricTarget, MetricValueStatus};
+use api_types::quantity::Quantity;
+use api_types::{View as _, core, typed};
 
-use super::metrics_api::{self, Samples, Source, milli};
-use super::pods;
+use super::metric::Metric;
+use super::metrics_api::{self, Samples, milli};
+use super::{Autoscaler, pods};
 use crate::controllers::scale::Scale;
-use crate::objects::{Object, Phase, Pod};
+use crate::objects::{Phase, Pod};
 use crate::{Now, View};
 
 const NO_PODS: &str = "no pods returned by selector while calculating replica count";
@@ -21,13 +22,13 @@ pub(super) struct Proposal {
     /// The metric, as messages name it.
     pub(super) source: String,
     /// Its entry in `status.currentMetrics`.
-    pub(super) status: Value,
+    pub(super) status: MetricStatus,
 }
 
 /// The target of an autoscaler during one cycle.
 pub(super) struct Workload<'a> {
     pub(super) view: &'a View,
-    pub(super) autoscaler: Object<'a>,
+    pub(super) autoscaler: Autoscaler<'a>,
     pub(super) scale: &'a Scale,
     pub(super) pods: Vec<&'a Pod>,
     pub(super) tolerance: RangeInclusive<f64>,
@@ -62,51 +63,43 @@ struct Loads {
 }
 
 /// A number of replicas, and the `current` of the metric's status.
-type Measurement = Result<(i64, Value), String>;
+type Measurement = Result<(i64, MetricValueStatus), String>;
 
 impl Workload<'_> {
-    pub(super) fn propose(&self, metric: &Value) -> Result<Proposal, String> {
-        let (kind, field) = (text(metric, "type"), Source::of(metric).field);
-        let (spec, name) = (&metric[field], text(&metric[field]["metric"], "name"));
-        let (source, measurement) = match kind {
-            "Pods" => {
-                let list =
-                    self.answer(metric, "custom").map_err(|why| format!("unable to get metric {name}: {why}"))?;
-                (format!("pods metric {name}"), self.by_pods(spec, &metrics_api::pod_samples(list)))
+    pub(super) fn propose(&self, metric: Metric<'_>) -> Result<Proposal, String> {
+        let custom = |name| self.answer(metric, "custom").map_err(|why| format!("unable to get metric {name}: {why}"));
+        let (source, measurement) = match metric {
+            Metric::Pods(source) => {
+                let name = source.metric().name();
+                (format!("pods metric {name}"), self.by_pods(metric, &metrics_api::pod_samples(custom(name)?)))
             }
-            "Object" => {
-                let list =
-                    self.answer(metric, "custom").map_err(|why| format!("unable to get metric {name}: {why}"))?;
-                (format!("{} metric {name}", text(&spec["describedObject"], "kind")), self.by_total(spec, list))
+            Metric::Object(source) => {
+                let (kind, name) = (source.described_object().kind(), source.metric().name());
+                (format!("{kind} metric {name}"), self.by_total(source.target(), custom(name)?))
             }
-            "External" => {
-                let failed =
-                    |why| format!("unable to get external metric {}/{name}: {why}", self.autoscaler.meta.namespace);
-                (
-                    format!("external metric {name}"),
-                    self.by_total(spec, self.answer(metric, "external").map_err(failed)?),
-                )
+            Metric::External(source) => {
+                let (namespace, name) = (&self.autoscaler.meta.namespace, source.metric().name());
+                let failed = |why| format!("unable to get external metric {namespace}/{name}: {why}");
+                let list = self.answer(metric, "external").map_err(failed)?;
+                (format!("external metric {name}"), self.by_total(source.target(), list))
             }
-            _ => self.by_resource(metric, spec),
+            Metric::Resource(_) | Metric::ContainerResource(_) => self.by_resource(metric),
         };
         let (replicas, current) = measurement?;
-        let mut described = spec.clone();
-        remove(&mut described, "target");
-        described["current"] = current;
-        Ok(Proposal { replicas, source, status: json!({"type": kind, field: described}) })
+        Ok(Proposal { replicas, source, status: metric.status(&current) })
     }
 
-    fn answer(&self, metric: &Value, api: &str) -> Result<&Value, String> {
+    fn answer(&self, metric: Metric<'_>, api: &str) -> Result<&Value, String> {
         match self.now.answers.get(&metrics_api::path(self.view, self.autoscaler.meta, self.scale, metric)?) {
-            Some(Ok(list)) if !items(list, "items").is_empty() => Ok(list),
+            Some(Ok(list)) if metrics_api::has_items(list) => Ok(list),
             Some(Err(why)) => Err(format!("unable to fetch metrics from {api} metrics API: {why}")),
             _ => Err(format!("no metrics returned from {api} metrics API")),
         }
     }
 
-    fn by_resource(&self, metric: &Value, spec: &Value) -> (String, Measurement) {
-        let (resource, container) = (text(spec, "name"), spec["container"].as_str());
-        let (measure, source) = match (spec["target"]["averageUtilization"].is_null(), container) {
+    fn by_resource(&self, metric: Metric<'_>) -> (String, Measurement) {
+        let (resource, container) = metric.resource();
+        let (measure, source) = match (metric.target().average_utilization().is_none(), container) {
             (true, _) => ("usage", "resource"),
             (false, None) => ("utilization", "resource utilization (percentage of request)"),
             (false, Some(_)) => ("utilization", "container resource utilization (percentage of request)"),
@@ -114,15 +107,15 @@ impl Workload<'_> {
         let measurement = self
             .answer(metric, "resource")
             .map_err(|why| format!("unable to get metrics for resource {resource}: {why}"))
-            .and_then(|list| self.by_pods(spec, &metrics_api::resource_samples(list, resource, container)))
+            .and_then(|list| self.by_pods(metric, &metrics_api::resource_samples(list, resource, container)))
             .map_err(|why| format!("failed to get {resource} {measure}: {why}"));
         (format!("{resource} {source}"), measurement)
     }
 
     /// For a metric with a value for each pod. Pods without a usable one are assumed to argue against the change.
-    fn by_pods(&self, spec: &Value, samples: &Samples<'_>) -> Measurement {
-        let target_percent = spec["target"]["averageUtilization"].as_f64();
-        let Loads { measured, starting, unmeasured } = self.loads(spec, samples)?;
+    fn by_pods(&self, metric: Metric<'_>, samples: &Samples<'_>) -> Measurement {
+        let target_percent = metric.target().average_utilization().map(|percent| percent as f64);
+        let Loads { measured, starting, unmeasured } = self.loads(metric, samples)?;
         let ratio = |load: Load| target_percent.map_or(load.usage / load.basis, |target| load.percent() / target);
         let grows = ratio(measured) > 1.0;
         let assumed = if grows {
@@ -134,20 +127,19 @@ impl Workload<'_> {
         let (current, wanted) = (self.scale.desired, round_up(ratio(assumed) * assumed.pods));
         let is_reversed =
             (ratio(assumed) > 1.0) != grows || (assumed.pods > measured.pods && (wanted > current) != grows);
-        let mut shown = json!({"averageValue": quantity(measured.usage / measured.pods)});
+        let mut shown = typed!(MetricValueStatus { average_value: quantity(measured.usage / measured.pods) });
         if target_percent.is_some() {
-            shown["averageUtilization"] = round_up(measured.percent()).into();
+            shown.set_average_utilization(round_up(measured.percent()));
         }
         Ok((if is_reversed || self.tolerance.contains(&ratio(assumed)) { current } else { wanted }, shown))
     }
 
-    fn loads(&self, spec: &Value, samples: &Samples<'_>) -> Result<Loads, String> {
-        let (resource, target_value) = (text(spec, "name"), milli(&spec["target"]["averageValue"]));
+    fn loads(&self, metric: Metric<'_>, samples: &Samples<'_>) -> Result<Loads, String> {
+        let ((resource, container), target_value) = (metric.resource(), milli(metric.target().average_value()));
         let mut loads = Loads::default();
         for pod in self.pods.iter().filter(|pod| !pod.meta.deleting && pod.phase != Phase::Failed) {
-            let Some(stored) = self.view.read_object(&POD, &pod.meta.key()) else { continue };
-            let basis =
-                target_value.map_or_else(|| pods::request(&stored, resource, spec["container"].as_str()), Ok)?;
+            let Some(stored) = self.view.read::<core::Pod>(&pod.meta.key()) else { continue };
+            let basis = target_value.map_or_else(|| pods::request(&stored, resource, container), Ok)?;
             let is_starting = |sample| resource == "cpu" && pods::is_starting(&stored, sample, self.now.wall_us);
             let (group, usage) = match samples.get(&*pod.meta.name).copied() {
                 sample if pod.phase == Phase::Pending || sample.is_some_and(is_starting) => (&mut loads.starting, 0),
@@ -167,25 +159,28 @@ impl Workload<'_> {
     }
 
     /// For a metric with one value for the whole workload.
-    fn by_total(&self, spec: &Value, list: &Value) -> Measurement {
-        let (total, target) = (metrics_api::total(list) as f64, &spec["target"]);
+    fn by_total(&self, target: &MetricTarget, list: &Value) -> Measurement {
+        let total = metrics_api::total(list) as f64;
         if let Some(each) =
-            milli(&target["averageValue"]).filter(|_| target["type"] != "Value" || target["value"].is_null())
+            milli(target.average_value()).filter(|_| target.type_() != "Value" || !target.value().is_present())
         {
             let (wanted, actual) = (total / each as f64, self.scale.actual as f64);
             let replicas =
                 if self.tolerance.contains(&(wanted / actual)) { self.scale.actual } else { round_up(wanted) };
-            return Ok((replicas, json!({"averageValue": quantity((total / actual.max(1.0)).ceil())})));
+            return Ok((
+                replicas,
+                typed!(MetricValueStatus { average_value: quantity((total / actual.max(1.0)).ceil()) }),
+            ));
         }
         let ratio =
-            total / milli(&target["value"]).ok_or("neither a value target nor an average value target was set")? as f64;
+            total / milli(target.value()).ok_or("neither a value target nor an average value target was set")? as f64;
         let replicas = match self.scale.desired {
             0 => round_up(ratio),
             current if self.tolerance.contains(&ratio) => current,
             _ if self.pods.is_empty() => return Err(format!("unable to calculate ready pods: {NO_PODS}")),
             _ => round_up(ratio * self.pods.iter().filter(|pod| pod.ready()).count() as f64),
         };
-        Ok((replicas, json!({"value": quantity(total)})))
+        Ok((replicas, typed!(MetricValueStatus { value: quantity(total) })))
     }
 }
 
@@ -194,6 +189,6 @@ fn round_up(number: f64) -> i64 {
     (number.ceil() as i32).max(0).into()
 }
 
-fn quantity(milli: f64) -> String {
-    Quantity::from_milli(milli as i64).to_string()
+fn quantity(milli: f64) -> Quantity {
+    Quantity::from_milli(milli as i64)
 }

@@ -1,12 +1,13 @@
 //! The status of a HorizontalPodAutoscaler and its warnings, gathered during a cycle.
 
-use api_json::{Value, json};
 use api_kinds::equality::same;
-use api_kinds::path::entries;
-use api_kinds::time;
+use api_types::autoscaling::{
+    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus,
+};
+use api_types::{ConditionStatus, Time, View, typed};
 
-use crate::objects::{Object, conditions};
-use crate::{Intent, Now, Target};
+use super::Autoscaler;
+use crate::{Intent, Now};
 
 pub(super) const ABLE_TO_SCALE: &str = "AbleToScale";
 pub(super) const SCALING_ACTIVE: &str = "ScalingActive";
@@ -15,32 +16,30 @@ pub(super) const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// What a cycle has to say.
 pub(super) struct Status<'a> {
-    autoscaler: Object<'a>,
+    autoscaler: Autoscaler<'a>,
     now_us: i64,
-    fields: Value,
-    conditions: Vec<Value>,
+    /// The merge patch of the status.
+    pub(super) fields: HorizontalPodAutoscalerStatus,
     warnings: Vec<Intent>,
 }
 
 impl<'a> Status<'a> {
-    pub(super) fn of(autoscaler: Object<'a>, now: &Now) -> Self {
+    pub(super) fn of(autoscaler: Autoscaler<'a>, now: &Now) -> Self {
         Self {
             autoscaler,
             now_us: now.wall_us,
-            fields: json!({"observedGeneration": autoscaler.meta.generation}),
-            conditions: conditions::of(autoscaler.json).to_vec(),
+            fields: typed!(HorizontalPodAutoscalerStatus {
+                observed_generation: autoscaler.meta.generation,
+                conditions: autoscaler.status().conditions().present().cloned().unwrap_or_default(),
+            }),
             warnings: Vec::new(),
         }
     }
 
-    pub(super) fn set(&mut self, field: &str, value: impl Into<Value>) {
-        self.fields[field] = value.into();
-    }
-
-    pub(super) fn condition(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
-        let status = if holds { "True" } else { "False" };
-        let condition = json!({"type": kind, "status": status, "reason": reason, "message": message});
-        conditions::set(&mut self.conditions, condition, self.now_us);
+    pub(super) fn condition(&mut self, type_: &str, holds: bool, reason: &str, message: &str) {
+        let status = ConditionStatus::from(holds);
+        let condition = typed!(HorizontalPodAutoscalerCondition { type: type_, status, reason, message });
+        self.fields.conditions_mut().set_condition(condition, self.now_us);
     }
 
     pub(super) fn warn(&mut self, reason: &'static str, message: String) {
@@ -49,15 +48,15 @@ impl<'a> Status<'a> {
 
     /// Records the current size of the workload.
     pub(super) fn found_scale(&mut self, replicas: i64) {
-        self.set("currentReplicas", json!((replicas > 0).then_some(replicas)));
+        self.fields.set_current_replicas((replicas > 0).then_some(replicas));
         let message = "the HPA controller was able to get the target's current scale";
         self.condition(ABLE_TO_SCALE, true, "SucceededGetScale", message);
     }
 
     /// Records a new size.
     pub(super) fn rescaled(&mut self, replicas: i64) {
-        self.set("desiredReplicas", replicas);
-        self.set("lastScaleTime", time::rfc3339(self.now_us));
+        self.fields.set_desired_replicas(replicas);
+        self.fields.set_last_scale_time(Time::at(self.now_us));
         let message = format!("the HPA controller was able to update the target scale to {replicas}");
         self.condition(ABLE_TO_SCALE, true, "SucceededRescale", &message);
         let (reason, verb) =
@@ -72,12 +71,10 @@ impl<'a> Status<'a> {
 
     /// The warnings, and the write of the status if it differs.
     pub(super) fn intents(self) -> Vec<Intent> {
-        let Self { autoscaler, mut fields, conditions, warnings: mut intents, .. } = self;
-        fields["conditions"] = conditions.into();
-        let patch = json!({"metadata": {"uid": autoscaler.meta.uid}, "status": fields});
-        if entries(&patch, "status").any(|(field, value)| !same(&autoscaler.status()[field], value)) {
-            let target = Target::of(autoscaler.kind, &autoscaler.meta.namespace, &autoscaler.meta.name);
-            intents.push(Intent::PatchStatus { target, at: None, patch });
+        let Self { autoscaler, fields, warnings: mut intents, .. } = self;
+        let stored = autoscaler.status().json();
+        if fields.json().as_object().into_iter().flatten().any(|(field, value)| !same(&stored[field], value)) {
+            intents.push(Intent::write_status::<HorizontalPodAutoscaler>(autoscaler.meta, None, fields));
         }
         intents
     }

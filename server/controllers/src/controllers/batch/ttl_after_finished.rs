@@ -1,8 +1,7 @@
 //! The TTL controller: deletes finished Jobs with their pods after `spec.ttlSecondsAfterFinished`.
 
 use api_kinds::batch::job::JOB;
-use api_kinds::path::text;
-use api_kinds::time;
+use api_types::batch::Job;
 
 use super::job::finished;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
@@ -34,11 +33,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 
 /// When a Job expires; `None` when it is not finished, has no TTL, or is being deleted.
 fn expires_us(view: &View, key: &Key) -> Option<i64> {
-    let job = view.get(&JOB, key)?;
-    if view.meta(&JOB, key)?.deleting {
-        return None;
-    }
-    let ttl_s = job["spec"]["ttlSecondsAfterFinished"].as_i64()?;
-    let finished_us = time::parse(text(finished(job)?, "lastTransitionTime"))?;
+    let job = view.find::<Job>(key).filter(|job| !job.meta.deleting)?;
+    let ttl_s = job.spec().ttl_seconds_after_finished()?;
+    let finished_us = finished(&job)?.last_transition_time().us()?;
     Some(finished_us.saturating_add(ttl_s.saturating_mul(1_000_000)))
 }

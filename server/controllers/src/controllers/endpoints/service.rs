@@ -55,7 +55,7 @@ fn selects(selector: &[(&str, &str)], pod: &Pod) -> bool {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(service) = view.find::<Service>(key) else { return Plan::of(subsets::delete_stale(view, key)) };
-    let Some(label) = label(&key.namespace, service.json()) else { return Plan::default() };
+    let Some(label) = label(&key.namespace, &service) else { return Plan::default() };
     if service.spec().type_() == Some(ServiceType::ExternalName) || service.meta.deleting {
         return Plan::default();
     }

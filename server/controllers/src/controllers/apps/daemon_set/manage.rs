@@ -16,9 +16,9 @@ pub(super) fn changes<'a>(
     plan: &mut Plan,
 ) -> Changes<'a> {
     let mut changes = Changes::default();
-    let generation = set.workload.object["status"]["observedGeneration"].as_i64().unwrap_or(0);
+    let generation = set.workload.status().observed_generation().unwrap_or(0);
     let mut backoff = Backoff::recall(now, generation);
-    let is_surging = set.bound("maxSurge", 1) > 0;
+    let is_surging = set.surge_max(1) > 0;
     for node in view.nodes.values() {
         let fit = set.daemon.fit(node);
         let Some(pods) = places.get(node.name.as_str()) else {
@@ -38,7 +38,7 @@ pub(super) fn changes<'a>(
                 plan.again_at(now.wall_us + left_us);
                 continue;
             }
-            tell(set, &node.name, pod, plan);
+            report_ended(set, &node.name, pod, plan);
             changes.pods.push(pod);
         }
         if !is_surging {
@@ -66,17 +66,17 @@ fn superseded<'a>(set: &Set<'_>, running: &[&'a Pod], now_us: i64) -> Vec<&'a Po
     old.into_iter().skip(usize::from(!is_replaced)).chain(new.into_iter().skip(1)).collect()
 }
 
-/// Tells of a pod that has ended, and goes for that.
-fn tell(set: &Set<'_>, node: &str, pod: &Pod, plan: &mut Plan) {
+/// Reports a pod that has ended, and goes for that.
+fn report_ended(set: &Set<'_>, node: &str, pod: &Pod, plan: &mut Plan) {
     let subject = format!("daemon pod {}/{} on node {node}", pod.meta.namespace, pod.meta.name);
     plan.push(match pod.phase {
         Phase::Failed => {
             let message = format!("Found failed {subject}, will try to kill it");
-            set.workload.event("Warning", "FailedDaemonPod", message)
+            set.workload.warning("FailedDaemonPod", message)
         }
         _ => {
             let message = format!("Found succeeded {subject}, will try to delete it");
-            set.workload.event("Normal", "SucceededDaemonPod", message)
+            set.workload.normal("SucceededDaemonPod", message)
         }
     });
 }

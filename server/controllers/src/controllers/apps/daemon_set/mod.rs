@@ -7,10 +7,11 @@ mod status;
 mod template;
 mod update;
 
-use api_json::Value;
 use api_kinds::apps::daemon_set::DAEMON_SET;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
+use api_types::View as _;
+use api_types::apps::DaemonSet;
 use server_scheduler::Fit;
 
 use self::set::{Changes, Places, Set};
@@ -18,7 +19,7 @@ use super::revisions;
 use crate::controllers::ownership::{self, Workload};
 use crate::intent::CREATED_NAME;
 use crate::size::{burst, bytes_of};
-use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("daemonset-controller", wakes, reconcile).of(&DAEMON_SET);
 
@@ -27,7 +28,7 @@ const BURST: usize = 250;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if !change.is(&NODE) {
-        return ownership::wakes(view, change, &DAEMON_SET);
+        return ownership::wakes::<DaemonSet>(view, change);
     }
     let all = view.daemons.iter();
     let Some(node) = view.nodes.get(&change.key.name) else { return all.map(|(key, _)| key.clone()).collect() };
@@ -36,9 +37,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         let Some(uid) = view.meta(&DAEMON_SET, key).map(|meta| &meta.uid) else { return false };
         let has_pod =
             view.pods.on_node(&node.name).any(|pod| pod.meta.controller().is_some_and(|owner| owner.uid == *uid));
-        let misplaced = |set: &Value| set["status"]["numberMisscheduled"].as_i64().unwrap_or(0);
+        let misplaced = |set: &DaemonSet| set.status().number_misscheduled().unwrap_or(0);
         match daemon.fit(node) {
-            Fit::Wanted => !has_pod || view.get(&DAEMON_SET, key).is_some_and(|set| misplaced(set) > 0),
+            Fit::Wanted => !has_pod || view.body(key).is_some_and(|set| misplaced(set) > 0),
             Fit::Kept | Fit::Unfit => has_pod,
         }
     });
@@ -46,7 +47,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(workload) = Workload::find(view, &DAEMON_SET, key).filter(|set| !set.meta.deleting) else {
+    let Some(workload) = Workload::<DaemonSet>::find(view, key).filter(|set| !set.meta.deleting) else {
         return Plan::default();
     };
     let mut plan = Plan { observation: now.last.clone(), ..Plan::default() };
@@ -57,7 +58,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         return plan;
     }
     let Some(history) = revisions::history(view, &workload, revisions::POD_LABEL, &mut plan) else { return plan };
-    let min_ready_s = workload.object["spec"]["minReadySeconds"].as_i64().unwrap_or(0);
+    let min_ready_s = workload.spec().min_ready_seconds().unwrap_or(0);
     let set = Set { workload, daemon, history, min_ready_s };
     let mut places = Places::new();
     // One that has ended and is being deleted takes no place.
@@ -85,15 +86,14 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 
 fn carry_out(set: &Set<'_>, changes: &Changes<'_>, plan: &mut Plan) {
     let count =
-        if changes.nodes.is_empty() { 0 } else { burst(bytes_of(&set.workload.object["spec"]["template"]), BURST) };
+        if changes.nodes.is_empty() { 0 } else { burst(bytes_of(set.workload.spec().template().json()), BURST) };
     for node in changes.nodes.iter().take(count) {
         plan.push(template::pod(set, node));
-        plan.push(set.workload.event("Normal", "SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
+        plan.push(set.workload.normal("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
     }
     for meta in changes.pods.iter().take(BURST).map(|pod| &pod.meta) {
-        let deletion = Deletion { uid: Some(meta.uid.clone()), ..Deletion::default() };
-        plan.push(Intent::Delete { target: Target::of(&POD, &meta.namespace, &meta.name), deletion });
-        plan.push(set.workload.event("Normal", "SuccessfulDelete", format!("Deleted pod: {}", meta.name)));
+        plan.push(Intent::delete_by_uid(&POD, meta));
+        plan.push(set.workload.normal("SuccessfulDelete", format!("Deleted pod: {}", meta.name)));
     }
 }
 

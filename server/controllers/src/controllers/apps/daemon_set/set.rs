@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use api_types::IntOrString;
+use api_types::apps::{DaemonSet, DaemonSetUpdateStrategyType};
 use server_scheduler::Daemon;
 
 use crate::controllers::apps::revisions::{self, History};
@@ -14,7 +16,7 @@ pub(super) const POD_GENERATION: &str = "pod-template-generation";
 
 /// A DaemonSet.
 pub(super) struct Set<'a> {
-    pub(super) workload: Workload<'a>,
+    pub(super) workload: Workload<'a, DaemonSet>,
     pub(super) daemon: &'a Daemon,
     pub(super) history: History,
     pub(super) min_ready_s: i64,
@@ -39,21 +41,32 @@ impl Set<'_> {
 
     /// Whether a pod was made of the template in force. Several revisions may hold it, and pods of old say it by number alone.
     pub(super) fn is_updated(&self, pod: &Pod) -> bool {
-        let annotation = self.workload.object["metadata"]["annotations"][TEMPLATE_GENERATION].as_str();
+        let annotation = self.workload.annotation(TEMPLATE_GENERATION);
         let hash = pod.meta.labels.get(revisions::POD_LABEL);
         let mut current = self.history.revisions.iter().filter(|revision| revision.is_current);
         (annotation.is_some() && pod.meta.labels.get(POD_GENERATION) == annotation)
             || hash.is_some() && current.any(|revision| revision.meta.labels.get(revisions::POD_LABEL) == hash)
     }
 
-    /// A bound of rolling updates, in pods, when so many nodes are to have one. Shares are rounded up.
-    pub(super) fn bound(&self, name: &str, nodes: usize) -> usize {
-        let strategy = &self.workload.object["spec"]["updateStrategy"];
+    /// Whether the controller replaces the pods of earlier templates.
+    pub(super) fn is_rolling(&self) -> bool {
+        self.workload.spec().update_strategy().type_() == Some(DaemonSetUpdateStrategyType::RollingUpdate)
+    }
+
+    /// `maxSurge` in pods, when so many nodes are to have one.
+    pub(super) fn surge_max(&self, nodes: usize) -> usize {
+        self.bound(self.workload.spec().update_strategy().rolling_update().max_surge(), nodes)
+    }
+
+    /// `maxUnavailable` in pods, when so many nodes are to have one.
+    pub(super) fn unavailable_max(&self, nodes: usize) -> usize {
+        self.bound(self.workload.spec().update_strategy().rolling_update().max_unavailable(), nodes)
+    }
+
+    /// Percentages are rounded up.
+    fn bound(&self, stated: &IntOrString, nodes: usize) -> usize {
         let nodes = i64::try_from(nodes).unwrap_or(i64::MAX);
-        match strategy["type"] == "RollingUpdate" {
-            true => usize::try_from(amount(&strategy["rollingUpdate"][name], nodes, true)).unwrap_or(0),
-            false => 0,
-        }
+        if self.is_rolling() { usize::try_from(amount(stated, nodes, true)).unwrap_or(0) } else { 0 }
     }
 }
 

@@ -1,9 +1,11 @@
 //! What people see of a DaemonSet.
 
-use api_json::{Value, json};
+use api_types::apps::{DaemonSet, DaemonSetStatus};
+use api_types::typed;
 use server_scheduler::Fit;
 
 use super::set::{Places, Set};
+use crate::controllers::apps::counts::{self, unless_zero};
 use crate::{Intent, Plan, View};
 
 /// Plans the status.
@@ -27,23 +29,17 @@ pub(super) fn report(set: &Set<'_>, view: &View, places: &Places<'_>, now_us: i6
             plan.again_at(at);
         }
     }
-    let own = set.workload.meta;
-    let mut wanted = json!({
-        "desiredNumberScheduled": desired, "currentNumberScheduled": scheduled, "numberMisscheduled": misplaced,
-        "numberReady": ready, "observedGeneration": own.generation,
+    let wanted = typed!(DaemonSetStatus {
+        desired_number_scheduled: desired,
+        current_number_scheduled: scheduled,
+        number_misscheduled: misplaced,
+        number_ready: ready,
+        observed_generation: set.workload.meta.generation,
+        updated_number_scheduled: unless_zero(updated),
+        number_available: unless_zero(available),
+        number_unavailable: unless_zero(desired - available),
     });
-    let others = [
-        ("updatedNumberScheduled", updated),
-        ("numberAvailable", available),
-        ("numberUnavailable", desired - available),
-    ];
-    for (field, value) in others {
-        wanted[field] = if value == 0 { Value::Null } else { value.into() };
-    }
-    let old = &set.workload.object["status"];
-    let is_as_told = |field: &str, value: &Value| old[field].as_i64().unwrap_or(0) == value.as_i64().unwrap_or(0);
-    if !wanted.as_object().into_iter().flatten().all(|(field, value)| is_as_told(field, value)) {
-        let patch = json!({"metadata": {"uid": own.uid}, "status": wanted});
-        plan.push(Intent::PatchStatus { target: set.workload.target(), at: None, patch });
+    if counts::changes(set.workload.status(), &wanted) {
+        plan.push(Intent::write_status::<DaemonSet>(set.workload.meta, None, wanted));
     }
 }

@@ -1,37 +1,35 @@
 //! The pod of a node.
 
-use api_json::json;
-use api_kinds::pod::POD;
+use api_types::core::{NodeSelector, NodeSelectorOperator, Toleration};
+use api_types::{ListOf, View, fill, typed};
 use server_scheduler::tolerations;
 
 use super::set::{POD_GENERATION, Set, TEMPLATE_GENERATION};
+use crate::Intent;
 use crate::controllers::apps::revisions::POD_LABEL;
-use crate::controllers::ownership::managed_by;
-use crate::{Intent, Target};
+use crate::controllers::ownership::pod_from_template;
 
 /// Makes a pod for a node. It names the node by its affinity, and is bound by the scheduler like any other.
 pub(super) fn pod(set: &Set<'_>, node: &str) -> Intent {
-    let own = set.workload.meta;
-    let template = &set.workload.object["spec"]["template"];
-    let mut metadata = json!({
-        "generateName": format!("{}-", own.name), "namespace": own.namespace,
-        "ownerReferences": [managed_by(set.workload.kind, own)],
-    });
-    for field in ["labels", "annotations", "finalizers"] {
-        if let Some(value) = template["metadata"].get(field) {
-            metadata[field] = value.clone();
-        }
+    let (template, owner) = (set.workload.spec().template(), set.workload.meta);
+    let mut pod = pod_from_template(template, set.workload.kind, owner);
+    if let Some(generation) = set.workload.annotation(TEMPLATE_GENERATION) {
+        pod.metadata_mut().labels_mut().insert(POD_GENERATION, generation);
     }
-    if let Some(generation) = set.workload.object["metadata"]["annotations"][TEMPLATE_GENERATION].as_str() {
-        metadata["labels"][POD_GENERATION] = generation.into();
-    }
-    metadata["labels"][POD_LABEL] = set.history.newest().meta.labels.get(POD_LABEL).into();
-    let mut spec = template["spec"].clone();
-    spec["tolerations"] = tolerations(&spec).into();
-    let this = json!({"key": "metadata.name", "operator": "In", "values": [node]});
     // What else the template requires of nodes, this one fulfils.
-    spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-        json!({"nodeSelectorTerms": [{"matchFields": [this]}]});
-    let object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
-    Intent::Create { target: Target::of(&POD, &own.namespace, ""), object }
+    let this_node = typed!(NodeSelector {
+        node_selector_terms: [
+            { match_fields: [{ key: "metadata.name", operator: NodeSelectorOperator::In, values: [node] }] }
+        ],
+    });
+    fill!(pod,
+        api_version: "v1",
+        kind: "Pod",
+        metadata: { labels: { POD_LABEL => set.history.newest().meta.labels.get(POD_LABEL) } },
+        spec: {
+            tolerations: ListOf::<Toleration>::from_json(tolerations(template.spec().json()).into()),
+            affinity: { node_affinity: { required_during_scheduling_ignored_during_execution: this_node } },
+        },
+    );
+    Intent::create(&owner.namespace, "", pod)
 }

@@ -10,8 +10,7 @@ use crate::objects::Pod;
 
 /// What is to happen to pods of earlier templates, once every node has the pods that it should have.
 pub(super) fn changes<'a>(set: &Set<'_>, view: &'a View, places: &Places<'a>, now_us: i64) -> Changes<'a> {
-    let strategy = &set.workload.object["spec"]["updateStrategy"];
-    if strategy["type"] != "RollingUpdate" {
+    if !set.is_rolling() {
         return Changes::default();
     }
     let is_wanted = |node: &str| view.nodes.get(node).is_some_and(|node| set.daemon.fit(node) == Fit::Wanted);
@@ -20,10 +19,10 @@ pub(super) fn changes<'a>(set: &Set<'_>, view: &'a View, places: &Places<'a>, no
     let versions = nodes
         .into_iter()
         .map(|node| (node, Versions::of(set, places.get(node).map(Vec::as_slice).unwrap_or_default())));
-    match set.bound("maxSurge", wanted.len()) {
+    match set.surge_max(wanted.len()) {
         0 => {
             // Both may be nothing; then nothing would ever move.
-            let unavailable_max = set.bound("maxUnavailable", wanted.len()).max(1);
+            let unavailable_max = set.unavailable_max(wanted.len()).max(1);
             replace(set, versions, unavailable_max, now_us)
         }
         surge_max => surge(set, versions, &wanted, surge_max, now_us),

@@ -5,17 +5,16 @@ mod scaling;
 mod status;
 mod version;
 
-use api_json::{Map, json};
 use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::apps::replica_set::REPLICA_SET;
-use api_types::meta::OwnerReference;
+use api_types::{MapOf, View as _, apps, typed};
 
 use self::status::NewSet;
 use self::version::{DESIRED, MAX, REVISION, Version, bounds, scaled};
 use super::replica_set;
-use crate::controllers::ownership::managed_by;
+use crate::controllers::ownership::{managed_by, own};
 use crate::objects::{Deployment, Meta, ReplicaSet};
-use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
+use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller =
     Controller { after: sets, ..Controller::new("deployment-controller", wakes, reconcile).of(&DEPLOYMENT) };
@@ -118,37 +117,30 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 /// A ReplicaSet that matches and belongs to nobody becomes the Deployment's; one that matches no longer is let go.
 fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut Plan) {
     let matches = |set: &ReplicaSet| deployment.selector.matches(|label| set.meta.labels.get(label));
-    let mut own = |set: &ReplicaSet, owners: Vec<OwnerReference>| {
-        plan.push(Intent::Patch {
-            target: Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name),
-            at: Some(set.meta.revision),
-            patch: json!({"metadata": {"uid": set.meta.uid, "ownerReferences": owners}}),
-        });
-    };
     for set in view.replica_sets_in(&deployment.meta.namespace) {
         if set.meta.controller().is_none() && !set.meta.deleting && matches(set) {
-            own(set, [set.meta.references_except(|_| false), vec![managed_by(&DEPLOYMENT, &deployment.meta)]].concat());
+            let mut owners = set.meta.references_except(|_| false);
+            owners.push(managed_by(&DEPLOYMENT, &deployment.meta));
+            plan.push(own(&REPLICA_SET, &set.meta, owners));
         }
     }
-    for version in versions.iter().filter(|version| !matches(&version.set)) {
-        own(&version.set, version.set.meta.references_except(|owner| owner.uid == deployment.meta.uid));
+    for Version { set, .. } in versions.iter().filter(|version| !matches(&version.set)) {
+        plan.push(own(&REPLICA_SET, &set.meta, set.meta.references_except(|owner| owner.uid == deployment.meta.uid)));
     }
 }
 
 /// Whether a ReplicaSet was made of the Deployment's template: the label that tells versions apart does not count.
 fn same_template(deployment: &Deployment, set: &ReplicaSet) -> bool {
-    let mut theirs = set.object["spec"]["template"].clone();
-    if let Some(labels) = theirs["metadata"]["labels"].as_object_mut() {
-        labels.remove(HASH);
-    }
-    theirs == deployment.object["spec"]["template"]
+    let mut theirs = set.object.spec().template().clone();
+    theirs.metadata_mut().labels_mut().remove(HASH);
+    theirs == *deployment.object.spec().template()
 }
 
 /// A name for a template: FNV-1a over its text, in letters that make no words.
 fn template_hash(deployment: &Deployment) -> String {
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-    let collisions = deployment.object["status"]["collisionCount"].as_i64().unwrap_or(0);
-    let text = format!("{}{collisions}", deployment.object["spec"]["template"]);
+    let collisions = deployment.object.status().collision_count().unwrap_or(0);
+    let text = format!("{}{collisions}", deployment.object.spec().template().json());
     let mut hash = text.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let mut name = String::new();
     for _ in 0..10 {
@@ -158,10 +150,10 @@ fn template_hash(deployment: &Deployment) -> String {
     name
 }
 
-fn annotations(deployment: &Deployment, revision: i64) -> Map {
-    let mut annotations = deployment.object["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    annotations.retain(|name, _| !OWN.contains(&name.as_str()));
-    annotations.insert(REVISION.to_owned(), revision.to_string().into());
+fn annotations(deployment: &Deployment, revision: i64) -> MapOf<String> {
+    let mut annotations = deployment.object.metadata().annotations().clone();
+    annotations.retain(|name, _| !OWN.contains(&name));
+    annotations.insert(REVISION, revision.to_string());
     annotations
 }
 
@@ -178,35 +170,32 @@ fn create(
     let (namespace, name) = (&deployment.meta.namespace, format!("{}-{hash}", deployment.meta.name));
     if view.replica_sets.contains_key(&Key::new(namespace, &name)) {
         // Another template, or another's ReplicaSet, has this name: the next look draws another.
-        let count = deployment.object["status"]["collisionCount"].as_i64().unwrap_or(0) + 1;
+        let count = deployment.object.status().collision_count().unwrap_or(0) + 1;
         plan.push(Intent::PatchStatus {
             target: Target::of(&DEPLOYMENT, namespace, &deployment.meta.name),
             at: None,
-            patch: json!({"status": {"collisionCount": count}}),
+            patch: typed!(apps::Deployment { status: { collision_count: count } }).into_json(),
         });
         return None;
     }
-    let mut template = deployment.object["spec"]["template"].clone();
-    template["metadata"]["labels"][HASH] = hash.clone().into();
-    let mut selector = deployment.object["spec"]["selector"].clone();
-    selector["matchLabels"][HASH] = hash.into();
+    let mut template = deployment.object.spec().template().clone();
+    template.metadata_mut().labels_mut().insert(HASH, &hash);
+    let mut selector = deployment.object.spec().selector().clone();
+    selector.match_labels_mut().insert(HASH, hash);
     let mut annotations = annotations(deployment, revision);
     let (desired, max) = bounds(deployment);
-    annotations.insert(DESIRED.to_owned(), desired.to_string().into());
-    annotations.insert(MAX.to_owned(), max.to_string().into());
-    plan.push(Intent::Create {
-        target: Target::of(&REPLICA_SET, namespace, &name),
-        object: json!({
-            "metadata": {
-                "name": name, "namespace": namespace, "labels": template["metadata"]["labels"],
-                "annotations": annotations, "ownerReferences": [managed_by(&DEPLOYMENT, &deployment.meta)],
-            },
-            "spec": {
-                "replicas": replicas, "minReadySeconds": deployment.min_ready_s, "selector": selector,
-                "template": template,
-            },
-        }),
+    annotations.extend([(DESIRED, desired.to_string()), (MAX, max.to_string())]);
+    let set = typed!(apps::ReplicaSet {
+        metadata: {
+            name,
+            namespace,
+            labels: template.metadata().labels(),
+            annotations,
+            owner_references: [managed_by(&DEPLOYMENT, &deployment.meta)],
+        },
+        spec: { replicas, min_ready_seconds: deployment.min_ready_s, selector, template },
     });
+    plan.push(Intent::create(namespace, &name, set));
     if replicas > 0 {
         plan.push(scaled(deployment, &name, 0, replicas));
     }
@@ -230,31 +219,23 @@ fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: 
     let others = versions.iter().enumerate().filter(|(i, _)| *i != index).map(|(_, v)| v.revision()).max().unwrap_or(0);
     let revision = if mine > others { mine } else { newest.saturating_add(1) };
     let set = &version.set;
-    let mut change = Map::new();
-    if let Some(history) = history(set).filter(|_| revision != mine) {
-        change.insert(HISTORY.to_owned(), history.into());
-    }
-    for (name, value) in annotations(deployment, revision) {
-        if set.annotation(&name) != value.as_str() {
-            change.insert(name, value);
-        }
-    }
+    let mut change = MapOf::<String>::default();
+    change.extend(history(set).filter(|_| revision != mine).map(|history| (HISTORY, history)));
+    change.extend(annotations(deployment, revision).iter().filter(|(name, value)| set.annotation(name) != Some(value)));
     let ready_differs = set.min_ready_s != deployment.min_ready_s;
     if !change.is_empty() || ready_differs {
-        let mut patch = json!({"metadata": {"uid": set.meta.uid, "annotations": change}});
+        let mut patch = typed!(apps::ReplicaSet { metadata: { uid: set.meta.uid, annotations: change } });
         if ready_differs {
-            patch["spec"]["minReadySeconds"] = deployment.min_ready_s.into();
+            patch.spec_mut().set_min_ready_seconds(deployment.min_ready_s);
         }
-        plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch);
+        plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch.into_json());
     }
-    let shown = deployment.object["metadata"]["annotations"][REVISION].as_str();
-    if shown != Some(revision.to_string().as_str()) {
+    let (meta, revision) = (&deployment.meta, revision.to_string());
+    if deployment.object.metadata().annotations().at(REVISION) != revision {
         // Through the status, as in Kubernetes: any other change of an annotation raises the generation.
-        plan.push(Intent::PatchStatus {
-            target: Target::of(&DEPLOYMENT, &deployment.meta.namespace, &deployment.meta.name),
-            at: None,
-            patch: json!({"metadata": {"uid": deployment.meta.uid, "annotations": {REVISION: revision.to_string()}}}),
-        });
+        let patch = typed!(apps::Deployment { metadata: { uid: meta.uid, annotations: { REVISION => revision } } });
+        let target = Target::of(&DEPLOYMENT, &meta.namespace, &meta.name);
+        plan.push(Intent::PatchStatus { target, at: None, patch: patch.into_json() });
     }
 }
 
@@ -270,9 +251,5 @@ fn clean_up(deployment: &Deployment, versions: &[Version], current: Option<usize
         .collect();
     old.sort_by_key(|v| v.revision());
     let excess = old.len().saturating_sub(deployment.history_limit);
-    for version in &old[..excess] {
-        let meta = &version.set.meta;
-        let deletion = Deletion { uid: Some(meta.uid.clone()), at: Some(meta.revision), ..Deletion::default() };
-        plan.push(Intent::Delete { target: Target::of(&REPLICA_SET, &meta.namespace, &meta.name), deletion });
-    }
+    plan.intents.extend(old[..excess].iter().map(|version| Intent::delete(&REPLICA_SET, &version.set.meta)));
 }

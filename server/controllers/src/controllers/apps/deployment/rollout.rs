@@ -41,27 +41,27 @@ fn is_gone(version: &Version) -> bool {
     version.active == 0 && version.terminating == 0 && version.set.replicas == 0
 }
 
-/// What a version was told, and what it has.
+/// The `spec.replicas` of a version, and the pods that it has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Size {
-    told: i64,
+    requested: i64,
     active: i64,
     available: i64,
 }
 
 impl Size {
     fn of(version: &Version) -> Self {
-        Self { told: version.set.replicas, active: version.active, available: version.available }
+        Self { requested: version.set.replicas, active: version.active, available: version.available }
     }
 
     /// Pods that there may be before anything else happens.
     fn most(self) -> i64 {
-        self.told.max(self.active)
+        self.requested.max(self.active)
     }
 
     /// Available pods that there will be at least, once what it was told is done.
     fn surely_available(self) -> i64 {
-        (self.available - (self.active - self.told).max(0)).max(0)
+        (self.available - (self.active - self.requested).max(0)).max(0)
     }
 }
 
@@ -70,14 +70,14 @@ fn recreate(deployment: &Deployment, versions: &[Version], sizes: &[Size], curre
     (0..sizes.len())
         .map(|i| match (Some(i) == current, old_gone) {
             (true, true) => deployment.replicas,
-            (true, false) => sizes[i].told.min(deployment.replicas),
+            (true, false) => sizes[i].requested.min(deployment.replicas),
             (false, _) => 0,
         })
         .collect()
 }
 
 fn rolling(desired: i64, bounds: RollingUpdate, sizes: &[Size], new: usize) -> Vec<i64> {
-    let mut next: Vec<i64> = sizes.iter().map(|size| size.told).collect();
+    let mut next: Vec<i64> = sizes.iter().map(|size| size.requested).collect();
     if next[new] > desired {
         next[new] = desired;
     } else {
@@ -111,8 +111,8 @@ fn rolling(desired: i64, bounds: RollingUpdate, sizes: &[Size], new: usize) -> V
 mod tests {
     use super::*;
 
-    fn size(told: i64, active: i64, available: i64) -> Size {
-        Size { told, active, available }
+    fn size(requested: i64, active: i64, available: i64) -> Size {
+        Size { requested, active, available }
     }
 
     #[test]
@@ -161,13 +161,13 @@ mod tests {
                 match draw(3) {
                     0 => {
                         let next = rolling(desired, bounds, &sizes, 1);
-                        (sizes[0].told, sizes[1].told) = (next[0], next[1]);
+                        (sizes[0].requested, sizes[1].requested) = (next[0], next[1]);
                     }
                     1 => {
                         let s = &mut sizes[which];
-                        if s.active < s.told {
+                        if s.active < s.requested {
                             s.active += 1;
-                        } else if s.active > s.told {
+                        } else if s.active > s.requested {
                             if s.available == s.active {
                                 s.available -= 1;
                             }

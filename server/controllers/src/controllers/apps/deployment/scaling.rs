@@ -19,11 +19,11 @@ pub(super) fn resized(deployment: &Deployment, versions: &[Version], current: Op
         // There is never to be more than one: who goes is up to the strategy.
         return deployment.paused.then(|| versions.iter().map(|version| version.set.replicas).collect());
     }
-    let all_told = deployment.object["status"]["replicas"].as_i64().unwrap_or(0);
+    let total = deployment.object.status().replicas().unwrap_or(0);
     let part = |version: &Version| Part {
-        told: version.set.replicas,
+        requested: version.set.replicas,
         active: version.active,
-        before: number(version, MAX).filter(|max| *max > 0).unwrap_or(all_told),
+        before: number(version, MAX).filter(|max| *max > 0).unwrap_or(total),
     };
     let is_saturated = current.map(|index| &versions[index]).is_some_and(|new| {
         [Some(new.set.replicas), Some(new.available), number(new, DESIRED)] == [Some(deployment.replicas); 3]
@@ -36,8 +36,8 @@ pub(super) fn resized(deployment: &Deployment, versions: &[Version], current: Op
 /// A ReplicaSet.
 #[derive(Clone, Copy, Debug)]
 struct Part {
-    /// Pods that it was told to have.
-    told: i64,
+    /// Its `spec.replicas`.
+    requested: i64,
     /// Pods that it has.
     active: i64,
     /// Pods that all of them were allowed when it was sized last.
@@ -46,8 +46,8 @@ struct Part {
 
 /// The sizes of ReplicaSets, the oldest first.
 fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_saturated: bool) -> Vec<i64> {
-    let mut next: Vec<i64> = parts.iter().map(|part| part.told).collect();
-    let mut order: Vec<usize> = (0..parts.len()).filter(|index| parts[*index].told > 0).collect();
+    let mut next: Vec<i64> = parts.iter().map(|part| part.requested).collect();
+    let mut order: Vec<usize> = (0..parts.len()).filter(|index| parts[*index].requested > 0).collect();
     match order[..] {
         [] => {
             let Some(newest) = current.or(parts.len().checked_sub(1)) else { return next };
@@ -65,7 +65,7 @@ fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_s
             // The largest first. Of equal ones the newer grows first, and the older shrinks first.
             order.sort_by_key(|index| {
                 let age = i64::try_from(*index).unwrap_or(i64::MAX);
-                (Reverse(parts[*index].told), if change > 0 { -age } else { age })
+                (Reverse(parts[*index].requested), if change > 0 { -age } else { age })
             });
             let mut left = change;
             for index in &order {
@@ -82,7 +82,7 @@ fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_s
     let there = |next: &[i64]| next.iter().zip(parts).map(|(next, part)| part.active.max(*next)).sum::<i64>();
     for index in order.into_iter().rev() {
         let excess = (there(&next) - desired - surge).max(0);
-        let grown = next[index] - parts[index].told.max(parts[index].active);
+        let grown = next[index] - parts[index].requested.max(parts[index].active);
         next[index] -= excess.min(grown.max(0));
     }
     next
@@ -91,12 +91,13 @@ fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_s
 /// By how much a ReplicaSet changes so that its part of the whole stays what it is.
 fn share(part: Part, desired: i64, surge: i64) -> i64 {
     match (desired, part.before) {
-        (0, _) => -part.told,
+        (0, _) => -part.requested,
         (_, ..=0) => 0,
         (_, before) => {
             // Rounded; the product of two sizes may not fit.
-            let [told, allowed, before] = [part.told, desired + surge, before].map(i128::from);
-            i64::from(i32::try_from((2 * told * allowed + before) / (2 * before)).unwrap_or(i32::MAX)) - part.told
+            let [requested, allowed, before] = [part.requested, desired + surge, before].map(i128::from);
+            i64::from(i32::try_from((2 * requested * allowed + before) / (2 * before)).unwrap_or(i32::MAX))
+                - part.requested
         }
     }
 }
@@ -111,7 +112,8 @@ mod tests {
     #[test]
     fn a_change_is_spread_as_kubernetes_spreads_it() {
         let check = |[before, (desired, surge)]: Scaled, sizes: &[i64], current, expected: &[i64]| {
-            let part = |told: &i64| Part { told: *told, active: *told, before: before.0 + before.1 };
+            let part =
+                |requested: &i64| Part { requested: *requested, active: *requested, before: before.0 + before.1 };
             let parts: Vec<Part> = sizes.iter().map(part).collect();
             let found = spread(desired, surge, &parts, current, false);
             assert_eq!(found, expected, "{sizes:?} from {before:?} to {desired} and {surge}");
@@ -139,21 +141,21 @@ mod tests {
     #[test]
     fn a_change_that_was_carried_out_in_part_is_completed() {
         // The middle one was sized last when the Deployment had three pods.
-        let part = |told, before| Part { told, active: told, before };
+        let part = |requested, before| Part { requested, active: requested, before };
         assert_eq!(spread(5, 0, &[part(1, 5), part(1, 3), part(2, 5)], Some(2), false), [1, 2, 2]);
     }
 
     #[test]
     fn pods_that_are_still_to_go_leave_less_room() {
-        let old = Part { told: 0, active: 2, before: 3 };
-        let new = Part { told: 2, active: 2, before: 3 };
+        let old = Part { requested: 0, active: 2, before: 3 };
+        let new = Part { requested: 2, active: 2, before: 3 };
         assert_eq!(spread(4, 1, &[old, new], Some(1), false), [0, 3]);
         assert_eq!(spread(1, 1, &[old, new], Some(1), false), [0, 1]);
     }
 
     #[test]
     fn a_complete_version_leaves_nothing_to_others() {
-        let part = |told| Part { told, active: told, before: 3 };
+        let part = |requested| Part { requested, active: requested, before: 3 };
         assert_eq!(spread(3, 1, &[part(1), part(3)], Some(1), true), [0, 3]);
     }
 }

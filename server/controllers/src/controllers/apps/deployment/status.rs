@@ -1,13 +1,13 @@
 //! The status of a Deployment: its counts, and the conditions that `kubectl rollout status` and `kubectl wait` read.
 
-use api_json::{Value, json};
-use api_kinds::apps::deployment::DEPLOYMENT;
-use api_kinds::path::{entries, integer, text};
-use api_kinds::time;
+use api_types::ConditionStatus::{self, False, True, Unknown};
+use api_types::apps::{self, DeploymentCondition, DeploymentStatus};
+use api_types::{ListOf, Time, View, typed};
 
 use super::version::Version;
-use crate::objects::{Deployment, conditions};
-use crate::{Intent, Plan, Target};
+use crate::controllers::apps::counts::unless_zero;
+use crate::objects::Deployment;
+use crate::{Intent, Plan};
 
 const PROGRESSING: &str = "Progressing";
 const REPLICA_FAILURE: &str = "ReplicaFailure";
@@ -31,132 +31,125 @@ pub(super) enum NewSet<'a> {
 /// Plans the write of the status, if it differs.
 pub(super) fn report(deployment: &Deployment, versions: &[Version], new: NewSet<'_>, now_us: i64, plan: &mut Plan) {
     let mut status = counts(deployment, versions, new);
-    let mut conditions = Conditions { all: conditions::of(&deployment.object).to_vec(), now_us };
+    let mut conditions = Conditions { all: deployment.object.status().conditions().clone(), now_us };
     let minimum = deployment.replicas - deployment.rolling.map_or(0, |bounds| bounds.unavailable);
-    if integer(&status, "availableReplicas") >= minimum {
-        conditions.set("Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.");
+    if status.available_replicas().unwrap_or(0) >= minimum {
+        conditions.set("Available", True, "MinimumReplicasAvailable", "Deployment has minimum availability.");
     } else {
         conditions.set(
             "Available",
-            "False",
+            False,
             "MinimumReplicasUnavailable",
             "Deployment does not have minimum availability.",
         );
     }
     if deployment.progress_deadline_s >= i64::from(i32::MAX) {
-        conditions.remove(PROGRESSING);
+        conditions.all.remove_condition(PROGRESSING);
     } else if !deployment.meta.deleting {
         track_progress(deployment, &status, new, &mut conditions, plan);
     }
-    match versions.iter().rev().find_map(|version| conditions::find(&version.set.object, REPLICA_FAILURE)) {
-        Some(failure) => conditions.set(REPLICA_FAILURE, "True", text(failure, "reason"), text(failure, "message")),
-        None => conditions.remove(REPLICA_FAILURE),
+    match versions.iter().rev().find_map(|version| version.set.object.status().conditions().condition(REPLICA_FAILURE))
+    {
+        Some(failure) => conditions.set(REPLICA_FAILURE, True, failure.reason(), failure.message()),
+        None => conditions.all.remove_condition(REPLICA_FAILURE),
     }
-    status["conditions"] = conditions.all.into();
-    let patch = json!({"metadata": {"uid": deployment.meta.uid}, "status": status});
-    if entries(&patch, "status").any(|(field, value)| deployment.object["status"][field] != *value) {
-        let target = Target::of(&DEPLOYMENT, &deployment.meta.namespace, &deployment.meta.name);
-        plan.push(Intent::PatchStatus { target, at: None, patch });
+    status.set_conditions(conditions.all);
+    let stored = deployment.object.status().json();
+    if status.json().as_object().into_iter().flatten().any(|(field, value)| stored[field] != *value) {
+        plan.push(Intent::write_status::<apps::Deployment>(&deployment.meta, None, status));
     }
 }
 
 /// The numbers of the status, as a merge patch.
-fn counts(deployment: &Deployment, versions: &[Version], new: NewSet<'_>) -> Value {
+fn counts(deployment: &Deployment, versions: &[Version], new: NewSet<'_>) -> DeploymentStatus {
     let sum = |of: fn(&Version) -> i64| versions.iter().map(of).sum::<i64>();
-    let unless_zero = |count: i64| (count > 0).then_some(count);
     let updated = if let NewSet::Found(version) = new { version.active } else { 0 };
-    json!({
-        "observedGeneration": deployment.meta.generation,
-        "replicas": unless_zero(sum(|v| v.active)),
-        "updatedReplicas": unless_zero(updated),
-        "readyReplicas": unless_zero(sum(|v| v.ready)),
-        "availableReplicas": unless_zero(sum(|v| v.available)),
-        "unavailableReplicas": unless_zero(sum(|v| v.set.replicas - v.available)),
-        "terminatingReplicas": sum(|v| v.terminating),
+    typed!(DeploymentStatus {
+        observed_generation: deployment.meta.generation,
+        replicas: unless_zero(sum(|v| v.active)),
+        updated_replicas: unless_zero(updated),
+        ready_replicas: unless_zero(sum(|v| v.ready)),
+        available_replicas: unless_zero(sum(|v| v.available)),
+        unavailable_replicas: unless_zero(sum(|v| v.set.replicas - v.available)),
+        terminating_replicas: sum(|v| v.terminating),
     })
 }
 
 /// Keeps the condition Progressing. Its `lastUpdateTime` is the last progress, from which the deadline counts.
 fn track_progress(
     deployment: &Deployment,
-    status: &Value,
+    status: &DeploymentStatus,
     new: NewSet<'_>,
     conditions: &mut Conditions,
     plan: &mut Plan,
 ) {
-    let last = conditions::find(&deployment.object, PROGRESSING);
-    let reason = last.map_or("", |last| text(last, "reason"));
+    let last = deployment.object.status().conditions().condition(PROGRESSING);
+    let reason = last.map_or("", DeploymentCondition::reason);
     let subject = match new {
         NewSet::Found(version) => format!("ReplicaSet {:?}", version.set.meta.name),
         _ => format!("Deployment {:?}", deployment.meta.name),
     };
-    let is_desired = |field: &&str| integer(status, field) == deployment.replicas;
-    let is_complete = ["replicas", "updatedReplicas", "availableReplicas"].iter().all(is_desired);
+    let counts = [status.replicas(), status.updated_replicas(), status.available_replicas()];
+    let is_complete = counts.iter().all(|count| count.unwrap_or(0) == deployment.replicas);
     match new {
         _ if deployment.paused && reason == TIMED_OUT => {}
-        _ if deployment.paused => conditions.set(PROGRESSING, "Unknown", PAUSED, "Deployment is paused"),
+        _ if deployment.paused => conditions.set(PROGRESSING, Unknown, PAUSED, "Deployment is paused"),
         NewSet::Created(name) => {
-            conditions.set(PROGRESSING, "True", "NewReplicaSetCreated", &format!("Created new replica set {name:?}"));
+            conditions.set(PROGRESSING, True, "NewReplicaSetCreated", &format!("Created new replica set {name:?}"));
         }
-        NewSet::Refused(message) => conditions.set(PROGRESSING, "False", "ReplicaSetCreateError", message),
+        NewSet::Refused(message) => conditions.set(PROGRESSING, False, "ReplicaSetCreateError", message),
         NewSet::Found(_) if is_complete => {
-            conditions.set(PROGRESSING, "True", COMPLETE, &format!("{subject} has successfully progressed."));
+            conditions.set(PROGRESSING, True, COMPLETE, &format!("{subject} has successfully progressed."));
         }
         // Scaling, or the loss of a pod, after a complete rollout is no rollout, and has no deadline.
         NewSet::Found(_) if reason == COMPLETE && old_pods(status) == 0 => {}
-        _ if reason == PAUSED => conditions.set(PROGRESSING, "Unknown", "DeploymentResumed", "Deployment is resumed"),
-        _ if matches!(reason, "" | COMPLETE) || has_progressed(&deployment.object["status"], status) => {
-            conditions.renew(PROGRESSING, "True", "ReplicaSetUpdated", &format!("{subject} is progressing."));
+        _ if reason == PAUSED => conditions.set(PROGRESSING, Unknown, "DeploymentResumed", "Deployment is resumed"),
+        _ if matches!(reason, "" | COMPLETE) || has_progressed(deployment.object.status(), status) => {
+            conditions.renew(PROGRESSING, True, "ReplicaSetUpdated", &format!("{subject} is progressing."));
         }
         _ if reason == TIMED_OUT => {}
         _ => {
-            let since_us = last.and_then(|last| time::parse(text(last, "lastUpdateTime"))).unwrap_or(conditions.now_us);
+            let since_us = last.and_then(|last| last.last_update_time().us()).unwrap_or(conditions.now_us);
             let deadline_us = since_us + deployment.progress_deadline_s * 1_000_000;
             if conditions.now_us < deadline_us {
                 plan.again_at(deadline_us);
             } else {
-                conditions.set(PROGRESSING, "False", TIMED_OUT, &format!("{subject} has timed out progressing."));
+                conditions.set(PROGRESSING, False, TIMED_OUT, &format!("{subject} has timed out progressing."));
             }
         }
     }
 }
 
-fn old_pods(status: &Value) -> i64 {
-    integer(status, "replicas") - integer(status, "updatedReplicas")
+fn old_pods(status: &DeploymentStatus) -> i64 {
+    status.replicas().unwrap_or(0) - status.updated_replicas().unwrap_or(0)
 }
 
-fn has_progressed(before: &Value, after: &Value) -> bool {
-    let has_grown = |field: &&str| integer(after, field) > integer(before, field);
+fn has_progressed(before: &DeploymentStatus, after: &DeploymentStatus) -> bool {
+    let counts =
+        [DeploymentStatus::UPDATED_REPLICAS, DeploymentStatus::READY_REPLICAS, DeploymentStatus::AVAILABLE_REPLICAS];
     old_pods(after) < old_pods(before)
-        || ["updatedReplicas", "readyReplicas", "availableReplicas"].iter().any(has_grown)
+        || counts.into_iter().any(|count| after.get(count).unwrap_or(0) > before.get(count).unwrap_or(0))
 }
 
 /// The conditions of a Deployment, which have a `lastUpdateTime` too.
 struct Conditions {
-    all: Vec<Value>,
+    all: ListOf<DeploymentCondition>,
     now_us: i64,
 }
 
 impl Conditions {
     /// Sets a condition, unless it says the same already.
-    fn set(&mut self, kind: &str, status: &str, reason: &str, message: &str) {
-        let says = |c: &Value| {
-            ["type", "status", "reason", "message"].map(|field| text(c, field)) == [kind, status, reason, message]
-        };
-        if !self.all.iter().any(says) {
-            self.renew(kind, status, reason, message);
+    fn set(&mut self, type_: &str, status: ConditionStatus, reason: &str, message: &str) {
+        let wanted = (type_, Some(status), reason, message);
+        if !self.all.iter().any(|one| (one.type_(), one.status(), one.reason(), one.message()) == wanted) {
+            self.renew(type_, status, reason, message);
         }
     }
 
     /// Sets a condition and its `lastUpdateTime`.
-    fn renew(&mut self, kind: &str, status: &str, reason: &str, message: &str) {
-        let condition = json!({
-            "type": kind, "status": status, "reason": reason, "message": message, "lastUpdateTime": time::rfc3339(self.now_us),
-        });
-        conditions::set(&mut self.all, condition, self.now_us);
-    }
-
-    fn remove(&mut self, kind: &str) {
-        self.all.retain(|condition| condition["type"] != kind);
+    fn renew(&mut self, type_: &str, status: ConditionStatus, reason: &str, message: &str) {
+        let last_update_time = Time::at(self.now_us);
+        let condition = typed!(DeploymentCondition { type: type_, status, reason, message, last_update_time });
+        self.all.set_condition(condition, self.now_us);
     }
 }

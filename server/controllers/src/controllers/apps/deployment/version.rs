@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use api_json::json;
 use api_kinds::apps::deployment::DEPLOYMENT;
 use api_kinds::apps::replica_set::REPLICA_SET;
+use api_types::{View as _, apps, typed};
 
 use crate::objects::{Deployment, Pod, ReplicaSet};
 use crate::{Intent, Plan, Target, View};
@@ -47,7 +47,7 @@ pub(super) fn bounds(deployment: &Deployment) -> (i64, i64) {
     (deployment.replicas, deployment.replicas + deployment.rolling.map_or(0, |r| r.surge))
 }
 
-/// Tells of the new size of a ReplicaSet.
+/// Reports the new size of a ReplicaSet.
 pub(super) fn scaled(deployment: &Deployment, set: &str, from: i64, to: i64) -> Intent {
     let direction = if to > from { "up" } else { "down" };
     Intent::normal(
@@ -67,12 +67,12 @@ pub(super) fn resize(deployment: &Deployment, version: &Version, replicas: i64, 
     if set.replicas == replicas && (annotated || replicas == 0) {
         return;
     }
-    let patch = json!({
-        "metadata": {"uid": set.meta.uid, "annotations": {DESIRED: desired.to_string(), MAX: max.to_string()}},
-        "spec": {"replicas": replicas},
+    let patch = typed!(apps::ReplicaSet {
+        metadata: { uid: set.meta.uid, annotations: { DESIRED => desired.to_string(), MAX => max.to_string() } },
+        spec: { replicas },
     });
     // Pods come and go without changing the set: the decision stands as long as nobody else has sized it.
-    plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch);
+    plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch.into_json());
     if set.replicas == replicas {
         return;
     }

@@ -3,33 +3,37 @@
 
 use std::collections::BTreeSet;
 
-use api_json::{Value, json};
 use api_kinds::apps::stateful_set::STATEFUL_SET;
-use api_kinds::path::{items, text};
 use api_kinds::pod::POD;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
-use api_types::View as _;
-use api_types::meta::OwnerReference;
+use api_types::core::{PersistentVolumeClaim, Volume};
+use api_types::meta::{ObjectMeta, OwnerReference};
+use api_types::{MapOf, View as _, typed};
 
 use super::set::{Member, Set};
 use crate::controllers::ownership::{managed_by, own};
 use crate::objects::{Meta, Owner};
 use crate::size::PLAN_BYTES_MAX;
 use crate::view::id_of;
-use crate::{Intent, Key, Plan, Target, View};
+use crate::{Intent, Key, Plan, View};
 
 impl Set<'_> {
-    fn claim_templates(&self) -> &[Value] {
-        items(self.spec(), "volumeClaimTemplates")
+    fn claim_templates(&self) -> &[PersistentVolumeClaim] {
+        self.spec().volume_claim_templates()
     }
 
-    fn claim_name(&self, template: &Value, ordinal: i64) -> String {
-        format!("{}-{}", text(&template["metadata"], "name"), self.pod_name(ordinal))
+    fn claim_name(&self, template: &PersistentVolumeClaim, ordinal: i64) -> String {
+        format!("{}-{}", template.metadata().name(), self.pod_name(ordinal))
     }
 
-    /// Whether claims go when the set is deleted (`whenDeleted`), or their pod is not wanted (`whenScaled`).
-    fn deletes(&self, when: &str) -> bool {
-        self.spec()["persistentVolumeClaimRetentionPolicy"][when] == "Delete"
+    /// Whether the claims go when the set is deleted.
+    fn deletes_when_deleted(&self) -> bool {
+        self.spec().persistent_volume_claim_retention_policy().when_deleted() == "Delete"
+    }
+
+    /// Whether a claim goes with its pod when that is no longer wanted.
+    fn deletes_when_scaled(&self) -> bool {
+        self.spec().persistent_volume_claim_retention_policy().when_scaled() == "Delete"
     }
 
     fn owns(&self, owner: &Owner) -> bool {
@@ -40,7 +44,7 @@ impl Set<'_> {
 /// Whether a claim is one of a set's pods', by its name.
 pub(super) fn is_of(set: &Set<'_>, claim: &str) -> bool {
     set.claim_templates().iter().any(|template| {
-        let pod = claim.strip_prefix(text(&template["metadata"], "name")).and_then(|rest| rest.strip_prefix('-'));
+        let pod = claim.strip_prefix(template.metadata().name()).and_then(|rest| rest.strip_prefix('-'));
         pod.is_some_and(|pod| set.ordinal(pod).is_some())
     })
 }
@@ -65,52 +69,51 @@ pub(super) fn provide(view: &View, set: &Set<'_>, ordinal: i64, plan: &mut Plan)
             bytes += creation.body_bytes();
             plan.push(creation);
             let message = format!("Create Claim {name} Pod {pod} in StatefulSet {} success", set.name());
-            plan.push(set.workload.event("Normal", "SuccessfulCreate", message));
+            plan.push(set.workload.normal("SuccessfulCreate", message));
             continue;
         };
         // It goes with a pod that had this name before.
         let is_stale =
-            set.deletes("whenScaled") && claim.owners.iter().any(|owner| refers(owner, POD.kind, "v1", &pod));
+            set.deletes_when_scaled() && claim.owners.iter().any(|owner| refers(owner, POD.kind, "v1", &pod));
         is_provided &= !claim.deleting && !is_stale;
     }
     is_provided
 }
 
-fn claim(set: &Set<'_>, template: &Value, name: &str) -> Intent {
-    let namespace = &set.workload.meta.namespace;
-    let mut labels = template["metadata"]["labels"].as_object().cloned().unwrap_or_default();
-    let selected = set.spec()["selector"]["matchLabels"].as_object().into_iter().flatten();
-    labels.extend(selected.map(|(label, value)| (label.clone(), value.clone())));
-    let mut metadata = json!({"name": name, "namespace": namespace, "labels": labels});
-    for field in ["annotations", "finalizers", "ownerReferences"] {
-        if let Some(value) = template["metadata"].get(field) {
-            metadata[field] = value.clone();
-        }
-    }
-    let owners = items(&template["metadata"], "ownerReferences");
+fn claim(set: &Set<'_>, template: &PersistentVolumeClaim, name: &str) -> Intent {
+    let (namespace, given) = (&set.workload.meta.namespace, template.metadata());
+    let labels: MapOf<String> = given.labels().iter().chain(set.spec().selector().match_labels().iter()).collect();
+    let mut metadata = typed!(ObjectMeta { name, namespace, labels });
+    metadata.copy_from(given, ObjectMeta::ANNOTATIONS);
+    metadata.copy_from(given, ObjectMeta::FINALIZERS);
+    metadata.copy_from(given, ObjectMeta::OWNER_REFERENCES);
     // A claim that the template gives a controller is not subject to the retention policy.
-    if set.deletes("whenDeleted") && !owners.iter().any(|owner| owner["controller"] == true) {
-        metadata["ownerReferences"] =
-            owners.iter().cloned().chain([managed_by(&STATEFUL_SET, set.workload.meta).into_json()]).collect();
+    if set.deletes_when_deleted() && !given.owner_references().iter().any(|owner| owner.controller() == Some(true)) {
+        metadata.owner_references_mut().push(managed_by(&STATEFUL_SET, set.workload.meta));
     }
-    let object =
-        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": template["spec"]});
-    Intent::Create { target: Target::of(&PERSISTENT_VOLUME_CLAIM, namespace, name), object }
+    let (api_version, kind) = ("v1", PERSISTENT_VOLUME_CLAIM.kind);
+    Intent::create(
+        namespace,
+        name,
+        typed!(PersistentVolumeClaim { api_version, kind, metadata, spec: template.spec() }),
+    )
 }
 
 /// The volumes of an ordinal's pod: its claims take the place of volumes of the same name.
-pub(super) fn volumes(set: &Set<'_>, ordinal: i64, given: &Value) -> Vec<Value> {
+pub(super) fn volumes(set: &Set<'_>, ordinal: i64, given: &[Volume]) -> Vec<Volume> {
     let templates = set.claim_templates();
-    let volume = |template: &Value| json!({"name": template["metadata"]["name"], "persistentVolumeClaim": {"claimName": set.claim_name(template, ordinal)}});
-    let claimed: BTreeSet<&str> = templates.iter().map(|template| text(&template["metadata"], "name")).collect();
-    let is_claimed = |volume: &Value| claimed.contains(text(volume, "name"));
-    let others = given.as_array().into_iter().flatten().filter(|volume| !is_claimed(volume));
+    let volume = |template: &PersistentVolumeClaim| {
+        let claim_name = set.claim_name(template, ordinal);
+        typed!(Volume { name: template.metadata().name(), persistent_volume_claim: { claim_name } })
+    };
+    let claimed: BTreeSet<&str> = templates.iter().map(|template| template.metadata().name()).collect();
+    let others = given.iter().filter(|volume| !claimed.contains(volume.name()));
     templates.iter().map(volume).chain(others.cloned()).collect()
 }
 
 /// Plans that the claims of a pod belong to whom they go with.
 pub(super) fn retain(view: &View, set: &Set<'_>, member: Member<'_>, plan: &mut Plan) {
-    let is_ever_deleted = set.deletes("whenDeleted") || set.deletes("whenScaled");
+    let is_ever_deleted = set.deletes_when_deleted() || set.deletes_when_scaled();
     for template in set.claim_templates() {
         let key = Key::new(&set.workload.meta.namespace, set.claim_name(template, member.ordinal));
         let id = id_of(&PERSISTENT_VOLUME_CLAIM);
@@ -125,7 +128,7 @@ pub(super) fn retain(view: &View, set: &Set<'_>, member: Member<'_>, plan: &mut 
                 "PersistentVolumeClaim {} has a conflicting OwnerReference that acts as a manging controller, the retention policy is ignored for this claim",
                 claim.name
             );
-            plan.push(set.workload.event("Warning", "ConflictingController", message));
+            plan.push(set.workload.warning("ConflictingController", message));
         }
     }
 }
@@ -146,8 +149,8 @@ fn owners(set: &Set<'_>, member: Member<'_>, claim: &Meta, is_foreign: bool) -> 
         return None;
     }
     let is_surplus = !set.is_wanted(member.ordinal);
-    let with_set = set.deletes("whenDeleted") && !(set.deletes("whenScaled") && is_surplus) && !is_foreign;
-    let with_pod = set.deletes("whenScaled") && is_surplus && !is_foreign;
+    let with_set = set.deletes_when_deleted() && !(set.deletes_when_scaled() && is_surplus) && !is_foreign;
+    let with_pod = set.deletes_when_scaled() && is_surplus && !is_foreign;
     let has = |uid: &str, is_wanted: bool| {
         let owner = claim.owners.iter().find(|owner| owner.uid == uid);
         owner.map(|owner| owner.controller) == is_wanted.then_some(true)

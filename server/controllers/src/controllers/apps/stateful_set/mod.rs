@@ -9,10 +9,11 @@ mod status;
 mod template;
 mod update;
 
-use api_json::json;
 use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::pod::POD;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
+use api_types::apps::StatefulSet;
+use api_types::{View as _, core, typed};
 
 use self::set::{Member, POD_INDEX, POD_NAME, Set, is_ready, revision_of};
 use super::revisions::{self, History};
@@ -30,7 +31,7 @@ const BURST: usize = 500;
 const HASH: &str = "controller.kubernetes.io/hash";
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    let mut keys = ownership::wakes(view, change, &STATEFUL_SET);
+    let mut keys = ownership::wakes::<StatefulSet>(view, change);
     // A pod may wait until the name of another's is free, or the claim of an earlier one gone.
     let is_pod = change.is(&POD);
     if change.new.is_none() && (is_pod || change.is(&PERSISTENT_VOLUME_CLAIM)) {
@@ -113,7 +114,7 @@ fn report_refusal(set: &Set<'_>, now: &Now, plan: &mut Plan) {
     let what = if target.plural == POD.plural { "Pod" } else { "Claim" };
     let message =
         format!("Create {what} {} in StatefulSet {} failed error: {why}", target.name, set.workload.meta.name);
-    plan.intents.insert(0, set.workload.event("Warning", "FailedCreate", message));
+    plan.intents.insert(0, set.workload.warning("FailedCreate", message));
 }
 
 /// Plans what an ordinal needs; whether it has a pod that serves.
@@ -131,7 +132,7 @@ fn settle(
         let is_taken = view.pods.get(&key).is_some();
         if claims::provide(view, set, ordinal, plan) && !is_taken {
             plan.push(template::pod(set, history, ordinal));
-            plan.push(set.told("SuccessfulCreate", "Create", ordinal));
+            plan.push(set.pod_event("SuccessfulCreate", "Create", ordinal));
         }
         return false;
     };
@@ -152,10 +153,12 @@ fn settle(
     }
     claims::retain(view, set, member, plan);
     if pod.meta.labels.get(POD_NAME) != Some(&pod.meta.name) {
-        let labels = json!({POD_NAME: pod.meta.name, POD_INDEX: ordinal.to_string()});
-        let patch = json!({"metadata": {"uid": pod.meta.uid, "labels": labels}});
+        let patch = typed!(core::Pod {
+            metadata: { uid: pod.meta.uid, labels: { POD_NAME => pod.meta.name, POD_INDEX => ordinal.to_string() } },
+        })
+        .into_json();
         plan.push(Intent::Patch { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), at: None, patch });
-        plan.push(set.told("SuccessfulUpdate", "Update", ordinal));
+        plan.push(set.pod_event("SuccessfulUpdate", "Update", ordinal));
     }
     serves
 }

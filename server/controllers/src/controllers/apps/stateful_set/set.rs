@@ -1,20 +1,19 @@
 //! A StatefulSet as the parts of its controller see it, and its pods.
 
-use api_json::Value;
-use api_kinds::apps::stateful_set::STATEFUL_SET;
 use api_kinds::pod::POD;
+use api_types::apps::{PodManagementPolicyType, StatefulSet, StatefulSetSpec};
 
 use crate::controllers::apps::revisions;
 use crate::controllers::ownership::Workload;
 use crate::objects::{Phase, Pod};
-use crate::{Deletion, Intent, Key, Plan, Target, View};
+use crate::{Intent, Key, Plan, View};
 
 pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 pub(super) const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
 /// A StatefulSet.
 pub(super) struct Set<'a> {
-    pub(super) workload: Workload<'a>,
+    pub(super) workload: Workload<'a, StatefulSet>,
     pub(super) replicas: i64,
     /// The first ordinal.
     pub(super) start: i64,
@@ -32,19 +31,19 @@ pub(super) struct Member<'a> {
 
 impl<'a> Set<'a> {
     pub(super) fn find(view: &'a View, key: &Key) -> Option<Self> {
-        let workload = Workload::find(view, &STATEFUL_SET, key)?;
-        let spec = &workload.object["spec"];
+        let workload = Workload::<StatefulSet>::find(view, key)?;
+        let spec = workload.body.spec();
         Some(Self {
-            replicas: spec["replicas"].as_i64().unwrap_or(1),
-            start: spec["ordinals"]["start"].as_i64().unwrap_or(0),
-            is_parallel: spec["podManagementPolicy"] == "Parallel",
-            min_ready_s: spec["minReadySeconds"].as_i64().unwrap_or(0),
+            replicas: spec.replicas().unwrap_or(1),
+            start: spec.ordinals().start().unwrap_or(0),
+            is_parallel: spec.pod_management_policy() == Some(PodManagementPolicyType::Parallel),
+            min_ready_s: spec.min_ready_seconds().unwrap_or(0),
             workload,
         })
     }
 
-    pub(super) fn spec(&self) -> &'a Value {
-        &self.workload.object["spec"]
+    pub(super) fn spec(&self) -> &'a StatefulSetSpec {
+        self.workload.body.spec()
     }
 
     pub(super) fn name(&self) -> &'a str {
@@ -66,17 +65,15 @@ impl<'a> Set<'a> {
         (self.start..self.start + self.replicas).contains(&ordinal)
     }
 
-    /// Tells of something done to the pod of an ordinal.
-    pub(super) fn told(&self, reason: &'static str, verb: &str, ordinal: i64) -> Intent {
+    /// The event about a request for the pod of an ordinal.
+    pub(super) fn pod_event(&self, reason: &'static str, verb: &str, ordinal: i64) -> Intent {
         let message = format!("{verb} Pod {} in StatefulSet {} successful", self.pod_name(ordinal), self.name());
-        self.workload.event("Normal", reason, message)
+        self.workload.normal(reason, message)
     }
 
     pub(super) fn delete(&self, member: Member<'_>, plan: &mut Plan) {
-        let meta = &member.pod.meta;
-        let deletion = Deletion { uid: Some(meta.uid.clone()), ..Deletion::default() };
-        plan.push(Intent::Delete { target: Target::of(&POD, &meta.namespace, &meta.name), deletion });
-        plan.push(self.told("SuccessfulDelete", "Delete", member.ordinal));
+        plan.push(Intent::delete_by_uid(&POD, &member.pod.meta));
+        plan.push(self.pod_event("SuccessfulDelete", "Delete", member.ordinal));
     }
 
     pub(super) fn is_available(&self, pod: &Pod, now_us: i64) -> bool {

@@ -1,15 +1,17 @@
 //! What people see of a StatefulSet.
 
-use api_json::{Value, json};
+use api_types::apps::{StatefulSet, StatefulSetStatus};
+use api_types::typed;
 
 use super::set::{Member, Set, is_ready, revision_of};
+use crate::controllers::apps::counts::{self, unless_zero};
 use crate::controllers::apps::revisions::History;
 use crate::{Intent, Plan};
 
 /// The revision that the set had before its rollout; the newest, when there is none.
 pub(super) fn current<'a>(set: &Set<'a>, history: &'a History) -> &'a str {
-    let told = set.workload.object["status"]["currentRevision"].as_str();
-    let known = told.and_then(|told| history.revisions.iter().find(|revision| revision.meta.name == told));
+    let recorded = set.workload.status().current_revision();
+    let known = history.revisions.iter().find(|revision| revision.meta.name == recorded);
     &known.unwrap_or_else(|| history.newest()).meta.name
 }
 
@@ -35,22 +37,20 @@ pub(super) fn report(
     if [updated, ready, all] == [set.replicas; 3] {
         (current, before) = (newest, updated);
     }
-    let old = &set.workload.object["status"];
-    let mut wanted = json!({
-        "observedGeneration": set.workload.meta.generation, "replicas": all, "availableReplicas": available,
-        "currentRevision": current, "updateRevision": newest, "collisionCount": old["collisionCount"].as_i64().unwrap_or(0),
+    let old = set.workload.status();
+    let wanted = typed!(StatefulSetStatus {
+        observed_generation: set.workload.meta.generation,
+        replicas: all,
+        available_replicas: available,
+        current_revision: current,
+        update_revision: newest,
+        collision_count: old.collision_count().unwrap_or(0),
+        ready_replicas: unless_zero(ready),
+        current_replicas: unless_zero(before),
+        updated_replicas: unless_zero(updated),
     });
-    for (field, value) in [("readyReplicas", ready), ("currentReplicas", before), ("updatedReplicas", updated)] {
-        wanted[field] = if value == 0 { Value::Null } else { value.into() };
-    }
-    // A count that is not there is 0.
-    let is_as_told = |field: &str, value: &Value| match value {
-        Value::String(_) => old[field] == *value,
-        number => old[field].as_i64().unwrap_or(0) == number.as_i64().unwrap_or(0),
-    };
-    if !wanted.as_object().into_iter().flatten().all(|(field, value)| is_as_told(field, value)) {
-        let patch = json!({"metadata": {"uid": set.workload.meta.uid}, "status": wanted});
-        plan.push(Intent::PatchStatus { target: set.workload.target(), at: None, patch });
+    if counts::changes(old, &wanted) {
+        plan.push(Intent::write_status::<StatefulSet>(set.workload.meta, None, wanted));
     }
     // A pod that is ready becomes available by the passing of time alone.
     let waiting = members.iter().filter(|member| is_ready(member.pod)).filter_map(|member| member.pod.ready_since_us);

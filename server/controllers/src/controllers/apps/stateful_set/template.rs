@@ -1,14 +1,14 @@
 //! The pod of an ordinal.
 
-use api_json::{Value, json};
-use api_kinds::pod::POD;
+use api_types::apps::StatefulSetUpdateStrategyType;
+use api_types::{View, fill};
 use planted_bugs::planted;
 
 use super::set::{POD_INDEX, POD_NAME, Set};
 use super::{claims, status};
+use crate::Intent;
 use crate::controllers::apps::revisions::{History, POD_LABEL};
-use crate::controllers::ownership::managed_by;
-use crate::{Intent, Target};
+use crate::controllers::ownership::pod_from_template;
 
 /// Makes the pod of an ordinal, of the revision that it is to have.
 pub(super) fn pod(set: &Set<'_>, history: &History, ordinal: i64) -> Intent {
@@ -18,41 +18,35 @@ pub(super) fn pod(set: &Set<'_>, history: &History, ordinal: i64) -> Intent {
     } else {
         history.newest()
     };
-    let template = revision.template();
-    let (name, namespace) = (set.pod_name(ordinal), &set.workload.meta.namespace);
-    let mut metadata = json!({
-        "name": name, "generateName": format!("{}-", set.name()), "namespace": namespace,
-        "ownerReferences": [managed_by(set.workload.kind, set.workload.meta)],
-    });
-    for field in ["labels", "annotations", "finalizers"] {
-        if let Some(value) = template["metadata"].get(field) {
-            metadata[field] = value.clone();
-        }
-    }
-    metadata["labels"][POD_NAME] = name.clone().into();
-    metadata["labels"][POD_INDEX] = ordinal.to_string().into();
-    metadata["labels"][POD_LABEL] = revision.meta.name.clone().into();
+    let (name, owner) = (set.pod_name(ordinal), set.workload.meta);
+    let mut pod = pod_from_template(&revision.template, set.workload.kind, owner);
+    fill!(pod,
+        api_version: "v1",
+        kind: "Pod",
+        metadata: {
+            name,
+            labels: { POD_NAME => name, POD_INDEX => ordinal.to_string(), POD_LABEL => revision.meta.name },
+        },
+        spec: { hostname: name, subdomain: set.spec().service_name() },
+    );
     if planted!(OrdinalTwice) && planted_bugs::one_in(4) {
-        metadata["name"] = format!("{name}-twin").into();
+        pod.metadata_mut().set_name(format!("{name}-twin"));
     }
-    let mut spec = template["spec"].clone();
-    spec["hostname"] = name.clone().into();
-    spec["subdomain"] = set.spec()["serviceName"].as_str().unwrap_or_default().into();
-    let volumes = claims::volumes(set, ordinal, &spec["volumes"]);
+    let volumes = claims::volumes(set, ordinal, pod.spec().volumes());
     if !volumes.is_empty() {
-        spec["volumes"] = volumes.into();
+        pod.spec_mut().set_volumes(volumes);
     }
-    let object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
-    Intent::Create { target: Target::of(&POD, namespace, &name), object }
+    Intent::create(&owner.namespace, &name, pod)
 }
 
 /// Whether an ordinal keeps the revision that the set had before its rollout: below the partition, or, without one, where the
 /// rollout has not come to.
 fn is_held_back(set: &Set<'_>, ordinal: i64) -> bool {
-    let strategy = &set.spec()["updateStrategy"];
-    let held_back = match &strategy["rollingUpdate"] {
-        Value::Null if strategy["type"] == "RollingUpdate" => &set.workload.object["status"]["currentReplicas"],
-        rolling => &rolling["partition"],
+    let strategy = set.spec().update_strategy();
+    let is_rolling = strategy.type_() == Some(StatefulSetUpdateStrategyType::RollingUpdate);
+    let held_back = match strategy.rolling_update() {
+        rolling if is_rolling && !rolling.is_present() => set.workload.status().current_replicas(),
+        rolling => rolling.partition(),
     };
-    ordinal < set.start + held_back.as_i64().unwrap_or(0)
+    ordinal < set.start + held_back.unwrap_or(0)
 }

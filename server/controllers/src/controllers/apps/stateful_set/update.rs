@@ -1,6 +1,7 @@
 //! Rolling updates: which pods of an earlier revision make room for one of the newest, the last ordinal first.
 
-use api_json::Value;
+use api_types::View;
+use api_types::apps::StatefulSetUpdateStrategyType;
 
 use super::set::{Member, Set, revision_of};
 use crate::Plan;
@@ -9,20 +10,20 @@ use crate::objects::{Pod, amount};
 
 /// Plans which pods are replaced, within `maxUnavailable` and down to the partition; how many that are.
 pub(super) fn replace(set: &Set<'_>, history: &History, wanted: &[Member<'_>], now_us: i64, plan: &mut Plan) -> i64 {
-    let strategy = &set.spec()["updateStrategy"];
-    if strategy["type"] != "RollingUpdate" {
+    let strategy = set.spec().update_strategy();
+    if strategy.type_() != Some(StatefulSetUpdateStrategyType::RollingUpdate) {
         return 0;
     }
-    let rolling = &strategy["rollingUpdate"];
-    let partition = set.start + rolling["partition"].as_i64().unwrap_or(0);
+    let rolling = strategy.rolling_update();
+    let partition = set.start + rolling.partition().unwrap_or(0);
     let newest = &history.newest().meta.name;
     let serves = |pod: &Pod| set.serves(pod, now_us);
     let serving = wanted.iter().filter(|member| serves(member.pod)).count();
     let unavailable = usize::try_from(set.replicas).unwrap_or(0).saturating_sub(serving);
-    let unavailable_max = match &rolling["maxUnavailable"] {
-        Value::Null => 1,
+    let unavailable_max = match rolling.max_unavailable().present() {
+        None => 1,
         // A small share may round to nothing; then nothing would ever move.
-        value => usize::try_from(amount(value, set.replicas, false).max(1)).unwrap_or(1),
+        Some(value) => usize::try_from(amount(value, set.replicas, false).max(1)).unwrap_or(1),
     };
     let mut room = unavailable_max.saturating_sub(unavailable);
     // Of pods that have ended another is made anyway.

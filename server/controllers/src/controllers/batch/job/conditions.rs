@@ -1,44 +1,33 @@
 //! The conditions of a Job.
 
-use api_json::{Value, json};
-use api_kinds::path::{items, text};
-use api_kinds::time;
+use api_types::batch::{Job, JobCondition, JobStatus};
+use api_types::{AnyCondition, ConditionStatus, Time, typed};
 
 /// The condition of a type, if its status is True.
-pub(super) fn find<'a>(conditions: &'a [Value], kind: &str) -> Option<&'a Value> {
-    conditions.iter().find(|one| text(one, "type") == kind && text(one, "status") == "True")
+pub(super) fn find<'a>(status: &'a JobStatus, type_: &str) -> Option<&'a JobCondition> {
+    status.conditions().iter().find(|one| one.type_() == type_ && one.status() == Some(ConditionStatus::True))
 }
 
 /// The condition `Complete` or `Failed` of a finished Job; `None` for another one.
-pub(crate) fn finished(job: &Value) -> Option<&Value> {
-    let conditions = items(&job["status"], "conditions");
-    find(conditions, "Complete").or_else(|| find(conditions, "Failed"))
+pub(crate) fn finished(job: &Job) -> Option<&JobCondition> {
+    find(job.status(), "Complete").or_else(|| find(job.status(), "Failed"))
 }
 
 /// Sets a condition, and returns whether it changed. An absent condition is not added with the status False.
-pub(super) fn set(
-    conditions: &mut Vec<Value>,
-    kind: &str,
-    is_true: bool,
-    reason: &str,
-    message: &str,
-    now_us: i64,
-) -> bool {
-    let (status, now) = (if is_true { "True" } else { "False" }, time::rfc3339(now_us));
-    let place = conditions.iter().position(|one| text(one, "type") == kind);
-    let is_same =
-        |one: &Value| [text(one, "status"), text(one, "reason"), text(one, "message")] == [status, reason, message];
-    let condition = || {
-        json!({
-            "type": kind, "status": status, "lastProbeTime": now, "lastTransitionTime": now, "reason": reason,
-            "message": message,
-        })
-    };
-    match place {
-        Some(place) if is_same(&conditions[place]) => return false,
-        Some(place) => conditions[place] = condition(),
-        None if !is_true => return false,
-        None => conditions.push(condition()),
+pub(super) fn set(job: &mut JobStatus, type_: &str, is_true: bool, reason: &str, message: &str, now_us: i64) -> bool {
+    let status = ConditionStatus::from(is_true);
+    let is_same = |one: &JobCondition| (one.status(), one.reason(), one.message()) == (Some(status), reason, message);
+    if job.conditions().condition(type_).map_or(!is_true, is_same) {
+        return false;
+    }
+    let mut condition =
+        typed!(JobCondition { type: type_, status, last_probe_time: Time::at(now_us), reason, message });
+    // For a Job another reason or message is a transition too, as in Kubernetes.
+    condition.stamp_transition(None, now_us);
+    let all = job.conditions_mut();
+    match all.iter_mut().find(|one| one.type_() == type_) {
+        Some(earlier) => *earlier = condition,
+        None => all.push(condition),
     }
     true
 }

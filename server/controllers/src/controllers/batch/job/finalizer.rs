@@ -1,10 +1,11 @@
 //! The finalizer that keeps a pod until its Job has counted it.
 
-use api_json::{Value, json};
 use api_kinds::pod::POD;
+use api_types::meta::ObjectMeta;
+use api_types::typed;
 
+use crate::Intent;
 use crate::objects::{JOB_TRACKING, Pod};
-use crate::{Intent, Target};
 
 /// The finalizers of a pod except the one for tracking.
 pub(super) fn without_tracking(pod: &Pod) -> Vec<&str> {
@@ -13,17 +14,13 @@ pub(super) fn without_tracking(pod: &Pod) -> Vec<&str> {
 
 /// Removes the tracking finalizer: the pod is counted, or does not count.
 pub(super) fn untrack(pod: &Pod) -> Intent {
-    patch_metadata(pod, json!({"finalizers": without_tracking(pod)}))
+    patch_metadata(pod, typed!(ObjectMeta { finalizers: without_tracking(pod) }))
 }
 
 /// Patches the metadata of a pod, if it has not changed since the view.
-pub(super) fn patch_metadata(pod: &Pod, mut metadata: Value) -> Intent {
-    metadata["uid"] = pod.meta.uid.as_str().into();
-    Intent::Patch {
-        target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name),
-        at: Some(pod.meta.revision),
-        patch: json!({"metadata": metadata}),
-    }
+pub(super) fn patch_metadata(pod: &Pod, mut metadata: ObjectMeta) -> Intent {
+    metadata.set_uid(&pod.meta.uid);
+    Intent::merge_metadata(&POD, &pod.meta, metadata)
 }
 
 /// Whether a pod has the tracking finalizer.

@@ -18,14 +18,15 @@ mod spec;
 mod status;
 mod tracking;
 
-use api_json::json;
 use api_kinds::batch::job::JOB;
+use api_types::meta::ObjectMeta;
+use api_types::{batch, typed};
 
 pub(crate) use conditions::finished;
 pub(crate) use orphan_pods::CONTROLLER as ORPHAN_PODS;
 
 use crate::controllers::apps::replica_set::wakes_of;
-use crate::controllers::ownership::report_refusal;
+use crate::controllers::ownership::{managed_by, report_refusal};
 use crate::objects::{JOB_TRACKING, Meta, Pod};
 use crate::{Change, Controller, Key, Now, Plan, View};
 use backoff::Backoff;
@@ -45,16 +46,16 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 fn adopters(view: &View, meta: &Meta) -> Vec<Key> {
     let names = ["batch.kubernetes.io/job-name", "job-name"];
     let named = names.iter().find_map(|label| meta.labels.get(label)).map(|name| Key::new(&meta.namespace, name));
-    let jobs = view.list(&JOB, &meta.namespace);
-    let manual = jobs.filter(|(_, job)| job["spec"]["manualSelector"] == true).map(|(key, _)| key.clone());
+    let jobs = view.all::<batch::Job>(&meta.namespace);
+    let manual = jobs.filter(|(_, job)| job.spec().manual_selector() == Some(true)).map(|(key, _)| key.clone());
     manual.chain(named).collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let (Some(object), Some(meta)) = (view.get(&JOB, key), view.meta(&JOB, key)) else { return plan };
-    let job = Job::read(object, meta);
-    if job.is_managed_elsewhere() || finished(object).is_some() {
+    let Some(object) = view.find::<batch::Job>(key) else { return plan };
+    let job = Job::read(object);
+    if job.is_managed_elsewhere() || finished(&object).is_some() {
         return plan;
     }
     let pods = claim(view, &job, &mut plan);
@@ -76,7 +77,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         outcome = Some(Outcome::completed());
     }
     status::write(&job, &pods, results, outcome.as_ref(), &pod_counts, now, &mut plan);
-    report_refusal(&JOB, meta, now, &mut plan);
+    report_refusal(&JOB, job.meta, now, &mut plan);
     plan.observation = Some(backoff.observation);
     plan
 }
@@ -91,13 +92,17 @@ fn claim<'v>(view: &'v View, job: &Job<'_>, plan: &mut Plan) -> Vec<&'v Pod> {
     let (pods, released): (Vec<&Pod>, Vec<&Pod>) = own.partition(|pod| selects(pod));
     for pod in released {
         let owners = pod.meta.references_except(|owner| owner.uid == job.meta.uid);
-        plan.push(patch_metadata(pod, json!({"ownerReferences": owners, "finalizers": without_tracking(pod)})));
+        plan.push(patch_metadata(
+            pod,
+            typed!(ObjectMeta { owner_references: owners, finalizers: without_tracking(pod) }),
+        ));
     }
     let orphans = view.pods.orphans(&job.meta.namespace, &job.selector).filter(|pod| !pod.meta.deleting);
     for pod in orphans {
-        let owners = [vec![job.owner()], pod.meta.references_except(|owner| owner.uid == job.meta.uid)].concat();
+        let owners =
+            [vec![managed_by(&JOB, job.meta)], pod.meta.references_except(|owner| owner.uid == job.meta.uid)].concat();
         let finalizers = [without_tracking(pod), vec![JOB_TRACKING]].concat();
-        plan.push(patch_metadata(pod, json!({"ownerReferences": owners, "finalizers": finalizers})));
+        plan.push(patch_metadata(pod, typed!(ObjectMeta { owner_references: owners, finalizers })));
     }
     pods
 }

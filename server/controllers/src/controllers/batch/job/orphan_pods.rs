@@ -2,6 +2,7 @@
 
 use api_kinds::batch::job::JOB;
 use api_kinds::pod::POD;
+use api_types::batch;
 
 use super::conditions::finished;
 use super::finalizer::{is_tracked, untrack};
@@ -39,11 +40,7 @@ fn is_orphan(view: &View, pod: &Pod) -> bool {
     if owner.kind != JOB.kind || owner.api_version != JOB.api_version() {
         return false;
     }
-    let key = Key::new(&pod.meta.namespace, &owner.name);
-    match (view.get(&JOB, &key), view.meta(&JOB, &key)) {
-        (Some(object), Some(meta)) if meta.uid == owner.uid => {
-            finished(object).is_some() && !Job::read(object, meta).is_managed_elsewhere()
-        }
-        _ => true,
-    }
+    let job = view.find::<batch::Job>(&Key::new(&pod.meta.namespace, &owner.name));
+    job.filter(|job| job.meta.uid == owner.uid)
+        .is_none_or(|job| finished(&job).is_some() && !Job::read(job).is_managed_elsewhere())
 }

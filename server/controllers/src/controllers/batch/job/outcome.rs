@@ -1,8 +1,8 @@
 //! The outcome of a Job: whether it completes or fails, and the reason.
 
-use api_json::Value;
-use api_kinds::path::{has, items, text};
-use api_kinds::time;
+use api_types::View;
+use api_types::batch::SuccessPolicyRule;
+use api_types::core::RestartPolicy;
 
 use super::conditions;
 use super::failure_policy::{self, FailureAction};
@@ -54,8 +54,8 @@ impl Outcome {
     /// The outcome of a Job that does not depend on its active pods. A recorded one is final; otherwise failures come first.
     pub(super) fn of(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>, now: &Now, plan: &mut Plan) -> Option<Self> {
         for (kind, is_success) in [(SUCCEEDING, true), (FAILING, false)] {
-            if let Some(condition) = conditions::find(items(job.status, "conditions"), kind) {
-                let [reason, message] = ["reason", "message"].map(|field| text(condition, field).to_owned());
+            if let Some(condition) = conditions::find(job.status, kind) {
+                let [reason, message] = [condition.reason(), condition.message()].map(str::to_owned);
                 return Some(Self { is_success, reason, message, is_recorded: true });
             }
         }
@@ -80,15 +80,15 @@ fn by_policy(job: &Job<'_>, pods: &[&Pod]) -> Option<Outcome> {
 fn by_limit(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>) -> Option<Outcome> {
     let running = pods.iter().filter(|pod| matches!(pod.phase, Phase::Pending | Phase::Running));
     let restarts: i64 = running.filter_map(|pod| pod.job.as_ref()).map(|pod| pod.restarts).sum();
-    let is_restarted = text(&job.spec["template"]["spec"], "restartPolicy") == "OnFailure";
+    let is_restarted = job.spec.template().spec().restart_policy() == Some(RestartPolicy::OnFailure);
     let is_exceeded = results.failed > job.backoff_limit || (is_restarted && restarts >= job.backoff_limit.max(1));
     is_exceeded.then(|| Outcome::failure("BackoffLimitExceeded", "Job has reached the specified backoff limit"))
 }
 
 /// `spec.activeDeadlineSeconds`
 fn by_deadline(job: &Job<'_>, now: &Now, plan: &mut Plan) -> Option<Outcome> {
-    let allowed_s = job.spec["activeDeadlineSeconds"].as_i64().filter(|_| !job.is_suspended)?;
-    let started_us = time::parse(text(job.status, "startTime")).unwrap_or(now.wall_us);
+    let allowed_s = job.spec.active_deadline_seconds().filter(|_| !job.is_suspended)?;
+    let started_us = job.status.start_time().us().unwrap_or(now.wall_us);
     let due_us = started_us.saturating_add(allowed_s.saturating_mul(1_000_000));
     if now.wall_us < due_us {
         plan.again_at(due_us);
@@ -100,7 +100,7 @@ fn by_deadline(job: &Job<'_>, now: &Now, plan: &mut Plan) -> Option<Outcome> {
 /// Too many indexes have failed, or the others have all succeeded.
 fn by_indexes(job: &Job<'_>, results: &Results<'_>) -> Option<Outcome> {
     let failed = results.failed_indexes.as_ref()?.total();
-    if job.spec["maxFailedIndexes"].as_i64().is_some_and(|most| failed > most) {
+    if job.spec.max_failed_indexes().is_some_and(|most| failed > most) {
         let message = "Job has exceeded the specified maximal number of failed indexes";
         return Some(Outcome::failure("MaxFailedIndexesExceeded", message));
     }
@@ -111,16 +111,16 @@ fn by_indexes(job: &Job<'_>, results: &Results<'_>) -> Option<Outcome> {
 /// `spec.successPolicy`: enough indexes have succeeded.
 fn by_success_policy(job: &Job<'_>, results: &Results<'_>) -> Option<Outcome> {
     let (completions, succeeded) = (job.completions.filter(|_| job.is_indexed)?, &results.succeeded_indexes);
-    let is_met = |rule: &Value| {
-        let count = rule["succeededCount"].as_i64();
-        if !has(rule, "succeededIndexes") {
+    let is_met = |rule: &SuccessPolicyRule| {
+        let count = rule.succeeded_count();
+        if !rule.has(SuccessPolicyRule::SUCCEEDED_INDEXES) {
             return count.is_some_and(|count| succeeded.total() >= count);
         }
-        let wanted = Indexes::parse(text(rule, "succeededIndexes"), completions);
+        let wanted = Indexes::parse(rule.succeeded_indexes(), completions);
         let both = wanted.total() + succeeded.total() - wanted.union(succeeded).total();
         wanted.total() > 0 && (both == wanted.total() || count.is_some_and(|count| both >= count))
     };
     // Without a succeeded index no rule matches, even if its count is 0.
-    let rule = items(&job.spec["successPolicy"], "rules").iter().position(is_met).filter(|_| succeeded.total() > 0)?;
+    let rule = job.spec.success_policy().rules().iter().position(is_met).filter(|_| succeeded.total() > 0)?;
     Some(Outcome::success("SuccessPolicy", format!("Matched rules at index {rule}")))
 }

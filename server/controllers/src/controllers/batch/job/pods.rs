@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_json::{Value, json};
-use api_kinds::path::items;
+use api_kinds::batch::job::JOB;
 use api_kinds::pod::POD;
+use api_types::core::{EnvVar, PodSpec};
+use api_types::{ListOf, MapOf, View, fill, typed};
 
 use super::backoff;
 use super::failure_policy::{self, FailureAction};
@@ -13,10 +14,11 @@ use super::finalizer::{is_tracked, untrack};
 use super::outcome::Outcome;
 use super::results::Results;
 use super::spec::Job;
+use crate::controllers::ownership::pod_from_template;
 use crate::intent::CREATED_NAME;
 use crate::objects::{JOB_TRACKING, Phase, Pod};
 use crate::size::{burst, bytes_of};
-use crate::{Deletion, Intent, Now, Plan, Target};
+use crate::{Intent, Now, Plan};
 
 /// The most pods created or deleted in one plan, as in Kubernetes (`MaxPodCreateDeletePerSync`).
 const BURST: usize = 500;
@@ -92,7 +94,7 @@ pub(super) fn manage(
     if let Some(at_us) = backoff_until_us {
         return plan.again_at(at_us);
     }
-    let mut room = burst(bytes_of(&job.spec["template"]), missing);
+    let mut room = burst(bytes_of(job.spec.template().json()), missing);
     if !job.is_indexed {
         (0..room).for_each(|_| create(job, None, None, pod_counts, plan));
         return;
@@ -171,51 +173,42 @@ fn surplus<'p>(job: &Job<'_>, pods: &[&'p Pod], wanted: i64) -> Vec<&'p Pod> {
 }
 
 fn delete(job: &Job<'_>, pod: &Pod, pod_counts: &mut PodCounts, plan: &mut Plan) {
-    let deletion = Deletion { uid: Some(pod.meta.uid.clone()), ..Deletion::default() };
-    plan.push(Intent::Delete { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), deletion });
-    plan.push(job.event("Normal", "SuccessfulDelete", format!("Deleted pod: {}", pod.meta.name)));
+    plan.push(Intent::delete_by_uid(&POD, &pod.meta));
+    plan.push(job.normal("SuccessfulDelete", format!("Deleted pod: {}", pod.meta.name)));
     pod_counts.active -= 1;
     pod_counts.ready -= i64::from(pod.ready());
     pod_counts.terminating += 1;
 }
 
 fn create(job: &Job<'_>, index: Option<i64>, before: Option<&Pod>, pod_counts: &mut PodCounts, plan: &mut Plan) {
-    let template = &job.spec["template"];
-    let (name, namespace) = (&job.meta.name, &job.meta.namespace);
-    let mut metadata = json!({"namespace": namespace, "ownerReferences": [job.owner()]});
-    for field in ["labels", "annotations"] {
-        if let Some(value) = template["metadata"].get(field) {
-            metadata[field] = value.clone();
-        }
-    }
-    let finalizers = items(&template["metadata"], "finalizers").iter().filter(|name| **name != JOB_TRACKING);
-    metadata["finalizers"] = finalizers.cloned().chain([JOB_TRACKING.into()]).collect();
-    let mut spec = template["spec"].clone();
-    let mut prefix = format!("{name}-");
+    let (template, name) = (job.spec.template(), &job.meta.name);
+    let mut pod = pod_from_template(template, &JOB, job.meta);
+    let given = template.metadata().finalizers().iter().filter(|name| *name != JOB_TRACKING);
+    let finalizers: ListOf<String> = given.chain([JOB_TRACKING]).collect();
+    fill!(pod, api_version: "v1", kind: "Pod", metadata: { finalizers });
     if let Some(index) = index {
-        for field in ["labels", "annotations"] {
-            metadata[field][INDEX] = index.to_string().into();
-        }
-        if job.backoff_limit_per_index.is_some() {
-            annotate_failures(job, before, &mut metadata["annotations"]);
-        }
-        spec["hostname"] = format!("{name}-{index}").into();
-        add_index_variable(&mut spec);
         let suffix = format!("-{index}-");
         let kept = name.floor_char_boundary(GENERATE_BASE_MAX - suffix.len());
-        prefix = format!("{}{suffix}", &name[..kept]);
+        fill!(pod,
+            metadata: {
+                generate_name: format!("{}{suffix}", &name[..kept]),
+                labels: { INDEX => index.to_string() },
+                annotations: { INDEX => index.to_string() },
+            },
+            spec: { hostname: format!("{name}-{index}") },
+        );
+        if job.backoff_limit_per_index.is_some() {
+            annotate_failures(job, before, pod.metadata_mut().annotations_mut());
+        }
+        add_index_variable(pod.spec_mut());
     }
-    metadata["generateName"] = prefix.into();
-    plan.push(Intent::Create {
-        target: Target::of(&POD, namespace, ""),
-        object: json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}),
-    });
-    plan.push(job.event("Normal", "SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
+    plan.push(Intent::create(&job.meta.namespace, "", pod));
+    plan.push(job.normal("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
     pod_counts.active += 1;
 }
 
 /// Annotates a new pod with the numbers of failures of its index.
-fn annotate_failures(job: &Job<'_>, before: Option<&Pod>, annotations: &mut Value) {
+fn annotate_failures(job: &Job<'_>, before: Option<&Pod>, annotations: &mut MapOf<String>) {
     let (mut counted, mut ignored) = (0, 0);
     if let Some((pod, facts)) = before.and_then(|pod| Some((pod, pod.job.as_ref()?))) {
         (counted, ignored) = (facts.failures, facts.ignored_failures);
@@ -224,25 +217,21 @@ fn annotate_failures(job: &Job<'_>, before: Option<&Pod>, annotations: &mut Valu
             _ => counted += 1,
         }
     }
-    annotations["batch.kubernetes.io/job-index-failure-count"] = counted.to_string().into();
+    annotations.insert("batch.kubernetes.io/job-index-failure-count", counted.to_string());
     if ignored > 0 {
-        annotations["batch.kubernetes.io/job-index-ignored-failure-count"] = ignored.to_string().into();
+        annotations.insert("batch.kubernetes.io/job-index-ignored-failure-count", ignored.to_string());
     }
 }
 
 /// Adds the environment variable `JOB_COMPLETION_INDEX` to containers that do not set it.
-fn add_index_variable(spec: &mut Value) {
+fn add_index_variable(spec: &mut PodSpec) {
     const NAME: &str = "JOB_COMPLETION_INDEX";
-    for list in ["initContainers", "containers"] {
-        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            if items(container, "env").iter().any(|variable| variable["name"] == NAME) {
-                continue;
-            }
-            let path = format!("metadata.labels['{INDEX}']");
-            let variable = json!({"name": NAME, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": path}}});
-            match container["env"].as_array_mut() {
-                Some(variables) => variables.push(variable),
-                None => container["env"] = json!([variable]),
+    let field_path = format!("metadata.labels['{INDEX}']");
+    let variable = typed!(EnvVar { name: NAME, value_from: { field_ref: { api_version: "v1", field_path } } });
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
+        for container in spec.get_mut(list).into_iter().flatten() {
+            if !container.env().iter().any(|own| own.name() == NAME) {
+                container.env_mut().push(&variable);
             }
         }
     }

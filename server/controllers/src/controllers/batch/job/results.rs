@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_json::Value;
-use api_kinds::path::{integer, items, text};
+use api_types::ListOf;
 
 use super::failure_policy::{self, FailureAction};
 use super::finalizer::is_tracked;
@@ -52,14 +51,13 @@ impl<'a> Results<'a> {
     pub(super) fn of(job: &Job<'a>, pods: &[&'a Pod]) -> Self {
         let tracked: Vec<&Pod> = pods.iter().copied().filter(|pod| is_tracked(pod)).collect();
         let waiting: BTreeSet<&str> = tracked.iter().map(|pod| &*pod.meta.uid).collect();
-        let recorded: &'a Value = &job.status["uncountedTerminatedPods"];
+        let recorded = job.status.uncounted_terminated_pods();
         // Pods that still have the finalizer, and others: those are counted.
-        let split = |field: &str| -> (Vec<&'a str>, Vec<&'a str>) {
-            let uids = items(recorded, field).iter().filter_map(Value::as_str);
-            uids.partition(|uid| waiting.contains(uid))
+        let split = |uids: &'a ListOf<String>| -> (Vec<&'a str>, Vec<&'a str>) {
+            uids.iter().partition(|uid| waiting.contains(uid))
         };
-        let (succeeded, counted_succeeded) = split("succeeded");
-        let (failed, counted_failed) = split("failed");
+        let (succeeded, counted_succeeded) = split(recorded.succeeded());
+        let (failed, counted_failed) = split(recorded.failed());
         let uncounted = Uncounted { succeeded, failed };
         let known: BTreeSet<&str> = uncounted.succeeded.iter().chain(&uncounted.failed).copied().collect();
         let is_new = |pod: &&&Pod| job.is_counted(pod) && !known.contains(&*pod.meta.uid);
@@ -67,11 +65,11 @@ impl<'a> Results<'a> {
         let new_succeeded: Vec<&Pod> = new.iter().copied().filter(|pod| pod.phase == Phase::Succeeded).collect();
         let is_failure = |pod: &&&Pod| job.has_failed(pod) && failure_policy::action(job, pod) != FailureAction::Ignore;
         let new_failed = new.iter().filter(is_failure).count();
-        let counted_succeeded = integer(job.status, "succeeded") + number(counted_succeeded.len());
-        let counted_failed = integer(job.status, "failed") + number(counted_failed.len());
+        let counted_succeeded = job.status.succeeded().unwrap_or(0) + number(counted_succeeded.len());
+        let counted_failed = job.status.failed().unwrap_or(0) + number(counted_failed.len());
         let failed = counted_failed + number(uncounted.failed.len()) + number(new_failed);
         let completions = job.completions.unwrap_or(0);
-        let recorded_indexes = Indexes::parse(text(job.status, "completedIndexes"), completions);
+        let recorded_indexes = Indexes::parse(job.status.completed_indexes(), completions);
         let succeeded_indexes =
             recorded_indexes.union(&new_succeeded.iter().filter_map(|pod| job.index_of(pod)).collect());
         let succeeded = match job.is_indexed {
@@ -79,7 +77,7 @@ impl<'a> Results<'a> {
             false => counted_succeeded + number(uncounted.succeeded.len()) + number(new_succeeded.len()),
         };
         let failed_indexes = job.backoff_limit_per_index.filter(|_| job.is_indexed).map(|limit| {
-            let recorded = Indexes::parse(text(job.status, "failedIndexes"), completions);
+            let recorded = Indexes::parse(job.status.failed_indexes(), completions);
             let last = tracked.iter().filter(|pod| job.has_failed(pod) && exceeds_limit(job, pod, limit));
             recorded.union(&last.filter_map(|pod| job.index_of(pod)).collect())
         });

@@ -1,16 +1,12 @@
 //! The fields of a Job that its controller reads.
 
-use std::borrow::Cow;
-
-use api_json::Value;
 use api_kinds::batch::job::JOB;
-use api_kinds::path::{has, integer, is_true, text};
 use api_kinds::selector::Selector;
-use api_types::meta::OwnerReference;
+use api_types::View;
+use api_types::batch::{self, CompletionMode, JobSpec, JobStatus, PodReplacementPolicy};
 
-use crate::controllers::ownership::managed_by;
-use crate::objects::{Meta, Phase, Pod};
-use crate::{Intent, Target};
+use crate::Intent;
+use crate::objects::{Meta, Object, Phase, Pod};
 
 /// The value of `spec.managedBy` for this controller.
 const OWN_NAME: &str = "kubernetes.io/job-controller";
@@ -18,8 +14,8 @@ const OWN_NAME: &str = "kubernetes.io/job-controller";
 /// A Job.
 pub(super) struct Job<'a> {
     pub(super) meta: &'a Meta,
-    pub(super) spec: &'a Value,
-    pub(super) status: &'a Value,
+    pub(super) spec: &'a JobSpec,
+    pub(super) status: &'a JobStatus,
     pub(super) selector: Selector,
     pub(super) parallelism: i64,
     /// `spec.completions`; `None` when one succeeded pod completes the Job.
@@ -33,26 +29,26 @@ pub(super) struct Job<'a> {
 }
 
 impl<'a> Job<'a> {
-    pub(super) fn read(object: &'a Value, meta: &'a Meta) -> Self {
-        let spec = &object["spec"];
+    pub(super) fn read(object: Object<'a, batch::Job>) -> Self {
+        let spec = object.body.spec();
         Self {
-            meta,
+            meta: object.meta,
             spec,
-            status: &object["status"],
-            selector: Selector::from_object(&spec["selector"]),
-            parallelism: spec["parallelism"].as_i64().unwrap_or(1),
-            completions: spec["completions"].as_i64(),
-            is_indexed: text(spec, "completionMode") == "Indexed",
-            backoff_limit: integer(spec, "backoffLimit"),
-            backoff_limit_per_index: spec["backoffLimitPerIndex"].as_i64(),
-            is_suspended: is_true(spec, "suspend"),
-            awaits_terminating: text(spec, "podReplacementPolicy") == "Failed",
+            status: object.body.status(),
+            selector: Selector::from_object(spec.selector().json()),
+            parallelism: spec.parallelism().unwrap_or(1),
+            completions: spec.completions(),
+            is_indexed: spec.completion_mode() == Some(CompletionMode::Indexed),
+            backoff_limit: spec.backoff_limit().unwrap_or(0),
+            backoff_limit_per_index: spec.backoff_limit_per_index(),
+            is_suspended: spec.suspend() == Some(true),
+            awaits_terminating: spec.pod_replacement_policy() == Some(PodReplacementPolicy::Failed),
         }
     }
 
     /// Whether it is left to another controller.
     pub(super) fn is_managed_elsewhere(&self) -> bool {
-        has(self.spec, "managedBy") && text(self.spec, "managedBy") != OWN_NAME
+        self.spec.text(JobSpec::MANAGED_BY).is_some_and(|name| name != OWN_NAME)
     }
 
     /// Whether a pod has failed. A terminating one has, unless the replacement policy waits for its end.
@@ -76,26 +72,13 @@ impl<'a> Job<'a> {
         active == 0 && self.completions.map_or(succeeded > 0, |completions| succeeded >= completions)
     }
 
-    /// Its address.
-    pub(super) fn target(&self) -> Target {
-        Target::of(&JOB, &self.meta.namespace, &self.meta.name)
+    /// An event of the type Normal about it.
+    pub(super) fn normal(&self, reason: &'static str, message: impl Into<String>) -> Intent {
+        Intent::normal(&JOB, self.meta, reason, message)
     }
 
-    /// The owner reference in its pods.
-    pub(super) fn owner(&self) -> OwnerReference {
-        managed_by(&JOB, self.meta)
-    }
-
-    /// An event about it.
-    pub(super) fn event(&self, severity: &'static str, reason: &'static str, message: String) -> Intent {
-        Intent::Event {
-            regarding: self.target(),
-            kind: JOB.kind,
-            api_version: Cow::from(JOB.api_version()),
-            uid: self.meta.uid.clone(),
-            severity,
-            reason,
-            message,
-        }
+    /// An event of the type Warning about it.
+    pub(super) fn warning(&self, reason: &'static str, message: impl Into<String>) -> Intent {
+        Intent::warning(&JOB, self.meta, reason, message)
     }
 }

@@ -1,8 +1,7 @@
 //! The status of a Job, and the events about its state.
 
-use api_json::{Value, json};
-use api_kinds::path::{has, remove, set};
-use api_kinds::time;
+use api_types::batch::{self, JobStatus, UncountedTerminatedPods};
+use api_types::{Time, View};
 
 use super::conditions;
 use super::finalizer::{is_tracked, untrack};
@@ -11,7 +10,7 @@ use super::pods::PodCounts;
 use super::results::{Results, Uncounted};
 use super::spec::Job;
 use super::tracking;
-use crate::intent::merge_patch;
+use crate::intent::difference;
 use crate::objects::Pod;
 use crate::{Intent, Now, Plan};
 
@@ -29,66 +28,61 @@ pub(super) fn write<'a>(
     let is_counted = results.uncounted.len() == 0 && !pods.iter().any(|pod| is_tracked(pod));
     plan.intents.extend(recorded.into_iter().map(untrack));
 
-    let mut status = if job.status.is_object() { job.status.clone() } else { json!({}) };
+    let mut status = job.status.present().cloned().unwrap_or_default();
     let mut events = Vec::new();
     numbers(job, &results, pod_counts, &mut status);
-    if !job.is_suspended && !has(&status, "startTime") {
-        set(&mut status, "startTime", time::rfc3339(now.wall_us).into());
+    if !job.is_suspended && !status.has(JobStatus::START_TIME) {
+        status.set_start_time(Time::at(now.wall_us));
     }
-    let mut conditions = status["conditions"].as_array().cloned().unwrap_or_default();
     match outcome {
         Some(outcome) => {
             let kind = if outcome.is_success { SUCCEEDING } else { FAILING };
             if !outcome.is_recorded {
-                conditions::set(&mut conditions, kind, true, &outcome.reason, &outcome.message, now.wall_us);
+                conditions::set(&mut status, kind, true, &outcome.reason, &outcome.message, now.wall_us);
             } else if is_counted && pod_counts.active == 0 && pod_counts.terminating == 0 {
-                finish(job, &results, outcome, &mut status, &mut conditions, now, &mut events);
+                finish(job, &results, outcome, &mut status, now, &mut events);
             }
         }
         None if job.meta.deleting => {}
-        None => suspension(job, pod_counts, &mut status, &mut conditions, now, &mut events),
+        None => suspension(job, pod_counts, &mut status, now, &mut events),
     }
-    if !conditions.is_empty() {
-        set(&mut status, "conditions", conditions.into());
-    }
-    if let Some(patch) = merge_patch(job.status, &status) {
-        plan.push(Intent::PatchStatus {
-            target: job.target(),
-            at: Some(job.meta.revision),
-            patch: json!({"metadata": {"uid": job.meta.uid}, "status": patch}),
-        });
+    if let Some(patch) = difference(job.status, &status) {
+        plan.push(Intent::write_status::<batch::Job>(job.meta, Some(job.meta.revision), patch));
         plan.intents.extend(events);
     }
 }
 
 /// Sets the numbers and indexes.
-fn numbers(job: &Job<'_>, results: &Results<'_>, pod_counts: &PodCounts, status: &mut Value) {
+fn numbers(job: &Job<'_>, results: &Results<'_>, pod_counts: &PodCounts, status: &mut JobStatus) {
     let succeeded = if job.is_indexed { results.succeeded_indexes.total() } else { results.counted_succeeded };
-    for (field, number) in [("active", pod_counts.active), ("succeeded", succeeded), ("failed", results.counted_failed)]
-    {
+    for (field, number) in [
+        (JobStatus::ACTIVE, pod_counts.active),
+        (JobStatus::SUCCEEDED, succeeded),
+        (JobStatus::FAILED, results.counted_failed),
+    ] {
         match number {
-            0 => drop(remove(status, field)),
-            _ => set(status, field, number.into()),
+            0 => drop(status.remove(field)),
+            _ => status.set(field, number),
         }
     }
-    set(status, "ready", pod_counts.ready.into());
-    set(status, "terminating", pod_counts.terminating.into());
+    status.set_ready(pod_counts.ready);
+    status.set_terminating(pod_counts.terminating);
     let Uncounted { succeeded, failed } = &results.uncounted;
-    let mut uncounted = json!({});
-    for (field, uids) in [("succeeded", succeeded), ("failed", failed)] {
+    let mut uncounted = UncountedTerminatedPods::default();
+    for (field, uids) in [(UncountedTerminatedPods::SUCCEEDED, succeeded), (UncountedTerminatedPods::FAILED, failed)] {
         if !uids.is_empty() {
-            uncounted[field] = json!(uids);
+            uncounted.set(field, uids);
         }
     }
-    set(status, "uncountedTerminatedPods", uncounted);
+    status.set_uncounted_terminated_pods(uncounted);
     if job.is_indexed {
         match results.succeeded_indexes.to_string() {
-            none if none.is_empty() => drop(remove(status, "completedIndexes")),
-            indexes => set(status, "completedIndexes", indexes.into()),
+            none if none.is_empty() => drop(status.remove(JobStatus::COMPLETED_INDEXES)),
+            indexes => status.set_completed_indexes(indexes),
         }
     }
     if let Some(indexes) = &results.failed_indexes {
-        set(status, "failedIndexes", indexes.to_string().into());
+        status.set_failed_indexes(indexes.to_string());
     }
 }
 
@@ -97,45 +91,37 @@ fn finish(
     job: &Job<'_>,
     results: &Results<'_>,
     outcome: &Outcome,
-    status: &mut Value,
-    conditions: &mut Vec<Value>,
+    status: &mut JobStatus,
     now: &Now,
     events: &mut Vec<Intent>,
 ) {
     let kind = if outcome.is_success { "Complete" } else { "Failed" };
-    conditions::set(conditions, kind, true, &outcome.reason, &outcome.message, now.wall_us);
+    conditions::set(status, kind, true, &outcome.reason, &outcome.message, now.wall_us);
     if !outcome.is_success {
-        return events.push(job.event("Warning", outcome.event_reason(), outcome.message.clone()));
+        return events.push(job.warning(outcome.event_reason(), outcome.message.clone()));
     }
     // The leader that started it may have had a clock that was ahead, and the API refuses an end before the start.
-    let started_us = status["startTime"].as_str().and_then(time::parse).unwrap_or(0);
-    set(status, "completionTime", time::rfc3339(now.wall_us.max(started_us)).into());
+    let started_us = status.start_time().us().unwrap_or(0);
+    status.set_completion_time(Time::at(now.wall_us.max(started_us)));
     if job.completions.is_some_and(|completions| results.succeeded > completions) {
         let message = "Too many succeeded pods running after completion count reached";
-        events.push(job.event("Warning", "TooManySucceededPods", message.to_owned()));
+        events.push(job.warning("TooManySucceededPods", message));
     }
-    events.push(job.event("Normal", "Completed", "Job completed".to_owned()));
+    events.push(job.normal("Completed", "Job completed"));
 }
 
 /// Updates the condition `Suspended`. A suspended Job has no start time: `activeDeadlineSeconds` counts from its resumption.
-fn suspension(
-    job: &Job<'_>,
-    pod_counts: &PodCounts,
-    status: &mut Value,
-    conditions: &mut Vec<Value>,
-    now: &Now,
-    events: &mut Vec<Intent>,
-) {
+fn suspension(job: &Job<'_>, pod_counts: &PodCounts, status: &mut JobStatus, now: &Now, events: &mut Vec<Intent>) {
     const KIND: &str = "Suspended";
     if !job.is_suspended {
-        if conditions::set(conditions, KIND, false, "JobResumed", "Job resumed", now.wall_us) {
-            set(status, "startTime", time::rfc3339(now.wall_us).into());
-            events.push(job.event("Normal", "Resumed", "Job resumed".to_owned()));
+        if conditions::set(status, KIND, false, "JobResumed", "Job resumed", now.wall_us) {
+            status.set_start_time(Time::at(now.wall_us));
+            events.push(job.normal("Resumed", "Job resumed"));
         }
     } else if pod_counts.active == 0
-        && conditions::set(conditions, KIND, true, "JobSuspended", "Job suspended", now.wall_us)
+        && conditions::set(status, KIND, true, "JobSuspended", "Job suspended", now.wall_us)
     {
-        remove(status, "startTime");
-        events.push(job.event("Normal", "Suspended", "Job suspended".to_owned()));
+        status.remove(JobStatus::START_TIME);
+        events.push(job.normal("Suspended", "Job suspended"));
     }
 }
