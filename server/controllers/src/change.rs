@@ -41,16 +41,6 @@ impl Change {
         self.pods[1].as_deref()
     }
 
-    /// The complete object before and after, as far as they exist and are cached.
-    pub fn both_objects(&self) -> impl Iterator<Item = &Value> {
-        self.objects.iter().flatten().map(|object| &**object)
-    }
-
-    /// Whether a cached object appeared, disappeared, or differs in a part.
-    pub fn alters<'a, T: PartialEq>(&'a self, part: impl Fn(&'a Value) -> T) -> bool {
-        self.objects[0].as_deref().map(&part) != self.objects[1].as_deref().map(&part)
-    }
-
     /// The object before and after, if it is of the cached kind `K`.
     pub fn before_and_after<K: Resource>(&self) -> [Option<&K>; 2] {
         if self.is(K::resource()) {

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use api_json::{Map, Value, json};
+use api_json::{Map, Value};
 use api_kinds::Kind;
 use api_kinds::core::event::EVENT;
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
@@ -121,7 +121,7 @@ impl Plan {
 }
 
 /// The merge patch (RFC 7386) that turns one value into another; `None` when they are equal.
-pub fn merge_patch(old: &Value, new: &Value) -> Option<Value> {
+fn merge_patch(old: &Value, new: &Value) -> Option<Value> {
     let (Value::Object(before), Value::Object(after)) = (old, new) else {
         return (old != new).then(|| new.clone());
     };
@@ -134,7 +134,7 @@ pub fn merge_patch(old: &Value, new: &Value) -> Option<Value> {
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-/// As [`merge_patch`], of typed views.
+/// The merge patch that turns one view into another; `None` when they are equal.
 pub fn difference<V: View>(old: &V, new: &V) -> Option<V> {
     merge_patch(old.json(), new.json()).map(V::from_json)
 }
@@ -288,7 +288,7 @@ pub enum Intent {
 }
 
 /// An object or a patch with one field, which is moved into it.
-pub(crate) fn with_field<K: View, T: View>(field: Field<K, T>, value: T) -> K {
+fn with_field<K: View, T: View>(field: Field<K, T>, value: T) -> K {
     let mut object = K::default();
     *object.entry(field) = value;
     object
@@ -320,7 +320,8 @@ impl Intent {
 
     /// Merges fields into an object's status, if the object is still as the view has it.
     pub fn merge_status<K: HasStatus>(meta: &Meta, fields: K::Status) -> Self {
-        Self::patch_status(K::resource(), meta, with_field(K::STATUS_FIELD, fields).into_json())
+        let target = Target::of(K::resource(), &meta.namespace, &meta.name);
+        Self::PatchStatus { target, at: Some(meta.revision), patch: with_field(K::STATUS_FIELD, fields).into_json() }
     }
 
     /// Merges fields into the status of the object with this UID, if it still has the revision `at` when one is given.
@@ -335,13 +336,8 @@ impl Intent {
     }
 
     /// Merge patch of an object, if it is still as the view has it.
-    pub fn patch(kind: &'static Kind, meta: &Meta, patch: Value) -> Self {
+    fn patch(kind: &'static Kind, meta: &Meta, patch: Value) -> Self {
         Self::Patch { target: Target::of(kind, &meta.namespace, &meta.name), at: Some(meta.revision), patch }
-    }
-
-    /// Merge patch (`{"status": …}`) of an object's status, if the object is still as the view has it.
-    pub fn patch_status(kind: &'static Kind, meta: &Meta, patch: Value) -> Self {
-        Self::PatchStatus { target: Target::of(kind, &meta.namespace, &meta.name), at: Some(meta.revision), patch }
     }
 
     /// Deletes an object, if it is still as the view has it.
@@ -389,18 +385,6 @@ impl Intent {
     }
 }
 
-impl Object<'_> {
-    /// Merge patch, if the object is still as the view has it.
-    pub fn patch(self, patch: Value) -> Intent {
-        Intent::patch(self.kind, self.meta, patch)
-    }
-
-    /// Merges fields into the status, if the object is still as the view has it.
-    pub fn set_status(self, fields: Value) -> Intent {
-        Intent::patch_status(self.kind, self.meta, json!({"status": fields}))
-    }
-}
-
 impl<K: Resource> Object<'_, K> {
     /// Merge patch, if the object is still as the view has it.
     pub fn patch(self, patch: K) -> Intent {
@@ -442,6 +426,8 @@ pub struct Deletion {
 
 #[cfg(test)]
 mod tests {
+    use api_json::json;
+
     use super::*;
 
     #[test]

@@ -27,6 +27,8 @@ const SLOW_START_STEP: usize = 3;
 const PERMIT_BYTES: usize = 32 << 10;
 /// The most permits of a request: one that hangs in a webhook leaves room for others.
 const PERMITS_MAX: usize = REQUESTS_MAX / 4;
+/// The key of the token in the data of a ServiceAccount's Secret.
+const TOKEN_KEY: &str = "token";
 
 fn address(target: Target) -> Address {
     Address { group: target.group, plural: target.plural, namespace: target.namespace, name: target.name }
@@ -236,7 +238,7 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         Intent::InOrder(_) | Intent::Get { .. } => Err(Status::internal("a sequence of requests holds writes only")),
         Intent::IssueToken { target, at, mut patch, account, uid } => {
             let token = api.token_for_secret(&target.namespace, &target.name, &account, &uid);
-            Secret::of_mut(&mut patch).data_mut().insert("token", token);
+            Secret::of_mut(&mut patch).data_mut().insert(TOKEN_KEY, token);
             api.call(caller, &address(target), Verb::Merge { subresource: "", patch, at: Some(at) }).await
         }
         Intent::Delete { target, deletion } => {

@@ -38,10 +38,6 @@ const PENDING: &[&str] = &[
     //
     //
     //
-    "server/controllers",
-    //
-    "server/manager",
-    //
 ];
 
 #[test]

@@ -4,7 +4,6 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
 use api_kinds::pod::POD;
@@ -96,11 +95,6 @@ pub(super) fn pod_from_template(template: &PodTemplateSpec, kind: &Kind, owner: 
     let mut metadata = metadata_from_template(template.metadata(), kind, owner);
     metadata.set_generate_name(format!("{}-", owner.name));
     typed!(core::Pod { metadata, spec: template.spec() })
-}
-
-/// An object without a name, made from a template for an owner that manages it.
-pub(super) fn from_template(template: &Value, kind: &Kind, owner: &Meta) -> Value {
-    json!({"metadata": metadata_from_template(ObjectMeta::of(&template["metadata"]), kind, owner), "spec": template["spec"]})
 }
 
 /// Reports a refused creation as the event FailedCreate. It goes first in the plan, where it depends on no request.

@@ -16,7 +16,7 @@ use api_types::core::{ResourceQuota, ResourceQuotaStatus};
 use api_types::{View as _, typed};
 use raft_state::{Entry, Revision};
 
-use crate::intent::merge_patch;
+use crate::intent::difference;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(super) static CONTROLLER: Controller =
@@ -132,7 +132,7 @@ impl Count {
         }
         let [hard, used] = [&self.hard, &self.used].map(Resources::to_list);
         let wanted = typed!(ResourceQuotaStatus { hard, used });
-        let status = ResourceQuotaStatus::from_json(merge_patch(status.json(), wanted.json())?);
+        let status = difference(status, &wanted)?;
         let at = self.quota.metadata().resource_version().parse().ok();
         Some(Intent::PatchStatus {
             target: Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name),

@@ -1,7 +1,5 @@
 //! The fields of API objects that controllers read.
 
-pub mod conditions;
-
 mod job_pod;
 mod labels;
 mod meta;
@@ -12,6 +10,7 @@ mod pod_claims;
 mod resource;
 pub mod service;
 pub mod storage;
+mod toleration;
 mod workload;
 
 pub use job_pod::{JOB_TRACKING, JobPod};
@@ -19,8 +18,9 @@ pub use labels::{Label, Labels};
 pub use meta::{FOREGROUND, Meta, ORPHAN, Owner};
 pub use node::NodeExt;
 pub use object::Object;
-pub use pod::{NamedPort, Phase, Pod, Toleration};
+pub use pod::{NamedPort, Phase, Pod};
 pub use pod_claims::PodClaims;
 pub use resource::{HasStatus, Resource};
 pub use storage::VolumeOrClaim;
+pub use toleration::{Toleration, tolerated_us};
 pub use workload::{Deployment, ReplicaSet, RollingUpdate, amount};

@@ -1,27 +1,10 @@
 //! The fields of a Node that several controllers read.
 
-use api_json::Value;
-use api_kinds::path::items;
+use api_types::ConditionStatus;
 use api_types::core::Node;
-use api_types::{ConditionStatus, View};
 
 /// The label with a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-
-/// The taints of a node.
-pub fn taints(node: &Value) -> &[Value] {
-    items(&node["spec"], "taints")
-}
-
-/// The value of a node's label.
-pub fn label<'a>(node: &'a Value, name: &str) -> Option<&'a str> {
-    node["metadata"]["labels"][name].as_str()
-}
-
-/// The status of the condition Ready; `None` before a node has reported one.
-pub fn readiness(node: &Value) -> Option<&str> {
-    super::conditions::find(node, "Ready")?["status"].as_str()
-}
 
 /// What controllers conclude from a Node.
 pub trait NodeExt {
@@ -55,19 +38,4 @@ impl NodeExt for Node {
         let region = either("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region");
         format!("{region}/{}", either("failure-domain.beta.kubernetes.io/zone", ZONE))
     }
-}
-
-/// As [`NodeExt::is_unready`].
-pub fn is_unready(node: &Value) -> bool {
-    Node::of(node).is_unready()
-}
-
-/// As [`NodeExt::is_out_of_service`].
-pub fn is_out_of_service(node: &Value) -> bool {
-    Node::of(node).is_out_of_service()
-}
-
-/// As [`NodeExt::failure_domain`].
-pub fn failure_domain(node: &Value) -> String {
-    Node::of(node).failure_domain()
 }

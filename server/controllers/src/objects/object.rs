@@ -2,7 +2,6 @@
 
 use std::ops::Deref;
 
-use api_json::Value;
 use api_kinds::Kind;
 use api_types::View;
 use api_types::meta::PartialObjectMetadata;
@@ -11,15 +10,13 @@ use super::Meta;
 
 /// An object of a kind that the view caches completely. It dereferences to its typed view `K`.
 #[derive(Debug)]
-pub struct Object<'a, K = PartialObjectMetadata> {
+pub struct Object<'a, K> {
     /// Its kind.
     pub kind: &'static Kind,
     /// Its metadata.
     pub meta: &'a Meta,
     /// The complete object. What is read through this field lives as long as the cache, and not only as long as this handle.
     pub body: &'a K,
-    /// The complete object, untyped.
-    pub json: &'a Value,
 }
 
 impl<K> Clone for Object<'_, K> {
@@ -39,24 +36,8 @@ impl<K> Deref for Object<'_, K> {
 }
 
 impl<'a, K: View> Object<'a, K> {
-    pub(crate) fn new(kind: &'static Kind, meta: &'a Meta, json: &'a Value) -> Self {
-        Self { kind, meta, body: K::of(json), json }
-    }
-
     /// The value of an annotation.
     pub fn annotation(self, name: &str) -> Option<&'a str> {
         PartialObjectMetadata::of(self.body.json()).metadata().annotations().get(name)
-    }
-}
-
-impl<'a> Object<'a> {
-    /// `spec`
-    pub fn spec(self) -> &'a Value {
-        &self.json["spec"]
-    }
-
-    /// `status`
-    pub fn status(self) -> &'a Value {
-        &self.json["status"]
     }
 }

@@ -3,14 +3,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use api_json::Value;
-use api_kinds::path::text;
 use api_kinds::time;
 use raft_state::Revision;
 use serde::Deserialize;
 
 use super::pod_claims::{PodClaims, ResourceClaimJson, VolumeJson};
-use super::{JOB_TRACKING, JobPod, Meta, meta};
+use super::{JOB_TRACKING, JobPod, Meta, Toleration, meta};
 use crate::Key;
 
 /// `status.phase`
@@ -79,43 +77,6 @@ pub struct NamedPort {
     pub number: i64,
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: Box<str>,
-}
-
-/// A toleration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Toleration {
-    /// Key of the taints that it matches; empty for every one.
-    pub key: Box<str>,
-    /// `Exists`, or `Equal`.
-    pub operator: Box<str>,
-    /// The value that `Equal` compares with.
-    pub value: Box<str>,
-    /// Effect of the taints that it matches; empty for every one.
-    pub effect: Box<str>,
-    /// How long the pod stays after a `NoExecute` taint is added; `None` for ever.
-    #[serde(rename = "tolerationSeconds")]
-    pub seconds: Option<i64>,
-}
-
-impl Toleration {
-    /// How long tolerations allow a NoExecute taint, microseconds; `None` for ever.
-    pub fn limit_us(tolerations: &[Self], taint: &Value) -> Option<i64> {
-        let mut matching = tolerations.iter().filter(|toleration| toleration.matches(taint)).peekable();
-        if matching.peek().is_none() {
-            return Some(0);
-        }
-        matching
-            .filter_map(|toleration| toleration.seconds)
-            .min()
-            .map(|seconds| seconds.max(0).saturating_mul(1_000_000))
-    }
-
-    fn matches(&self, taint: &Value) -> bool {
-        matches!(&*self.effect, "" | "NoExecute")
-            && (self.key.is_empty() || *self.key == *text(taint, "key"))
-            && (&*self.operator == "Exists" || *self.value == *text(taint, "value"))
-    }
 }
 
 /// The JSON form of a pod. Other fields are skipped without decoding.
@@ -326,7 +287,7 @@ impl Pod {
 
 #[cfg(test)]
 mod tests {
-    use api_json::json;
+    use api_json::{Value, json};
     use api_types::{ConditionStatus, Time, View, core, typed};
 
     use super::*;

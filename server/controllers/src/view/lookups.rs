@@ -8,8 +8,8 @@ impl View {
     /// An object of a cached kind, with its metadata.
     pub fn find<K: Resource>(&self, key: &Key) -> Option<Object<'_, K>> {
         let object_ref = (id_of(K::resource()), key.clone());
-        let json = self.whole.get(&object_ref)?;
-        Some(Object::new(K::resource(), self.metas.get(&object_ref)?, json))
+        let body = K::of(self.whole.get(&object_ref)?);
+        Some(Object { kind: K::resource(), meta: self.metas.get(&object_ref)?, body })
     }
 
     /// A cluster-wide object of a cached kind, with its metadata.
@@ -24,7 +24,7 @@ impl View {
 
     /// An object of a cached kind. It saves the lookup of the metadata.
     pub fn body<K: Resource>(&self, key: &Key) -> Option<&K> {
-        self.get(K::resource(), key).map(|object| K::of(object))
+        self.whole.get(&(id_of(K::resource()), key.clone())).map(|object| K::of(object))
     }
 
     /// The objects of a cached kind in a namespace, or in all when `namespace` is empty.
@@ -39,6 +39,7 @@ impl View {
 
     /// The objects in a namespace, or in all when `namespace` is empty, read from the state.
     pub fn read_all<K: Resource>(&self, namespace: &str) -> impl Iterator<Item = (Key, K)> + use<K> {
-        self.read_list(K::resource(), namespace).map(|(key, object)| (key, K::from_json(object)))
+        let entries = self.entries(K::resource(), namespace);
+        entries.filter_map(|(key, entry)| Some((key, K::from_json(api_json::from_slice(&entry.value).ok()?))))
     }
 }

@@ -32,7 +32,7 @@ use self::decoded::{Content, Decoded};
 use self::groups::Groups;
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
-use crate::objects::{Deployment, Meta, Object, Owner, Pod, ReplicaSet, service};
+use crate::objects::{Deployment, Meta, Owner, Pod, ReplicaSet, service};
 use crate::{Change, Key};
 
 /// Kind and key of an object.
@@ -339,22 +339,6 @@ impl View {
         }
     }
 
-    /// A complete object of a cached kind.
-    pub fn get(&self, kind: &'static Kind, key: &Key) -> Option<&Arc<Value>> {
-        self.whole.get(&(id_of(kind), key.clone()))
-    }
-
-    /// A complete object of a cached kind, with its metadata.
-    pub fn object(&self, kind: &'static Kind, key: &Key) -> Option<Object<'_>> {
-        let object_ref = (id_of(kind), key.clone());
-        Some(Object::new(kind, self.metas.get(&object_ref)?, self.whole.get(&object_ref)?))
-    }
-
-    /// A cluster-wide object of a cached kind.
-    pub fn named(&self, kind: &'static Kind, name: &str) -> Option<Object<'_>> {
-        self.object(kind, &Key::new("", name))
-    }
-
     /// The keys in an index.
     pub fn keys(&self, index: Index) -> impl Iterator<Item = &Key> {
         self.indexes.get(&index).into_iter().flatten()
@@ -363,11 +347,6 @@ impl View {
     /// The number of keys in an index.
     pub fn count(&self, index: &Index) -> usize {
         self.indexes.get(index).map_or(0, BTreeSet::len)
-    }
-
-    /// The objects in an index of a cached kind.
-    pub fn objects(&self, kind: &'static Kind, index: Index) -> impl Iterator<Item = Object<'_>> {
-        self.keys(index).filter_map(move |key| self.object(kind, key))
     }
 
     /// The pods in an index.
@@ -439,11 +418,6 @@ impl View {
         let prefix = if namespace.is_empty() { kind.key_prefix() } else { kind.key(namespace, "") };
         let entries: Vec<_> = self.snapshot.range(prefix.as_bytes(), None).cloned().collect();
         entries.into_iter().filter_map(|entry| Some((split_storage_key(&entry.key)?.1, entry)))
-    }
-
-    /// As [`View::entries`], parsed.
-    pub fn read_list(&self, kind: &Kind, namespace: &str) -> impl Iterator<Item = (Key, Value)> + use<> {
-        self.entries(kind, namespace).filter_map(|(key, entry)| Some((key, api_json::from_slice(&entry.value).ok()?)))
     }
 
     /// The objects with an owner of this UID.

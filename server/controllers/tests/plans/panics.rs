@@ -2,6 +2,8 @@
 
 use api_json::{Value, json};
 use api_kinds::core::service::SERVICE;
+use api_types::View as _;
+use api_types::core::Service;
 use panic_boundary::Panic;
 use server_controllers::runner::PlanResult;
 use server_controllers::{Change, Controller, Intent, Key, Moment, Now, Plan, Runner, View};
@@ -9,14 +11,14 @@ use server_controllers::{Change, Controller, Intent, Key, Moment, Now, Plan, Run
 use super::{plans, view};
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    assert!(change.both_objects().last().is_none_or(|object| object["spec"] != "handler"));
+    assert!(change.both_of::<Service>().last().is_none_or(|service| service.json()["spec"] != "handler"));
     change.key_if(&SERVICE)
 }
 
 /// Deletes every Service.
 fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
-    let service = view.object(&SERVICE, key).unwrap();
-    assert!(service.json["spec"] != "reconcile");
+    let service = view.find::<Service>(key).unwrap();
+    assert!(service.json()["spec"] != "reconcile");
     Plan::of([Intent::delete(&SERVICE, service.meta)])
 }
 

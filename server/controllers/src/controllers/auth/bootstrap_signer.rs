@@ -3,14 +3,14 @@
 
 use api_kinds::core::config_map::CONFIG_MAP;
 use api_types::core::ConfigMap;
-use api_types::{MapOf, View as _, typed};
+use api_types::{MapOf, typed};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde::Serialize;
 
 use super::bootstrap_token::{BootstrapToken, PREFIX};
-use crate::intent::merge_patch;
+use crate::intent::difference;
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
@@ -49,7 +49,7 @@ fn intent(view: &View, key: &Key, now: &Now) -> Option<Intent> {
     };
     let wanted: MapOf<String> = BootstrapToken::keys(view).iter().filter_map(sign).collect();
     let held: MapOf<String> = map.data().iter().filter(|(name, _)| name.starts_with(SIGNATURE)).collect();
-    let data = MapOf::from_json(merge_patch(held.json(), wanted.json())?);
+    let data = difference(&held, &wanted)?;
     Some(Intent::merge(&*view.look_up(id_of(&CONFIG_MAP), key)?, typed!(ConfigMap { data })))
 }
 

@@ -3,9 +3,7 @@
 use api_types::View as _;
 use api_types::resource::{DeviceRequestAllocationResult, DeviceTaint, DeviceTaintRule, ResourceClaim, ResourceSlice};
 
-use serde::Deserialize;
-
-use crate::objects::{Pod, Toleration};
+use crate::objects::{Pod, tolerated_us};
 use crate::{Index, Key, View};
 
 /// The devices that a claim has been allocated.
@@ -43,7 +41,7 @@ pub(super) fn of<'a>(
 
 /// How long the claim of an allocated device tolerates a taint with the effect NoExecute; `None` for ever.
 pub(super) fn limit_us(device: &DeviceRequestAllocationResult, taint: &DeviceTaint) -> Option<i64> {
-    Toleration::limit_us(&Vec::<Toleration>::deserialize(device.tolerations().json()).unwrap_or_default(), taint.json())
+    tolerated_us(device.tolerations().iter().map(|toleration| (toleration, toleration.toleration_seconds())), taint)
 }
 
 /// Whether a pod is on a node, and not on its way out.

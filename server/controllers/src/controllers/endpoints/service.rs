@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use api_types::View as _;
 use api_types::core::{Node, Service, ServiceType};
 
 use super::{backends, hints, slices, subsets};

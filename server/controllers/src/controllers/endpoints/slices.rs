@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_types::core::Service;
 use api_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
-use api_types::{MapOf, View as _, fill, typed};
+use api_types::{fill, typed};
 
 use super::backends::{self, Backend, Family};
 use crate::controllers::ownership::managed_by;
-use crate::intent::merge_patch;
+use crate::intent::difference;
 use crate::objects::Object;
 use crate::view::id_of;
 use crate::{Intent, Plan, View};
@@ -126,7 +126,7 @@ fn write(
         });
         return Some(Intent::create(&service.meta.namespace, "", slice));
     };
-    let relabelled = merge_patch(stored.metadata().labels().json(), labels.json()).map(MapOf::from_json);
+    let relabelled = difference(stored.metadata().labels(), &labels);
     if relabelled.is_none() && stored.endpoints().as_slice() == endpoints && stored.ports().as_slice() == ports {
         return None;
     }

@@ -2,10 +2,10 @@
 
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_types::core::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Service};
-use api_types::{MapOf, View as _, discovery, typed};
+use api_types::{View as _, discovery, typed};
 
 use super::backends::{self, Backend};
-use crate::intent::merge_patch;
+use crate::intent::difference;
 use crate::objects::Object;
 use crate::{Intent, Key, View};
 
@@ -39,7 +39,7 @@ pub(super) fn reconcile(view: &View, service: Object<'_, Service>, backends: &[B
         let endpoints = typed!(Endpoints { metadata: { name: key.name, labels }, subsets });
         return Some(Intent::create(&key.namespace, &key.name, endpoints));
     };
-    let relabelled = merge_patch(stored.metadata().labels().json(), labels.json()).map(MapOf::from_json);
+    let relabelled = difference(stored.metadata().labels(), &labels);
     let is_annotated = stored.annotation(OVER_CAPACITY) == over_capacity;
     if relabelled.is_none() && is_annotated && stored.subsets().as_slice() == subsets {
         return None;

@@ -1,11 +1,10 @@
 //! Taint eviction: pods leave a node whose NoExecute taints they do not tolerate, or have tolerated long enough.
 
 use api_kinds::pod::POD;
-use api_types::View as _;
 use api_types::core::{Node, Taint, TaintEffect};
 
 use crate::controllers::pod_disruption;
-use crate::objects::Toleration;
+use crate::objects::tolerated_us;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("taint-eviction-controller", wakes, reconcile).of(&POD);
@@ -32,7 +31,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let event = |what: &str| {
         Intent::normal(&POD, &pod.meta, "TaintManagerEviction", format!("{what} Pod {}/{}", key.namespace, key.name))
     };
-    let limits = evicting_on(view, &pod.node).filter_map(|taint| Toleration::limit_us(&pod.tolerations, taint.json()));
+    let tolerations = || pod.tolerations.iter().map(|toleration| (toleration, toleration.seconds));
+    let limits = evicting_on(view, &pod.node).filter_map(|taint| tolerated_us(tolerations(), taint));
     let Some(limit_us) = limits.min() else {
         return Plan::of(
             now.last.iter().filter(|last| last.what == pod.meta.uid).map(|_| event("Cancelling deletion of")),
