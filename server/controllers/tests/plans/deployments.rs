@@ -71,6 +71,17 @@ fn a_new_replica_set_begins_with_the_pods_that_it_should_have() {
 }
 
 #[test]
+fn a_template_without_labels_finds_its_replica_set() {
+    let selector = json!({"matchExpressions": [{"key": "app", "operator": "DoesNotExist"}]});
+    let bare = json!({"metadata": {}, "spec": template("a")["spec"]});
+    let (mut own, labels) = (set("a", 3, 3, json!({})), json!({"pod-template-hash": "a"}));
+    own.1["metadata"]["labels"] = labels.clone();
+    own.1["spec"]["template"]["metadata"]["labels"] = labels.clone();
+    own.1["spec"]["selector"]["matchLabels"] = labels;
+    assert_eq!(sizes(&[deployment(3, "a", json!({"selector": selector, "template": bare})), own]), [""; 0]);
+}
+
+#[test]
 fn a_new_size_is_spread_over_what_is_there_before_anything_rolls() {
     let none = || json!({});
     let check = |objects: &[(String, Value)], expected: &[&str]| assert_eq!(sizes(objects), expected, "{objects:?}");

@@ -131,9 +131,12 @@ fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut 
 
 /// Whether a ReplicaSet was made of the Deployment's template: the label that tells versions apart does not count.
 fn same_template(deployment: &Deployment, set: &ReplicaSet) -> bool {
-    let mut theirs = set.object.spec().template().clone();
-    theirs.metadata_mut().labels_mut().remove(HASH);
-    theirs == *deployment.object.spec().template()
+    let (mut ours, theirs) = (deployment.object.spec().template().clone(), set.object.spec().template());
+    // Added to ours, not removed from theirs: that would leave empty labels, which differ from absent ones.
+    if let Some(hash) = theirs.metadata().labels().get(HASH) {
+        ours.metadata_mut().labels_mut().insert(HASH, hash);
+    }
+    ours == *theirs
 }
 
 /// A name for a template: FNV-1a over its text, in letters that make no words.
