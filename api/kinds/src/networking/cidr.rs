@@ -3,8 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-use api_json::Value;
-use api_types::{ListOf, View};
+use api_types::ListOf;
 
 pub use ipnet::IpNet;
 
@@ -40,9 +39,9 @@ impl Family {
     }
 }
 
-/// The addresses or ranges in a list of an object, without those that do not parse.
-pub fn parse_all<T: FromStr>(object: &Value, list: &str) -> Vec<T> {
-    ListOf::<String>::of(&object[list]).iter().filter_map(|item| item.trim().parse().ok()).collect()
+/// The addresses or ranges in a list, without those that do not parse.
+pub fn parse_all<T: FromStr>(list: &ListOf<String>) -> Vec<T> {
+    list.iter().filter_map(|item| item.trim().parse().ok()).collect()
 }
 
 /// The address at an offset into a range. Offsets beyond its end wrap around.

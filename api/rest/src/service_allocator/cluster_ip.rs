@@ -8,6 +8,8 @@ use api_kinds::networking::cidr::{Family, IpNet, has_host, host_count, nth, pars
 use api_kinds::networking::ip_address::IP_ADDRESS;
 use api_kinds::path::{items, text};
 use api_kinds::{Cause, Reason};
+use api_types::View;
+use api_types::core::Service;
 
 use super::allocations::Allocations;
 use super::ranges::{default_ranges, usable_ranges};
@@ -127,7 +129,7 @@ pub(crate) fn is_cluster_ip(stored: &[u8]) -> bool {
 }
 
 fn addresses(service: &Value) -> Vec<IpAddr> {
-    parse_all(&service["spec"], "clusterIPs")
+    parse_all(Service::of(service).spec().cluster_ips())
 }
 
 fn key(address: IpAddr) -> String {

@@ -6,6 +6,8 @@ use api_json::{Value, json};
 use api_kinds::networking::cidr::{DEFAULT_SERVICE_RANGE, IpNet, POD_RANGES_ANNOTATION, nth, parse_all};
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_kinds::path::has;
+use api_types::View;
+use api_types::networking::ServiceCIDR;
 
 use crate::Api;
 use crate::storage::codec::decode;
@@ -14,7 +16,7 @@ use crate::storage::codec::decode;
 pub(super) fn default_ranges(api: &Api) -> Vec<IpNet> {
     let entry = api.store.snapshot().get(SERVICE_CIDR.key("", "kubernetes").as_bytes()).cloned();
     match entry.and_then(|entry| decode(&SERVICE_CIDR, &entry).ok()) {
-        Some(stored) => parse_all(&stored["spec"], "cidrs"),
+        Some(stored) => parse_all(ServiceCIDR::of(&stored).spec().cidrs()),
         None if api.config.service_ranges.is_empty() => vec![DEFAULT_SERVICE_RANGE],
         None => api.config.service_ranges.clone(),
     }
@@ -25,7 +27,7 @@ pub(super) fn usable_ranges(api: &Api) -> Vec<IpNet> {
     let (snapshot, prefix) = (api.store.snapshot(), SERVICE_CIDR.key_prefix());
     let all = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| decode(&SERVICE_CIDR, entry).ok());
     let usable = all.filter(|object| !has(&object["metadata"], "deletionTimestamp"));
-    let ranges: Vec<_> = usable.flat_map(|object| parse_all(&object["spec"], "cidrs")).collect();
+    let ranges: Vec<_> = usable.flat_map(|object| parse_all(ServiceCIDR::of(&object).spec().cidrs())).collect();
     if ranges.is_empty() { default_ranges(api) } else { ranges }
 }
 

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use api_json::Value;
-use api_kinds::networking::cidr::IpNet;
+use api_kinds::networking::cidr::{IpNet, parse_all};
 use api_types::View;
 use api_types::core::Namespace;
 use api_types::networking::ServiceCIDR;
 
-use crate::objects::{Endpoint, EndpointSlice, Name, NetworkPolicy, Node, Pod, Port, Service, parse_all};
+use crate::objects::{Endpoint, EndpointSlice, Name, NetworkPolicy, Node, Pod, Port, Service};
 
 /// A collection that the network depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

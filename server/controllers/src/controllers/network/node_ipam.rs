@@ -8,9 +8,9 @@ use api_kinds::networking::cidr::{
     DEFAULT_POD_RANGE, IpNet, POD_RANGES_ANNOTATION, node_prefix_len, nth, overlap, parse_all,
 };
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
-use api_types::core::{Node, NodeSpec};
+use api_types::core::Node;
 use api_types::networking::ServiceCIDR;
-use api_types::{View as _, typed};
+use api_types::typed;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::service_cidr::ranges_of;
@@ -42,7 +42,7 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
         Some(ranges) => ranges.split(',').filter_map(|range| range.parse().ok()).collect(),
         None => vec![DEFAULT_POD_RANGE],
     };
-    let of_nodes = view.all::<Node>("").flat_map(|(_, node)| parse_all(node.spec().json(), NodeSpec::POD_CIDRS.name()));
+    let of_nodes = view.all::<Node>("").flat_map(|(_, node)| parse_all(node.spec().pod_cidrs()));
     let mut taken: BTreeSet<IpNet> = of_nodes.chain(view.all("").flat_map(|(_, range)| ranges_of(range))).collect();
     let (mut patches, mut warnings) = (Vec::new(), Vec::new());
     for node in view.all("").filter(|(_, node)| lacks_subnets(node)).filter_map(|(key, _)| view.find::<Node>(key)) {

@@ -4,7 +4,7 @@ use api_kinds::networking::cidr::{IpNet, has_host, parse_all};
 use api_kinds::networking::ip_address::IP_ADDRESS;
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_types::meta::Condition;
-use api_types::networking::{ServiceCIDR, ServiceCIDRSpec, ServiceCIDRStatus};
+use api_types::networking::{ServiceCIDR, ServiceCIDRStatus};
 use api_types::{ConditionStatus, View as _, typed};
 
 use crate::objects::Object;
@@ -20,7 +20,7 @@ const IN_USE: &str =
     "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
 
 pub(super) fn ranges_of(object: &ServiceCIDR) -> Vec<IpNet> {
-    parse_all(object.spec().json(), ServiceCIDRSpec::CIDRS.name())
+    parse_all(object.spec().cidrs())
 }
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {

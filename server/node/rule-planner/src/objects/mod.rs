@@ -16,8 +16,3 @@ pub(crate) use pod::Pod;
 pub(crate) use port::Port;
 pub use port::Protocol;
 pub(crate) use service::Service;
-
-/// The items that can be parsed.
-pub(crate) fn parse_all<T: std::str::FromStr>(list: &api_types::ListOf<String>) -> Vec<T> {
-    list.iter().filter_map(|item| item.trim().parse().ok()).collect()
-}

@@ -1,13 +1,12 @@
 //! NetworkPolicy.
 
 use api_json::Text;
-use api_kinds::networking::cidr::IpNet;
+use api_kinds::networking::cidr::{IpNet, parse_all};
 use api_kinds::selector::Selector;
 use api_types::View;
 use api_types::meta::LabelSelector;
 use api_types::networking::{self, NetworkPolicyPeer, NetworkPolicyPort, PolicyType};
 
-use super::parse_all;
 use super::port::{Protocol, port_number};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

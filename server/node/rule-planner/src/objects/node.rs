@@ -3,10 +3,8 @@
 use std::net::IpAddr;
 
 use api_json::Text;
-use api_kinds::networking::cidr::{Family, IpNet};
+use api_kinds::networking::cidr::{Family, IpNet, parse_all};
 use api_types::core;
-
-use super::parse_all;
 
 /// A node that has a subnet for its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]

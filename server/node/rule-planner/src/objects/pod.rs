@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use api_json::{Text, Value};
+use api_kinds::networking::cidr::parse_all;
 use api_kinds::path::text;
 use api_types::core::ContainerPort;
 use api_types::meta::PartialObjectMetadata;
 use api_types::{ListOf, View};
 
-use super::parse_all;
 use super::port::Port;
 
 #[derive(Debug, PartialEq, Eq)]

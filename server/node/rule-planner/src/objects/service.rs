@@ -3,10 +3,9 @@
 use std::net::IpAddr;
 
 use api_json::Text;
-use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, IpNet};
+use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, IpNet, parse_all};
 use api_types::core::{self, ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServiceType};
 
-use super::parse_all;
 use super::port::{Port, port_number};
 
 #[derive(Debug, PartialEq, Eq)]

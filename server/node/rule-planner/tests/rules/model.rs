@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use api_json::Value;
 use api_kinds::networking::cidr::{IpNet, parse_all};
 use api_kinds::path::{integer, items, text};
+use api_types::{ListOf, View};
 use server_rule_planner::Resource;
 
 use crate::kernel::{Fate, Packet};
@@ -42,9 +43,9 @@ pub fn fates(world: &World, packet: Packet) -> BTreeSet<Fate> {
 
 fn claims(service: &Value, packet: Packet) -> bool {
     let (spec, to) = (&service["spec"], packet.destination.ip());
-    let cluster_ips: Vec<IpAddr> = parse_all(spec, "clusterIPs");
-    let is_external =
-        parts(to).0 != SERVICES && (parse_all(spec, "externalIPs").contains(&to) || is_balancer(service, to));
+    let cluster_ips: Vec<IpAddr> = parse_all(ListOf::of(&spec["clusterIPs"]));
+    let is_external = parts(to).0 != SERVICES
+        && (parse_all(ListOf::of(&spec["externalIPs"])).contains(&to) || is_balancer(service, to));
     let field = if is_local(to) { "nodePort" } else { "port" };
     cluster_ips.iter().any(|ip| ip.is_ipv4() == to.is_ipv4())
         && (is_local(to) || is_external || cluster_ips.contains(&to))
@@ -63,7 +64,7 @@ fn serving_endpoints<'a>(world: &'a World, service: &Value, packet: Packet) -> V
         let port = port_of(slice, packet, "port");
         items(slice, "endpoints")
             .iter()
-            .filter_map(move |it| Some((SocketAddr::new(parse_all(it, "addresses")[0], port?), it)))
+            .filter_map(move |it| Some((SocketAddr::new(parse_all(ListOf::of(&it["addresses"]))[0], port?), it)))
     });
     all.filter(|(at, it)| at.is_ipv4() == packet.source.is_ipv4() && it["conditions"]["serving"] == true).collect()
 }
@@ -138,7 +139,7 @@ fn port_of(object: &Value, packet: Packet, field: &str) -> Option<u16> {
 }
 
 fn pod_at(world: &World, address: IpAddr) -> Option<&Value> {
-    world.all(Resource::Pods).find(|pod| parse_all(pod, "addresses").contains(&address))
+    world.all(Resource::Pods).find(|pod| parse_all(ListOf::of(&pod["addresses"])).contains(&address))
 }
 
 fn selects(selector: &Value, object: &Value) -> bool {

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use api_json::{Value, json};
 use api_kinds::networking::cidr::{IpNet, parse_all};
+use api_types::{ListOf, View};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use server_rule_planner::{Attachment, Dataplane, LocalNode, Name, Resource};
@@ -82,8 +83,11 @@ impl World {
     pub fn dataplane(&self) -> Dataplane {
         let mut dataplane = new_dataplane();
         self.objects.iter().for_each(|((resource, _), object)| dataplane.apply(*resource, object));
-        let attach =
-            |pod| Attachment { pod: Name::of(pod), addresses: parse_all(pod, "addresses"), host_ports: Vec::new() };
+        let attach = |pod| Attachment {
+            pod: Name::of(pod),
+            addresses: parse_all(ListOf::of(&pod["addresses"])),
+            host_ports: Vec::new(),
+        };
         dataplane.set_attachments(self.all(Resource::Pods).filter(|pod| pod["nodeName"] == "n1").map(attach).collect());
         dataplane
     }
