@@ -1,6 +1,5 @@
 //! Field paths (`field.Path`), and helpers that read and default the fields of an object.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use api_json::Value;
@@ -84,11 +83,6 @@ pub fn items<'a>(value: &'a Value, name: &str) -> &'a [Value] {
     value.get(name).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// The items of a list field by their names. Of several with one name the first counts.
-pub fn by_name<'a>(value: &'a Value, name: &str) -> BTreeMap<&'a str, &'a Value> {
-    items(value, name).iter().rev().map(|item| (text(item, "name"), item)).collect()
-}
-
 /// The entries of a map field; none when it is absent.
 pub fn entries<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
     value.get(name).and_then(Value::as_object).into_iter().flatten().map(|(key, value)| (key.as_str(), value))
@@ -118,15 +112,6 @@ pub fn has(value: &Value, name: &str) -> bool {
     value.get(name).is_some_and(|v| !v.is_null())
 }
 
-/// Sets a field that is absent.
-pub fn default(value: &mut Value, name: &str, make: impl FnOnce() -> Value) {
-    if let Value::Object(map) = value
-        && map.get(name).is_none_or(Value::is_null)
-    {
-        map.insert(name.to_owned(), make());
-    }
-}
-
 /// Sets a text field that is absent or empty.
 pub fn default_text(value: &mut Value, name: &str, text: &str) {
     if let Value::Object(map) = value
@@ -146,24 +131,6 @@ pub fn set(value: &mut Value, name: &str, to: Value) {
 /// Removes a field, and keeps the order of the others.
 pub fn remove(value: &mut Value, name: &str) -> Option<Value> {
     value.as_object_mut().and_then(|map| map.remove(name))
-}
-
-/// A field that is there, to be changed.
-pub fn part<'a>(value: &'a mut Value, name: &str) -> Option<&'a mut Value> {
-    value.get_mut(name).filter(|v| !v.is_null())
-}
-
-/// The items of a list field, to be changed.
-pub fn each_mut<'a>(value: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
-    value.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten()
-}
-
-/// Gives a field the value that it has in another object, or removes it when that has none.
-pub fn copy(value: &mut Value, from: &Value, name: &str) {
-    match from.get(name) {
-        Some(wanted) => set(value, name, wanted.clone()),
-        None => drop(remove(value, name)),
-    }
 }
 
 #[cfg(test)]
