@@ -133,3 +133,8 @@ macro_rules! enumeration {
         impl $crate::Assign<Self> for $name {}
     };
 }
+
+/// Declares what fields of a type can be set to.
+macro_rules! assignable {
+    ($($field:ty: $($source:ty),+;)*) => { $($(impl $crate::Assign<$field> for $source {})+)* };
+}

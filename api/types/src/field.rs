@@ -1,15 +1,11 @@
 //! Fields as values, the types that fields have, and what may be assigned to each.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use api_json::{Text, ToValue, Value};
-
-use crate::quantity::Quantity;
-use crate::{Amount, IntOrString, ListOf, MapOf, Time, View};
 
 /// A field of the struct `S` that holds a `T`, as `PodSpec::NODE_NAME`.
 pub struct Field<S, T> {
@@ -56,7 +52,7 @@ pub trait Type: 'static {
     fn read(value: &Value) -> Self::Read<'_>;
 }
 
-/// An enum of strings. A text that is none of its values reads as `None`; [`View::text`] gives it as it is.
+/// An enum of strings. A text that is none of its values reads as `None`; [`View::text`](crate::View::text) gives it as it is.
 pub trait Enum: Type + Copy {
     /// All values, in the order of the alphabet.
     const NAMES: &'static [&'static str];
@@ -83,15 +79,6 @@ types! {
     Value => &'a Value, |value| value;
 }
 
-impl<V: View> Type for V {
-    type Read<'a> = &'a V;
-
-    #[inline(always)]
-    fn read(value: &Value) -> &V {
-        V::of(value)
-    }
-}
-
 /// What a field of the type `T` can be set to.
 #[diagnostic::on_unimplemented(message = "a field of the type `{T}` cannot be set to a `{Self}`")]
 pub trait Assign<T>: ToValue {}
@@ -106,19 +93,12 @@ impl ToValue for Null {
     }
 }
 
-macro_rules! assignable {
-    ($($field:ty: $($source:ty),+;)*) => { $($(impl Assign<$field> for $source {})+)* };
-}
-
 assignable! {
     String: str, String, Text, IpAddr, Ipv4Addr, Ipv6Addr;
     bool: bool;
     i64: i8, i16, i32, i64, isize, u8, u16, u32, u64, usize;
     f64: f64;
     Value: Value;
-    Time: str, String;
-    Amount: str, String, Quantity;
-    IntOrString: str, String, i32, i64, u16, u32;
 }
 
 impl<T> Assign<T> for Null {}
@@ -128,8 +108,3 @@ impl<T, V: Assign<T> + ?Sized> Assign<T> for &mut V {}
 impl<T, V: Assign<T> + ?Sized> Assign<T> for Box<V> {}
 impl<T, V: Assign<T> + ?Sized> Assign<T> for Arc<V> {}
 impl<T, V: Assign<T> + ToOwned + ?Sized> Assign<T> for Cow<'_, V> {}
-impl<T, V: Assign<T>> Assign<ListOf<T>> for [V] {}
-impl<T, V: Assign<T>, const N: usize> Assign<ListOf<T>> for [V; N] {}
-impl<T, V: Assign<T>> Assign<ListOf<T>> for Vec<V> {}
-impl<T, V: Assign<T>> Assign<ListOf<T>> for BTreeSet<V> {}
-impl<T, K: AsRef<str>, V: Assign<T>> Assign<MapOf<T>> for BTreeMap<K, V> {}

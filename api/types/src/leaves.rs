@@ -78,3 +78,9 @@ impl IntOrString {
         self.0.as_str()
     }
 }
+
+assignable! {
+    Time: str, String;
+    Amount: str, String, Quantity;
+    IntOrString: str, String, i32, i64, u16, u32;
+}

@@ -1,5 +1,6 @@
 //! The view of a list.
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 use std::slice;
@@ -148,6 +149,11 @@ impl<'a, T: View> IntoIterator for &'a mut ListOf<T> {
         self.iter_mut()
     }
 }
+
+impl<T, V: Assign<T>> Assign<ListOf<T>> for [V] {}
+impl<T, V: Assign<T>, const N: usize> Assign<ListOf<T>> for [V; N] {}
+impl<T, V: Assign<T>> Assign<ListOf<T>> for Vec<V> {}
+impl<T, V: Assign<T>> Assign<ListOf<T>> for BTreeSet<V> {}
 
 /// An iterator over the items of a list.
 pub struct Items<'a, T>(slice::Iter<'a, Value>, PhantomData<T>);

@@ -1,5 +1,7 @@
 //! The view of a map from strings: labels, annotations, resources.
 
+use std::collections::BTreeMap;
+
 use api_json::{Map, Text, Value};
 
 use crate::view::{fields_mut, or_default, present_mut};
@@ -101,3 +103,5 @@ impl<T: Type, K: AsRef<str>, V: Assign<T>> FromIterator<(K, V)> for MapOf<T> {
         map
     }
 }
+
+impl<T, K: AsRef<str>, V: Assign<T>> Assign<MapOf<T>> for BTreeMap<K, V> {}

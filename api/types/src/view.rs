@@ -120,6 +120,15 @@ pub trait View: Transparent + Assign<Self> + Default + Clone + PartialEq + 'stat
     }
 }
 
+impl<V: View> Type for V {
+    type Read<'a> = &'a V;
+
+    #[inline(always)]
+    fn read(value: &Value) -> &V {
+        V::of(value)
+    }
+}
+
 // The accessors of thousands of fields end in these functions. They are not generic, so they are compiled once.
 
 pub(crate) fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
