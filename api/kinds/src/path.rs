@@ -1,9 +1,10 @@
 //! Field paths (`field.Path`), and helpers that read and default the fields of an object.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use api_json::Value;
-use api_types::Field;
+use api_types::{Field, ListOf, View};
 
 /// A place in an object: `spec.containers[0].resources.limits[cpu]`. A chain on the stack, so that naming a place costs
 /// nothing until a finding is made there.
@@ -81,6 +82,11 @@ pub fn text<'a>(value: &'a Value, name: &str) -> &'a str {
 /// The items of a list field; none when it is absent.
 pub fn items<'a>(value: &'a Value, name: &str) -> &'a [Value] {
     value.get(name).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+/// The items of a list by their names. Of several with one name the first counts.
+pub(crate) fn by_name<T: View>(list: &ListOf<T>, name: Field<T, String>) -> BTreeMap<&str, &T> {
+    list.iter().rev().map(|item| (item.get(name), item)).collect()
 }
 
 /// The entries of a map field; none when it is absent.

@@ -10,8 +10,9 @@ use api_types::core::{
 use api_types::{Field, ListOf, View};
 
 use super::field_formats::port_number;
+use super::requests::is_sidecar;
 use super::volumes::Volumes;
-use super::{env, is_sidecar, mounts, probes, resources, security};
+use super::{env, mounts, probes, resources, security};
 use crate::findings::Findings;
 use crate::names;
 use crate::validation::Cursor;

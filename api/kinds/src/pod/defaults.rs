@@ -13,7 +13,7 @@ use api_types::core::{
 };
 use api_types::{MapOf, View, fill, typed};
 
-use super::CONTAINER_LISTS;
+use super::field_formats::CONTAINER_LISTS;
 use super::probes::PROBES;
 use crate::defaults::Defaults;
 use crate::defaults::{canonicalize, canonicalize_list, default_amounts};

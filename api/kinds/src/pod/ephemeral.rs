@@ -5,10 +5,10 @@ use api_json::Value;
 use api_types::View;
 use api_types::core::{EphemeralContainer, Pod, PodSpec};
 
-use super::by_name;
 use crate::Causes;
 use crate::equality::same;
 use crate::kind::bump_generation;
+use crate::path::by_name;
 use crate::strategy::PartialUpdate;
 use crate::validation::findings_of;
 

@@ -1,10 +1,15 @@
-//! Formats of fields that several parts of a pod spec have: ports, relative paths, user ids, pull policies.
+//! Fields that several parts of a pod spec have, and their formats: containers, ports, relative paths, user ids, pull policies.
 
-use api_types::IntOrString;
+use api_types::core::{Container, PodSpec};
+use api_types::{Field, IntOrString, ListOf};
 
 use crate::findings::Findings;
 use crate::names;
 use crate::validation::Cursor;
+
+/// The containers that a pod is created with. Findings come in this order, unless a check says otherwise.
+pub(super) const CONTAINER_LISTS: [Field<PodSpec, ListOf<Container>>; 2] =
+    [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
 
 /// Findings about the number of a port. An absent one is 0.
 pub(crate) fn port_number(port: Cursor<'_, i64>, findings: &mut Findings) {

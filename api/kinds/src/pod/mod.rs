@@ -24,12 +24,10 @@ mod update;
 mod volumes;
 mod warnings;
 
-use std::collections::BTreeMap;
-
 use api_json::Value;
-use api_types::core::{Container, Pod, PodCondition, PodPhase, PodSpec, PodStatus};
+use api_types::core::{Pod, PodCondition, PodPhase, PodSpec, PodStatus};
 use api_types::meta::ObjectMeta;
-use api_types::{AnyCondition, ConditionStatus, Field, ListOf, View, fill, typed};
+use api_types::{AnyCondition, ConditionStatus, View, fill, typed};
 
 pub(crate) use defaults::pod_spec as default_spec;
 pub(crate) use field_formats::{port_number as check_port_number, port_number_or_name as check_port};
@@ -123,19 +121,6 @@ pub static POD: Kind = Kind {
     ..Kind::BASE
 };
 
-/// The containers that a pod is created with. Findings come in this order, unless a check says otherwise.
-const CONTAINER_LISTS: [Field<PodSpec, ListOf<Container>>; 2] = [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
-
-/// The items of a list by their names. Of several with one name the first counts.
-fn by_name<T: View>(list: &ListOf<T>, name: Field<T, String>) -> BTreeMap<&str, &T> {
-    list.iter().rev().map(|item| (item.get(name), item)).collect()
-}
-
-/// Whether an init container runs as long as the pod does.
-fn is_sidecar(container: &Container) -> bool {
-    container.restart_policy() == "Always"
-}
-
 /// A new pod waits for its node; the class of its service is decided here, once.
 fn prepare_create(pod: &mut Value) {
     set_generation(pod, 1);
@@ -170,15 +155,11 @@ fn prepare_status(new: &mut Value, old: &Value) {
 
 /// How long a pod has to end: its own grace; none before it has a node, and none when it has ended already.
 fn grace_period_s(pod: &Pod) -> i64 {
-    if pod.spec().node_name().is_empty() || has_ended(pod.status()) {
+    if pod.spec().node_name().is_empty() || status::has_ended(pod.status()) {
         return 0;
     }
     match pod.spec().termination_grace_period_seconds().unwrap_or(0) {
         ..0 => 1,
         seconds => seconds,
     }
-}
-
-fn has_ended(status: &PodStatus) -> bool {
-    matches!(status.phase(), Some(PodPhase::Failed | PodPhase::Succeeded))
 }

@@ -6,9 +6,11 @@ use api_json::Value;
 use api_types::core::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP, PodStatus};
 use api_types::{ConditionStatus, View};
 
-use super::{by_name, has_ended, is_sidecar};
+use super::requests::is_sidecar;
+use super::status::has_ended;
 use crate::Cell;
 use crate::kind::age;
+use crate::path::by_name;
 use crate::time;
 
 /// What the containers of a pod come to.

@@ -4,7 +4,9 @@ use api_json::Value;
 use api_types::View;
 use api_types::core::{Container, Pod, PodSpec, ResourceRequirements};
 
-use super::{CONTAINER_LISTS, is_sidecar, qos, spec};
+use super::field_formats::CONTAINER_LISTS;
+use super::requests::is_sidecar;
+use super::{qos, spec};
 use crate::Causes;
 use crate::defaults::Defaults;
 use crate::equality::same;

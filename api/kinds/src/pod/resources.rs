@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use api_types::core::{Container, PodResourceClaim, PodSpec, ResourceRequirements};
 use api_types::{Amount, View};
 
-use super::{CONTAINER_LISTS, is_sidecar};
+use super::field_formats::CONTAINER_LISTS;
+use super::requests::container_requests;
 use crate::findings::{Findings, NEGATIVE};
 use crate::names;
 use crate::path::Path;
@@ -17,34 +18,17 @@ pub(super) fn default_pod(spec: &mut PodSpec) {
     if spec.resources().limits().is_empty() && spec.resources().requests().is_empty() {
         return;
     }
+    let of_containers = container_requests(spec);
     for name in ["cpu", "memory"] {
         if spec.resources().requests().contains_key(name) {
             continue;
         }
-        if let Some(sum) = asked(spec, name) {
+        if let Some(sum) = of_containers.get(name) {
             spec.resources_mut().requests_mut().insert(name, sum);
         } else if let Some(limit) = spec.resources().limits().get(name).cloned() {
             spec.resources_mut().requests_mut().insert(name, limit);
         }
     }
-}
-
-/// What the containers of a pod request of a resource, all running at once and the init containers one by one.
-fn asked(spec: &PodSpec, name: &str) -> Option<Quantity> {
-    let request = |container: &Container| container.resources().requests().at(name).quantity();
-    let (mut running, mut most): (Option<Quantity>, Option<Quantity>) = (None, None);
-    for container in spec.init_containers() {
-        let Some(amount) = request(container) else { continue };
-        let with = running.unwrap_or_default().plus(amount);
-        most = most.max(Some(with));
-        if is_sidecar(container) {
-            running = Some(with);
-        }
-    }
-    for amount in spec.containers().iter().filter_map(request) {
-        running = Some(running.unwrap_or_default().plus(amount));
-    }
-    running.max(most)
 }
 
 /// Resources that the API knows by an unqualified name.

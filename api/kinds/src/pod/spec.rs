@@ -5,7 +5,8 @@ use api_types::View;
 use api_types::core::{Container, ContainerPort, Pod, PodOS, PodPhase, PodSpec, ResourceRequirements};
 
 use super::containers::{self, PodScope};
-use super::{CONTAINER_LISTS, dns, resources, scheduling, security, volumes};
+use super::field_formats::CONTAINER_LISTS;
+use super::{dns, resources, scheduling, security, volumes};
 use crate::findings::{Findings, NEGATIVE};
 use crate::meta;
 use crate::validation::{Cursor, findings_of};

@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 
 use api_json::Value;
-use api_types::core::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodIP, PodStatus, RestartPolicy};
+use api_types::core::{
+    Container, ContainerStateTerminated, ContainerStatus, Pod, PodIP, PodPhase, PodStatus, RestartPolicy,
+};
 use api_types::{ListOf, View};
 
-use super::by_name;
 use crate::findings::Findings;
+use crate::path::by_name;
 use crate::validation::{Cursor, findings_of};
 use crate::{Causes, names};
 
@@ -101,6 +103,11 @@ fn primary_address(list: Cursor<'_, ListOf<PodIP>>, pod_ip: &str, findings: &mut
     } else if let Some(first) = list.items().next().filter(|first| first.ip() != pod_ip) {
         findings.invalid(first.at.child(PodIP::IP), first.ip(), "must be equal to `podIP`");
     }
+}
+
+/// Whether the pod is in a final phase.
+pub(super) fn has_ended(status: &PodStatus) -> bool {
+    matches!(status.phase(), Some(PodPhase::Failed | PodPhase::Succeeded))
 }
 
 #[cfg(test)]

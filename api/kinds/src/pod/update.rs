@@ -9,10 +9,11 @@ use api_types::core::{
 };
 use api_types::{Field, ListOf, View};
 
-use super::{CONTAINER_LISTS, by_name};
+use super::field_formats::CONTAINER_LISTS;
 use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
+use crate::path::by_name;
 use crate::validation::{Cursor, findings_of};
 use crate::{Causes, names};
 

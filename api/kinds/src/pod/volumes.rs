@@ -17,13 +17,12 @@ use api_types::core::{
 use api_types::meta::ObjectMeta;
 use api_types::{Field, ListOf, MapOf, View};
 
-use super::by_name;
 use super::env::{FILE_FIELDS, field_ref, resource_ref};
 use super::field_formats::{forbid_backsteps, relative_path};
 use crate::certificates::pod_request;
 use crate::findings::Findings;
 use crate::names;
-use crate::path::Path;
+use crate::path::{Path, by_name};
 use crate::validation::Cursor;
 use crate::{meta, selector, storage};
 

@@ -1,5 +1,6 @@
 //! The pods of an autoscaled workload: whose samples count, and what they request.
 
+use api_kinds::pod::requests::is_sidecar;
 use api_types::ConditionStatus;
 use api_types::core::{Container, Pod, ResourceRequirements};
 
@@ -30,7 +31,7 @@ pub(super) fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Res
     if let (None, Some(whole)) = (container, of(spec.resources())) {
         return Ok(whole);
     }
-    let sidecars = spec.init_containers().iter().filter(|one| one.restart_policy() == "Always");
+    let sidecars = spec.init_containers().iter().filter(|one| is_sidecar(one));
     let missing = |one: &Container| format!("missing request for {resource} in container {} of Pod {name}", one.name());
     let all = spec.containers().iter().chain(sidecars);
     let counted = all.filter(|one| container.is_none_or(|name| one.name() == name));
