@@ -5,6 +5,7 @@ use api_kinds::core::service::SERVICE;
 use api_types::View as _;
 use api_types::core::Service;
 use panic_boundary::Panic;
+use planted_bugs::{Bug, plant};
 use server_controllers::runner::PlanResult;
 use server_controllers::{Change, Controller, Intent, Key, Moment, Now, Plan, Runner, View};
 
@@ -85,12 +86,11 @@ fn panic_in_a_request_sets_its_key_aside() {
 
 #[test]
 fn undecodable_object_holds_back_its_owner_alone() {
-    // No API stores a number as the spec of a template: the view's decoder panics on it.
+    plant(Some(Bug::MarkedObjectsPanic));
     let owner = json!({"apiVersion": "v1", "kind": "Service", "name": "owner", "uid": "owner", "controller": true});
-    let mut set = json!({
-        "metadata": {"namespace": "n", "name": "bad", "uid": "bad", "ownerReferences": [owner]}, "spec": {"template": {"spec": 1}},
-    });
-    let key = "apps/daemonsets/n/bad".to_owned();
+    let set =
+        json!({"metadata": {"namespace": "n", "name": "panic-in-view", "uid": "bad", "ownerReferences": [owner]}});
+    let key = "apps/daemonsets/n/panic-in-view".to_owned();
     let view = view(&[(key.clone(), set.clone()), service("owner", ""), service("other", "")]);
     let warnings = plans("controller-cache", &view);
     assert!(
@@ -99,7 +99,7 @@ fn undecodable_object_holds_back_its_owner_alone() {
     );
     let mut runner = Runner::with_controllers(view, CONTROLLERS);
     assert_eq!(requests(&mut runner, 0, false), ["delete other"]);
-    set["spec"]["template"]["spec"] = json!({});
+    plant(None);
     change(&mut runner, (key, set));
     change(&mut runner, service("owner", ""));
     assert_eq!(requests(&mut runner, 0, false), ["delete owner"]);
