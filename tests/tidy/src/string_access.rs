@@ -7,23 +7,8 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 /// Methods of `Value` and `Map` that take a field's name. Other maps have them too, so only the API's field names count.
 const METHODS: &[&str] = &["get", "get_mut", "remove", "insert", "entry", "contains_key"];
 /// Functions of `api_kinds::path` whose second argument is a field's name.
-const FUNCTIONS: &[&str] = &[
-    "text",
-    "items",
-    "by_name",
-    "entries",
-    "count",
-    "integer",
-    "is_true",
-    "has",
-    "default",
-    "default_text",
-    "set",
-    "remove",
-    "part",
-    "each_mut",
-    "copy",
-];
+const FUNCTIONS: &[&str] =
+    &["text", "items", "entries", "count", "integer", "is_true", "has", "default_text", "set", "remove"];
 /// Words after which a bracket opens an array, and no index.
 const KEYWORDS: &[&str] = &["in", "return", "mut", "else", "match", "if", "let", "for", "break"];
 

@@ -33,13 +33,6 @@ const OTHER_JSON: &[(&str, &str)] = &[
     ("server/node/rule-planner/src/objects/pod.rs", "the reduced pods of /network/pods"),
 ];
 
-const PENDING: &[&str] = &[
-    //
-    //
-    //
-    //
-];
-
 #[test]
 fn no_field_of_a_built_in_kind_is_accessed_by_string() {
     let table = fs::read_to_string(root().join("api/types/tables/definitions.txt")).unwrap();
@@ -59,9 +52,6 @@ fn no_field_of_a_built_in_kind_is_accessed_by_string() {
             checked.insert(directory);
             let accesses = accesses_by_string(&fs::read_to_string(file).unwrap(), &fields);
             match (OTHER_JSON.iter().any(|(other, _)| path == *other), accesses.is_empty()) {
-                (false, false) if PENDING.iter().any(|pending| path.starts_with(pending)) => {
-                    println!("{}: {}: {}", path.display(), accesses.len(), accesses[..accesses.len().min(4)].join(" "));
-                }
                 (false, false) => findings.push(format!("{}: {}", path.display(), accesses.join(" "))),
                 (true, true) => findings.push(format!("{} needs no exception", path.display())),
                 _ => {}
