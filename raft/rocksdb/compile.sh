@@ -20,24 +20,29 @@ flags=(-std=c++20 -O1 -finline-small-functions -findirect-inlining -fPIC -w -DND
 # `sources` names the crate. Cargo downloads it where it is not there, and says where that is.
 manifest=$("${CARGO:-cargo}" metadata --manifest-path sources/Cargo.toml --locked --format-version 1 \
   --filter-platform "$(uname -m)-unknown-linux-gnu" |
-  grep -oE '"manifest_path":"[^"]*/librocksdb-sys-[^"/]*/Cargo.toml"' | cut -d '"' -f 4)
+  grep -oE '"manifest_path":"[^"]*/librocksdb-sys[^"/]*/Cargo.toml"' | cut -d '"' -f 4) ||
+  { echo "RocksDB's sources are out of reach. For a build without a network, vendor with ./x vendor." >&2; exit 1; }
 rocksdb=$(dirname "$manifest")
 
 compiler=${CXX:-g++}
-key=$(printf '%s\n' "$(basename "$rocksdb")" "$("$compiler" --version | head -n 1)" "${flags[@]}" | sha256sum | cut -c 1-16)
+key=$({ cat compile.sh sources/Cargo.lock; "$compiler" --version; uname -m; } | sha256sum | cut -c 1-16)
 out=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/rocksdb-$key
 mkdir -p "$out"
 cp "$rocksdb/rocksdb/include/rocksdb/c.h" "$out/c.h"
 # The linker finds it here before the shared one: the binary then holds what it uses of it, and no more.
 libstdcxx=$("$compiler" -print-file-name=libstdc++.a)
 if [ -f "$libstdcxx" ]; then ln -sf "$libstdcxx" "$out/libstdc++.a"; fi
-exec 9>"$out/lock"
-flock 9 # two builds at once share one result
+exec {lock}>"$out/lock" # no fixed number: cargo's job slots may have it
+flock "$lock" # two builds at once share one result
 if [ -f "$out/librocksdb.a" ]; then echo "$out"; exit 0; fi
 
 work=$(mktemp -d "$out/build.XXXXXX")
 trap 'rm -rf "$work"' EXIT
-grep -v '^util/build_version.cc$' "$rocksdb/rocksdb_lib_sources.txt" | grep '\.cc$' >"$work/sources"
+# What Trireme never calls is left out; the linker names a function that is missed.
+unused='^(util/build_version|tools/|test_util/transaction|db/(experimental|repair)|table/(sst_file_(dumper|reader)|external_table)'
+unused+='|utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|debug|env_mirror|fault_injection|option_change|persistent_cache'
+unused+='|secondary_index|simulator_cache|sorted_run|transactions/(lock|optimistic|pessimistic|transaction|write)))'
+grep -vE "$unused" "$rocksdb/rocksdb_lib_sources.txt" | grep '\.cc$' >"$work/sources"
 
 # Four contiguous parts. The weights were measured: equal shares of bytes differ threefold in compile time.
 (cd "$rocksdb/rocksdb" && xargs -a "$work/sources" wc -c) | awk -v work="$work" '
