@@ -4,6 +4,8 @@ set -euo pipefail
 cd "$(dirname "$0")"
 here=$PWD
 binary=target/release/trireme
+# A copy of the dev profile's binary, from `up --dev` until the next `up` without it. Tests leave one with planted bugs in target/debug.
+dev_binary=target/dev/trireme
 # containerd, runc and nft for `up --containers`, where the machine has none of its own.
 node_tools=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/node-tools
 PATH=$node_tools/bin:$PATH
@@ -38,12 +40,13 @@ libclang() {
   done
 }
 
+rust_version=$(sed -nE 's/^rust-version = "([0-9.]+)"/\1/p' Cargo.toml)
+
 rust_is_new_enough() {
   has cargo && has rustc || return 1
-  local have want
+  local have
   have=$(rustc --version | sed -E 's/^rustc ([0-9]+\.[0-9]+).*/\1/')
-  want=$(sed -nE 's/^rust-version = "([0-9.]+)"/\1/p' Cargo.toml)
-  [ "$(printf '%s\n%s\n' "$want" "$have" | sort -V | head -n 1)" = "$want" ]
+  [ "$(printf '%s\n%s\n' "$rust_version" "$have" | sort -V | head -n 1)" = "$rust_version" ]
 }
 
 ensure_toolchain() {
@@ -55,9 +58,13 @@ ensure_toolchain() {
   [ -n "${LIBCLANG_PATH:-}" ] || [ -n "$(libclang | head -n 1)" ] || missing+=(libclang-dev)
   [ ${#missing[@]} = 0 ] || apt "${missing[@]}"
   if ! rust_is_new_enough; then
-    if has rustup; then rustup toolchain install stable --profile minimal -c rustfmt -c clippy >&2 && rustup default stable >&2
+    if has rustup; then
+      # For this command only: the user's default toolchain stays as it is.
+      export RUSTUP_TOOLCHAIN=$rust_version
+      rustup toolchain list | grep -qF "$rust_version-" ||
+        rustup toolchain install "$rust_version" --no-self-update --profile minimal -c rustfmt -c clippy >&2
     else apt rustc-web cargo-web; fi
-    rust_is_new_enough || die "Rust $(sed -nE 's/^rust-version = "(.*)"/\1/p' Cargo.toml) or newer is needed: see https://rustup.rs"
+    rust_is_new_enough || die "Rust $rust_version or newer is needed: see https://rustup.rs"
   fi
 }
 
@@ -105,10 +112,35 @@ compile() {
 
 build() { compile --release -p trireme; }
 
+# A cluster that runs an older build is stopped, so that `up` starts it again with this one. Its data stay.
+build_dev() {
+  compile -p trireme
+  binary=$dev_binary
+  [ target/debug/trireme -ef "$binary" ] && return
+  mkdir -p "${binary%/*}"
+  ln -f target/debug/trireme "$binary"
+  local directory=()
+  while [ $# -gt 0 ]; do
+    case $1 in --dir) directory=("${@:1:2}") ;; --dir=*) directory=("$1") ;; esac
+    shift
+  done
+  "$binary" local down "${directory[@]}" >/dev/null 2>&1 || true
+}
+
+# Programs of tests are not optimised.
+wrap_rustc() {
+  export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
+  # Futures that are not optimised need more stack.
+  export RUST_MIN_STACK=$((16 << 20))
+}
+
 # ---------------------------------------------------------------- commands
 
-cmd_up() { ## up [--masters N] [--nodes N] [--containers] [--dir D] [--base-port P] [--store-only [https]]: build, start a cluster, wait until it serves
-  build
+cmd_up() { ## up [--dev] [--masters N] [--nodes N] [--containers] [--dir D] [--base-port P] [--store-only [https]]: build, start a cluster, wait until it serves; --dev builds incrementally, and restarts a cluster of an older build
+  local argument rest=() is_dev=
+  for argument; do if [ "$argument" = --dev ]; then is_dev=1; else rest+=("$argument"); fi; done
+  set -- "${rest[@]}"
+  if [ -n "$is_dev" ]; then build_dev "$@"; else build; rm -f "$dev_binary"; fi
   if [[ " $* " = *' --containers '* ]] && ! { has containerd && has ctr && has runc && has nft; }; then
     say "unpacking containerd, runc and nft into $node_tools"
     deploy/node-tools.sh "$node_tools"
@@ -138,20 +170,17 @@ cmd_renew() { ## renew: issue all certificates anew, while the cluster runs
   need_binary; "$binary" local renew "$@"; }
 cmd_logs() { ## logs NAME [-f]: the log of one process
   need_binary; "$binary" local logs "$@"; }
-need_binary() { [ -x "$binary" ] || build; }
+need_binary() { if [ -x "$dev_binary" ]; then binary=$dev_binary; elif [ ! -x "$binary" ]; then build; fi; }
 
 cmd_build() { ## build: the release binary, target/release/trireme
   build; say "built $binary"; }
 
-# Whatever is built beside trireme shares its choice of features (tests/features), and compiles nothing twice.
-tested=(--release -p trireme -p tests-bench -p jepsen)
+cmd_vendor() { ## vendor [DIRECTORY]: `cargo vendor`, with RocksDB's sources: all that a build without a network needs
+  ensure_toolchain; cargo vendor --locked --sync raft/rocksdb/sources/Cargo.toml "$@"; }
 
-# With the planted bugs in crates of ours, compiled lightly and once for simulator and black box; what they stand on is as before.
-planted=(--release -p trireme -p tests-sim --features "trireme/planted-bugs,tests-sim/planted-bugs")
-for crate in raft-{state,log,backup,node} api-rest server-{controllers,pod-planner,manager,scheduler,etcd} trireme \
-  trireme-{admin,agent,api-port,backup,endpoints,etcd-port,grpc,join,local,master,outbound,pki,ui}; do
-  planted+=(--config "profile.release.package.$crate.opt-level=1" --config "profile.release.package.$crate.debug=false")
-done
+# One build serves all tests: a planted bug sleeps unless a variable names it.
+tested=(--workspace --features "trireme/planted-bugs,tests-sim/planted-bugs")
+hunt_planted=(env "TRIREME_BIN=$here/target/debug/trireme" target/debug/chaos --planted)
 
 # What tests need from the distribution: a program or a file, and its package. tests/suite/tools.py brings the rest.
 python_packages=(python3:python3 '/usr/lib/python3*/ensurepip:python3-venv')
@@ -185,32 +214,29 @@ step() { tests/suite/suite.py step "$@"; }
 cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=true a skip is a failure
   ensure_toolchain
   test_tools "${test_packages[@]}"
-  compile "${tested[@]}"
+  build
+  wrap_rustc
+  compile "${tested[@]}" --bins --tests
   TRIREME_TEST_RESULTS=$(mktemp)
   trap 'rm -f "$TRIREME_TEST_RESULTS"' EXIT
-  export TRIREME_TEST_RESULTS TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
+  export TRIREME_TEST_RESULTS
   [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
 
-  # Futures that are not optimised need more stack.
-  RUST_MIN_STACK=$((16 << 20)) step "the tests of all crates" cargo test --release --locked --workspace "$@"
-  step "planted bugs in the simulator" cargo test --locked "${planted[@]}" --test planted -- --nocapture
-
+  step "the tests of all crates" cargo test --locked "${tested[@]}" "$@"
   step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
-  step "the instructions of a create, stage by stage" target/release/tests-bench instructions
-  step "ten power failures of a whole cluster under load" target/release/tests-bench crash --crashes 10 --check
+  step "the instructions of a create, stage by stage" target/debug/tests-bench instructions
+  step "ten power failures of a whole cluster under load" target/debug/tests-bench crash --crashes 10 --check
   step "real containers and their network, on two nodes" tests/machines/main.py test
-  step "half a minute of faults on three masters, and half a minute on five" target/release/chaos --minutes 1 --seed 1
-  step "planted bugs in the black box" ./x planted
+  step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --minutes 1 --seed 1
+  step "planted bugs in the black box" "${hunt_planted[@]}"
   tests/suite/suite.py report
 }
 
 cmd_planted() { ## planted: bugs planted on purpose, and how long the black box takes to find each
   ensure_toolchain
   chaos_tools
-  compile "${planted[@]}" --bin trireme
-  cp --remove-destination "$binary" "$binary-planted"
-  compile "${tested[@]}"
-  TRIREME_BIN=$here/$binary-planted target/release/chaos --planted
+  compile -p trireme -p jepsen --features trireme/planted-bugs
+  "${hunt_planted[@]}"
 }
 
 cmd_verify() { ## verify: formatting, lints, the tree's own rules, licences; never writes
@@ -218,8 +244,8 @@ cmd_verify() { ## verify: formatting, lints, the tree's own rules, licences; nev
   cargo fmt --all --check
   ensure_packages "${python_packages[@]}" shellcheck:shellcheck
   tests/suite/lint.py
-  cargo clippy --release --locked --workspace --all-targets --quiet -- -D warnings
-  cargo test --release --locked --quiet -p tests-tidy
+  cargo clippy --locked --workspace --all-targets --quiet -- -D warnings
+  cargo test --locked --quiet -p tests-tidy
   ensure_cargo_deny
   cargo deny --locked check --hide-inclusion-graph licenses bans sources
   # Advisories come from a database on the network, which a build machine may not reach.
@@ -229,14 +255,15 @@ cmd_verify() { ## verify: formatting, lints, the tree's own rules, licences; nev
 
 cmd_fix() { ## fix: format, and apply what clippy can mend
   ensure_toolchain
-  cargo clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged --quiet || true
+  cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet || true
   cargo fmt --all
 }
 
 cmd_bench() { ## bench failover|crash|rolling|api|instructions|code-order|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
   if [ "${1:-}" = node ]; then build; exec tests/machines/node_bench.py "${@:2}"; fi
-  compile "${tested[@]}"
+  build
+  compile --release -p tests-bench
   target/release/tests-bench "$@"
 }
 
@@ -248,12 +275,12 @@ cmd_machines() { ## machines test|conformance|up|in|kill|start|images|down: two 
 }
 
 cmd_sim() { ## sim [--shipped] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown
-  compile --release -p trireme -p tests-sim --bin sim
+  compile --release -p tests-sim --bin sim
   target/release/sim "$@"
 }
 
 cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT]: wrong, extreme and large values in every field, parameter and header
-  compile --release -p trireme -p tests-sweep --bin sweep
+  compile --release -p tests-sweep --bin sweep
   target/release/sweep "$@"
 }
 
@@ -280,7 +307,8 @@ chaos_tools() {
 cmd_chaos() { ## chaos [nodes] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose]: real processes under real faults, judged
   chaos_tools
   if [ "${1:-}" = nodes ]; then build; exec tests/machines/node_faults.py "${@:2}"; fi
-  compile "${tested[@]}"
+  build
+  compile --release -p jepsen
   target/release/chaos "$@"
 }
 
@@ -302,12 +330,15 @@ cmd_image() { ## image [TAG]: the container images (trireme:dev, and trireme:dev
 }
 
 cmd_cargo() { ## cargo …: cargo, once what it needs is installed
-  ensure_toolchain; cargo "$@"; }
+  ensure_toolchain; wrap_rustc; cargo "$@"; }
 
 cmd_help() { ## help: this list
   printf 'Usage: ./x COMMAND\n\n'
   sed -nE 's/^cmd_[a-z]+\(\) \{ ## (.*)$/  \1/p' "$here/x"
 }
+
+# A clean checkout is built once: what incremental builds keep would only cost time.
+[ "${CI:-}" != true ] || export CARGO_INCREMENTAL=0
 
 command=${1:-help}
 shift || true

@@ -1,42 +1,19 @@
-//! One choice of features for what the product and the tests share, so that cargo compiles it once.
+//! What only tests need stays out of the product.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-/// Feature sets by package and version, as cargo resolves the selection. One package can have two: one for build scripts.
-type Choices = BTreeMap<String, BTreeSet<String>>;
-
-fn choices(selection: &[&str]) -> Choices {
+#[test]
+fn the_product_is_built_without_features_of_tests() {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--offline", "--locked", "--prefix", "none", "--no-dedupe", "--format", "{p}|{f}"])
-        .args(selection)
+        .args(["tree", "--offline", "--locked", "--prefix", "none", "--format", "{p}|{f}"])
+        .args(["-p", "trireme", "--edges", "normal"])
         .current_dir(tests_tidy::root())
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let mut choices = Choices::new();
-    let text = String::from_utf8(output.stdout).expect("cargo prints UTF-8");
-    for line in text.lines().filter(|line| !line.is_empty()) {
-        let (package, features) = line.split_once('|').expect("package|features");
-        choices.entry(package.replace(" (proc-macro)", "")).or_default().insert(features.to_owned());
+    let tree = String::from_utf8(output.stdout).expect("cargo prints UTF-8");
+    for (package, feature) in [("tokio v", "test-util"), ("planted-bugs v", "active")] {
+        let line = tree.lines().find(|line| line.starts_with(package)).expect("a dependency of the product");
+        assert!(!line.split(['|', ',', ' ']).any(|word| word == feature), "{line}");
     }
-    choices
-}
-
-#[test]
-fn the_product_and_the_tests_choose_the_same_features() {
-    let product = choices(&["-p", "trireme", "--edges", "normal,build"]);
-    let everything = choices(&["--workspace", "--edges", "normal,build,dev"]);
-    assert!(product.len() > 100, "cargo tree says little of the product: {product:#?}");
-    let mut findings = Vec::new();
-    for (package, sets) in &product {
-        let wanted = &everything[package];
-        for set in sets.difference(wanted) {
-            findings.push(format!("{package}: the product has [{set}], the workspace {wanted:?}"));
-        }
-    }
-    assert!(
-        findings.is_empty(),
-        "these are compiled twice; name their features in tests/features/Cargo.toml: {findings:#?}"
-    );
 }

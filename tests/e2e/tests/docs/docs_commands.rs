@@ -24,7 +24,7 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
         "chaos" => Some((beside("chaos"), Vec::new())),
         "sim" | "sweep" => Some((beside(command), Vec::new())),
         "build" | "test" | "verify" | "fix" | "planted" | "fuzz" | "charts" | "image" | "conformance" | "cargo"
-        | "help" => None,
+        | "vendor" | "help" => None,
         local => Some((binary(), vec!["local".to_owned(), local.to_owned()])),
     }
 }
@@ -64,6 +64,8 @@ fn check(at: &str, line: &str) {
         "./x" => {
             let Some(command) = words.first().cloned() else { return };
             assert!(script.contains(&format!("cmd_{command}()")), "{at}: there is no ./x {command}");
+            // The script takes this option for itself.
+            words.retain(|word| command != "up" || word != "--dev");
             if let Some((program, before)) = program_of(&command, words.get(1).map(String::as_str)) {
                 check_help(at, &program, &[before, words[1..].to_vec()].concat());
             }

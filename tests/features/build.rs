@@ -1,3 +1,0 @@
-//! Nothing to do: without a build script cargo would not look at [build-dependencies].
-
-fn main() {}
