@@ -6,6 +6,7 @@ use api_types::meta::PartialObjectMetadata;
 
 use crate::Causes;
 use crate::equality::same;
+use crate::features::FeatureGates;
 use crate::names::NameRule;
 
 /// A kind in one version. A built-in one is a `pub static` in a file of its own, listed in [`crate::registry`]; a custom one comes
@@ -116,6 +117,10 @@ pub struct Subresource {
 pub struct Strategy {
     /// Fills in defaults (Kubernetes' `SetDefaults_*`). Idempotent.
     pub default: fn(&mut Value),
+    /// Before `prepare_…`, of any subresource: drops the fields whose gates are off, unless the old object uses them.
+    pub drop_disabled: fn(new: &mut Value, old: Option<&Value>, gates: &FeatureGates),
+    /// Findings that depend on gates, about a create or an update through the main resource.
+    pub validate_gated: fn(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes,
     /// Before a create is validated: drop status, set `metadata.generation` …
     pub prepare_create: fn(&mut Value),
     /// Before an update through the main resource: keep the old status, bump `metadata.generation` when the spec changed …
@@ -164,6 +169,8 @@ impl Strategy {
     /// A kind without defaults, status or rules of its own.
     pub const PLAIN: Self = Self {
         default: |_| {},
+        drop_disabled: |_, _, _| {},
+        validate_gated: |_, _, _| Causes::new(),
         prepare_create: |_| {},
         prepare_update: |_, _| {},
         prepare_status: |_, _| {},

@@ -17,6 +17,7 @@ pub mod certificates;
 pub mod core;
 mod defaults;
 pub mod equality;
+pub mod features;
 pub mod findings;
 pub mod flow_control;
 pub mod kind;
@@ -42,4 +43,5 @@ pub mod warnings;
 
 pub use api_types::{quantity, time};
 pub use cause::{Cause, Causes, Reason};
+pub use features::{FeatureGates, Gate};
 pub use kind::{Cell, Column, Conversion, Kind, Scope, Strategy, Subresource};

@@ -1,8 +1,9 @@
 //! The API of one member: what all requests share.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
+use api_schema::openapi::SwaggerFragment;
 use raft_state::store::Store;
 
 use crate::audit::buffer::AuditBuffer;
@@ -29,6 +30,8 @@ pub struct Api {
     pub(crate) pods_by_node: LazyIndex<PodsByNode>,
     /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
     pub(crate) bootstrapped: AtomicBool,
+    /// The part of `/openapi/v2` about the built-in kinds that are served, written on first use.
+    pub(crate) builtin_swagger: Arc<OnceLock<SwaggerFragment>>,
     pub(crate) quota_queues: QuotaQueues,
     pub(crate) tenants: Tenants,
 }
@@ -48,6 +51,7 @@ impl Api {
             watch_index: WatchIndex::default(),
             pods_by_node: LazyIndex::default(),
             bootstrapped: AtomicBool::new(false),
+            builtin_swagger: Arc::default(),
             quota_queues: QuotaQueues::default(),
             tenants: Tenants::default(),
         })

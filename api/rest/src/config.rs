@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api_kinds::Kind;
+use api_kinds::features::{FeatureGates, RuntimeConfig};
 use api_kinds::networking::cidr::IpNet;
 use raft_state::Keyring;
 
@@ -23,6 +25,10 @@ pub struct Config {
     pub access: AccessOptions,
     /// The cluster's authority, PEM.
     pub ca_pem: String,
+    /// The feature gates.
+    pub gates: FeatureGates,
+    /// The built-in versions and resources that clients are served. Controllers in process reach all of them.
+    pub runtime_config: RuntimeConfig,
     /// The admission plugins that are enabled.
     pub admission: api_admission::Chain,
     /// Whether every member can apply a command that writes several objects.
@@ -52,6 +58,8 @@ impl Config {
             issuer: Issuer::default(),
             access: AccessOptions::default(),
             ca_pem,
+            gates: FeatureGates::default(),
+            runtime_config: RuntimeConfig::default(),
             admission: api_admission::Chain::default(),
             all_know_atomic_writes: Arc::new(|| true),
             dialer: Arc::new(NoNetwork),
@@ -65,6 +73,11 @@ impl Config {
             node_ports: (30_000, 32_767),
             request_timeout: Duration::from_secs(60),
         }
+    }
+
+    /// Whether clients are served a built-in kind.
+    pub(crate) fn serves(&self, kind: &Kind) -> bool {
+        self.runtime_config.serves(kind, &self.gates)
     }
 
     /// The random suffix of a generated name, of Kubernetes' alphabet.

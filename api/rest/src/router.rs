@@ -71,7 +71,7 @@ async fn dispatch(
     if let Some(remote) = aggregation::for_path(&api, path) {
         return Box::pin(remote.proxy(&api, &identity, request)).await;
     }
-    if let Some(route) = connect::Route::parse(path) {
+    if let Some(route) = connect::Route::parse(path).filter(|route| api.config.serves(route.kind)) {
         let context = context(&api, identity, route.kind, route.namespace, &Query::default(), "");
         return Box::pin(connect::serve(&api, &context, route, request)).await;
     }
@@ -83,7 +83,9 @@ async fn dispatch(
         }
         return Box::pin(document(&api, path, request)).await;
     };
-    if review::serves(&resource) {
+    if review::serves(&resource)
+        && api.config.runtime_config.serves_resource(resource.group, resource.version, resource.plural)
+    {
         if request.method() != Method::POST {
             return Err(Status::method_not_allowed());
         }
@@ -92,7 +94,7 @@ async fn dispatch(
         return review::answer(&api, &identity, &resource, &body).await;
     }
     let Some((kind, custom)) = custom::resolve(&api, &resource).await? else {
-        return if discovery::is_builtin_group(resource.group) {
+        return if discovery::is_builtin_group(&api.config, resource.group) {
             Err(Status::no_such_path())
         } else {
             Ok(no_such_page())

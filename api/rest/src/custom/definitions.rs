@@ -49,7 +49,7 @@ pub(crate) async fn resolve(
     resource: &Resource<'_>,
 ) -> Result<Option<(&'static Kind, Option<CustomVersion>)>, Status> {
     if let Some(kind) = resource.kind() {
-        return Ok(Some((kind, None)));
+        return Ok(api.config.serves(kind).then_some((kind, None)));
     }
     let mut found = by_resource(&api.store.snapshot(), resource);
     if found.is_none() && resource.group.contains('.') {

@@ -14,7 +14,7 @@ use raft_state::Snapshot;
 use raft_state::store::ReadLevel;
 
 use crate::aggregation::{RemoteApi, RemoteDocument, remote_apis};
-use crate::{Api, custom};
+use crate::{Api, Config, custom};
 
 /// Virtual kinds that only take POST, answered by [`crate::handlers::review`]: group, version, plural, kind, and whether they are
 /// namespaced.
@@ -90,16 +90,16 @@ pub(super) fn builtin_kinds() -> impl Iterator<Item = &'static Kind> {
     KINDS.iter().copied().chain(REVIEW_KINDS.iter())
 }
 
-/// Whether a group has built-in kinds.
-pub(crate) fn is_builtin_group(group: &str) -> bool {
-    builtin_kinds().any(|kind| kind.group == group)
+/// Whether built-in kinds are served in a group.
+pub(crate) fn is_builtin_group(config: &Config, group: &str) -> bool {
+    builtin_kinds().any(|kind| kind.group == group && config.serves(kind))
 }
 
 /// All groups, in the order in which clients resolve ambiguous names. Nothing is kept: the work is a pointer for each kind.
 pub(super) async fn groups(api: &Api) -> Vec<Group> {
     let newest = api.store.read(ReadLevel::Linearizable, Instant::now() + QUORUM_PATIENCE).await;
     let snapshot = newest.unwrap_or_else(|_| api.store.snapshot());
-    let mut builder = local(&snapshot);
+    let mut builder = local(&api.config, &snapshot);
     for remote in remote_apis(&snapshot) {
         let version = builder.version(&remote.group, &remote.version, remote.group_priority);
         *version = GroupVersion { name: remote.version.clone(), remote: Some(remote), ..GroupVersion::default() };
@@ -119,15 +119,15 @@ pub(super) async fn fetch_remote(api: &Api, groups: &mut [Group], document: Remo
 }
 
 /// One kind of each version that masters serve themselves, with the priorities of its group and its version.
-pub(crate) fn local_versions(snapshot: &Snapshot) -> Vec<(&'static Kind, i64, i64)> {
-    versions(&local(snapshot).sorted())
+pub(crate) fn local_versions(config: &Config, snapshot: &Snapshot) -> Vec<(&'static Kind, i64, i64)> {
+    versions(&local(config, snapshot).sorted())
         .map(|(group, version)| (version.kinds[0], group.priority, VERSION_PRIORITY))
         .collect()
 }
 
-fn local(snapshot: &Snapshot) -> Builder {
+fn local(config: &Config, snapshot: &Snapshot) -> Builder {
     let mut builder = Builder::default();
-    for (kind, place) in builtin_kinds().zip(0..) {
+    for (kind, place) in builtin_kinds().zip(0..).filter(|(kind, _)| config.serves(kind)) {
         builder.version(kind.group, kind.version, BUILTIN_PRIORITY - place).kinds.push(kind);
     }
     for custom in custom::all(snapshot).iter().flat_map(|resource| resource.served()) {

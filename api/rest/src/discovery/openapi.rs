@@ -4,7 +4,7 @@
 //! not kept, for clients keep them by hash.
 
 use std::convert::Infallible;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use api_crd::CustomVersion;
 use api_json::{Value, json};
@@ -29,9 +29,6 @@ const SWAGGER_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.
 /// A document that is requested by its hash never changes.
 const FOR_EVER: &str = "public, max-age=31536000, immutable";
 
-static BUILTIN_SWAGGER: LazyLock<SwaggerFragment> =
-    LazyLock::new(|| SwaggerFragment::of_builtin(&catalog::builtin_kinds().collect::<Vec<_>>()));
-
 /// Stands for what this build puts into any document: its version, its types and its kinds.
 static BUILD_HASH: LazyLock<String> = LazyLock::new(|| {
     let kinds = catalog::builtin_kinds().map(|kind| format!("{}{:?}{:?}", kind.schema, kind.verbs, kind.subresources));
@@ -43,7 +40,7 @@ static BUILD_HASH: LazyLock<String> = LazyLock::new(|| {
 /// A document that is not written yet.
 enum Document {
     Index(String),
-    Swagger { custom: Vec<CustomVersion>, remote: Vec<Value>, is_protobuf: bool },
+    Swagger { builtin: Vec<&'static Kind>, custom: Vec<CustomVersion>, remote: Vec<Value>, is_protobuf: bool },
     GroupVersion { kinds: Vec<&'static Kind>, custom: Vec<CustomVersion> },
 }
 
@@ -56,12 +53,14 @@ pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
         "v3" => catalog::fetch_remote(api, &mut groups, RemoteDocument::OpenApiIndex).await,
         _ => {}
     }
-    let (hash, document) = find(&groups, path, media_type).ok_or_else(Status::no_such_path)?;
+    let (hash, document) = find(api, &groups, path, media_type).ok_or_else(Status::no_such_path)?;
     if etag::is_known(headers, &hash) {
         return Ok(etag::respond(media_type, &hash, None));
     }
     // With many large definitions this takes seconds.
-    let chunks = tokio::task::spawn_blocking(|| document.write()).await.map_err(Status::internal)?;
+    let builtin_swagger = Arc::clone(&api.builtin_swagger);
+    let chunks =
+        tokio::task::spawn_blocking(move || document.write(&builtin_swagger)).await.map_err(Status::internal)?;
     let body = Body::from_stream(futures::stream::iter(chunks.into_iter().map(Ok::<_, Infallible>)));
     let mut response = etag::respond(media_type, &hash, Some(body));
     response.extensions_mut().insert(LongBody);
@@ -72,14 +71,15 @@ pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
 }
 
 /// The document at a path, with its hash.
-fn find(groups: &[Group], path: &str, media_type: &str) -> Option<(String, Document)> {
+fn find(api: &Api, groups: &[Group], path: &str, media_type: &str) -> Option<(String, Document)> {
     match path {
         "v2" => {
             let custom: Vec<_> = catalog::versions(groups).flat_map(|(_, version)| &version.custom).cloned().collect();
             let remote: Vec<_> = catalog::versions(groups).filter_map(|(_, version)| version.fetched.clone()).collect();
+            let builtin: Vec<_> = catalog::builtin_kinds().filter(|kind| api.config.serves(kind)).collect();
             Some((
-                hash(&format!("{media_type}{}", json!(remote)), &custom),
-                Document::Swagger { custom, remote, is_protobuf: media_type == SWAGGER_PROTOBUF },
+                hash(&format!("{media_type}{}", json!(remote)), &builtin, &custom),
+                Document::Swagger { builtin, custom, remote, is_protobuf: media_type == SWAGGER_PROTOBUF },
             ))
         }
         "v3" => {
@@ -90,25 +90,26 @@ fn find(groups: &[Group], path: &str, media_type: &str) -> Option<(String, Docum
             let path = path.strip_prefix("v3/")?;
             let (_, version) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)?;
             Some((
-                hash(path, &version.custom),
+                hash(path, &version.kinds, &version.custom),
                 Document::GroupVersion { kinds: version.kinds.clone(), custom: version.custom.clone() },
             ))
         }
     }
 }
 
-fn hash(name: &str, custom: &[CustomVersion]) -> String {
+fn hash(name: &str, kinds: &[&Kind], custom: &[CustomVersion]) -> String {
+    let served: String = kinds.iter().map(|kind| kind.plural).collect();
     let definitions = custom
         .iter()
         .map(CustomVersion::resource)
         .map(|resource| format!("{}@{},", resource.crd().metadata.uid, resource.revision()));
-    openapi::hash(format!("{}{name}{}", *BUILD_HASH, definitions.collect::<String>()).as_bytes())
+    openapi::hash(format!("{}{name}{served}{}", *BUILD_HASH, definitions.collect::<String>()).as_bytes())
 }
 
 fn index(groups: &[Group]) -> Value {
     let paths = catalog::versions(groups).filter_map(|(group, version)| {
         let path = group.path(version);
-        let url = format!("/openapi/v3/{path}?hash={}", hash(&path, &version.custom));
+        let url = format!("/openapi/v3/{path}?hash={}", hash(&path, &version.kinds, &version.custom));
         let url = if version.remote.is_some() { version.fetched.clone()? } else { url.into() };
         Some((path, json!({"serverRelativeURL": url})))
     });
@@ -116,10 +117,11 @@ fn index(groups: &[Group]) -> Value {
 }
 
 impl Document {
-    fn write(self) -> Vec<Bytes> {
+    fn write(self, builtin_swagger: &OnceLock<SwaggerFragment>) -> Vec<Bytes> {
         match self {
             Self::Index(text) => vec![text.into()],
-            Self::Swagger { custom, remote, is_protobuf } => {
+            Self::Swagger { builtin, custom, remote, is_protobuf } => {
+                let builtin = builtin_swagger.get_or_init(|| SwaggerFragment::of_builtin(&builtin));
                 let merged = |part| {
                     remote
                         .iter()
@@ -129,7 +131,7 @@ impl Document {
                 };
                 let remote = SwaggerFragment::new(merged("paths"), merged("definitions"));
                 let fragments: Vec<_> =
-                    [&*BUILTIN_SWAGGER, &remote].into_iter().chain(custom.iter().map(CustomVersion::swagger)).collect();
+                    [builtin, &remote].into_iter().chain(custom.iter().map(CustomVersion::swagger)).collect();
                 if is_protobuf { swagger_protobuf(&fragments) } else { swagger_json(&fragments) }
             }
             Self::GroupVersion { kinds, custom } => {

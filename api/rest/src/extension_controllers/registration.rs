@@ -9,8 +9,8 @@ use futures::future::join_all;
 use raft_state::Snapshot;
 
 use super::pass::{API_SERVICES, Controller, Pass, Reconciled, revision};
-use crate::discovery;
 use crate::loopback::Verb;
+use crate::{Config, discovery};
 
 const LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 
@@ -21,7 +21,8 @@ pub(super) const CONTROLLER: Controller = Controller {
 };
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
-    let (stored, mut missing, mut calls) = (pass.all::<APIService>(&API_SERVICE), wanted(&pass.snapshot), Vec::new());
+    let (stored, mut missing, mut calls) =
+        (pass.all::<APIService>(&API_SERVICE), wanted(&pass.api.config, &pass.snapshot), Vec::new());
     for object in &stored {
         let is_wanted = missing.remove(object.metadata().name()).is_some();
         if !is_wanted && object.metadata().labels().contains_key(LABEL) && !object.spec().service().is_present() {
@@ -39,9 +40,9 @@ async fn reconcile(pass: Pass<'_>) -> Reconciled {
 }
 
 /// By name.
-fn wanted(snapshot: &Snapshot) -> BTreeMap<String, APIService> {
+fn wanted(config: &Config, snapshot: &Snapshot) -> BTreeMap<String, APIService> {
     let mut wanted = BTreeMap::new();
-    for (kind, group_priority, version_priority) in discovery::local_versions(snapshot) {
+    for (kind, group_priority, version_priority) in discovery::local_versions(config, snapshot) {
         let name = format!("{}.{}", kind.version, kind.group);
         let object = typed!(APIService {
             metadata: { name, labels: { LABEL => if kind.is_custom() { "true" } else { "onstart" } } },

@@ -184,12 +184,13 @@ fn set_system_fields(api: &Api, object: &mut Value, now_us: i64) {
     metadata.insert("creationTimestamp", api_kinds::time::rfc3339(now_us).into());
 }
 
-fn validate(context: &Context, object: &Value, warnings: &mut Vec<String>) -> Causes {
+fn validate(api: &Api, context: &Context, object: &Value, warnings: &mut Vec<String>) -> Causes {
     let kind = context.kind;
     let mut causes = meta::validate(kind, object);
     if !context.trusted {
         causes.extend((kind.strategy.validate)(object));
         causes.extend((kind.strategy.validate_create)(object));
+        causes.extend((kind.strategy.validate_gated)(object, None, &api.config.gates));
         causes.extend(context.object_type().validate_by_schema(object, None, warnings));
     }
     causes
@@ -235,9 +236,10 @@ async fn try_create(
     let request = Request::create(context, name);
     stage::DEFAULTS.run(|| {
         ty.default(&mut object);
+        (kind.strategy.drop_disabled)(&mut object, None, &api.config.gates);
         (kind.strategy.prepare_create)(&mut object);
     });
-    let causes = stage::VALIDATION.run(|| validate(context, &object, warnings));
+    let causes = stage::VALIDATION.run(|| validate(api, context, &object, warnings));
     if !causes.is_empty() {
         return Err(WriteError::Final(Status::invalid(kind, name, &causes)));
     }

@@ -148,6 +148,7 @@ async fn try_update(
     if change.subresource != "status" {
         ty.default(&mut new);
     }
+    (strategy.drop_disabled)(&mut new, Some(&old), &api.config.gates);
     match change.subresource {
         "" | "scale" => (strategy.prepare_update)(&mut new, &old),
         "status" => (strategy.prepare_status)(&mut new, &old),
@@ -158,7 +159,7 @@ async fn try_update(
     if !change.tracked && !tracks_early {
         track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
     }
-    let mut causes = validate(context, change.subresource, &new, &old);
+    let mut causes = validate(api, context, change.subresource, &new, &old);
     causes.extend(ty.validate_by_schema(&new, Some(&old), warnings));
     if !causes.is_empty() {
         return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &causes)));
@@ -253,7 +254,7 @@ fn keep_managers_if_unchanged(old: &Value, new: &mut Value) {
 }
 
 /// Validation of an update, by subresource.
-fn validate(context: &Context, subresource: &str, new: &Value, old: &Value) -> Causes {
+fn validate(api: &Api, context: &Context, subresource: &str, new: &Value, old: &Value) -> Causes {
     let strategy = &context.kind.strategy;
     let mut causes: Causes = meta::validate(context.kind, new);
     causes.extend(meta::validate_update(new, old));
@@ -262,6 +263,7 @@ fn validate(context: &Context, subresource: &str, new: &Value, old: &Value) -> C
         "" | "scale" => {
             causes.extend((strategy.validate)(new));
             causes.extend((strategy.validate_update)(new, old));
+            causes.extend((strategy.validate_gated)(new, Some(old), &api.config.gates));
         }
         "status" => causes.extend((strategy.validate_status)(new, old)),
         other => causes.extend(partial_update(other).iter().flat_map(|rules| (rules.validate)(new, old))),

@@ -1,0 +1,137 @@
+//! The state of all feature gates, and the syntax of `--feature-gates`.
+
+use std::collections::BTreeMap;
+
+use super::table::{DEPENDENCIES, Gate, SPECS, Stage};
+use super::{pairs, parse_bool};
+
+/// Off in kube-apiserver and on in Trireme, whose scheduler and nodes always have these features.
+const ON_IN_TRIREME: &[Gate] = &[
+    Gate::ContainerStopSignals,
+    Gate::DRAListTypeAttributes,
+    Gate::GenericWorkload,
+    Gate::TopologyAwareWorkloadScheduling,
+];
+
+/// The gates that the API asks for, one a line and in alphabetical order. A master warns when any other is changed.
+const EFFECTIVE: &[Gate] = &[
+    // Kinds.
+    Gate::ClusterTrustBundle,
+    Gate::GenericWorkload,
+    Gate::PodCertificateRequest,
+    Gate::StorageVersionMigrator,
+    // Fields.
+];
+
+/// Which feature gates are on. The default is Trireme's: kube-apiserver's, and the few features that Trireme always has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FeatureGates([bool; SPECS.len()]);
+
+impl Default for FeatureGates {
+    fn default() -> Self {
+        ON_IN_TRIREME.iter().fold(Self::kube_apiserver(), |gates, gate| gates.with(*gate, true))
+    }
+}
+
+impl FeatureGates {
+    /// The defaults of kube-apiserver.
+    pub fn kube_apiserver() -> Self {
+        Self(std::array::from_fn(|index| SPECS[index].default))
+    }
+
+    /// Whether a gate is on.
+    pub fn enabled(&self, gate: Gate) -> bool {
+        self.0[gate as usize]
+    }
+
+    /// These gates with one of them set, unchecked.
+    #[must_use]
+    pub fn with(mut self, gate: Gate, enabled: bool) -> Self {
+        self.0[gate as usize] = enabled;
+        self
+    }
+
+    /// Applies `A=true,B=false`. Returns the names of the gates that it changed by name, and that have no effect here.
+    ///
+    /// # Errors
+    /// In kube-apiserver's words: an unknown or locked gate, a value that is no boolean, a dependency that is off.
+    pub fn set(&mut self, list: &str) -> Result<Vec<&'static str>, String> {
+        let mut wanted = BTreeMap::new();
+        for (name, value) in pairs(list) {
+            let name = name.strip_prefix("kube:").unwrap_or(name);
+            let value = value.ok_or_else(|| format!("missing bool value for {name}"))?;
+            wanted.insert(name, parse_bool(value).ok_or_else(|| format!("invalid value of {name}={value}"))?);
+        }
+        let mut gates = *self;
+        for (name, stage) in [("AllAlpha", Stage::Alpha), ("AllBeta", Stage::Beta)] {
+            let Some(enabled) = wanted.remove(name) else { continue };
+            gates =
+                SPECS.iter().filter(|spec| spec.stage == stage).fold(gates, |all, spec| all.with(spec.gate, enabled));
+        }
+        let mut without_effect = Vec::new();
+        for (name, &enabled) in &wanted {
+            let spec = SPECS.iter().find(|spec| spec.name == *name);
+            let spec = spec.ok_or_else(|| format!("unrecognized feature gate: {name}"))?;
+            if spec.stage == Stage::Locked && enabled != spec.default {
+                return Err(format!(
+                    "cannot set feature gate {name} to {enabled}, feature is locked to {}",
+                    spec.default
+                ));
+            }
+            if enabled != self.enabled(spec.gate) && !EFFECTIVE.contains(&spec.gate) {
+                without_effect.push(spec.name);
+            }
+            gates = gates.with(spec.gate, enabled);
+        }
+        for &(gate, dependency) in DEPENDENCIES {
+            if !gates.enabled(gate) || gates.enabled(dependency) {
+                continue;
+            }
+            // A line that kube-apiserver takes must not fail on a gate that only Trireme turned on.
+            if ON_IN_TRIREME.contains(&gate) && !wanted.contains_key(SPECS[gate as usize].name) {
+                gates = gates.with(gate, false);
+                continue;
+            }
+            return Err(format!("{gate:?} is enabled, but depends on features that are disabled: [{dependency:?}]"));
+        }
+        *self = gates;
+        Ok(without_effect)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_are_read_as_kube_apiserver_reads_them() {
+        let check = |list: &str, gate: Gate, expected: Result<bool, &str>| {
+            let mut gates = FeatureGates::default();
+            let found = gates.set(list).map(|_| gates.enabled(gate));
+            assert_eq!(found, expected.map_err(str::to_owned), "{list}");
+        };
+        check("", Gate::GenericWorkload, Ok(true));
+        check("", Gate::CBORServingAndStorage, Ok(false));
+        check(" kube:CBORServingAndStorage = T ,", Gate::CBORServingAndStorage, Ok(true));
+        check("WatchList=false,WatchList=1", Gate::WatchList, Ok(true));
+        check("AllAlpha=true,AllBeta=true", Gate::EventedPLEG, Ok(true));
+        check("EventedPLEG=false,AllAlpha=true,AllBeta=true", Gate::EventedPLEG, Ok(false));
+        check("GenericWorkload=false", Gate::TopologyAwareWorkloadScheduling, Ok(false));
+        check("NodeSwap=true", Gate::NodeSwap, Ok(true));
+        let refused = |list, message| check(list, Gate::NodeSwap, Err(message));
+        refused("NodeSwap=false", "cannot set feature gate NodeSwap to false, feature is locked to true");
+        refused("Teleport=true", "unrecognized feature gate: Teleport");
+        refused("WatchList", "missing bool value for WatchList");
+        refused("WatchList=yes", "invalid value of WatchList=yes");
+        refused(
+            "DRADeviceTaints=false",
+            "DRADeviceTaintRules is enabled, but depends on features that are disabled: [DRADeviceTaints]",
+        );
+    }
+
+    #[test]
+    fn changed_gates_without_an_effect_are_named() {
+        let without_effect = FeatureGates::kube_apiserver().set("EventedPLEG=true,GenericWorkload=true,NodeSwap=true");
+        assert_eq!(without_effect, Ok(vec!["EventedPLEG"]));
+    }
+}
