@@ -11,6 +11,7 @@ sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
 
 import bench
+import comparison
 import conformance
 import images
 import results
@@ -47,6 +48,9 @@ def arguments():
     variant.add_argument("--kubelet", type=os.path.abspath, help="runs in place of the agents")
     variant.add_argument("--faults", type=int, metavar="SECONDS", help="kill the leader so often, and agent or containerd")
     suite.add_argument("options", nargs=argparse.REMAINDER, help="the list, then options of ./x conformance")
+    compare = verbs.add_parser("compare", help="run the same pods on the agent and on a stock kubelet, and print what differs")
+    compare.add_argument("--kubelet", type=os.path.abspath, required=True)
+    compare.add_argument("cases", nargs="*", help=f"of {', '.join(comparison.CASES)}")
     return parser.parse_args()
 
 
@@ -78,6 +82,8 @@ def main():
             bench.main(sorted(args.services), args.changes)
         case "conformance":
             sys.exit(conformance.main(args.options, args.kubelet, args.faults))
+        case "compare":
+            sys.exit(comparison.main(args.kubelet, args.cases))
         case "images":
             for name in args.names:
                 images.build(name)

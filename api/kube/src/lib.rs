@@ -8,8 +8,8 @@ pub mod http1;
 mod reflector;
 mod watch;
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use api_json::Value;
 use bytes::Bytes;
@@ -41,7 +41,11 @@ pub struct Client {
     inner: Arc<Inner>,
 }
 
+/// Gets the method of a request, the status of its answer if there was one, and the time until then.
+pub type Observer = fn(&str, Option<u16>, Duration);
+
 struct Inner {
+    observer: OnceLock<Observer>,
     endpoints: Vec<String>,
     token: Option<String>,
     tls: parking_lot::Mutex<Arc<ClientConfig>>,
@@ -63,9 +67,19 @@ impl Client {
         // Clients begin at different masters, so that they share the load.
         let first = options.cert_pem.bytes().map(usize::from).sum::<usize>() % options.endpoints.len().max(1);
         let tls = parking_lot::Mutex::new(tls);
-        let inner =
-            Inner { endpoints: options.endpoints, token: options.token, tls, connection: Mutex::new((None, first)) };
+        let inner = Inner {
+            observer: OnceLock::new(),
+            endpoints: options.endpoints,
+            token: options.token,
+            tls,
+            connection: Mutex::new((None, first)),
+        };
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Tells `observer` of each further request of this client and its clones. The first observer stays.
+    pub fn observe(&self, observer: Observer) {
+        self.inner.observer.get_or_init(|| observer);
     }
 
     /// Uses another certificate, on a new connection.
@@ -194,9 +208,13 @@ impl Client {
                 if attempt > 0 {
                     tokio::time::sleep(PAUSE).await;
                 }
+                let begun = Instant::now();
+                let tell =
+                    |status| self.inner.observer.get().map_or((), |it| it(method.as_str(), status, begun.elapsed()));
                 let mut sender = match self.sender().await {
                     Ok(sender) => sender,
                     Err(error) => {
+                        tell(None);
                         last = error;
                         continue;
                     }
@@ -211,7 +229,9 @@ impl Client {
                     .header(http::header::CONTENT_TYPE, kind)
                     .body(Full::new(body.clone()))
                     .map_err(|error| Error::Malformed(error.to_string()))?;
-                match sender.send_request(request).await {
+                let answer = sender.send_request(request).await;
+                tell(answer.as_ref().ok().map(|response| response.status().as_u16()));
+                match answer {
                     // A master that is stopping says so; another one will do.
                     Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE && attempt + 1 < ATTEMPTS => {
                         self.disconnect().await;

@@ -131,8 +131,9 @@ mod tests {
     const SECOND: Option<Duration> = Some(Duration::from_secs(1));
 
     /// Every flag for a time, with the unit of a bare number where it takes one.
-    const TIMES: [(&str, Option<Duration>); 20] = [
+    const TIMES: [(&str, Option<Duration>); 21] = [
         ("agent --certificate-ttl-s", SECOND),
+        ("agent --eviction-max-pod-grace-period", SECOND),
         ("agent --eviction-pressure-transition-seconds", SECOND),
         ("agent --ready-delay-ms", MILLISECOND),
         ("agent --shutdown-grace-seconds", SECOND),
@@ -193,8 +194,8 @@ mod tests {
     fn the_table_has_every_flag_that_is_named_like_a_time() {
         let words = ["s", "ms", "seconds", "minutes", "hours", "days", "ttl", "every", "timeout", "period", "interval"];
         let is_time = |(name, flag): &(String, Arg)| {
-            flag.get_value_names().is_some_and(|names| names[0] == "TIME")
-                || name.split('-').any(|word| words.contains(&word))
+            let takes = |value: &str| flag.get_value_names().is_some_and(|names| names[0] == value);
+            takes("TIME") || name.split('-').any(|word| words.contains(&word)) && !takes("SIGNAL=TIME")
         };
         let found: BTreeSet<String> =
             flags("", &Cli::command()).into_iter().filter(is_time).map(|(name, _)| name).collect();

@@ -2,7 +2,7 @@
 //!
 //! The keys of a file are the long names of the command's flags, so there is one list of settings, and the help describes
 //! all three. What a file says is put before the parser as flags; [`merge`] looks at every value of every source, so
-//! that all errors are told at once.
+//! that all errors are told at once. The agent also takes a KubeletConfiguration, which counts less than the file.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -15,6 +15,7 @@ use api_schema::yaml::{self, PlainScalars};
 use clap::error::ContextKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command};
+use trireme_agent::kubelet_config;
 use trireme_process::config_file::{FLAG, VARIABLE};
 use trireme_process::say;
 
@@ -47,16 +48,12 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
     if line.iter().any(|word| word == "--help" || word == "-h") {
         return Ok(line);
     }
-    let file = match path_of(&line) {
-        Some(path) => read(&path)?,
-        None => BTreeMap::new(),
-    };
-    let mut errors = Vec::new();
-    let place = |key: &str| path_of(&line).map_or_else(String::new, |path| place_in(&path, key));
+    let File { values: file, places, mut errors, .. } = File::read(command, &line)?;
+    let place = |key: &str| places.get(key).map_or(key, String::as_str).to_owned();
     for key in file.keys() {
         if !settings(root, command).any(|arg| arg.get_long() == Some(key)) {
             let suggestion = suggestion(key, settings(root, command));
-            errors.push(format!("{}{key}: there is no such setting{suggestion}", place(key)));
+            errors.push(format!("{}: there is no such setting{suggestion}", place(key)));
         }
     }
     let mut merged = line[..=at].to_vec();
@@ -65,8 +62,8 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
         let long = arg.get_long().unwrap_or_default();
         for value in split(arg, &values) {
             if let Err(why) = try_value(arg, &value) {
-                let place = if source == "file" { place(long) } else { String::new() };
-                errors.push(format!("{place}{long}: {why} ({source})"));
+                let place = if source == "file" { place(long) } else { long.to_owned() };
+                errors.push(format!("{place}: {why} ({source})"));
             }
         }
         if source == "file" {
@@ -106,16 +103,42 @@ fn path_of(line: &[OsString]) -> Option<PathBuf> {
     std::env::var_os(VARIABLE).map(PathBuf::from)
 }
 
-/// The file and the line of a key, as the beginning of a message.
-fn place_in(path: &Path, key: &str) -> String {
-    let line = std::fs::read(path).ok().and_then(|text| yaml::line_of(&text, key));
-    format!("{}: {}", path.display(), line.map_or_else(String::new, |line| format!("line {line}: ")))
+/// What the files of a command say.
+#[derive(Default)]
+struct File {
+    /// Each setting as a list of words.
+    values: BTreeMap<String, Vec<String>>,
+    /// File, line and key of each setting, as the beginning of a message.
+    places: BTreeMap<String, String>,
+    errors: Vec<String>,
+    warnings: Vec<String>,
 }
 
-/// A file's settings, each as a list of words.
-fn read(path: &Path) -> Result<BTreeMap<String, Vec<String>>> {
-    let text = std::fs::read(path).with_context(|| format!("reading the configuration {}", path.display()))?;
-    parse(&text).with_context(|| format!("the configuration {} is not usable", path.display()))
+impl File {
+    fn read(command: &Command, line: &[OsString]) -> Result<Self> {
+        let mut file = Self::default();
+        let kubelet_flag = command.get_arguments().find(|arg| arg.get_long() == Some(kubelet_config::FLAG));
+        if let Some(path) = path_of(line) {
+            let shown = path.display();
+            let text = std::fs::read(&path).with_context(|| format!("reading the configuration {shown}"))?;
+            if kubelet_flag.is_some() && kubelet_config::is_one(&text) {
+                file.values.insert(kubelet_config::FLAG.to_owned(), vec![shown.to_string()]);
+            } else {
+                file.values = parse(&text).with_context(|| format!("the configuration {shown} is not usable"))?;
+                let place = |key: &String| (key.clone(), format!("{shown}: {}", yaml::with_line(&text, key)));
+                file.places = file.values.keys().map(place).collect();
+            }
+        }
+        if let Some(path) = kubelet_flag.and_then(|flag| setting(flag, line, &file.values)?.values.pop()) {
+            let config = kubelet_config::read(Path::new(&path), command);
+            (file.errors, file.warnings) = (config.errors, config.warnings);
+            for kubelet_config::Setting { flag, place, values } in config.settings {
+                file.places.entry(flag.clone()).or_insert(place);
+                file.values.entry(flag).or_insert(values);
+            }
+        }
+        Ok(file)
+    }
 }
 
 fn parse(text: impl AsRef<[u8]>) -> Result<BTreeMap<String, Vec<String>>> {
@@ -269,14 +292,14 @@ pub fn run(args: ShowArgs, root: Command) -> Result<()> {
 /// The settings in force, as YAML. What a person typed a secret into is not among them: keys lie in files.
 fn show(root: Command, line: Vec<OsString>, name: &str) -> Result<String> {
     let merged = merge(&root, line.clone())?;
-    let file = path_of(&line).map(|path| read(&path)).transpose()?.unwrap_or_default();
     let command = root.find_subcommand(name).context("no such command")?.clone();
+    let File { values: file, warnings, .. } = File::read(&command, &line)?;
     // What is required and missing is shown as such instead of ending the command.
     let relaxed = settings(&root, &command).cloned().map(|arg| arg.required(false).global(false));
     let relaxed = Command::new("settings").no_binary_name(true).args(relaxed).arg(Arg::new(FLAG).long(FLAG));
     let start = merged.iter().position(|word| word == name).map_or(0, |at| at + 1);
     let matches = relaxed.try_get_matches_from(&merged[start..])?;
-    let mut lines = Vec::new();
+    let mut lines: Vec<_> = warnings.iter().map(|warning| format!("# {warning}")).collect();
     for arg in settings(&root, &command) {
         let (id, long) = (arg.get_id().as_str(), arg.get_long().unwrap_or_default());
         let values: Vec<String> = matches
@@ -381,6 +404,34 @@ mod tests {
         assert_eq!(server.get_one::<String>("name").map(String::as_str), Some("m1"));
         assert_eq!(server.get_many::<String>("member").unwrap().collect::<Vec<_>>(), ["c"]);
         assert!(server.get_flag("loud"));
+    }
+
+    #[test]
+    fn a_kubelet_configuration_counts_less_than_flags_and_the_file() {
+        let agent = <trireme_agent::Args as clap::Args>::augment_args(Command::new("agent"));
+        let show = |file: &Path, flags: &[&str]| {
+            let mut line = line(file, flags);
+            line[1] = "agent".into();
+            show(Command::new("trireme").subcommand(agent.clone()), line, "agent")
+                .unwrap_or_else(|error| error.to_string())
+        };
+        let head = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n";
+        let (kubelet, wrong) = (
+            written(&format!("{head}maxPods: 5\nreadOnlyPort: 1\n")),
+            written(&format!("{head}maxPods: many\nprot: 1")),
+        );
+        let own = written(&format!("max-pods: 6\nkubelet-config: {}", kubelet.path().display()));
+        for (file, flags, expected) in [
+            (&kubelet, &[][..], "max-pods: 5  # file"),
+            (&own, &[], "max-pods: 6  # file"),
+            (&own, &[], "line 4: readOnlyPort: it has no effect"),
+            (&kubelet, &["--max-pods=7"], "max-pods: 7  # flag"),
+            (&wrong, &[], &format!("{}: line 3: maxPods: invalid digit", wrong.path().display())),
+            (&wrong, &[], "line 4: prot: there is no such field"),
+        ] {
+            let shown = show(file.path(), flags);
+            assert!(shown.contains(expected), "{expected:?} is not in\n{shown}");
+        }
     }
 
     #[test]

@@ -24,6 +24,7 @@ const TYPED: &[&str] = &[
 const OTHER_JSON: &[(&str, &str)] = &[
     ("server/node/kubelet/src/containerd/pause.rs", "an OCI image's configuration"),
     ("server/node/kubelet/src/cri.rs", "the verbose status of the runtime"),
+    ("server/node/kubelet/src/monitoring/configz.rs", "a KubeletConfiguration"),
     ("server/node/kubelet/src/registry/providers.rs", "the configuration and protocol of credential providers"),
     ("server/node/network/src/cni/call.rs", "CNI"),
     ("server/node/network/src/cni/install.rs", "CNI"),

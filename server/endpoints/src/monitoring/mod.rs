@@ -24,7 +24,7 @@ use prometheus_client::registry::Registry;
 use raft_state::store::Store;
 
 pub use master_status::{ManagerMetrics, MasterStatus, StatusParts};
-pub use process::register as register_process;
+pub use process::{register as register_process, usage as process_usage};
 
 /// The path of the metrics.
 pub const METRICS: &str = "/metrics";

@@ -32,6 +32,20 @@ pub struct ProcessUsage {
     pub started_at: f64,
 }
 
+impl ProcessUsage {
+    /// The name, the description and the value of each gauge.
+    pub fn gauges(&self) -> [(&'static str, &'static str, f64); 6] {
+        [
+            ("process_resident_memory_bytes", "Memory in use", self.resident_bytes as f64),
+            ("process_virtual_memory_bytes", "Address space", self.virtual_bytes as f64),
+            ("process_open_fds", "Descriptors that are open", self.open_fds as f64),
+            ("process_max_fds", "Descriptors that may be open", self.max_fds as f64),
+            ("process_threads", "Threads", self.threads as f64),
+            ("process_start_time_seconds", "When the process began, since the epoch", self.started_at),
+        ]
+    }
+}
+
 /// Reads `/proc/self`.
 pub fn usage() -> ProcessUsage {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
@@ -86,15 +100,7 @@ pub struct ProcessMetrics;
 impl Collector for ProcessMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let usage = usage();
-        let gauges = [
-            ("process_resident_memory_bytes", "Memory in use", usage.resident_bytes as f64),
-            ("process_virtual_memory_bytes", "Address space", usage.virtual_bytes as f64),
-            ("process_open_fds", "Descriptors that are open", usage.open_fds as f64),
-            ("process_max_fds", "Descriptors that may be open", usage.max_fds as f64),
-            ("process_threads", "Threads", usage.threads as f64),
-            ("process_start_time_seconds", "When the process began, since the epoch", usage.started_at),
-        ];
-        for (name, help, value) in gauges {
+        for (name, help, value) in usage.gauges() {
             ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
         }
         let help = "Processor time, user and system";

@@ -24,7 +24,11 @@ use trireme_pki::certificates::CertificateInfo;
 use trireme_pki::{CertifiedKey, reload, tls, write_private};
 use trireme_process::clock::now_us;
 
+use crate::process_metrics::{CLIENT_RENEWAL_ERRORS, SERVER_RENEWAL_ERRORS};
+
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+/// The files of the certificate of the node's port, without their endings.
+const SERVING: &str = "kubelet-serving";
 /// Later than `trireme certs issue` renews the certificates that it manages.
 const RENEW_AT_PERCENT: i64 = 70;
 /// Between two looks at a certificate's age: the shortest lives ten minutes.
@@ -98,6 +102,11 @@ impl NodeCertificates {
         Ok(matches!(answer, Ok(Err(error)) if error.code() == 401))
     }
 
+    /// The files of the node's certificate, and of that of its port.
+    pub fn files(&self) -> [PathBuf; 2] {
+        [&self.node, SERVING].map(|stem| self.tls_dir.join(format!("{stem}.crt")))
+    }
+
     pub fn client(&self) -> Result<Client> {
         let pair = CertifiedKey::read(&self.tls_dir.join(&self.node))?;
         Ok(Client::new(api_kube::Options::new(self.api.clone(), self.ca_pem.clone(), pair.cert_pem, pair.key_pem))?)
@@ -105,7 +114,7 @@ impl NodeCertificates {
 
     /// Renews the certificates and takes up new files, for ever. Returns TLS of the node's port.
     pub fn keep_fresh(self: Arc<Self>, client: &Client, address: IpAddr) -> Result<watch::Receiver<Arc<ServerConfig>>> {
-        let (own, serving) = (self.tls_dir.join(&self.node), self.tls_dir.join("kubelet-serving"));
+        let (own, serving) = (self.tls_dir.join(&self.node), self.tls_dir.join(SERVING));
         let names = vec![self.node.clone(), address.to_string()];
         let pair = if is_past(&serving, 100) { self_signed(names.clone())? } else { CertifiedKey::read(&serving)? };
         let (reloaded, config) = watch::channel(tls::api_server(&self.ca_pem, &pair)?);
@@ -122,6 +131,8 @@ impl NodeCertificates {
     }
 
     async fn renew(self: Arc<Self>, client: Client, stem: PathBuf, names: Vec<String>) {
+        let errors = if names.is_empty() { &CLIENT_RENEWAL_ERRORS } else { &SERVER_RENEWAL_ERRORS };
+        errors.add([], 0);
         loop {
             let renewal = async {
                 let pair = CertifiedKey::read(&stem);
@@ -131,6 +142,7 @@ impl NodeCertificates {
             if is_past(&stem, RENEW_AT_PERCENT)
                 && let Err(error) = renewal.await
             {
+                errors.add([], 1);
                 tracing::warn!("cannot renew {}.crt: {error:#}", stem.display());
             }
             sleep(CHECK_PERIOD).await;

@@ -1,8 +1,10 @@
 //! `trireme agent`: a node that runs containers, or many simulated ones.
 
 mod certificates;
+pub mod kubelet_config;
 pub mod network;
 mod port_clients;
+mod process_metrics;
 mod real;
 pub mod simulated;
 
@@ -11,6 +13,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::LocalBoxFuture;
+use prometheus_client::registry::Registry;
 use trireme_pki::CertifiedKey;
 use trireme_process::shutdown;
 
@@ -22,6 +25,9 @@ pub struct Args {
     /// Where the configuration lies.
     #[command(flatten)]
     _config: trireme_process::config_file::ConfigFile,
+    /// A KubeletConfiguration, whose fields count for the flags that are not set otherwise. --config takes one too.
+    #[arg(long, value_name = "FILE")]
+    kubelet_config: Option<PathBuf>,
     /// Run pods through their phases without containers.
     #[arg(long)]
     simulated: bool,
@@ -61,6 +67,12 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
 async fn run_real(mut args: Args, ca: &Path) -> Result<()> {
     ensure!(args.nodes.len() == 1, "a machine is one node: give --node once, or add --simulated");
+    if let Some(file) = &args.kubelet_config {
+        kubelet_config::warn(file);
+    }
+    if !args.real.network.connects_pods() {
+        args.real.kubelet.use_standard_cni_dirs();
+    }
     server_kubelet::check_machine(&args.real.kubelet).await?;
     if args.real.clean_up {
         return real::clean_up(&args.real).await;
@@ -69,7 +81,8 @@ async fn run_real(mut args: Args, ca: &Path) -> Result<()> {
         NodeCertificates::open(args.nodes.remove(0), args.api, ca, args.tls_dir, args.real.certificates.clone())
             .await?;
     let shutdown = shutdown::on_signal()?;
-    args.metrics.open(&certificates.ca_pem, |_| {}, shutdown.clone()).await?;
+    let register = |registry: &mut Registry| registry.register_collector(Box::new(process_metrics::LeaseRenewals));
+    args.metrics.open(&certificates.ca_pem, register, shutdown.clone()).await?;
     real::run(args.real, certificates, shutdown).await
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use api_kube::Client;
@@ -9,6 +10,8 @@ use futures::future::LocalBoxFuture;
 use server_network::{Network, Options};
 use trireme_pki::CertifiedKey;
 use trireme_process::shutdown;
+
+use crate::process_metrics;
 
 /// `trireme network`
 #[derive(Debug, clap::Args)]
@@ -58,10 +61,21 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let ca_pem = std::fs::read_to_string(&args.ca).with_context(|| format!("reading {}", args.ca.display()))?;
         let pair = CertifiedKey::read(&args.tls_dir.join(&node))?;
         let client = Client::new(api_kube::Options::new(api.clone(), ca_pem, pair.cert_pem, pair.key_pem))?;
+        client.observe(process_metrics::count_request);
+        let process_metrics = Arc::new(process_metrics::write);
         let mut stop = shutdown::on_signal()?;
-        let _network =
-            Network::start(Options { node, address, client, api, flags, cni_dirs, cluster_domain, resolv_conf })
-                .await?;
+        let _network = Network::start(Options {
+            node,
+            address,
+            client,
+            api,
+            flags,
+            cni_dirs,
+            cluster_domain,
+            resolv_conf,
+            process_metrics,
+        })
+        .await?;
         shutdown::requested(&mut stop).await;
         Ok(())
     })

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use trireme_process::{shutdown, systemd};
 
 use crate::certificates::{self, NodeCertificates};
+use crate::process_metrics;
 
 /// The flags of a node that runs containers.
 #[derive(Debug, clap::Args)]
@@ -28,14 +29,15 @@ pub struct Flags {
     #[command(flatten)]
     pub kubelet: server_kubelet::Flags,
     #[command(flatten)]
-    network: server_network::Flags,
+    pub network: server_network::Flags,
 }
 
 /// Runs the node until `stop` turns true. Its containers go on, unless the machine is shutting down.
 pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::Receiver<bool>) -> Result<()> {
     let (name, api, client) = (certificates.node.clone(), certificates.api.clone(), certificates.client()?);
     let address = flags.node_ip.or_else(|| server_kubelet::default_address(&api)).unwrap_or(Ipv4Addr::LOCALHOST.into());
-    let masters = client.clone();
+    client.observe(process_metrics::count_request);
+    let (masters, certificate_files) = (client.clone(), certificates.files());
     let tls = ServerTls {
         config: Arc::new(certificates).keep_fresh(&client, address)?,
         identify: Box::new(move |stream| Box::pin(super::port_clients::identify(masters.clone(), stream))),
@@ -50,6 +52,7 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
         cni_dirs: flags.kubelet.cni_dirs(),
         cluster_domain: flags.kubelet.cluster_domain.clone(),
         resolv_conf: flags.kubelet.resolv_conf.clone(),
+        process_metrics: Arc::new(process_metrics::write),
     })
     .await?;
     let version = format!("v1.37.0-trireme-{}", env!("CARGO_PKG_VERSION"));
@@ -60,6 +63,7 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
         flags: flags.kubelet,
         client,
         cluster_dns: network.cluster_dns(),
+        process_metrics: process_metrics::with_certificates(certificate_files),
     };
     let kubelet = Kubelet::start(options, tls).await?;
     systemd::ready("the node runs");

@@ -10,6 +10,7 @@ use api_types::core::{Node, Pod};
 use api_types::meta::OwnerReference;
 use api_types::{Amount, MapOf, typed};
 use parking_lot::Mutex;
+use server_node_metrics::Source;
 use server_pod_planner::policy::admission::Allocations;
 use server_pod_planner::spec::dns::ClusterDns;
 use server_pod_planner::sync::Instance;
@@ -46,6 +47,8 @@ pub struct Options {
     pub client: Client,
     /// Gives the present addresses of the cluster's DNS.
     pub cluster_dns: Box<dyn Fn() -> Vec<IpAddr> + Send + Sync>,
+    /// The metrics of the process, for the node's `/metrics`.
+    pub process_metrics: Source,
 }
 
 /// What other tasks contribute to the Node's status.
@@ -65,6 +68,7 @@ pub struct Context {
     pub flags: Flags,
     pub client: Client,
     cluster_dns: Box<dyn Fn() -> Vec<IpAddr> + Send + Sync>,
+    pub process_metrics: Source,
     pub runtime: Runtime,
     pub cgroups: Cgroups,
     pub events: Recorder,
@@ -85,12 +89,22 @@ pub struct Context {
     pub container_started: Notify,
 }
 
+/// The pods' cgroups. As with the kubelet, the runtime's driver goes before the setting.
+pub fn cgroups(flags: &Flags, runtime: &Runtime) -> Cgroups {
+    let driver = runtime.cgroup_driver.unwrap_or_else(|| flags.usable_cgroup_driver());
+    if let Some(wanted) = flags.cgroup_driver.filter(|wanted| *wanted != driver) {
+        let why = if wanted == flags.usable_cgroup_driver() { "the runtime has it" } else { "systemd does not run" };
+        tracing::warn!("the cgroup driver is {}, not {}: {why}", driver.name(), wanted.name());
+    }
+    Cgroups::new(&flags.cgroup_root).with_driver(driver)
+}
+
 impl Context {
     pub fn new(options: Options, runtime: Runtime, tasks: &mut JoinSet<()>) -> Result<Self> {
-        let Options { name, address, version, flags, client, cluster_dns } = options;
+        let Options { name, address, version, flags, client, cluster_dns, process_metrics } = options;
         Ok(Self {
             address: address.to_string(),
-            cgroups: Cgroups::new(&flags.cgroup_root),
+            cgroups: cgroups(&flags, &runtime),
             events: Recorder::new(client.clone(), name.clone(), tasks),
             sources: SourceCache::new(client.clone()),
             services: Services::new(&client, tasks),
@@ -108,13 +122,16 @@ impl Context {
             flags,
             client,
             cluster_dns,
+            process_metrics,
             runtime,
         })
     }
 
     pub fn dns(&self) -> ClusterDns {
+        let given = &self.flags.cluster_dns;
+        let servers = if given.is_empty() { &(self.cluster_dns)() } else { given };
         ClusterDns {
-            servers: (self.cluster_dns)().iter().map(IpAddr::to_string).collect(),
+            servers: servers.iter().map(IpAddr::to_string).collect(),
             domain: self.flags.cluster_domain.clone(),
         }
     }

@@ -3,11 +3,13 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use prost::Message;
+use server_pod_planner::spec::cgroup_driver::CgroupDriver;
 
+use crate::counters;
 use crate::grpc::{self, CALL_LIMIT, Connection};
 use crate::host::files;
 
@@ -46,6 +48,7 @@ impl ContainerStats {
 pub enum Feature {
     RecursiveReadOnly,
     StrictGroups,
+    UserNamespaces,
     ImageVolumes,
     ImageSubPaths,
     StopSignals,
@@ -55,7 +58,7 @@ impl Feature {
     /// The first release of containerd that has it.
     fn since(self) -> (u32, u32) {
         match self {
-            Self::RecursiveReadOnly | Self::StrictGroups => (2, 0),
+            Self::RecursiveReadOnly | Self::StrictGroups | Self::UserNamespaces => (2, 0),
             Self::ImageVolumes => (2, 1),
             Self::ImageSubPaths => (2, 2),
             Self::StopSignals => (2, 3),
@@ -73,12 +76,15 @@ fn release(version: &str) -> (u32, u32) {
 pub struct Runtime {
     connection: Connection,
     pub version: Version,
+    /// `None` if it does not tell.
+    pub cgroup_driver: Option<CgroupDriver>,
 }
 
 impl Runtime {
     /// Connects, and checks that the agent can work with this runtime.
     pub async fn connect(socket: &Path) -> Result<Self> {
-        let mut runtime = Self { connection: Connection::new(socket), version: Version::default() };
+        let mut runtime =
+            Self { connection: Connection::new(socket), version: Version::default(), cgroup_driver: None };
         let socket = socket.display();
         runtime.version = match runtime.call("Version", ()).await {
             Err(error) if grpc::code(&error) == Some(tonic::Code::Unimplemented) => {
@@ -89,10 +95,11 @@ impl Runtime {
             answer => answer.with_context(|| format!("no container runtime answers at {socket}"))?,
         };
         let status: Status = runtime.call("Status", StatusRequest { verbose: true }).await?;
-        ensure!(
-            !status.info.get("config").is_some_and(|config| config.contains(r#""SystemdCgroup":true"#)),
-            "the runtime at {socket} has the cgroup driver systemd: set SystemdCgroup = false, or leave out --container-runtime-endpoint"
-        );
+        let told = runtime.call("RuntimeConfig", ()).await.ok().and_then(|config: RuntimeConfig| config.linux);
+        // containerd 1 lacks that call.
+        let is_systemd = (told.map(|linux| linux.cgroup_driver() == runtime_config::CgroupDriver::Systemd))
+            .or_else(|| Some(status.info.get("config")?.contains(r#""SystemdCgroup":true"#)));
+        runtime.cgroup_driver = is_systemd.map(|is| if is { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs });
         Ok(runtime)
     }
 
@@ -115,11 +122,25 @@ impl Runtime {
     /// A call in which the runtime itself waits for up to `wait_s`.
     async fn call_waiting<A: Message + Default>(&self, method: &str, request: impl Message, wait_s: i64) -> Result<A> {
         let limit = CALL_LIMIT + Duration::from_secs(wait_s.unsigned_abs());
-        self.connection.call(&format!("runtime.v1.RuntimeService/{method}"), request, limit).await
+        self.counted("RuntimeService", method, request, limit).await
     }
 
     async fn call_images<A: Message + Default>(&self, method: &str, request: impl Message) -> Result<A> {
-        self.connection.call(&format!("runtime.v1.ImageService/{method}"), request, CALL_LIMIT).await
+        self.counted("ImageService", method, request, CALL_LIMIT).await
+    }
+
+    async fn counted<A: Message + Default>(
+        &self,
+        service: &str,
+        method: &str,
+        request: impl Message,
+        limit: Duration,
+    ) -> Result<A> {
+        let begun = Instant::now();
+        let answer = self.connection.call(&format!("runtime.v1.{service}/{method}"), request, limit).await;
+        let has_failed = answer.as_ref().is_err_and(|error| grpc::code(error) != Some(tonic::Code::Unimplemented));
+        counters::runtime_call(method, begun.elapsed(), has_failed);
+        answer
     }
 
     /// Why pods cannot start, if the runtime or its network is not ready.
@@ -234,7 +255,7 @@ impl Runtime {
     /// Pulls an image, and returns its id.
     pub async fn pull_image(&self, name: &str, auth: Option<AuthConfig>) -> Result<String> {
         let request = PullImageRequest { image: Some(name.into()), auth };
-        Ok(self.connection.call::<Id>("runtime.v1.ImageService/PullImage", request, PULL_LIMIT).await?.id)
+        Ok(self.counted::<Id>("ImageService", "PullImage", request, PULL_LIMIT).await?.id)
     }
 
     pub async fn remove_image(&self, id: &str) -> Result<()> {

@@ -1,17 +1,25 @@
 //! The settings of a node, and the folders that follow from them.
 
 use std::fs::DirBuilder;
+use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use api_types::core::{Taint, TaintEffect};
 use api_types::quantity::Quantity;
 use api_types::typed;
-use server_pod_planner::policy::eviction::Threshold;
+use clap::ArgAction;
+use server_pod_planner::policy::pressure::{Monitor, Settings, Signal, Threshold};
+use server_pod_planner::spec::cgroup_driver::CgroupDriver;
+use server_pod_planner::spec::swap::SwapBehavior;
 
 /// Sockets and state of the agent's own containerd. Short, as paths of sockets must be, and empty after a boot.
 pub const RUN_DIR: &str = "/run/trireme";
+
+/// Where network plugins install their configurations, and their programs.
+const STANDARD_CNI_DIRS: [&str; 2] = ["/etc/cni/net.d", "/opt/cni/bin"];
 
 /// The flags of a node with real containers.
 #[derive(Clone, Debug, clap::Args)]
@@ -35,6 +43,27 @@ pub struct Flags {
     /// Port of the node's HTTPS API: logs, exec, statistics.
     #[arg(long, default_value_t = 10250)]
     pub kubelet_port: u16,
+    /// Port of /healthz without TLS; 0 for none.
+    #[arg(long, default_value_t = 10248)]
+    pub healthz_port: u16,
+    /// Address of that port.
+    #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
+    pub healthz_bind_address: IpAddr,
+    /// Whether the node's API serves logs, exec, attach and port-forward.
+    #[arg(long, default_value_t = true, action = ArgAction::Set)]
+    pub enable_debugging_handlers: bool,
+    /// Whether the node's API serves /var/log at /logs/.
+    #[arg(long, default_value_t = true, action = ArgAction::Set)]
+    pub enable_system_log_handler: bool,
+    /// Where the runtime looks for CNI configurations. [default: /etc/cni/net.d with another runtime or network plugin]
+    #[arg(long, value_name = "FOLDER", value_parser = absolute)]
+    pub cni_conf_dir: Option<PathBuf>,
+    /// Where the runtime looks for CNI plugins. [default: /opt/cni/bin with another runtime or network plugin]
+    #[arg(long, value_name = "FOLDER", value_parser = absolute)]
+    pub cni_bin_dir: Option<PathBuf>,
+    /// cgroupfs or systemd, for the agent's own containerd; another runtime has its own setting. [default: cgroupfs]
+    #[arg(long, value_name = "DRIVER")]
+    pub cgroup_driver: Option<CgroupDriver>,
     /// The cgroup that holds all pods.
     #[arg(long, default_value = "/kubepods", value_parser = cgroup)]
     pub cgroup_root: String,
@@ -47,6 +76,21 @@ pub struct Flags {
     /// Resources that pods do not get: cpu=500m,memory=1Gi.
     #[arg(long, value_delimiter = ',', value_parser = reservation)]
     pub system_reserved: Vec<(String, Quantity)>,
+    /// More of these, for the agent and the runtime.
+    #[arg(long, value_delimiter = ',', value_parser = reservation)]
+    pub kube_reserved: Vec<(String, Quantity)>,
+    /// The most processes and threads in a pod; -1 for no limit.
+    #[arg(long, default_value_t = -1, value_name = "NUMBER", allow_negative_numbers = true)]
+    pub pod_max_pids: i64,
+    /// NoSwap, or LimitedSwap: with cgroup v2, containers of Burstable pods get swap in proportion to their memory request.
+    #[arg(long, default_value = "NoSwap", value_name = "BEHAVIOR")]
+    pub swap_behavior: SwapBehavior,
+    /// Refuse to start on a machine with swap.
+    #[arg(long, default_value_t = false, action = ArgAction::Set)]
+    pub fail_swap_on: bool,
+    /// Give containers without a seccomp profile the runtime's default one.
+    #[arg(long)]
+    pub seccomp_default: bool,
     /// Pods are evicted while one of these holds.
     #[arg(
         long,
@@ -54,6 +98,18 @@ pub struct Flags {
         default_value = "memory.available<100Mi,nodefs.available<5%,nodefs.inodesFree<5%,pid.available<2%"
     )]
     pub eviction_hard: Vec<Threshold>,
+    /// Pods are evicted when one of these has held for its grace period: memory.available<1Gi.
+    #[arg(long, value_delimiter = ',')]
+    pub eviction_soft: Vec<Threshold>,
+    /// The grace period of each soft threshold: memory.available=1m30s.
+    #[arg(long, value_delimiter = ',', value_name = "SIGNAL=TIME", value_parser = grace_period)]
+    pub eviction_soft_grace_period: Vec<(Signal, Duration)>,
+    /// The most time to end that a pod gets when a soft threshold evicts it: 30s, or seconds.
+    #[arg(long, default_value_t = 0, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
+    pub eviction_max_pod_grace_period: u32,
+    /// Evictions go on until this much more than the threshold is available: nodefs.available=1Gi.
+    #[arg(long, value_delimiter = ',', value_parser = |text: &str| Threshold::parse(text, '='))]
+    pub eviction_minimum_reclaim: Vec<Threshold>,
     /// How long the node still reports a pressure after it has ended: 5m, or seconds.
     #[arg(long, default_value_t = 300, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub eviction_pressure_transition_seconds: u32,
@@ -75,6 +131,9 @@ pub struct Flags {
     /// Sysctls that pods may set beside the safe ones: names, or prefixes with *.
     #[arg(long, value_delimiter = ',')]
     pub allowed_unsafe_sysctls: Vec<String>,
+    /// The name servers of pods. [default: the Service kube-dns]
+    #[arg(long, value_delimiter = ',', value_name = "ADDRESS")]
+    pub cluster_dns: Vec<IpAddr>,
     /// The cluster's DNS domain.
     #[arg(long, default_value = "cluster.local")]
     pub cluster_domain: String,
@@ -84,15 +143,46 @@ pub struct Flags {
     /// With `external`, a cloud controller manager initializes the node and sets its addresses.
     #[arg(long, value_parser = ["external"])]
     pub cloud_provider: Option<String>,
+    /// The providerID of a new node: how its cloud names the machine.
+    #[arg(long)]
+    pub provider_id: Option<String>,
 }
 
 impl Flags {
     /// Where the runtime looks for CNI configurations, and for plugins.
     pub fn cni_dirs(&self) -> (PathBuf, PathBuf) {
-        match self.container_runtime_endpoint {
-            Some(_) => ("/etc/cni/net.d".into(), "/opt/cni/bin".into()),
-            None => (self.root_dir.join("cni/net.d"), self.root_dir.join("cni/bin")),
+        let [configurations, plugins] = match self.container_runtime_endpoint {
+            Some(_) => STANDARD_CNI_DIRS.map(PathBuf::from),
+            None => ["cni/net.d", "cni/bin"].map(|name| self.root_dir.join(name)),
+        };
+        (self.cni_conf_dir.clone().unwrap_or(configurations), self.cni_bin_dir.clone().unwrap_or(plugins))
+    }
+
+    /// Has the runtime look where other network plugins install themselves, unless one is configured in the agent's own folder.
+    pub fn use_standard_cni_dirs(&mut self) {
+        let mut own = std::fs::read_dir(self.root_dir.join("cni/net.d")).into_iter().flatten().flatten();
+        if own.all(|file| file.file_name().to_string_lossy().contains("trireme")) {
+            self.cni_conf_dir.get_or_insert(STANDARD_CNI_DIRS[0].into());
+            self.cni_bin_dir.get_or_insert(STANDARD_CNI_DIRS[1].into());
         }
+    }
+
+    /// The driver of `--cgroup-driver`, if the machine can have it.
+    pub(crate) fn usable_cgroup_driver(&self) -> CgroupDriver {
+        let has_systemd = Path::new("/run/systemd/system").is_dir();
+        self.cgroup_driver.filter(|_| has_systemd).unwrap_or(CgroupDriver::Cgroupfs)
+    }
+
+    pub(crate) fn pressure_monitor(&self) -> Result<Monitor> {
+        let settings = Settings {
+            hard: &self.eviction_hard,
+            soft: &self.eviction_soft,
+            grace_periods: &self.eviction_soft_grace_period,
+            max_pod_grace_s: self.eviction_max_pod_grace_period.into(),
+            minimum_reclaim: &self.eviction_minimum_reclaim,
+            transition: Duration::from_secs(self.eviction_pressure_transition_seconds.into()),
+        };
+        Monitor::new(settings).map_err(anyhow::Error::msg).context("--eviction-soft-grace-period")
     }
 
     pub(crate) fn runtime_socket(&self) -> PathBuf {
@@ -145,6 +235,11 @@ fn cgroup(text: &str) -> Result<String, &'static str> {
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected key=value")
+}
+
+fn grace_period(text: &str) -> Result<(Signal, Duration), String> {
+    let (signal, time) = pair(text)?;
+    Ok((signal.parse()?, api_duration::flag::duration(&time)?))
 }
 
 fn quantity(text: &str) -> Result<Quantity, &'static str> {

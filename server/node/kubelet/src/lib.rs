@@ -7,11 +7,13 @@
 mod cluster;
 mod containerd;
 mod context;
+mod counters;
 mod cri;
 mod flags;
 mod grpc;
 mod host;
 mod logs;
+mod monitoring;
 mod node;
 mod pod_table;
 mod pods;
@@ -29,6 +31,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 pub use context::Options;
+pub use counters::LEASE_RENEWALS;
 pub use flags::Flags;
 pub use host::machine::{default_address, hostname};
 pub use server::{PortClient, PortStream, ServerTls};
@@ -36,7 +39,6 @@ pub use server::{PortClient, PortStream, ServerTls};
 use containerd::Containerd;
 use context::Context;
 use cri::Runtime;
-use host::cgroups::Cgroups;
 
 /// A running node. Dropping it leaves the containers running.
 pub struct Kubelet {
@@ -68,6 +70,11 @@ impl Kubelet {
             tasks.spawn(pods::run(context.clone()));
             tasks.spawn(server::serve(context.clone(), listener, tls));
             tasks.spawn(server::tunnel::run(context.clone()));
+            if context.flags.healthz_port != 0 {
+                tasks.spawn(server::healthz::serve(
+                    (context.flags.healthz_bind_address, context.flags.healthz_port).into(),
+                ));
+            }
             Ok(Self { context, _tasks: tasks })
         })
     }
@@ -104,5 +111,5 @@ pub async fn clean_up(flags: &Flags) -> Result<()> {
         containerd.stop().await?;
     }
     host::mounts::unmount_below(&flags.pods_dir()).await?;
-    Cgroups::new(&flags.cgroup_root).remove_all()
+    context::cgroups(flags, &runtime).remove_all()
 }

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use api_types::View;
 use api_types::core::{Pod, PodPhase, PodStatus};
 use parking_lot::Mutex;
+use server_pod_planner::sync::probe::Kind;
 use server_pod_planner::sync::{Kill, Observed};
 use tokio::sync::{Notify, watch};
 
+use crate::counters::ProbeCounts;
 use crate::host::clock::sleep_until;
 use crate::summary::VolumeStats;
 
@@ -34,6 +37,13 @@ pub fn is_unfinished(stored: &Option<Pod>) -> bool {
     stored.as_ref().is_some_and(|pod| matches!(pod.status().phase(), Some(PodPhase::Pending | PodPhase::Running)))
 }
 
+/// The plugin of a volume, by the kubelet's name.
+#[derive(Clone, Debug)]
+pub struct VolumePlugin {
+    pub name: String,
+    pub is_set_up: bool,
+}
+
 /// One pod.
 #[derive(Default)]
 pub struct PodHandle {
@@ -48,6 +58,10 @@ pub struct PodHandle {
     pub kill: OnceLock<Kill>,
     /// What CSI drivers last said of its volumes' usage, by volume, as entries of the Summary.
     pub volume_stats: Mutex<BTreeMap<String, VolumeStats>>,
+    /// By volume.
+    pub volume_plugins: Mutex<BTreeMap<String, VolumePlugin>>,
+    /// The runs of each probe, with the name of its container.
+    pub probe_counts: Mutex<Vec<(String, Kind, ProbeCounts)>>,
     /// Has the worker look again.
     pub wake: Notify,
 }
@@ -67,6 +81,16 @@ impl PodHandle {
 
     pub fn is_released(&self) -> bool {
         self.report.borrow().observed.released
+    }
+
+    /// Counts a run of a probe.
+    pub fn count_probe(&self, container: &str, kind: Kind, success: Option<bool>, time: Duration) {
+        let mut all = self.probe_counts.lock();
+        let at = all.iter().position(|known| known.0 == container && known.1 == kind).unwrap_or_else(|| {
+            all.push((container.to_owned(), kind, ProbeCounts::default()));
+            all.len() - 1
+        });
+        all[at].2.record(success, time);
     }
 
     /// Fails the pod. The first reason counts.

@@ -3,10 +3,12 @@
 //! `server-rule-planner` decides; this crate speaks to the API, the kernel and the sockets. Links, routes and rules outlive the agent,
 //! so pods keep their connections while it restarts.
 
+mod clock;
 mod cni;
 mod dns;
 mod kernel;
 mod listen;
+mod metrics;
 mod options;
 mod problems;
 mod routes;
@@ -49,8 +51,8 @@ impl Network {
             nft::check("add table ip trireme").await.context(hint)?;
             Netlink::open()?.uplink(options.address).await?;
             let known: Vec<IpAddr> = run_dir::load(run_dir::CLUSTER_DNS)?;
-            if known.is_empty() {
-                // The first start since the boot: the node is not ready before its network is.
+            if known.is_empty() || !options.flags.connects_pods() {
+                // At the first start since the boot the node is not ready before its network is.
                 cni::install::remove(&options.cni_dirs)?;
             }
             let ((sender, cluster_dns), mut tasks) = (watch::channel(known), JoinSet::new());

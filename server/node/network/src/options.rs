@@ -1,9 +1,10 @@
 //! The settings of a node's network.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use api_kube::Client;
+use server_node_metrics::Source;
 
 /// The flags of a node's network.
 #[derive(Clone, Debug, clap::Args)]
@@ -18,6 +19,16 @@ pub struct Flags {
     /// Leave Services to kube-proxy, or to another network plugin.
     #[arg(long)]
     pub(crate) no_service_proxy: bool,
+    /// Where the service proxy serves kube-proxy's metrics, without TLS; port 0 for nowhere.
+    #[arg(long, default_value = "127.0.0.1:10249", value_name = "ADDRESS")]
+    pub(crate) proxy_metrics_bind_address: SocketAddr,
+}
+
+impl Flags {
+    /// Whether the agent is the network plugin.
+    pub fn connects_pods(&self) -> bool {
+        self.pod_network != PodNetwork::None
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -50,4 +61,6 @@ pub struct Options {
     pub cluster_domain: String,
     /// Names the servers for all other domains.
     pub resolv_conf: PathBuf,
+    /// The metrics of the process, for the proxy's port.
+    pub process_metrics: Source,
 }

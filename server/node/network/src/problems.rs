@@ -9,6 +9,8 @@ use api_types::{Time, View, typed};
 use server_rule_planner::{Problem, Resource};
 use tokio::task::JoinSet;
 
+use crate::clock::now_us;
+
 /// The most problems that are remembered as reported. Beyond it they are reported again.
 const REMEMBERED_MAX: usize = 1024;
 /// The most events in flight; further ones are only logged.
@@ -54,10 +56,6 @@ impl Reporter {
             drop(tokio::time::timeout(WRITE_LIMIT, client.create(&path, event.json())).await);
         });
     }
-}
-
-fn now_us() -> i64 {
-    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros().try_into().unwrap_or(i64::MAX))
 }
 
 fn type_of(resource: Resource) -> (&'static str, &'static str) {

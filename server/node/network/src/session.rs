@@ -17,12 +17,12 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use crate::cni::{self, Sandboxes};
 use crate::kernel::netlink::{Netlink, Uplink};
 use crate::kernel::sysctl;
-use crate::options::{Options, PodNetwork};
+use crate::options::Options;
 use crate::problems::Reporter;
 use crate::routes::{Routes, pod_mtu};
 use crate::state::State;
 use crate::watches::Watches;
-use crate::{dns, run_dir, servers};
+use crate::{dns, metrics, run_dir, servers};
 
 /// After an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -59,7 +59,7 @@ impl<'a> Session<'a> {
             name: options.node.as_str().into(),
             address: options.address,
             subnets: own_subnets(options).await,
-            connects_pods: flags.pod_network != PodNetwork::None,
+            connects_pods: flags.connects_pods(),
             proxies_services: !flags.no_service_proxy,
         }));
         let netlink = Netlink::open()?;
@@ -91,6 +91,11 @@ impl<'a> Session<'a> {
             };
             let has_waited = self.wait_until_listed(&mut watches).await;
             let committed = self.state.commit().await;
+            if let Some(since) = watches.endpoints_changed_at.take_if(|_| committed.is_ok()) {
+                for family in self.state.node.families() {
+                    metrics::DELAYS.observe([metrics::label(family)], since.elapsed());
+                }
+            }
             let problems = self.state.dataplane.write().take_problems();
             problems.into_iter().for_each(|problem| reporter.report(&self.options.client, &self.options.node, problem));
             if needs_routes || has_waited {
@@ -117,7 +122,7 @@ impl<'a> Session<'a> {
         let mut tasks = JoinSet::new();
         dns::start(&self.state, self.options, &mut tasks).await?;
         if self.state.node.proxies_services {
-            servers::start(&self.state, &self.options.api, &self.uplink, &mut tasks).await?;
+            servers::start(&self.state, self.options, &self.uplink, &mut tasks).await?;
         }
         if let Some((_, sandboxes)) = &self.pod_network {
             tasks.spawn(cni::server::listen(sandboxes.clone())?);

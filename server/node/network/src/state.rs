@@ -1,6 +1,7 @@
 //! What the tasks of a node's network share, and the one way in which its rules reach the kernel.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Instant;
 
 use anyhow::Result;
 use api_kinds::networking::cidr::Family;
@@ -8,8 +9,10 @@ use parking_lot::RwLock;
 use server_rule_planner::{Dataplane, LocalNode, deletion_script, probe_script};
 use tokio::sync::{Mutex, watch};
 
+use crate::clock::now_us;
 use crate::kernel::nft_monitor::{Changes, Monitor};
 use crate::kernel::{conntrack, nft};
+use crate::metrics;
 
 pub struct State {
     pub node: LocalNode,
@@ -22,6 +25,7 @@ pub struct State {
     transaction: Mutex<Option<Monitor>>,
     /// Whether other tables may have changed since `take_foreign_changes`.
     has_foreign_changes: AtomicBool,
+    synced_us: AtomicI64,
 }
 
 impl State {
@@ -33,6 +37,7 @@ impl State {
             is_programmed: watch::Sender::new(false),
             transaction: Mutex::new(None),
             has_foreign_changes: AtomicBool::new(true),
+            synced_us: AtomicI64::new(0),
         }
     }
 
@@ -60,14 +65,26 @@ impl State {
 
     /// Loads all rules, or their changes. Tells whether there were any.
     async fn transact(&self, all: bool, monitor: &mut Option<Monitor>) -> Result<bool> {
-        let (script, udp) = loop {
+        let (begun, script, udp) = loop {
             self.is_listed.subscribe().wait_for(|is_listed| *is_listed).await?;
             let mut dataplane = self.dataplane.write();
             if *self.is_listed.borrow() {
-                break (if all { dataplane.reload() } else { dataplane.increment() }, dataplane.take_changed_udp());
+                break (
+                    Instant::now(),
+                    if all { dataplane.reload() } else { dataplane.increment() },
+                    dataplane.take_changed_udp(),
+                );
             }
         };
         let result = nft::apply(&script).await;
+        if result.is_ok() {
+            self.synced_us.store(now_us(), Ordering::Relaxed);
+        }
+        if !script.is_empty() {
+            for family in self.node.families() {
+                metrics::count_sync(family, begun.elapsed(), all, result.is_err());
+            }
+        }
         if all {
             *monitor =
                 Monitor::open().inspect_err(|error| tracing::warn!(%error, "changes of the rules go unnoticed")).ok();
@@ -95,6 +112,11 @@ impl State {
             tracing::warn!("loading all rules again: another program has changed them");
             self.is_programmed.send_replace(false);
         }
+    }
+
+    /// When the rules were last up to date.
+    pub fn synced_us(&self) -> i64 {
+        self.synced_us.load(Ordering::Relaxed)
     }
 
     /// Whether the kernel has the rules at this moment.

@@ -1,22 +1,31 @@
 //! The watches that feed the dataplane. Pods and namespaces are watched only while a NetworkPolicy exists.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
 use api_kube::{Change, Client, Reflector};
 use futures::future::select_all;
 use server_rule_planner::{Name, Resource};
 
+use crate::metrics::{ENDPOINT_CHANGES, SERVICE_CHANGES};
 use crate::state::State;
 
 pub struct Watches {
     client: Client,
     reflectors: BTreeMap<Resource, Reflector>,
     unlisted: BTreeSet<Resource>,
+    /// When the first change of endpoints came that the kernel does not have yet.
+    pub endpoints_changed_at: Option<Instant>,
 }
 
 impl Watches {
     pub fn new(client: &Client, enforces_policies: bool) -> Self {
-        let mut watches = Self { client: client.clone(), reflectors: BTreeMap::new(), unlisted: BTreeSet::new() };
+        let mut watches = Self {
+            client: client.clone(),
+            reflectors: BTreeMap::new(),
+            unlisted: BTreeSet::new(),
+            endpoints_changed_at: None,
+        };
         let always = [Resource::Services, Resource::EndpointSlices, Resource::ServiceCidrs, Resource::Nodes];
         for resource in always.into_iter().chain(enforces_policies.then_some(Resource::NetworkPolicies)) {
             watches.start(resource);
@@ -36,7 +45,12 @@ impl Watches {
         let changes = self.next_changes().await;
         let mut dataplane = state.dataplane.write();
         for (resource, change) in &changes {
-            self.unlisted.remove(resource);
+            let was_listed = !self.unlisted.remove(resource);
+            SERVICE_CHANGES.add([], (*resource == Resource::Services).into());
+            ENDPOINT_CHANGES.add([], (*resource == Resource::EndpointSlices).into());
+            if was_listed && *resource == Resource::EndpointSlices {
+                self.endpoints_changed_at.get_or_insert_with(Instant::now);
+            }
             match change {
                 Change::Replaced(objects) => dataplane.replace(*resource, objects),
                 Change::Applied(object) => dataplane.apply(*resource, object),

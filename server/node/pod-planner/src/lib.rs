@@ -12,3 +12,4 @@ pub mod node;
 pub mod policy;
 pub mod spec;
 pub mod sync;
+pub mod usage;

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::CapabilitySet;
+use server_pod_planner::spec::cgroup_driver::CgroupDriver;
 use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
@@ -141,6 +142,7 @@ impl Containerd {
         let ((conf_dir, bin_dir), socket, pause) = (self.flags.cni_dirs(), self.flags.runtime_socket(), pause::IMAGE);
         // Without this capability no score can be lowered, and every pod would fail.
         let restrict = !machine::has_capability(CapabilitySet::SYS_RESOURCE);
+        let is_systemd = self.flags.usable_cgroup_driver() == CgroupDriver::Systemd;
         format!(
             r#"version = 2
 root = {root:?}
@@ -165,7 +167,7 @@ config_path = {registries:?}
 runtime_type = "io.containerd.runc.v2"
 [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
 Root = "{RUN_DIR}/runc"
-SystemdCgroup = false
+SystemdCgroup = {is_systemd}
 "#
         )
     }

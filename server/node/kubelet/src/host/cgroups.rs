@@ -2,12 +2,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use api_types::core::{Pod, PodQOSClass};
+use server_pod_planner::spec::cgroup_driver::{CgroupDriver, slice_properties};
 use server_pod_planner::spec::limits::{CgroupVersion, Limits, qos_class};
 
-use super::files;
+use super::{files, slices};
+use crate::counters::CGROUP_WORK;
 
 /// The cgroups of the QoS classes, below the root. Guaranteed pods are directly in the root.
 pub const BURSTABLE: &str = "/burstable";
@@ -17,6 +20,7 @@ pub const BEST_EFFORT: &str = "/besteffort";
 pub struct Cgroups {
     mount: PathBuf,
     version: CgroupVersion,
+    driver: CgroupDriver,
     root: String,
 }
 
@@ -27,7 +31,48 @@ impl Cgroups {
 
     fn at(mount: PathBuf, root: &str) -> Self {
         let version = if mount.join("cgroup.controllers").exists() { CgroupVersion::V2 } else { CgroupVersion::V1 };
-        Self { mount, version, root: root.trim_start_matches('/').to_owned() }
+        Self { mount, version, driver: CgroupDriver::Cgroupfs, root: root.to_owned() }
+    }
+
+    pub fn with_driver(self, driver: CgroupDriver) -> Self {
+        Self { driver, ..self }
+    }
+
+    pub fn driver(&self) -> CgroupDriver {
+        self.driver
+    }
+
+    pub fn version(&self) -> CgroupVersion {
+        self.version
+    }
+
+    /// The path of a group in every hierarchy.
+    pub fn path(&self, group: &str) -> String {
+        self.driver.path(&format!("{}{group}", self.root))
+    }
+
+    /// The folder of the cgroup at a path, for a controller.
+    fn folder(&self, controller: &str, path: &str) -> PathBuf {
+        self.mount.join(if self.is_v2() { "" } else { controller }).join(path.trim_start_matches('/'))
+    }
+
+    /// A file of the cgroup at a path; empty when there is none.
+    pub fn read(&self, path: &str, file: &str) -> String {
+        let controller = file.split('.').next().filter(|prefix| *prefix != "cgroup").unwrap_or("pids");
+        fs::read_to_string(self.folder(controller, path).join(file)).unwrap_or_default()
+    }
+
+    /// The paths of the cgroups in the one at a path.
+    pub fn children(&self, path: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.folder("pids", path)).into_iter().flatten().flatten();
+        let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        folders.map(|entry| format!("{path}/{}", entry.file_name().display())).collect()
+    }
+
+    /// Whether the kernel accounts for swap.
+    pub fn limits_swap(&self) -> bool {
+        let file = if self.is_v2() { "memory.swap.max" } else { "memory.memsw.limit_in_bytes" };
+        !self.read(&self.path(""), file).is_empty()
     }
 
     pub fn is_v2(&self) -> bool {
@@ -57,10 +102,20 @@ impl Cgroups {
 
     /// Makes a group, and writes its limits.
     pub fn apply(&self, group: &str, limits: &Limits) -> Result<()> {
+        let (begun, path) = (Instant::now(), self.path(group));
+        let is_new = !self.folder("memory", &path).is_dir();
+        if self.driver == CgroupDriver::Systemd {
+            let slice = files::name(Path::new(&path));
+            slices::set(slice, &slice_properties(limits, self.version))?;
+            if is_new {
+                slices::start(slice)?;
+            }
+        }
+        // With systemd too, which has no properties for huge pages.
         for (file, value) in limits.files(self.version) {
             let controller = file.split('.').next().unwrap_or_default();
             let Some(mut folder) = self.hierarchy(controller) else { continue };
-            for part in format!("{}{group}", self.root).split('/') {
+            for part in path.split('/').skip(1) {
                 if self.version == CgroupVersion::V2 {
                     write(&folder.join("cgroup.subtree_control"), &format!("+{controller}"))?;
                 }
@@ -69,18 +124,21 @@ impl Cgroups {
             }
             write(&folder.join(&file), &value)?;
         }
+        CGROUP_WORK.observe([if is_new { "create" } else { "update" }], begun.elapsed());
         Ok(())
     }
 
     /// The number of processes and threads in a group.
     pub fn tasks(&self, group: &str) -> Option<i64> {
-        let file = self.hierarchy("pids")?.join(format!("{}{group}/pids.current", self.root));
-        fs::read_to_string(file).ok()?.trim().parse().ok()
+        self.read(&self.path(group), "pids.current").trim().parse().ok()
     }
 
     /// Removes the group of a pod, of whatever class: the spec of an orphan is not known.
     pub fn remove_pod(&self, uid: &str) -> Result<()> {
-        ["", BURSTABLE, BEST_EFFORT].into_iter().try_for_each(|class| self.remove(&format!("{class}/pod{uid}")))
+        let begun = Instant::now();
+        ["", BURSTABLE, BEST_EFFORT].into_iter().try_for_each(|class| self.remove(&format!("{class}/pod{uid}")))?;
+        CGROUP_WORK.observe(["destroy"], begun.elapsed());
+        Ok(())
     }
 
     pub fn remove_all(&self) -> Result<()> {
@@ -88,9 +146,13 @@ impl Cgroups {
     }
 
     fn remove(&self, group: &str) -> Result<()> {
+        let path = self.path(group);
+        if self.driver == CgroupDriver::Systemd && self.folder("memory", &path).is_dir() {
+            slices::remove(files::name(Path::new(&path)))?;
+        }
         let hierarchies =
             if self.version == CgroupVersion::V1 { files::list(&self.mount) } else { vec![self.mount.clone()] };
-        hierarchies.iter().try_for_each(|hierarchy| remove_group(&hierarchy.join(format!("{}{group}", self.root))))
+        hierarchies.iter().try_for_each(|hierarchy| remove_group(&hierarchy.join(path.trim_start_matches('/'))))
     }
 }
 

@@ -60,9 +60,16 @@ pub fn has_capability(capability: rustix::thread::CapabilitySet) -> bool {
     rustix::thread::capabilities(None).is_ok_and(|sets| sets.effective.contains(capability))
 }
 
+fn memory_bytes(key: &str) -> i64 {
+    line("/proc/meminfo", key).trim_end_matches(" kB").parse().unwrap_or(0) * 1024
+}
+
 pub fn memory() -> Supply {
-    let bytes = |key| line("/proc/meminfo", key).trim_end_matches(" kB").parse().unwrap_or(0) * 1024;
-    Supply { capacity: bytes("MemTotal:"), available: bytes("MemAvailable:") }
+    Supply { capacity: memory_bytes("MemTotal:"), available: memory_bytes("MemAvailable:") }
+}
+
+pub fn swap() -> Supply {
+    Supply { capacity: memory_bytes("SwapTotal:"), available: memory_bytes("SwapFree:") }
 }
 
 /// Bytes and inodes of the file system of a path.

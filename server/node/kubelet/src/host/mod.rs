@@ -8,3 +8,4 @@ pub mod mounts;
 pub mod pod_dirs;
 pub mod preflight;
 pub mod program;
+pub mod slices;

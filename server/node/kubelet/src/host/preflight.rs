@@ -12,6 +12,7 @@ use crate::flags::Flags;
 const OVERLAY_MAGIC: i64 = 0x794c_7630;
 
 pub async fn check(flags: &Flags) -> Result<()> {
+    flags.pressure_monitor()?;
     let mut problems = Vec::new();
     let privileged = machine::has_capability(CapabilitySet::SYS_ADMIN | CapabilitySet::NET_ADMIN);
     if !privileged {
@@ -27,6 +28,9 @@ pub async fn check(flags: &Flags) -> Result<()> {
             }
             Some(_) => {}
         }
+    }
+    if flags.fail_swap_on && machine::swap().capacity > 0 {
+        problems.push("swap is on: run swapoff -a, or set --fail-swap-on=false".to_owned());
     }
     let mut programs = vec![("mount", "mount"), ("umount", "mount")];
     if flags.container_runtime_endpoint.is_none() {

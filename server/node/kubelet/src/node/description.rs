@@ -46,7 +46,7 @@ pub fn node(context: &Context) -> Node {
                 "volumes.kubernetes.io/controller-managed-attach-detach" => "true",
             },
         },
-        spec: { taints },
+        spec: { taints, provider_id: flags.provider_id.as_deref() },
         status: machine_status(context, NodeStatus::absent()),
     })
 }
@@ -93,6 +93,9 @@ fn machine_status(context: &Context, stored: &NodeStatus) -> NodeStatus {
             boot_id: machine::read("/proc/sys/kernel/random/boot_id"),
         },
     });
+    if let capacity @ 1.. = machine::swap().capacity {
+        fill!(status, node_info: { swap: { capacity } });
+    }
     if context.flags.cloud_provider.is_none() || !stored.is_present() {
         fill!(status, addresses: [{ type: "InternalIP", address: context.address }, { type: "Hostname", address: context.name }]);
     }
@@ -114,8 +117,12 @@ fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Am
     for (name, bytes, taken) in
         sizes.into_iter().chain(huge_pages.iter().map(|(name, bytes)| (name.as_str(), *bytes, 0)))
     {
-        let kept_free: i64 =
-            flags.eviction_hard.iter().filter(|t| t.signal.resource() == name).map(|t| t.reserve(bytes)).sum();
+        let kept_free: i64 = flags
+            .eviction_hard
+            .iter()
+            .filter(|t| t.signal.resource() == name && !t.signal.is_of_images())
+            .map(|t| t.reserve(bytes))
+            .sum();
         capacity.insert(name, format!("{}Ki", bytes / 1024));
         allocatable.insert(name, format!("{}Ki", (bytes - taken - kept_free - reserved(context, name)).max(0) / 1024));
     }
@@ -125,8 +132,9 @@ fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Am
     (capacity, allocatable)
 }
 
-/// Millicores or bytes of `--system-reserved`.
+/// Millicores or bytes of `--system-reserved` and `--kube-reserved`.
 pub fn reserved(context: &Context, resource: &str) -> i64 {
-    let amounts = context.flags.system_reserved.iter().filter(|(name, _)| name == resource);
+    let amounts =
+        context.flags.system_reserved.iter().chain(&context.flags.kube_reserved).filter(|(name, _)| name == resource);
     amounts.map(|(_, amount)| if resource == "cpu" { amount.milli() } else { amount.value() }).sum()
 }

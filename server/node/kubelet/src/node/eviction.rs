@@ -1,16 +1,19 @@
 //! The eviction manager: measures the machine and the pods, and ends one pod at a time while a threshold is crossed.
 
-use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use server_pod_planner::policy::eviction::{Signal, StorageUsage, victim};
+use server_pod_planner::policy::eviction::{StorageUsage, victim};
+use server_pod_planner::policy::pressure::{Monitor, Shortage, Signal};
+use server_pod_planner::sync::Kill;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::housekeeping;
 use crate::cluster::uid;
 use crate::context::Context;
+use crate::counters::EVICTIONS;
 use crate::host::cgroups::Cgroups;
 use crate::host::clock::seconds;
 use crate::host::machine::{self, Supply};
@@ -19,25 +22,30 @@ use crate::stats;
 
 /// Between two measurements: half the kubelet's period, since a healthy node only reads three numbers.
 const PERIOD: Duration = Duration::from_secs(5);
-/// The next pod is chosen when the last has given back what it had, or after this.
+/// The next pod is chosen when the last has given back what it had, or this long after its grace period.
 const RELEASE_LIMIT: Duration = Duration::from_secs(30);
 /// Between two looks at the disk while the runtime deletes the layers of removed containers, which it does in the background.
 const RECLAIM_POLL: Duration = Duration::from_millis(100);
 
-pub async fn run(context: Arc<Context>) {
-    let mut last_crossed = BTreeMap::new();
+pub async fn run(context: Arc<Context>, mut monitor: Monitor) {
+    let (begun, flags) = (Instant::now(), &context.flags);
+    let mut gauge = Gauge { pods_dir: flags.pods_dir(), images_dir: None };
+    let signals = || flags.eviction_hard.iter().chain(&flags.eviction_soft).map(|threshold| threshold.signal);
+    signals().for_each(|signal| EVICTIONS.add([signal.name()], 0));
     loop {
         sleep(PERIOD).await;
-        let crossed = crossed(&context);
-        last_crossed.retain(|_, at: &mut Instant| {
-            at.elapsed() < seconds(context.flags.eviction_pressure_transition_seconds.into())
+        if gauge.images_dir.is_none() && signals().any(Signal::is_of_images) {
+            gauge.images_dir = context.runtime.image_folder().await.ok().map(PathBuf::from);
+        }
+        let shortage = monitor.observe(begun.elapsed(), |signal| {
+            let Supply { capacity, available } = gauge.measure(signal);
+            (capacity, available)
         });
-        last_crossed.extend(crossed.iter().map(|signal| (signal.condition(), Instant::now())));
-        context.node_state.send_if_modified(|state| {
-            std::mem::replace(&mut state.pressure, last_crossed.keys().copied().collect()) != state.pressure
-        });
-        let outcome = match crossed.first() {
-            Some(signal) => relieve(&context, *signal).await,
+        context
+            .node_state
+            .send_if_modified(|state| std::mem::replace(&mut state.pressure, monitor.conditions()) != state.pressure);
+        let outcome = match shortage {
+            Some(shortage) => relieve(&context, &gauge, shortage).await,
             None => enforce_storage_limits(&context).await,
         };
         if let Err(error) = outcome {
@@ -46,22 +54,34 @@ pub async fn run(context: Arc<Context>) {
     }
 }
 
-fn crossed(context: &Context) -> Vec<Signal> {
-    let crossed = context.flags.eviction_hard.iter().filter(|threshold| {
-        let Supply { capacity, available } = match threshold.signal {
+/// Measures the signals.
+struct Gauge {
+    pods_dir: PathBuf,
+    /// `None` until a threshold needs it and the runtime has named it.
+    images_dir: Option<PathBuf>,
+}
+
+impl Gauge {
+    fn measure(&self, signal: Signal) -> Supply {
+        let of_images = || self.images_dir.as_deref().map(machine::disk).unwrap_or_default();
+        match signal {
             Signal::Memory => machine::memory(),
-            Signal::Disk => machine::disk(&context.flags.pods_dir()).0,
-            Signal::Inodes => machine::disk(&context.flags.pods_dir()).1,
+            Signal::Disk => machine::disk(&self.pods_dir).0,
+            Signal::Inodes => machine::disk(&self.pods_dir).1,
+            Signal::ImageDisk => of_images().0,
+            Signal::ImageInodes => of_images().1,
             Signal::Pids => machine::pids(),
-        };
-        capacity > 0 && available < threshold.reserve(capacity)
-    });
-    crossed.map(|threshold| threshold.signal).collect()
+        }
+    }
+
+    fn is_short(&self, shortage: Shortage) -> bool {
+        self.measure(shortage.signal).available < shortage.target
+    }
 }
 
 /// Frees the disk of what no running pod needs: the containers of finished pods, then images. Tells whether that was enough.
 /// On a disk that is quite full a removal can fail, and a pod must go all the more.
-async fn reclaim_disk(context: &Context, signal: Signal) -> Result<bool> {
+async fn reclaim_disk(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result<bool> {
     let mut removed = false;
     for handle in context.pods.all().iter().filter(|handle| handle.is_released() && !handle.is_removed()) {
         // A status that the API does not have yet would be lost with an agent that restarts.
@@ -74,7 +94,7 @@ async fn reclaim_disk(context: &Context, signal: Signal) -> Result<bool> {
         }
     }
     let ended = async {
-        while crossed(context).contains(&signal) {
+        while gauge.is_short(shortage) {
             sleep(RECLAIM_POLL).await;
         }
     };
@@ -82,15 +102,16 @@ async fn reclaim_disk(context: &Context, signal: Signal) -> Result<bool> {
         return Ok(true);
     }
     for image in housekeeping::unused_images(context).await? {
-        if context.runtime.remove_image(&image).await.is_ok() && !crossed(context).contains(&signal) {
+        if context.runtime.remove_image(&image).await.is_ok() && !gauge.is_short(shortage) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-async fn relieve(context: &Context, signal: Signal) -> Result<()> {
-    if matches!(signal, Signal::Disk | Signal::Inodes) && Box::pin(reclaim_disk(context, signal)).await? {
+async fn relieve(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result<()> {
+    let signal = shortage.signal;
+    if !matches!(signal, Signal::Memory | Signal::Pids) && Box::pin(reclaim_disk(context, gauge, shortage)).await? {
         return Ok(());
     }
     let (stats, mut usages) = (context.runtime.stats().await?, Vec::new());
@@ -104,7 +125,9 @@ async fn relieve(context: &Context, signal: Signal) -> Result<()> {
                 .filter_map(|i| stats.get(&i.id))
                 .map(|s| s.working_set_bytes())
                 .sum(),
-            Signal::Disk | Signal::Inodes => stats::storage(context, handle, &stats).await?.total(),
+            Signal::Disk | Signal::Inodes | Signal::ImageDisk | Signal::ImageInodes => {
+                stats::storage(context, handle, &stats).await?.total()
+            }
             Signal::Pids => context.cgroups.tasks(&Cgroups::of_pod(&handle.pod())).unwrap_or(0),
         };
         usages.push((handle.pod(), usage));
@@ -112,8 +135,9 @@ async fn relieve(context: &Context, signal: Signal) -> Result<()> {
     if let Some((pod, kill)) = victim(signal, &usages)
         && let Some(handle) = context.pods.get(uid(pod))
     {
-        handle.end(kill);
-        let _ = timeout(RELEASE_LIMIT, handle.released()).await;
+        EVICTIONS.add([signal.name()], 1);
+        handle.end(Kill { grace_max_s: Some(shortage.pod_grace_s), ..kill });
+        let _ = timeout(RELEASE_LIMIT + seconds(shortage.pod_grace_s), handle.released()).await;
     }
     Ok(())
 }

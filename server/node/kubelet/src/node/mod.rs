@@ -32,7 +32,8 @@ pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     tasks.spawn(registration::keep_lease(context.clone()));
     // These two read every pod.
     let [measured, swept] = [context.clone(), context.clone()];
-    tasks.spawn(restarting(Part::Pod, sleep, move || eviction::run(measured.clone())));
+    let monitor = context.flags.pressure_monitor()?;
+    tasks.spawn(restarting(Part::Pod, sleep, move || eviction::run(measured.clone(), monitor.clone())));
     tasks.spawn(restarting(Part::Pod, sleep, move || housekeeping::run(swept.clone())));
     tasks.spawn(csi::registration::run(context.clone()));
     Ok(())

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::description;
 use crate::cluster::single;
 use crate::context::Context;
+use crate::counters::LEASE_RENEWALS;
 use crate::host::clock::now_us;
 
 /// Between two looks at the runtime, and between two renewals of the Lease.
@@ -89,11 +90,16 @@ fn with_times(mut status: NodeStatus, stored: &NodeStatus) -> (NodeStatus, bool)
 }
 
 pub async fn keep_lease(context: Arc<Context>) {
+    LEASE_RENEWALS.add(["failed"], 0);
     let _ = context.node.subscribe().wait_for(|node| !node.metadata().uid().is_empty()).await;
     loop {
         match timeout(PERIOD, renew_lease(&context)).await.unwrap_or_else(|late| Err(Error::Broken(late.to_string()))) {
-            Ok(_) => sleep(PERIOD).await,
+            Ok(_) => {
+                LEASE_RENEWALS.add(["ok"], 1);
+                sleep(PERIOD).await;
+            }
             Err(error) => {
+                LEASE_RENEWALS.add(["failed"], 1);
                 tracing::warn!(%error, "cannot renew the lease");
                 sleep(RETRY).await;
             }

@@ -265,6 +265,7 @@ impl Executor {
             }
         }
         context.cgroups.remove_pod(uid)?;
+        config::user_namespace::release(&context.dirs(&self.pod).root)?;
         context.sources.release(uid);
         context.allocations.lock().remove(uid);
         Ok(Done::Released)

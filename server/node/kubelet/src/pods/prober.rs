@@ -100,6 +100,7 @@ impl Prober {
                     (None, Some(("Unhealthy", format!("errored and resulted in unknown state: {why}"))))
                 }
             };
+            self.handle.count_probe(container.name, kind, success, begun.elapsed());
             if let Some((reason, text)) = event {
                 self.context.events.of(&pod, container).warning(reason, &format!("{kind:?} probe {text}"));
             }

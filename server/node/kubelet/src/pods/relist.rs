@@ -2,16 +2,19 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
 use api_types::core::Pod;
 use api_types::typed;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::Context;
+use crate::counters::{RELIST_INTERVALS, RELISTED_US, RELISTS};
 use crate::cri::{Runtime, SandboxMetadata};
+use crate::host::clock::now_us;
 
 /// The pause after a container has started. It doubles up to the kubelet's period.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
@@ -24,7 +27,10 @@ type States = HashSet<(String, String, i32)>;
 pub async fn run(context: Arc<Context>, found: watch::Sender<Vec<Pod>>) {
     let (mut known, mut pause) = (States::new(), PAUSE_MIN);
     loop {
-        if let Ok((states, pods)) = list(&context.runtime).await
+        let begun = Instant::now();
+        let listed = list(&context.runtime).await.inspect(|_| RELISTED_US.store(now_us(), Ordering::Relaxed));
+        RELISTS.observe([], begun.elapsed());
+        if let Ok((states, pods)) = listed
             && states != known
         {
             let changed = states.symmetric_difference(&known).filter_map(|(uid, ..)| context.pods.get(uid));
@@ -38,6 +44,7 @@ pub async fn run(context: Arc<Context>, found: watch::Sender<Vec<Pod>>) {
             pause = PAUSE_MIN;
             sleep(pause).await;
         }
+        RELIST_INTERVALS.observe([], begun.elapsed());
     }
 }
 

@@ -7,19 +7,20 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use api_types::View;
-use api_types::core::{Node, Pod, PodStatus};
+use api_types::core::{Node, Pod, PodPhase, PodStatus};
 use api_types::meta::ObjectMeta;
 use panic_boundary::{Backoff, EVENT_REASON, Part, contain, contain_future, restarting};
 use server_pod_planner::spec::limits::{Amounts, Limits};
 use server_pod_planner::sync::{self, Action, Failure, Kill, Observed, Target, report, resize};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::actions::{Done, Executor, Failed, Warning, record_backoffs};
 use super::prober::Probers;
 use super::{observe, status_writer};
 use crate::cluster::{pod_path, uid};
 use crate::context::Context;
+use crate::counters::{POD_STARTS, POD_WORK};
 use crate::host::cgroups::{BURSTABLE, Cgroups};
 use crate::host::clock::{now_us, sleep_until};
 use crate::host::{files, mounts};
@@ -42,6 +43,8 @@ pub struct Worker {
     tasks: JoinSet<(Target, Result<Done, Failed>)>,
     /// What the pod's cgroup was last given.
     limits: Option<Limits>,
+    /// When the node got the pod, until it runs. `None` for one that an earlier agent has started.
+    pending_since: Option<Instant>,
     resize_pending: Option<(&'static str, String)>,
 }
 
@@ -60,7 +63,20 @@ impl Worker {
         let pod = granted.unwrap_or(desired);
         context.pods.insert(uid(&pod), handle.clone());
         let (volumes, probers, tasks) = Default::default();
-        Self { context, handle, pod, observed, status, volumes, probers, tasks, limits: None, resize_pending: None }
+        let pending_since = (!status.start_time().is_present()).then(Instant::now);
+        Self {
+            context,
+            handle,
+            pod,
+            observed,
+            status,
+            volumes,
+            probers,
+            tasks,
+            limits: None,
+            pending_since,
+            resize_pending: None,
+        }
     }
 
     /// Runs until the pod is removed and nothing is left of it.
@@ -112,7 +128,9 @@ impl Worker {
 
     /// Continues with the time at which the next round is due, until nothing is left of the pod.
     async fn round(&mut self, pod: Pod) -> Result<ControlFlow<(), Option<i64>>> {
+        let begun = Instant::now();
         let again_at_us = Box::pin(self.sync(pod)).await?;
+        POD_WORK.observe(["sync"], begun.elapsed());
         if self.observed.released && self.handle.is_removed() {
             return Box::pin(self.erase()).await.map(ControlFlow::Break);
         }
@@ -210,6 +228,7 @@ impl Worker {
         if resize::in_progress(&self.pod, &self.observed).is_some() {
             limits = limits.widened(&Limits::of_pod(&resize::in_force(&self.pod, &self.status)));
         }
+        limits.tasks = Some(self.context.flags.pod_max_pids).filter(|tasks| *tasks > 0);
         if self.observed.ending_since_us.is_none() && self.limits.as_ref() != Some(&limits) {
             let burstable = self.context.allocations.lock().burstable();
             self.context.cgroups.apply(BURSTABLE, &Limits::new(&burstable, &Amounts::new()))?;
@@ -235,9 +254,14 @@ impl Worker {
             observed: self.observed.clone(),
             volumes: self.volumes.clone(),
         };
+        let creates = matches!(action, Action::Mount | Action::RunSandbox { .. } | Action::Start { .. });
         self.tasks.spawn(async move {
+            let begun = Instant::now();
             let (target, outcome) =
                 (action.target(), contain_future(Part::Pod, Box::pin(executor.execute(action))).await);
+            if creates {
+                POD_WORK.observe(["create"], begun.elapsed());
+            }
             (
                 target,
                 outcome.unwrap_or_else(|panic| {
@@ -278,6 +302,11 @@ impl Worker {
         };
         let status = report::status(&self.pod, &self.observed, context);
         record_backoffs(&self.context, &self.pod, &self.status, &status);
+        if let Some(since) =
+            self.pending_since.take_if(|_| matches!(status.phase(), Some(PodPhase::Running | PodPhase::Succeeded)))
+        {
+            POD_STARTS.observe([], since.elapsed());
+        }
         self.status = status.clone();
         let grace_ends_us = self
             .observed

@@ -29,7 +29,9 @@ pub async fn check(
     };
     let (verb, subresources): (_, &[&str]) = match first {
         "stats" | "metrics" => ("get", &[first]),
-        "pods" | "healthz" => ("get", &[first, "proxy"]),
+        "logs" => ("get", &["log"]),
+        "pods" | "healthz" | "configz" => ("get", &[first, "proxy"]),
+        "runningpods" => ("get", &["pods", "proxy"]),
         // Whatever the method: a WebSocket begins with GET.
         "exec" | "attach" | "portForward" => ("create", &["proxy"]),
         _ => ("get", &["proxy"]),

@@ -1,26 +1,31 @@
-//! The kubelet's HTTPS API: logs, exec, attach, port-forward, pods and statistics.
+//! The kubelet's HTTPS API: logs, exec, attach, port-forward, pods, statistics and metrics.
 
 mod access;
 mod container_logs;
+pub mod healthz;
+mod node_logs;
 mod request;
 mod streaming;
 pub mod tunnel;
 mod websocket;
 
 use std::convert::Infallible;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::Value;
 use api_types::core::PodList;
 use api_types::{View, typed};
+use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
-use http::{Request, StatusCode};
+use http::{Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use panic_boundary::{Part, contain_future};
+use panic_boundary::{Part, contain, contain_future};
 use rustls::ServerConfig;
+use server_node_metrics::{CONTENT_TYPE, Page};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, watch};
@@ -28,14 +33,13 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::context::Context;
+use crate::monitoring::{cadvisor, configz, metrics};
 use crate::stats::{self, Sampler};
-use request::{Query, Refusal};
+use request::{ACCEPT_RETRY, Query, Refusal};
 use streaming::Call;
 
 /// A client that has not finished TLS's handshake by then only holds a socket.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// After a failed accept: the process is out of files, and others must close some.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// A user's name and groups.
 type Identity = (String, Vec<String>);
@@ -102,6 +106,11 @@ impl Server {
         let (context, uri) = (&*self.context, request.uri().clone());
         let (path, query): (Vec<_>, _) = (uri.path().trim_matches('/').split('/').collect(), Query::of(&uri));
         access::check(context, identity, request.headers(), path[0]).await?;
+        let is_for_debugging =
+            matches!(path[0], "exec" | "attach" | "portForward" | "containerLogs" | "runningpods" | "logs");
+        if is_for_debugging && !context.flags.enable_debugging_handlers {
+            return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "Debug endpoints are disabled.".to_owned()));
+        }
         let pod = |namespace, name| request::pod(context, namespace, name);
         let (handle, call) = match path[..] {
             ["exec", namespace, name, container] => (pod(namespace, name)?, Call::Exec(container)),
@@ -109,6 +118,12 @@ impl Server {
             ["portForward", namespace, name] => (pod(namespace, name)?, Call::PortForward),
             ["containerLogs", namespace, name, container] => {
                 return container_logs::serve(context, pod(namespace, name)?, container, &query);
+            }
+            ["logs", ..] if context.flags.enable_system_log_handler => {
+                return node_logs::serve(Path::new(node_logs::FOLDER), uri.path());
+            }
+            ["logs", ..] => {
+                return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "logs endpoint is disabled.".to_owned()));
             }
             _ => return self.document(&path).await,
         };
@@ -122,10 +137,21 @@ impl Server {
             ["stats", "summary"] => {
                 axum::Json(self.sampler.lock().await.recent_summary(&self.context).await?).into_response()
             }
-            ["metrics"] => (self.resource_metrics().await? + &panic_metrics()).into_response(),
+            ["configz"] => axum::Json(configz::document(&self.context)).into_response(),
+            ["metrics"] => self.scrape(metrics::of_node).await?,
+            ["metrics", "cadvisor"] => self.scrape(cadvisor::scrape).await?,
+            ["metrics", "probes"] => self.scrape(metrics::of_probes).await?,
             ["metrics", "resource"] => self.resource_metrics().await?.into_response(),
-            _ => return Err(Refusal(StatusCode::NOT_FOUND, "404 page not found".to_owned())),
+            _ => return Err(Refusal::not_found()),
         })
+    }
+
+    /// Assembles a page on a thread that may block.
+    async fn scrape(&self, assemble: fn(&Context) -> Page) -> anyhow::Result<Response> {
+        let context = self.context.clone();
+        let page = tokio::task::spawn_blocking(move || contain(Part::Request, || assemble(&context))).await??;
+        let chunks = futures::stream::iter(page.into_chunks().map(Ok::<_, Infallible>));
+        Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::from_stream(chunks)).into_response())
     }
 
     /// Counters alone, which need no earlier sample.
@@ -143,10 +169,4 @@ impl Server {
         }
         typed!(PodList { api_version: "v1", kind: "PodList", metadata: {}, items: pods }).into_json()
     }
-}
-
-/// The panics that the agent has contained, in Prometheus' text format.
-fn panic_metrics() -> String {
-    let rows = Part::ALL.map(|part| format!("trireme_panics_total{{part=\"{}\"}} {}\n", part.name(), part.panics()));
-    format!("# TYPE trireme_panics_total counter\n{}", rows.concat())
 }

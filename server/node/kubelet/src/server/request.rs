@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, Uri};
@@ -9,10 +10,17 @@ use http::{StatusCode, Uri};
 use crate::context::Context;
 use crate::pod_table::PodHandle;
 
+/// After a failed accept: the process is out of files, and others must close some.
+pub const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+
 /// An error answer: plain text, which the master wraps in a Status.
 pub struct Refusal(pub StatusCode, pub String);
 
 impl Refusal {
+    pub fn not_found() -> Self {
+        Self(StatusCode::NOT_FOUND, "404 page not found".to_owned())
+    }
+
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self(StatusCode::BAD_REQUEST, message.into())
     }

@@ -12,6 +12,7 @@ pub mod subpath;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use api_types::View;
@@ -27,8 +28,9 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{path_beside, uid};
 use crate::context::Context;
+use crate::counters::STORAGE_WORK;
 use crate::host::{files, mounts};
-use crate::pod_table::PodHandle;
+use crate::pod_table::{PodHandle, VolumePlugin};
 
 /// A volume on the node.
 #[derive(Clone, Debug)]
@@ -53,6 +55,24 @@ impl Volumes {
         needed(pod).all(|volume| self.by_name.contains_key(volume.name()))
     }
 
+    async fn add(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, source: &VolumeSpec) -> Result<Volume> {
+        let (begun, persistent) = (Instant::now(), bound_volume(context, &handle.pod(), source).await?);
+        let plugin = plugin_name(source, persistent.as_ref());
+        let note = |is_set_up| {
+            let plugin = VolumePlugin { name: plugin.clone(), is_set_up };
+            handle.volume_plugins.lock().insert(source.name().to_owned(), plugin);
+        };
+        note(false);
+        let volume = match Projection::of(source) {
+            Some(projection) => self.project(context, handle, source, projection).await,
+            None => Box::pin(self.store(context, handle, source, persistent)).await,
+        };
+        note(volume.is_ok());
+        let status = if volume.is_ok() { "success" } else { "fail-unknown" };
+        STORAGE_WORK.observe(["false", "volume_mount", status, &plugin], begun.elapsed());
+        volume
+    }
+
     async fn project(
         &mut self,
         context: &Arc<Context>,
@@ -60,22 +80,21 @@ impl Volumes {
         source: &VolumeSpec,
         projection: Projection,
     ) -> Result<Volume> {
-        let plugins = [
-            (VolumeSpec::CONFIG_MAP.untyped(), "configmap"),
-            (VolumeSpec::SECRET.untyped(), "secret"),
-            (VolumeSpec::DOWNWARD_API.untyped(), "downward-api"),
-        ];
-        let plugin =
-            plugins.into_iter().find(|(field, _)| source.has(*field)).map_or("projected", |(_, plugin)| plugin);
-        let path = context.dirs(&handle.pod()).own_volume(plugin, source.name());
+        let path = context.dirs(&handle.pod()).own_volume(projecting_plugin(source), source.name());
         self.refreshers.spawn(projected::Writer::set_up(context, handle, projection, &path).await?.keep_fresh());
         Ok(Volume { path, read_only: true, relabel: true })
     }
 
     /// Sets up a volume that holds data.
-    async fn store(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, volume: &VolumeSpec) -> Result<Volume> {
+    async fn store(
+        &mut self,
+        context: &Arc<Context>,
+        handle: &Arc<PodHandle>,
+        volume: &VolumeSpec,
+        persistent: Option<PersistentVolume>,
+    ) -> Result<Volume> {
         let pod = &handle.pod();
-        let (persistent, dirs, name) = (bound_volume(context, pod, volume).await?, context.dirs(pod), volume.name());
+        let (dirs, name) = (context.dirs(pod), volume.name());
         let source = persistent.as_ref().map_or_else(|| inline_source(volume), |persistent| persistent.spec().clone());
         let folder_name = persistent.as_ref().map_or(name, |persistent| persistent.metadata().name());
         let place = |plugin| dirs.adopted_volume(name).unwrap_or_else(|| dirs.volume(plugin, folder_name));
@@ -130,10 +149,7 @@ pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>) -> Result<V
     files::make_folder(&context.dirs(&pod).volumes(), 0o750)?;
     for source in needed(&pod).collect::<Vec<_>>() {
         let name = source.name();
-        let volume = match Projection::of(source) {
-            Some(projection) => volumes.project(context, handle, source, projection).await,
-            None => Box::pin(volumes.store(context, handle, source)).await,
-        };
+        let volume = Box::pin(volumes.add(context, handle, source)).await;
         volumes
             .by_name
             .insert(name.to_owned(), volume.with_context(|| format!("MountVolume.SetUp failed for volume {name:?} "))?);
@@ -148,6 +164,33 @@ pub async fn tear_down(context: &Context, pod: &Pod) -> Result<()> {
     csi::unpublish_all(context, &dirs).await?;
     files::removed(std::fs::remove_dir_all(dirs.devices()))?;
     mounts::remove_tree(dirs.volumes()).await
+}
+
+/// The kubelet's plugin for a volume of files from the API.
+fn projecting_plugin(volume: &VolumeSpec) -> &'static str {
+    let plugins = [
+        (VolumeSpec::CONFIG_MAP.untyped(), "configmap"),
+        (VolumeSpec::SECRET.untyped(), "secret"),
+        (VolumeSpec::DOWNWARD_API.untyped(), "downward-api"),
+    ];
+    plugins.into_iter().find(|(field, _)| volume.has(*field)).map_or("projected", |(_, plugin)| plugin)
+}
+
+/// The plugin of a volume, as the kubelet's metrics name it.
+fn plugin_name(volume: &VolumeSpec, persistent: Option<&PersistentVolume>) -> String {
+    let source = persistent.map_or_else(|| inline_source(volume), |persistent| persistent.spec().clone());
+    let plugins = [
+        (Projection::of(volume).is_some(), projecting_plugin(volume)),
+        (volume.empty_dir().is_present(), "empty-dir"),
+        (source.host_path().is_present(), "host-path"),
+        (source.local().is_present(), "local-volume"),
+        (source.nfs().is_present(), "nfs"),
+    ];
+    match plugins.into_iter().find(|(applies, _)| *applies) {
+        Some((_, plugin)) => format!("kubernetes.io/{plugin}"),
+        None if source.csi().is_present() => format!("kubernetes.io/csi:{}", source.csi().driver()),
+        None => "n/a".to_owned(),
+    }
 }
 
 /// The PersistentVolume behind a volume that is a claim.

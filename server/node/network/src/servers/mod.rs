@@ -2,7 +2,9 @@
 
 mod announcer;
 mod health;
+mod http;
 mod masters;
+mod metrics_port;
 mod probe;
 
 use std::sync::Arc;
@@ -15,16 +17,21 @@ use tokio::time::sleep;
 
 use crate::kernel::netlink::Uplink;
 use crate::listen;
+use crate::options::Options;
 use crate::state::State;
 
-pub async fn start(state: &Arc<State>, api: &[String], uplink: &Uplink, tasks: &mut JoinSet<()>) -> Result<()> {
+pub async fn start(state: &Arc<State>, options: &Options, uplink: &Uplink, tasks: &mut JoinSet<()>) -> Result<()> {
     for address in state.node.server_addresses() {
-        let (listener, api) = (listen::bind((address, API_RELAY_PORT).into()).await?, api.to_vec());
+        let (listener, api) = (listen::bind((address, API_RELAY_PORT).into()).await?, options.api.clone());
         tasks.spawn(listen::serve(listener, move |client| masters::relay(client, api.clone())));
     }
     let ([watched, checked, announced], link) = ([(); 3].map(|()| state.clone()), uplink.name.clone());
     tasks.spawn(restarting(Part::Network, sleep, move || masters::watch_reachability(watched.clone())));
     tasks.spawn(restarting(Part::Network, sleep, move || health::run(checked.clone())));
     tasks.spawn(restarting(Part::Network, sleep, move || announcer::run(announced.clone(), link.clone())));
+    let address = options.flags.proxy_metrics_bind_address;
+    if address.port() != 0 {
+        tasks.spawn(metrics_port::run(state.clone(), address, options.process_metrics.clone()));
+    }
     Ok(())
 }

@@ -1,98 +1,16 @@
-//! Node-pressure eviction: thresholds, the choice of the pod to evict, and limits of local storage.
+//! Node-pressure eviction: the choice of the pod to evict, and limits of local storage.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 use api_types::View;
 use api_types::core::{Pod, Volume};
 use api_types::quantity::Quantity;
 
+use super::pressure::Signal;
 use crate::spec::containers;
 use crate::spec::limits::{amounts, is_critical, pod_limits, pod_requests};
 use crate::sync::Kill;
-
-/// Something that a node can run out of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signal {
-    /// `memory.available`
-    Memory,
-    /// `nodefs.available`
-    Disk,
-    /// `nodefs.inodesFree`
-    Inodes,
-    /// `pid.available`
-    Pids,
-}
-
-impl Signal {
-    /// The node condition that reports it.
-    pub fn condition(self) -> &'static str {
-        match self {
-            Self::Memory => "MemoryPressure",
-            Self::Disk | Self::Inodes => "DiskPressure",
-            Self::Pids => "PIDPressure",
-        }
-    }
-
-    /// The resource that it measures.
-    pub fn resource(self) -> &'static str {
-        match self {
-            Self::Memory => "memory",
-            Self::Disk => "ephemeral-storage",
-            Self::Inodes => "inodes",
-            Self::Pids => "pids",
-        }
-    }
-}
-
-/// A hard eviction threshold: `memory.available<100Mi`, `nodefs.available<10%`.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Threshold {
-    /// What it watches.
-    pub signal: Signal,
-    minimum: Minimum,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Minimum {
-    Amount(i64),
-    Percent(f64),
-}
-
-impl Threshold {
-    /// How much of a capacity must stay available.
-    pub fn reserve(&self, capacity: i64) -> i64 {
-        match self.minimum {
-            Minimum::Amount(amount) => amount,
-            Minimum::Percent(percent) => (capacity as f64 * percent / 100.0) as i64,
-        }
-    }
-}
-
-impl FromStr for Threshold {
-    type Err = String;
-
-    fn from_str(threshold: &str) -> Result<Self, String> {
-        let (name, amount) = threshold.split_once('<').ok_or("a threshold reads like memory.available<100Mi")?;
-        let signal = match name {
-            "memory.available" => Signal::Memory,
-            "nodefs.available" => Signal::Disk,
-            "nodefs.inodesFree" => Signal::Inodes,
-            "pid.available" => Signal::Pids,
-            _ => {
-                return Err(
-                    "the signals are memory.available, nodefs.available, nodefs.inodesFree, pid.available".into()
-                );
-            }
-        };
-        let minimum = match amount.strip_suffix('%') {
-            Some(percent) => percent.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(Minimum::Percent),
-            None => Quantity::parse(amount).map(Quantity::value).filter(|n| *n >= 0).map(Minimum::Amount),
-        };
-        Ok(Self { signal, minimum: minimum.ok_or_else(|| format!("{amount} is neither a quantity nor a percentage"))? })
-    }
-}
 
 /// The pod to evict, of pods with their usage: first those above their request, then by priority, then by the excess.
 pub fn victim(signal: Signal, pods: &[(Pod, i64)]) -> Option<(&Pod, Kill)> {
@@ -159,13 +77,6 @@ mod tests {
     use api_json::json;
 
     use super::*;
-
-    #[test]
-    fn thresholds_are_amounts_or_percentages() {
-        let reserve = |text: &str| text.parse::<Threshold>().ok().map(|threshold| threshold.reserve(200));
-        let given = ["memory.available<1Ki", "pid.available<10%", "pid.available<101%", "cpu<1", "memory.available"];
-        assert_eq!(given.map(reserve), [Some(1024), Some(20), None, None, None]);
-    }
 
     #[test]
     fn pods_above_their_request_go_first_and_critical_ones_never() {

@@ -3,3 +3,4 @@
 pub mod admission;
 pub mod eviction;
 pub mod image_access;
+pub mod pressure;

@@ -95,6 +95,8 @@ pub struct Limits {
     pub cpu_quota_us: Option<i64>,
     /// Memory.
     pub memory_bytes: Option<i64>,
+    /// Processes and threads.
+    pub tasks: Option<i64>,
     /// Bytes of huge pages, by the kernel's name of their size: `2MB`.
     pub huge_pages: BTreeMap<String, i64>,
 }
@@ -108,6 +110,7 @@ impl Limits {
             cpu_shares: (requests.get("cpu").unwrap_or(&0).saturating_mul(1024) / 1000).clamp(SHARES.0, SHARES.1),
             cpu_quota_us: limit("cpu").map(|milli| milli.saturating_mul(CPU_PERIOD_US / 1000).max(QUOTA_MIN_US)),
             memory_bytes: limit("memory"),
+            tasks: None,
             huge_pages: limits.iter().filter_map(pages).collect(),
         }
     }
@@ -141,6 +144,11 @@ impl Limits {
         }
     }
 
+    /// Its shares as a weight of cgroup v2.
+    pub fn cpu_weight(&self) -> i64 {
+        1 + (self.cpu_shares - SHARES.0) * 9999 / (SHARES.1 - SHARES.0)
+    }
+
     /// The files of a cgroup and their contents. A file's name begins with its controller.
     pub fn files(&self, version: CgroupVersion) -> Vec<(String, String)> {
         let (unlimited, suffix) = if version == CgroupVersion::V1 { ("-1", "limit_in_bytes") } else { ("max", "max") };
@@ -148,12 +156,13 @@ impl Limits {
         let cpu = match version {
             CgroupVersion::V1 => [("shares", self.cpu_shares.to_string()), ("cfs_quota_us", shown(self.cpu_quota_us))],
             CgroupVersion::V2 => [
-                ("weight", (1 + (self.cpu_shares - SHARES.0) * 9999 / (SHARES.1 - SHARES.0)).to_string()),
+                ("weight", self.cpu_weight().to_string()),
                 ("max", format!("{} {CPU_PERIOD_US}", shown(self.cpu_quota_us))),
             ],
         };
         let mut files = cpu.map(|(name, value)| (format!("cpu.{name}"), value)).to_vec();
         files.push((format!("memory.{suffix}"), shown(self.memory_bytes)));
+        files.extend(self.tasks.map(|tasks| ("pids.max".to_owned(), tasks.to_string())));
         files.extend(
             self.huge_pages.iter().map(|(size, bytes)| (format!("hugetlb.{size}.{suffix}"), bytes.to_string())),
         );

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use api_json::Text;
 use api_kinds::networking::cidr::{Family, IpNet, parse_all};
-use api_types::core;
+use api_types::{View, core};
 
 /// A node that has a subnet for its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct Node {
     pub(crate) zone: Text,
     /// Whether it is ready, and not excluded from load balancers.
     pub(crate) takes_external_traffic: bool,
+    /// Whether it is being deleted, or the cluster autoscaler is about to: load balancers then drain it.
+    pub is_leaving: bool,
 }
 
 impl Node {
@@ -28,6 +30,8 @@ impl Node {
             subnets,
             addresses: internal.filter_map(|address| address.address().parse().ok()).collect(),
             zone: labels.at("topology.kubernetes.io/zone").into(),
+            is_leaving: node.metadata().deletion_timestamp().is_present()
+                || node.spec().taints().iter().any(|taint| taint.key() == "ToBeDeletedByClusterAutoscaler"),
             takes_external_traffic: is_ready
                 && !labels.contains_key("node.kubernetes.io/exclude-from-external-load-balancers"),
         })

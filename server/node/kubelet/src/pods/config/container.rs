@@ -12,10 +12,11 @@ use server_pod_planner::spec::env::{self, Environment};
 use server_pod_planner::spec::redaction;
 use server_pod_planner::sync::{Observed, Sandbox};
 
-use super::{container_resources, labels, sandbox, security};
+use super::{container_resources, labels, sandbox, security, user_namespace};
 use crate::context::Context;
 use crate::cri::{
-    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, KeyValue, LinuxContainer, Signal,
+    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, KeyValue, LinuxContainer,
+    SecurityProfile, Signal,
 };
 use crate::host::files;
 use crate::host::pod_dirs::PodDirs;
@@ -53,9 +54,20 @@ impl NewInstance<'_> {
         redaction::check_environment(&env).map_err(Error::msg)?;
         fs::create_dir_all(dirs.instance(name, attempt))?;
         files::replace(&dirs.resources(name, attempt), spec.resources().json().to_string())?;
-        let mounts = self.mounts(&env).await?;
+        let mut mounts = self.mounts(&env).await?;
         let expanded = |words| env::expand(words, &env).map_err(Error::msg);
-        let security = security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
+        let mut security =
+            security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
+        if context.flags.seccomp_default && security::lacks_seccomp_profile(pod, spec) {
+            security.seccomp = Some(SecurityProfile::default());
+        }
+        if let Some(users) = user_namespace::of_pod(context, pod)? {
+            // The owners of the files in volumes stay as they are, whichever ids the pod gets.
+            for mount in &mut mounts {
+                (mount.uid_mappings, mount.gid_mappings) = (users.uids.clone(), users.gids.clone());
+            }
+            security.namespaces.get_or_insert_default().users = Some(users);
+        }
         if pod.spec().security_context().supplemental_groups_policy() == Some(SupplementalGroupsPolicy::Strict) {
             context.runtime.require(Feature::StrictGroups, "supplementalGroupsPolicy: Strict")?;
         }

@@ -3,10 +3,11 @@
 mod container;
 mod mounts;
 mod security;
+pub mod user_namespace;
 
 use std::collections::HashMap;
 
-use anyhow::{Error, Result, ensure};
+use anyhow::{Error, Result};
 use api_types::View;
 use api_types::core::{ContainerPort, Pod, Sysctl};
 use server_pod_planner::policy::admission::sysctl_name;
@@ -29,7 +30,6 @@ const RESOLVED_SERVERS: &str = "/run/systemd/resolve/resolv.conf";
 
 pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConfig> {
     let (metadata, spec, dns) = (pod.metadata(), pod.spec(), context.dns());
-    ensure!(spec.host_users() != Some(false), "this node does not run pods in user namespaces (hostUsers: false)");
     let [name, uid, namespace] = [metadata.name(), metadata.uid(), metadata.namespace()].map(str::to_owned);
     let mut of_node = Resolver::parse(&machine::read(&context.flags.resolv_conf));
     if spec.host_network() != Some(true) {
@@ -50,8 +50,8 @@ pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConf
         labels: owned_entries(metadata.labels()).chain(labels(pod)).collect(),
         annotations: owned_entries(metadata.annotations()).collect(),
         linux: Some(LinuxSandbox {
-            cgroup_parent: format!("{}{}", context.flags.cgroup_root, Cgroups::of_pod(pod)),
-            security: Some(security::of_sandbox(pod)),
+            cgroup_parent: context.cgroups.path(&Cgroups::of_pod(pod)),
+            security: Some(security::of_sandbox(pod, user_namespace::of_pod(context, pod)?)),
             sysctls: spec.security_context().sysctls().iter().map(sysctl).collect(),
             resources: Some(resources(Limits::of_pod(pod))),
         }),
@@ -61,10 +61,23 @@ pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConf
 pub fn container_resources(context: &Context, pod: &Pod, container: &ContainerSpec) -> Resources {
     // Out of memory, all of its processes end: a container without one of them would go on broken, and not be restarted.
     let oom_group = context.cgroups.is_v2().then(|| ("memory.oom.group".to_owned(), "1".to_owned()));
+    let (limits, memory_bytes) = (Limits::of_container(pod, container), machine::memory().capacity);
+    // cgroup v1 limits only the sum of memory and swap, so there nothing swaps that has a limit.
+    let (swap, with_swap) = match (context.cgroups.limits_swap(), context.cgroups.is_v2()) {
+        (false, _) => (None, None),
+        (true, false) => (None, limits.memory_bytes),
+        (true, true) => {
+            (Some(context.flags.swap_behavior.limit(pod, container, memory_bytes, machine::swap().capacity)), None)
+        }
+    };
     Resources {
-        unified: oom_group.into_iter().collect(),
-        oom_score_adj: oom_score_adj(pod, container, machine::memory().capacity),
-        ..resources(Limits::of_container(pod, container))
+        unified: oom_group
+            .into_iter()
+            .chain(swap.map(|bytes| ("memory.swap.max".to_owned(), bytes.to_string())))
+            .collect(),
+        memory_swap_limit_in_bytes: with_swap.unwrap_or(0),
+        oom_score_adj: oom_score_adj(pod, container, memory_bytes),
+        ..resources(limits)
     }
 }
 
@@ -74,6 +87,7 @@ fn resources(limits: Limits) -> Resources {
         cpu_quota: limits.cpu_quota_us.unwrap_or(0),
         cpu_shares: limits.cpu_shares,
         memory_limit_in_bytes: limits.memory_bytes.unwrap_or(0),
+        memory_swap_limit_in_bytes: 0,
         oom_score_adj: 0,
         unified: HashMap::new(),
         hugepage_limits: limits

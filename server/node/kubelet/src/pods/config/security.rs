@@ -6,13 +6,13 @@ use anyhow::{Result, ensure};
 use api_types::View;
 use api_types::core::{
     AppArmorProfile, AppArmorProfileType, Pod, PodSpec, SELinuxOptions, SeccompProfile, SeccompProfileType,
-    SupplementalGroupsPolicy,
+    SecurityContext, SupplementalGroupsPolicy,
 };
 use server_pod_planner::spec::containers::{self, ContainerSpec};
 
 use crate::cri::{
     Capabilities, ContainerSecurity, GroupsPolicy, Image, Int64, NamespaceMode, Namespaces, ProfileType,
-    SandboxSecurity, SecurityProfile, Selinux,
+    SandboxSecurity, SecurityProfile, Selinux, UserNamespace,
 };
 use crate::host::files::shown;
 
@@ -33,9 +33,9 @@ const MASKED_PATHS: [&str; 12] = [
 ];
 const READ_ONLY_PATHS: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-pub fn of_sandbox(pod: &Pod) -> SandboxSecurity {
+pub fn of_sandbox(pod: &Pod, users: Option<UserNamespace>) -> SandboxSecurity {
     SandboxSecurity {
-        namespaces: Some(namespaces(pod.spec(), None)),
+        namespaces: Some(Namespaces { users, ..namespaces(pod.spec(), None) }),
         selinux: selinux(pod.spec().security_context().se_linux_options()),
         privileged: containers::all(pod).any(|container| container.spec.security_context().privileged() == Some(true)),
         seccomp: Some(SecurityProfile::default()),
@@ -62,6 +62,9 @@ pub fn of_container(
             image.username
         );
     }
+    // The API allows that only in a user namespace.
+    let is_masked = own.text(SecurityContext::PROC_MOUNT) != Some("Unmasked");
+    let paths = |all: &[&str]| all.iter().filter(|_| is_masked).map(|path| (*path).to_owned()).collect();
     Ok(ContainerSecurity {
         capabilities: Some(Capabilities {
             add: own.capabilities().add().to_vec(),
@@ -85,11 +88,17 @@ pub fn of_container(
         }
         .into(),
         no_new_privs: own.allow_privilege_escalation() == Some(false),
-        masked_paths: MASKED_PATHS.map(str::to_owned).into(),
-        readonly_paths: READ_ONLY_PATHS.map(str::to_owned).into(),
+        masked_paths: paths(&MASKED_PATHS),
+        readonly_paths: paths(&READ_ONLY_PATHS),
         seccomp: Some(seccomp(own.seccomp_profile().present().unwrap_or(shared.seccomp_profile()), root_dir)),
         apparmor: app_armor(own.app_armor_profile().present().unwrap_or(shared.app_armor_profile())),
     })
+}
+
+/// Whether neither a container nor its pod names a seccomp profile.
+pub fn lacks_seccomp_profile(pod: &Pod, container: &ContainerSpec) -> bool {
+    !container.security_context().seccomp_profile().is_present()
+        && !pod.spec().security_context().seccomp_profile().is_present()
 }
 
 fn namespaces(spec: &PodSpec, target: Option<&str>) -> Namespaces {
@@ -104,6 +113,7 @@ fn namespaces(spec: &PodSpec, target: Option<&str>) -> Namespaces {
         ipc: mode(spec.host_ipc(), NamespaceMode::Pod),
         pid: mode(spec.host_pid(), processes),
         target_id: target.unwrap_or_default().to_owned(),
+        users: None,
     }
 }
 

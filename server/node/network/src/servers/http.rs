@@ -1,0 +1,49 @@
+//! The HTTP of the proxy's ports: one request on each connection, of which only the path counts.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+use crate::listen;
+
+/// A request's head comes within this, and is no longer than this.
+const HEAD_LIMIT: Duration = Duration::from_secs(5);
+const HEAD_BYTES_MAX: u64 = 8192;
+/// Between attempts to get a port that another program has.
+const BIND_PAUSE: Duration = Duration::from_secs(10);
+
+/// Answers the requests at an address, for ever. `respond` gets the path.
+pub async fn serve(address: SocketAddr, respond: impl Fn(&str) -> String + Clone + Send + 'static) {
+    loop {
+        match listen::bind(address).await {
+            Ok(listener) => {
+                let respond = respond.clone();
+                listen::serve(listener, move |client| answer(client, respond.clone())).await;
+            }
+            Err(error) => tracing::warn!("a port of the service proxy is closed: {error:#}"),
+        }
+        tokio::time::sleep(BIND_PAUSE).await;
+    }
+}
+
+/// A whole response. Each of `headers` ends with its line break.
+pub fn response(status: &str, content_type: &str, headers: &str, body: &str) -> String {
+    let headers =
+        format!("Content-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n{headers}", body.len());
+    format!("HTTP/1.1 {status}\r\n{headers}\r\n{body}")
+}
+
+async fn answer(mut client: TcpStream, respond: impl Fn(&str) -> String) -> io::Result<()> {
+    let mut lines = BufReader::new((&mut client).take(HEAD_BYTES_MAX)).lines();
+    let head = async {
+        let first = lines.next_line().await.ok().flatten().filter(|line| !line.is_empty())?;
+        while lines.next_line().await.ok().flatten().is_some_and(|line| !line.is_empty()) {}
+        Some(first)
+    };
+    let first = tokio::time::timeout(HEAD_LIMIT, head).await?.unwrap_or_default();
+    let response = respond(first.split([' ', '?']).nth(1).unwrap_or_default());
+    client.write_all(response.as_bytes()).await
+}

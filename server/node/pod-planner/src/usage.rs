@@ -1,0 +1,263 @@
+//! What a cgroup has used, from the texts of its files, under cAdvisor's names. For cgroup v1 and v2.
+
+use crate::spec::limits::CgroupVersion;
+
+/// cgroup v1 shows the absence of a memory limit as a number above this.
+const UNLIMITED_ABOVE: f64 = (1_u64 << 62) as f64;
+/// `cpuacct.stat` counts in hundredths of a second (`USER_HZ`).
+const TICKS_A_SECOND: f64 = 100.0;
+/// Links that carry the traffic of other containers, or none: cAdvisor's list, and the agent's links to pods.
+const IGNORED_LINKS: [&str; 5] = ["lo", "veth", "docker", "nerdctl", "trp"];
+
+/// A sample. It is a counter if its name ends in `_total`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reading {
+    /// The name of the metric.
+    pub name: &'static str,
+    /// What it measures.
+    pub help: &'static str,
+    /// The label that it has beside those of its cgroup. A `device` is `major:minor`.
+    pub label: Option<(&'static str, String)>,
+    /// In seconds, bytes or pieces.
+    pub value: f64,
+}
+
+/// The usage and the limits of a cgroup. `file` gives the text of one of its files, empty if there is none.
+pub fn of_cgroup(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
+    [cpu(version, file), memory(version, file), block_io(version, file), tasks(file)].concat()
+}
+
+/// The traffic of a network namespace, from its `/proc/net/dev`.
+pub fn of_network(table: &str) -> Vec<Reading> {
+    const COLUMNS: [(usize, &str, &str); 8] = [
+        (0, "container_network_receive_bytes_total", "Bytes received."),
+        (1, "container_network_receive_packets_total", "Packets received."),
+        (2, "container_network_receive_errors_total", "Errors while receiving."),
+        (3, "container_network_receive_packets_dropped_total", "Packets dropped while receiving."),
+        (8, "container_network_transmit_bytes_total", "Bytes sent."),
+        (9, "container_network_transmit_packets_total", "Packets sent."),
+        (10, "container_network_transmit_errors_total", "Errors while sending."),
+        (11, "container_network_transmit_packets_dropped_total", "Packets dropped while sending."),
+    ];
+    let mut readings = Vec::new();
+    for (link, counts) in table.lines().filter_map(|line| line.trim_start().split_once(':')) {
+        if IGNORED_LINKS.iter().any(|prefix| link.starts_with(prefix)) {
+            continue;
+        }
+        let counts: Vec<_> = counts.split_whitespace().collect();
+        readings.extend(COLUMNS.into_iter().filter_map(|(at, name, help)| {
+            Some(Reading { name, help, label: Some(("interface", link.to_owned())), value: number(counts.get(at)?)? })
+        }));
+    }
+    readings
+}
+
+fn number(text: &str) -> Option<f64> {
+    text.trim().parse().ok()
+}
+
+/// The number behind a key, in a text of such lines.
+fn field(text: &str, key: &str) -> Option<f64> {
+    text.lines().find_map(|line| number(line.strip_prefix(key)?.strip_prefix(' ')?))
+}
+
+fn present<const N: usize>(rows: [(&'static str, &'static str, Option<f64>); N]) -> Vec<Reading> {
+    rows.into_iter()
+        .filter_map(|(name, help, value)| Some(Reading { name, help, label: None, value: value? }))
+        .collect()
+}
+
+fn cpu(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
+    let stat = file("cpu.stat");
+    let per = |amount: Option<f64>, unit: f64| amount.map(|amount| amount / unit);
+    let ([total, user, system, throttled], [quota, period, shares]) = match version {
+        CgroupVersion::V1 => {
+            let ticks = file("cpuacct.stat");
+            let [user, system] = ["user", "system"].map(|key| per(field(&ticks, key), TICKS_A_SECOND));
+            (
+                [per(number(&file("cpuacct.usage")), 1e9), user, system, per(field(&stat, "throttled_time"), 1e9)],
+                ["cpu.cfs_quota_us", "cpu.cfs_period_us", "cpu.shares"].map(|name| number(&file(name))),
+            )
+        }
+        CgroupVersion::V2 => {
+            let max = file("cpu.max");
+            let (quota, period) = max.split_once(' ').unwrap_or_default();
+            let shares = number(&file("cpu.weight")).map(|weight| (2.0 + (weight - 1.0) * 262_142.0 / 9999.0).floor());
+            (
+                ["usage_usec", "user_usec", "system_usec", "throttled_usec"].map(|key| per(field(&stat, key), 1e6)),
+                [number(quota), number(period), shares],
+            )
+        }
+    };
+    // Only a cgroup with a quota has these: alerts divide by its periods.
+    let quota = quota.filter(|quota| *quota > 0.0);
+    let [periods, throttled_periods] = ["nr_periods", "nr_throttled"].map(|key| quota.and(field(&stat, key)));
+    let mut readings = present([
+        ("container_cpu_user_seconds_total", "Processor time in user mode.", user),
+        ("container_cpu_system_seconds_total", "Processor time in the kernel.", system),
+        ("container_cpu_cfs_periods_total", "Periods of the CPU quota that have passed.", periods),
+        ("container_cpu_cfs_throttled_periods_total", "Periods in which the quota ran out.", throttled_periods),
+        ("container_cpu_cfs_throttled_seconds_total", "Time for which it was throttled.", quota.and(throttled)),
+        ("container_spec_cpu_quota", "Microseconds of processor time in each period.", quota),
+        ("container_spec_cpu_period", "Microseconds of a period of the CPU quota.", period),
+        ("container_spec_cpu_shares", "Weight when processors are scarce.", shares),
+    ]);
+    let (name, label) = ("container_cpu_usage_seconds_total", Some(("cpu", "total".to_owned())));
+    readings.extend(total.map(|value| Reading { name, help: "Processor time.", label, value }));
+    readings
+}
+
+fn memory(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
+    let (stat, value) = (file("memory.stat"), |name| number(&file(name)));
+    let keys = match version {
+        CgroupVersion::V1 => ["total_rss", "total_cache", "total_mapped_file", "total_inactive_file"],
+        CgroupVersion::V2 => ["anon", "file", "file_mapped", "inactive_file"],
+    };
+    let [rss, cache, mapped, inactive] = keys.map(|key| field(&stat, key));
+    let ([usage, peak, limit], [swap, failures, kills]) = match version {
+        CgroupVersion::V1 => (
+            ["memory.usage_in_bytes", "memory.max_usage_in_bytes", "memory.limit_in_bytes"].map(value),
+            [field(&stat, "total_swap"), value("memory.failcnt"), field(&file("memory.oom_control"), "oom_kill")],
+        ),
+        CgroupVersion::V2 => {
+            let events = file("memory.events");
+            (
+                ["memory.current", "memory.peak", "memory.max"].map(value),
+                [value("memory.swap.current"), field(&events, "max"), field(&events, "oom_kill")],
+            )
+        }
+    };
+    // The root of cgroup v2 has no `memory.current`.
+    let usage = usage.or_else(|| Some(rss? + cache?));
+    let working_set = usage.map(|usage| (usage - inactive.unwrap_or(0.0)).max(0.0));
+    let [swap, limit] = [swap, limit.filter(|limit| *limit < UNLIMITED_ABOVE)].map(|it| usage.and(it.or(Some(0.0))));
+    present([
+        ("container_memory_usage_bytes", "Memory in use, with all cached files.", usage),
+        ("container_memory_working_set_bytes", "Memory in use, without inactive files.", working_set),
+        ("container_memory_max_usage_bytes", "The most memory that was in use.", peak),
+        ("container_memory_rss", "Bytes of anonymous memory.", rss),
+        ("container_memory_cache", "Bytes of cached files.", cache),
+        ("container_memory_mapped_file", "Bytes of mapped files.", mapped),
+        ("container_memory_swap", "Bytes of swap in use.", swap),
+        ("container_memory_failcnt", "Times that the memory limit was reached.", failures),
+        ("container_oom_events_total", "Processes killed for lack of memory.", kills),
+        ("container_spec_memory_limit_bytes", "The memory limit; 0 without one.", limit),
+    ])
+}
+
+fn block_io(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
+    /// The file and the key of v1, the key of v2, and the metric.
+    const ROWS: [(&str, &str, &str, &str, &str); 4] = [
+        ("io_service_bytes", " Read ", " rbytes=", "container_fs_reads_bytes_total", "Bytes read."),
+        ("io_service_bytes", " Write ", " wbytes=", "container_fs_writes_bytes_total", "Bytes written."),
+        ("io_serviced", " Read ", " rios=", "container_fs_reads_total", "Reads completed."),
+        ("io_serviced", " Write ", " wios=", "container_fs_writes_total", "Writes completed."),
+    ];
+    let mut readings = Vec::new();
+    for (v1_file, v1_key, v2_key, name, help) in ROWS {
+        let (text, key) = match version {
+            CgroupVersion::V1 => (file(&format!("blkio.throttle.{v1_file}_recursive")), v1_key),
+            CgroupVersion::V2 => (file("io.stat"), v2_key),
+        };
+        readings.extend(text.lines().filter_map(|line| {
+            let (device, value) = (line.split(' ').next()?, line.split_once(key)?.1.split(' ').next()?);
+            Some(Reading { name, help, label: Some(("device", device.to_owned())), value: number(value)? })
+        }));
+    }
+    readings
+}
+
+fn tasks(file: &dyn Fn(&str) -> String) -> Vec<Reading> {
+    let threads = number(&file("pids.current"));
+    let limit = threads.and(number(&file("pids.max")).or(Some(0.0)));
+    present([
+        ("container_threads", "Processes and threads.", threads),
+        ("container_threads_max", "The most processes and threads allowed; 0 without a limit.", limit),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(readings: &[Reading]) -> String {
+        let row = |Reading { name, label, value, .. }: &Reading| {
+            let label = label.as_ref().map_or_else(String::new, |(_, value)| format!("[{value}]"));
+            format!("{}{label}={value}", name.trim_start_matches("container_"))
+        };
+        readings.iter().map(row).collect::<Vec<_>>().join(" ")
+    }
+
+    fn read(version: CgroupVersion, files: &[(&str, &str)]) -> String {
+        let file = |name: &str| files.iter().find(|file| file.0 == name).map_or("", |file| file.1).to_owned();
+        shown(&of_cgroup(version, &file))
+    }
+
+    #[test]
+    fn both_versions_give_the_same_readings() {
+        let v1 = [
+            ("cpuacct.usage", "3500000000\n"),
+            ("cpuacct.stat", "user 250\nsystem 100\n"),
+            ("cpu.stat", "nr_periods 40\nnr_throttled 4\nthrottled_time 500000000\n"),
+            ("cpu.cfs_quota_us", "50000"),
+            ("cpu.cfs_period_us", "100000"),
+            ("cpu.shares", "2"),
+            ("memory.usage_in_bytes", "1000"),
+            ("memory.max_usage_in_bytes", "1200"),
+            ("memory.limit_in_bytes", "9223372036854771712"),
+            ("memory.failcnt", "6"),
+            ("memory.oom_control", "oom_kill_disable 0\nunder_oom 0\noom_kill 1\n"),
+            (
+                "memory.stat",
+                "rss 1\ntotal_rss_huge 2\ntotal_rss 600\ntotal_cache 400\ntotal_mapped_file 50\ntotal_inactive_file 300\ntotal_swap 7",
+            ),
+            ("blkio.throttle.io_service_bytes_recursive", "8:0 Read 11\n8:0 Write 12\n8:0 Total 23\nTotal 23"),
+            ("blkio.throttle.io_serviced_recursive", "8:0 Read 1\n8:0 Write 2\nTotal 3"),
+            ("pids.current", "5"),
+            ("pids.max", "max"),
+        ];
+        let v2 = [
+            (
+                "cpu.stat",
+                "usage_usec 3500000\nuser_usec 2500000\nsystem_usec 1000000\nnr_periods 40\nnr_throttled 4\nthrottled_usec 500000",
+            ),
+            ("cpu.max", "50000 100000\n"),
+            ("cpu.weight", "1"),
+            ("memory.current", "1000"),
+            ("memory.peak", "1200"),
+            ("memory.max", "max"),
+            ("memory.swap.current", "7"),
+            ("memory.events", "low 0\nhigh 0\nmax 6\noom 2\noom_kill 1\n"),
+            ("memory.stat", "anon_thp 2\nanon 600\nfile 400\nfile_mapped 50\ninactive_file 300"),
+            ("io.stat", "8:0 rbytes=11 wbytes=12 rios=1 wios=2 dbytes=0 dios=0"),
+            ("pids.current", "5"),
+            ("pids.max", "max"),
+        ];
+        let expected = "cpu_user_seconds_total=2.5 cpu_system_seconds_total=1 cpu_cfs_periods_total=40 \
+            cpu_cfs_throttled_periods_total=4 cpu_cfs_throttled_seconds_total=0.5 spec_cpu_quota=50000 spec_cpu_period=100000 \
+            spec_cpu_shares=2 cpu_usage_seconds_total[total]=3.5 memory_usage_bytes=1000 memory_working_set_bytes=700 \
+            memory_max_usage_bytes=1200 memory_rss=600 memory_cache=400 memory_mapped_file=50 memory_swap=7 memory_failcnt=6 \
+            oom_events_total=1 spec_memory_limit_bytes=0 fs_reads_bytes_total[8:0]=11 fs_writes_bytes_total[8:0]=12 \
+            fs_reads_total[8:0]=1 fs_writes_total[8:0]=2 threads=5 threads_max=0";
+        assert_eq!(read(CgroupVersion::V1, &v1), expected);
+        assert_eq!(read(CgroupVersion::V2, &v2), expected);
+    }
+
+    #[test]
+    fn what_a_cgroup_lacks_has_no_reading() {
+        assert_eq!(read(CgroupVersion::V1, &[("cpu.stat", "nr_periods 0"), ("cpu.cfs_quota_us", "-1")]), "");
+        assert_eq!(read(CgroupVersion::V2, &[("cpu.stat", "nr_periods 0"), ("cpu.max", "max 9")]), "spec_cpu_period=9");
+        let root = read(CgroupVersion::V2, &[("memory.stat", "anon 6\nfile 4\ninactive_file 3")]);
+        assert!(root.starts_with("memory_usage_bytes=10 memory_working_set_bytes=7 "), "{root}");
+    }
+
+    #[test]
+    fn traffic_is_read_for_each_link_of_its_own() {
+        let counts = "1 2 3 4 0 0 0 0 5 6 7 8 0 0 0 0";
+        let table = format!("Inter-| Receive\n face |bytes\n    lo: {counts}\n  eth0:{counts}\ntrp12: {counts}\n");
+        let expected = "receive_bytes_total[eth0]=1 receive_packets_total[eth0]=2 receive_errors_total[eth0]=3 \
+            receive_packets_dropped_total[eth0]=4 transmit_bytes_total[eth0]=5 transmit_packets_total[eth0]=6 \
+            transmit_errors_total[eth0]=7 transmit_packets_dropped_total[eth0]=8";
+        assert_eq!(shown(&of_network(&table)).replace("network_", ""), expected);
+    }
+}

@@ -1,0 +1,109 @@
+"""Runs the same pods on the agent (n1) and on a stock kubelet (n2), and compares what their containers see and their statuses say."""
+
+import difflib
+import json
+import re
+from typing import Any
+
+from cluster import NODES
+from node_api import Nodes, container, pod
+from stock_kubelet import use_stock_kubelet
+
+Json = dict[str, Any]
+
+# What every container prints of itself.
+LOOK = r"""exec 2>&1
+id; pwd; umask; hostname; env | sort
+grep -E '^(Cap|NoNewPrivs|Seccomp:|Groups)' /proc/self/status; cat /proc/self/oom_score_adj
+grep -v '^#' /etc/hosts; cat /etc/resolv.conf; stat -c '%n %a %u:%g' /etc/hosts /etc/resolv.conf /dev/termination-log
+awk '{ for (i = 7; $i != "-"; i++); print "mount", $5, $6, $(i + 1) }' /proc/self/mountinfo | sort
+for top in /v /var/run/secrets; do [ -d $top ] && find $top | sort | xargs stat -c '%N %F %a %u:%g'; done
+cd /sys/fs/cgroup; grep -s . cpu/cpu.shares cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us memory/memory.limit_in_bytes \
+    memory/memory.memsw.limit_in_bytes cpu.weight cpu.max memory.max memory.swap.max memory.oom.group
+"""
+ITEMS = [{"key": "a", "path": "deep/a", "mode": 0o400}]
+FIELDS = [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]
+VOLUMES = [
+    {"name": "config", "configMap": {"name": "data"}},
+    {"name": "secret", "secret": {"secretName": "data", "items": ITEMS}},
+    {"name": "downward", "downwardAPI": {"items": FIELDS, "defaultMode": 0o440}},
+    {"name": "projected", "projected": {"sources": [{"configMap": {"name": "data"}}, {"serviceAccountToken": {"path": "token"}}]}},
+    {"name": "disk", "emptyDir": {}},
+    {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
+]
+MOUNTS = [{"name": volume["name"], "mountPath": f"/v/{volume['name']}"} for volume in VOLUMES] + [
+    {"name": "config", "mountPath": "/v/file", "subPath": "a"},
+    {"name": "disk", "mountPath": "/v/below", "subPath": "x/y", "readOnly": True},
+]
+ENV = [
+    {"name": "A", "value": "$(B) $$(B)"},
+    {"name": "B", "valueFrom": {"secretKeyRef": {"name": "data", "key": "a"}}},
+    {"name": "C", "value": "$(B)$(P_a)"},
+    {"name": "CPU", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu", "divisor": "1m"}}},
+    {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}},
+]
+AMOUNTS = {"cpu": "250m", "memory": "32Mi"}
+CONFINED = {
+    "allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "seccompProfile": {"type": "RuntimeDefault"},
+    "capabilities": {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]},
+}
+USERS = {"runAsUser": 1000, "runAsGroup": 2000, "fsGroup": 3000, "supplementalGroups": [4000]}
+# The fields of each pod's container, and those of its spec.
+CASES: dict[str, tuple[Json, Json]] = {
+    "plain": ({}, {}),
+    "volumes": ({"volumeMounts": MOUNTS}, {"volumes": VOLUMES}),
+    "users": ({"volumeMounts": MOUNTS}, {"volumes": VOLUMES, "securityContext": USERS}),
+    "variables": ({"env": ENV, "envFrom": [{"prefix": "P_", "configMapRef": {"name": "data"}}], "workingDir": "/tmp"}, {}),
+    "guaranteed": ({"resources": {"limits": AMOUNTS}}, {}),
+    "burstable": ({"resources": {"requests": AMOUNTS}}, {}),
+    "pod-limits": ({}, {"resources": {"limits": AMOUNTS}}),
+    "confined": ({"securityContext": CONFINED}, {"automountServiceAccountToken": False, "enableServiceLinks": False}),
+    "privileged": ({"securityContext": {"privileged": True}}, {}),
+    "host-network": ({}, {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}),
+    "names": ({}, {
+        "hostname": "h", "subdomain": "s", "setHostnameAsFQDN": True, "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["a", "b"]}],
+        "dnsConfig": {"searches": ["example"], "options": [{"name": "ndots", "value": "2"}, {"name": "edns0"}]},
+    }),
+    "failing": ({"command": ["sh", "-c", "echo last; exit 3"], "terminationMessagePolicy": "FallbackToLogsOnError"}, {}),
+    "initialized": ({}, {"initContainers": [container("echo done >/dev/termination-log", "init")]}),
+}
+
+
+def has_ended(found: Json) -> bool:
+    """Whether its status is final. The kubelet writes the phase before it has stopped the sandbox."""
+    stopped = {"type": "PodReadyToStartContainers", "status": "False"}
+    status = found["status"]
+    return status["phase"] in ("Succeeded", "Failed") and any(stopped.items() <= it.items() for it in status["conditions"])
+
+
+def observed(nodes: Nodes, case: str, node: str) -> list[str]:
+    """The log and the status of a pod, without what tells one pod or node from another."""
+    found = nodes.until(f"pods/{case}-{node}", has_ended)
+    found["status"]["conditions"].sort(key=lambda condition: condition["type"])
+    text: str = nodes.get(f"pods/{case}-{node}/log") + json.dumps(found["status"], indent=1, sort_keys=True)
+    for pattern, placeholder in [
+        (rf"\b{node}\b", "NODE"), (re.escape(NODES[node]), "NODE-IP"), (r"10\.42\.\d+\.\d+", "POD-IP"), (r"\b[0-9a-f]{64}\b", "ID"),
+        (r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME"), (r"\.\.\d[\d_.]+", "..VERSION"), (r"kube-api-access-\w+", "TOKEN"),
+    ]:
+        text = re.sub(pattern, placeholder, text)
+    return text.splitlines()
+
+
+def main(kubelet: str, names: list[str]) -> int:
+    """Prints the differences, and returns the exit code."""
+    cases, differing = names or list(CASES), 0
+    with Nodes.running() as nodes:
+        print(f"n2 runs kubelet {use_stock_kubelet(nodes, 'n2', kubelet)}", flush=True)
+        nodes.call("POST", "configmaps", {"metadata": {"name": "data"}, "data": {"a": "1", "b.c": "2"}})
+        nodes.call("POST", "secrets", {"metadata": {"name": "data"}, "stringData": {"a": "3"}})
+        for case in cases:
+            fields, spec = CASES[case]
+            for node in NODES:
+                looker = container(f"{LOOK}true", **fields)
+                nodes.call("POST", "pods", pod(f"{case}-{node}", looker, nodeName=node, restartPolicy="Never", **spec))
+        for case in cases:
+            agent, stock = (observed(nodes, case, node) for node in NODES)
+            lines = list(difflib.unified_diff(stock, agent, f"{case} on the kubelet", f"{case} on the agent", n=0, lineterm=""))
+            print("\n".join(lines) or f"{case}: the same {len(agent)} lines", flush=True)
+            differing += bool(lines)
+    return 1 if differing else 0
