@@ -220,6 +220,11 @@ impl Field {
             }
     }
 
+    /// Whether Go's encoder writes the field's zero value when it was not given.
+    pub(crate) fn is_always_written(&self) -> bool {
+        self.shown_empty && !self.pointer
+    }
+
     /// JSON name.
     pub fn name(&self) -> &str {
         &self.path_element[2..]

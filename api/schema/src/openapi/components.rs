@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api_json::{Map, Value, json};
 use api_kinds::Kind;
 
-use super::descriptions;
+use super::{descriptions, values};
 use crate::definitions::{Definition, Definitions, Field, ListKind, Type};
 
 const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
@@ -160,21 +160,23 @@ fn unions(definition: &Definition) -> Value {
 
 fn property(owner: &Definition, field: &'static Field, dialect: Dialect) -> Value {
     // Elsewhere, embedded JSON is an object.
-    let shape = match (owner.short_name(), field.name()) {
+    let mut shape = match (owner.short_name(), field.name()) {
         ("JSONSchemaProps", "default" | "example") => any_value(),
         ("JSONSchemaProps", "enum") => json!({"type": "array", "items": any_value()}),
         _ => shape(&field.ty, dialect),
     };
+    match (values::allowed(owner, field), &field.ty) {
+        (Some(allowed), Type::List(_)) => shape["items"]["enum"] = allowed,
+        (Some(allowed), _) => shape["enum"] = allowed,
+        (None, _) => {}
+    }
     let Value::Object(mut facts) = shape else { return shape };
     let mut more = extensions(field);
     if let Some(text) = descriptions::of_field(&owner.name, field.name()) {
         more.insert("description".to_owned(), text.into());
     }
-    if field.in_place && dialect == Dialect::V3 {
-        more.insert("default".to_owned(), json!({}));
-    }
-    if let Some(default) = &field.default {
-        more.insert("default".to_owned(), default.clone());
+    if let Some(default) = values::default(owner, field).filter(|_| dialect == Dialect::V3) {
+        more.insert("default".to_owned(), default);
     }
     // Nothing may stand beside a reference.
     if facts.contains_key("$ref") && !more.is_empty() && dialect == Dialect::V3 {
@@ -190,6 +192,7 @@ fn extensions(field: &Field) -> Map {
     match &field.list {
         ListKind::Atomic if field.atomic && matches!(field.ty, Type::List(_)) => put("list-type", json!("atomic")),
         ListKind::Atomic if field.atomic => put("map-type", json!("atomic")),
+        ListKind::Atomic if field.granular => put("map-type", json!("granular")),
         ListKind::Atomic => {}
         ListKind::Set => put("list-type", json!("set")),
         ListKind::Map(keys) => {

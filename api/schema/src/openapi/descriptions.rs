@@ -20,7 +20,7 @@ fn texts() -> &'static Texts {
             match line.strip_prefix("T ") {
                 Some(rest) => {
                     let (name, text) = rest.split_once(' ').unwrap_or((rest, ""));
-                    owner = full(name);
+                    owner = full_name(name);
                     texts.insert((owner.clone(), ""), text);
                 }
                 None => {
@@ -33,7 +33,8 @@ fn texts() -> &'static Texts {
     })
 }
 
-fn full(name: &str) -> String {
+/// The name of a type that the tables abbreviate.
+pub(super) fn full_name(name: &str) -> String {
     match name.split_once('/') {
         Some(("a", rest)) => format!("io.k8s.api.{rest}"),
         Some(("m", rest)) => format!("io.k8s.apimachinery.pkg.{rest}"),

@@ -7,6 +7,7 @@ mod parameters;
 mod paths;
 mod proto;
 mod v2;
+mod values;
 
 pub use components::{Dialect, list_schema_name, standard_properties};
 pub use v2::{SwaggerFragment, swagger_json, swagger_protobuf};
@@ -23,9 +24,9 @@ pub fn hash(bytes: &[u8]) -> String {
     format!("{:032X}", xxh3_128(bytes))
 }
 
-/// A hash of the types and descriptions that documents are made from.
+/// A hash of the types, descriptions and enums that documents are made from.
 pub fn tables_hash() -> String {
-    [crate::definitions::TABLE, descriptions::TABLE].map(|table| hash(table.as_bytes())).concat()
+    [crate::definitions::TABLE, descriptions::TABLE, values::ENUMS].map(|table| hash(table.as_bytes())).concat()
 }
 
 /// `api/v1`, `apis/apps/v1`
@@ -125,5 +126,21 @@ mod tests {
         assert_eq!(containers["items"]["$ref"], "#/components/schemas/io.k8s.api.core.v1.Container");
         assert_eq!(spec["properties"]["volumes"]["x-kubernetes-patch-strategy"], "merge,retainKeys");
         assert_eq!(spec["required"], json!(["containers"]));
+    }
+
+    #[test]
+    fn fields_show_enums_defaults_and_map_types() {
+        let document = document("api/v1");
+        for (owner, field, fact, expected) in [
+            ("PodSpec", "restartPolicy", "enum", json!(["Always", "Never", "OnFailure"])),
+            ("ContainerPort", "protocol", "default", json!("TCP")),
+            ("ContainerPort", "containerPort", "default", json!(0)),
+            ("ContainerPort", "hostPort", "default", json!(null)),
+            ("RBDPersistentVolumeSource", "pool", "default", json!("rbd")),
+            ("PersistentVolumeSpec", "claimRef", "x-kubernetes-map-type", json!("granular")),
+        ] {
+            let schema = &document["components"]["schemas"][format!("io.k8s.api.core.v1.{owner}").as_str()];
+            assert_eq!(schema["properties"][field][fact], expected, "{owner}.{field}");
+        }
     }
 }

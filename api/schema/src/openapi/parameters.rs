@@ -4,16 +4,16 @@
 pub(super) fn description(name: &str) -> &'static str {
     match name {
         "allowWatchBookmarks" => "Send BOOKMARK events.",
-        "continue" => "The token of the page before.",
+        "continue" => "The token from the previous page.",
         "dryRun" => "All: check, and store nothing.",
         "fieldManager" => "Who owns the written fields.",
         "fieldSelector" => "Narrows the list of returned objects by fields.",
         "fieldValidation" => "For unknown fields: Ignore, Warn or Strict.",
         "force" => "Take fields over from other managers.",
-        "gracePeriodSeconds" => "How long the object may take to end.",
+        "gracePeriodSeconds" => "Seconds that the object gets to terminate.",
         "ignoreStoreReadErrorWithClusterBreakingPotential" => "Has no effect.",
         "labelSelector" => "Narrows the list of returned objects by labels.",
-        "limit" => "The most objects of a page.",
+        "limit" => "The largest number of objects in a page.",
         "name" => "The object's name.",
         "namespace" => "The object's namespace.",
         "orphanDependents" => "Replaced by propagationPolicy.",
@@ -23,7 +23,7 @@ pub(super) fn description(name: &str) -> &'static str {
         "resourceVersion" => "The version to read at, or to watch from.",
         "resourceVersionMatch" => "Exact or NotOlderThan.",
         "sendInitialEvents" => "Begin a watch with all objects.",
-        "timeoutSeconds" => "Ends the request after so long.",
+        "timeoutSeconds" => "Seconds after which the request ends.",
         "watch" => "Watch for changes to the described resources.",
         _ => "",
     }

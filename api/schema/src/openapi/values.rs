@@ -1,0 +1,59 @@
+//! The enums and defaults that documents show. They only inform: the kinds validate and fill in fields themselves.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use api_json::{Value, json};
+
+use super::descriptions::full_name;
+use crate::definitions::{Definition, Field, Type};
+
+/// The format is described in `tests/xtask/src/enums.rs`.
+pub(super) static ENUMS: &str = include_str!("../../../types/tables/enums.txt");
+
+/// The values that a field, or each of its items, can have.
+pub(super) fn allowed(owner: &Definition, field: &'static Field) -> Option<Value> {
+    static BY_FIELD: LazyLock<BTreeMap<(String, &str), &str>> = LazyLock::new(|| {
+        let (mut by_field, mut values) = (BTreeMap::new(), "");
+        for line in ENUMS.lines() {
+            match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
+                ["E", _, listed] => values = listed,
+                ["f", owner, field] => drop(by_field.insert((full_name(owner), field), values)),
+                _ => {}
+            }
+        }
+        by_field
+    });
+    BY_FIELD.get(&(owner.name.to_string(), field.name())).map(|values| values.split('|').map(Value::from).collect())
+}
+
+/// The default that Kubernetes declares for a field, or else the zero that its Go struct always writes.
+pub(super) fn default(owner: &Definition, field: &Field) -> Option<Value> {
+    let owner = owner.short_name().trim_end_matches("VolumeSource").trim_end_matches("Persistent");
+    Some(match (owner, field.name()) {
+        ("AzureDisk", "cachingMode") => json!("ReadWrite"),
+        ("AzureDisk", "fsType") => json!("ext4"),
+        ("AzureDisk", "kind") => json!("Shared"),
+        ("AzureDisk", "readOnly") => json!(false),
+        ("DeviceToleration", "operator") => json!("Equal"),
+        ("ISCSI", "iscsiInterface") => json!("default"),
+        ("PodCertificateRequestSpec", "maxExpirationSeconds") => json!(86_400),
+        ("PodGroupSpec" | "CompositePodGroupSpec", "disruptionMode") => json!({"single": {}}),
+        ("RBD", "keyring") => json!("/etc/ceph/keyring"),
+        ("RBD", "pool") => json!("rbd"),
+        ("RBD", "user") => json!("admin"),
+        ("ReplicationControllerSpec", "minReadySeconds") => json!(0),
+        ("ReplicationControllerSpec", "replicas") => json!(1),
+        ("ResourcePoolStatusRequestSpec", "limit") => json!(100),
+        ("ScaleIO", "fsType") => json!("xfs"),
+        ("ScaleIO", "storageMode") => json!("ThinProvisioned"),
+        _ if field.default.is_some() => return field.default.clone(),
+        _ if field.in_place => json!({}),
+        _ => match field.ty {
+            Type::String if field.is_always_written() => json!(""),
+            Type::Int32 | Type::Int64 if field.is_always_written() => json!(0),
+            Type::Boolean if field.is_always_written() => json!(false),
+            _ => return None,
+        },
+    })
+}
