@@ -10,33 +10,37 @@ use crate::error::{CompileError, EvalError, Result, failed};
 use crate::meter::{Budget, CALL_COST_MAX};
 use crate::program::Program;
 use crate::types::Type;
-use crate::value::{Map, Val, Version};
+use crate::value::{Amount, Map, Val, Version};
 
 /// The attributes and capacities of a device, as ResourceSlices limit them.
 const ENTRIES_MAX: u64 = 32;
-/// The length of a driver's name, and about that of an attribute's value.
-const TEXT_BYTES_MAX: u64 = 63;
+/// The length of a driver's name and of a domain.
+const DOMAIN_BYTES_MAX: u64 = 63;
+/// The length of the name of an attribute or a capacity, without its domain.
+const NAME_BYTES_MAX: u64 = 32;
+/// The length of an attribute's value.
+const VALUE_BYTES_MAX: u64 = 64;
 
 /// A compiled `selectors[].cel.expression`.
 #[derive(Clone, Debug)]
 pub struct DeviceSelector(Program);
 
 impl DeviceSelector {
-    /// Compiles an expression.
+    /// Compiles a stored expression.
     pub fn compile(source: &str) -> Result<Self, CompileError> {
-        let map = |value| Type::map(Type::String, value).bounded(ENTRIES_MAX);
-        let fields = [
-            ("driver", Type::String.bounded(TEXT_BYTES_MAX)),
-            ("allowMultipleAllocations", Type::Bool),
-            ("attributes", map(map(Type::Dyn.bounded(TEXT_BYTES_MAX)))),
-            ("capacity", map(map(Type::Opaque("kubernetes.Quantity".into())))),
-        ];
-        match Env::new().variable("device", Type::object("kubernetes.DRADevice", fields)).compile(source) {
-            Ok(program) if program.result_type().is_compatible(&Type::Bool) => Ok(Self(program)),
-            Ok(program) => {
-                Err(CompileError(format!("must evaluate to bool or the unknown type, not {}", program.result_type())))
-            }
-            Err(error) => Err(CompileError(format!("compilation failed: {error}"))),
+        Self::compile_in(&env(), source)
+    }
+
+    /// Compiles a new expression, by Kubernetes' rules.
+    pub fn compile_new(source: &str) -> Result<Self, CompileError> {
+        Self::compile_in(&env().strict(), source)
+    }
+
+    fn compile_in(env: &Env, source: &str) -> Result<Self, CompileError> {
+        let program = env.compile(source)?;
+        match program.result_type() {
+            Type::Bool | Type::Dyn => Ok(Self(program)),
+            ty => Err(CompileError::ResultType(format!("must evaluate to bool or the unknown type, not {ty}"))),
         }
     }
 
@@ -51,16 +55,25 @@ impl DeviceSelector {
             ("driver".into(), driver.into()),
             ("allowMultipleAllocations".into(), (device["allowMultipleAllocations"] == true).into()),
             ("attributes".into(), by_domain(driver, &device["attributes"], attribute)?),
-            (
-                "capacity".into(),
-                by_domain(driver, &device["capacity"], |entry| Quantity::of_json(&entry["value"]).map(Val::from))?,
-            ),
+            ("capacity".into(), by_domain(driver, &device["capacity"], capacity)?),
         ];
         let result = self.0.eval(&[("device", Map::build(fields, None)?)], &mut Budget::new(CALL_COST_MAX))?;
         result
             .as_bool()
             .ok_or_else(|| failed(format!("CEL result of type {} could not be converted to bool", result.type_name())))
     }
+}
+
+fn env() -> Env {
+    let map = |key_max, value| Type::map(Type::String.bounded(key_max), value).bounded(ENTRIES_MAX);
+    let by_domain = |value| map(DOMAIN_BYTES_MAX, map(NAME_BYTES_MAX, value));
+    let fields = [
+        ("driver", Type::String.bounded(DOMAIN_BYTES_MAX)),
+        ("allowMultipleAllocations", Type::Bool.bounded(1)),
+        ("attributes", by_domain(Type::Dyn.bounded(VALUE_BYTES_MAX))),
+        ("capacity", by_domain(Type::Opaque("kubernetes.Quantity".into()))),
+    ];
+    Env::of_device(Type::object("kubernetes.DRADevice", fields))
 }
 
 /// Groups entries by the domain of their names, which is the driver's unless they have one. An unknown domain is empty.
@@ -73,6 +86,11 @@ fn by_domain<'a>(driver: &str, entries: &'a Value, convert: fn(&Value) -> Option
     }
     let domains = domains.into_iter().map(|(domain, entries)| Ok((domain.into(), Map::build(entries, None)?)));
     Map::build(domains.collect::<Result<_>>()?, Some(Map::build(Vec::new(), None)?))
+}
+
+fn capacity(entry: &Value) -> Option<Val<'_>> {
+    let value = &entry["value"];
+    Some(Amount::written(Quantity::of_json(value)?, value.as_str().unwrap_or_default()).into())
 }
 
 fn attribute(entry: &Value) -> Option<Val<'_>> {

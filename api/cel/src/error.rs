@@ -21,14 +21,31 @@ impl Issue {
         let (row, column) = (before.matches('\n').count() + 1, before[start..].chars().count());
         let line = source[start..].lines().next().filter(|line| line.len() <= QUOTED_BYTES_MAX);
         let quoted = line.map(|line| format!("\n | {line}\n | {}^", ".".repeat(column))).unwrap_or_default();
-        CompileError(format!("ERROR: <input>:{row}:{}: {}{quoted}", column + 1, self.message))
+        CompileError::Source(format!("ERROR: <input>:{row}:{}: {}{quoted}", column + 1, self.message))
     }
 }
 
 /// Why source is no program.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct CompileError(pub(crate) String);
+pub enum CompileError {
+    /// The parser or the type checker refuses it.
+    #[error("compilation failed: {0}")]
+    Source(String),
+    /// A function refuses a constant.
+    #[error("program instantiation failed: {0}")]
+    Instantiation(String),
+    /// Its result is of a type that its field does not take.
+    #[error("{0}")]
+    ResultType(String),
+}
+
+impl CompileError {
+    /// The message without its preamble.
+    pub fn detail(&self) -> &str {
+        let (Self::Source(detail) | Self::Instantiation(detail) | Self::ResultType(detail)) = self;
+        detail
+    }
+}
 
 /// Why a program has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -136,10 +136,11 @@ impl<'v, 'a> Evaluator<'v, 'a> {
         let overload = overloads.iter().find(|overload| overload.accepts(values)).ok_or_else(no_overload)?;
         let price = match (overload.price, arguments) {
             // Kubernetes makes a set of the literal in `x in [1, 2]`.
-            (Price::Items(1), [_, Plan::Constant(Val::List(_))]) => Price::Unit,
+            (Price::Membership, [_, Plan::Constant(Val::List(_))]) => Price::Unit,
             (price, _) => price,
         };
-        self.meter.charge(price.of(|position| values[position].size() as u64))?;
+        let cost = price.of(values, &mut self.meter)?;
+        self.meter.charge(cost)?;
         let result = (overload.run)(values, &mut self.meter)?;
         if overload.allocates() {
             self.meter.allocate(result.size() * if matches!(result, Val::List(_)) { ITEM_BYTES } else { 1 })?;
@@ -165,11 +166,12 @@ impl<'v, 'a> Evaluator<'v, 'a> {
         for (key, value) in entries {
             pairs.extend(self.element(key)?.zip(self.element(value)?));
         }
-        Map::build(pairs, None)
+        Map::literal(pairs)
     }
 
     fn comprehension(&mut self, plan: &Comprehension) -> Result<Val<'a>> {
         let range = self.eval(&plan.range)?;
+        self.meter.charge(1)?;
         let entries: Box<dyn Iterator<Item = (Val<'a>, Val<'a>)>> = match &range {
             Val::List(list) => Box::new((0..).map(Val::Int).zip(list.iter())),
             Val::Map(map) if plan.is_paired => map.iter(),

@@ -26,7 +26,7 @@ pub use check::Env;
 pub use device::DeviceSelector;
 pub use error::{CompileError, EvalError};
 pub use meter::{Budget, CALL_COST_MAX};
-pub use pattern::{Regex, compile_regex};
+pub use pattern::{Regex, check_syntax as check_regex_syntax, compile_regex};
 pub use program::{Activation, Program};
 pub use types::Type;
 pub use value::{AccessCheck, Authorizer, Decision, Val};

@@ -12,6 +12,9 @@ use crate::alphabet::Alphabet;
 /// The size of a compiled expression. Go's largest repetition, `.{1000}`, takes about a quarter.
 const COMPILED_BYTES_MAX: usize = 4 << 20;
 
+/// How often Go repeats anything, nested repetitions multiplied.
+const REPETITIONS_MAX: u64 = 1000;
+
 /// A compiled regular expression.
 #[derive(Debug)]
 pub struct Regex {
@@ -53,6 +56,68 @@ pub(crate) fn compile_within(source: &str, bytes_max: usize) -> Result<Regex, St
         let text = error.to_string();
         format!("error parsing regexp: {}: `{source}`", text.rsplit("error: ").next().unwrap_or_default())
     })
+}
+
+/// Refuses what Go refuses and [`compile_regex`] takes. Only new expressions are held to it.
+pub fn check_syntax(source: &str) -> Result<(), String> {
+    // The highest count of repetitions in each open group, and in the last atom.
+    let (mut groups, mut last, mut is_repeated, mut rest) = (vec![1], 1, false, source);
+    loop {
+        let start = rest;
+        let fault = |what: &str, rest: &str| {
+            Err(format!("error parsing regexp: {what}: `{}`", &start[..start.len() - rest.len()]))
+        };
+        let Some(letter) = take(&mut rest) else { return Ok(()) };
+        let repeats = matches!(letter, '*' | '+' | '?') || (letter == '{' && is_repetition(rest));
+        let mut count = 1;
+        match letter {
+            '\\' => drop(escape(&mut rest)),
+            '[' => class(&mut rest, &mut String::new()),
+            '(' => {
+                groups.push(1);
+                rest = rest.strip_prefix('?').map_or(rest, |flags| flags.trim_start_matches(['i', 'm', 's', 'U', '-']));
+                if start.starts_with("(?") && !rest.starts_with([':', ')', 'P', '<']) {
+                    take(&mut rest);
+                    return fault("invalid or unsupported Perl syntax", rest);
+                }
+            }
+            ')' => count = groups.pop().unwrap_or(1),
+            '{' if repeats => {
+                let bounds = take_until(&mut rest, "}").split(',').filter(|bound| !bound.is_empty());
+                count = bounds.map(|bound| bound.parse().unwrap_or(u64::MAX)).fold(1, u64::max);
+            }
+            _ => {}
+        }
+        if matches!(letter, '\\' | '[') && has_foreign_escape(start, start.len() - rest.len()) {
+            return fault("invalid escape sequence", rest);
+        }
+        last = if repeats { count.saturating_mul(last) } else { count };
+        match (repeats, is_repeated) {
+            (true, true) => return fault("invalid nested repetition operator", rest),
+            (true, _) if last > REPETITIONS_MAX => return fault("invalid repeat count", rest),
+            (true, _) => rest = rest.strip_prefix('?').unwrap_or(rest),
+            _ => {}
+        }
+        is_repeated = repeats;
+        if let Some(highest) = groups.last_mut() {
+            *highest = last.max(*highest);
+        }
+    }
+}
+
+/// Whether the first bytes of a text have a back reference, or a character written as `\u` or `\U`.
+fn has_foreign_escape(text: &str, length: usize) -> bool {
+    let (bytes, mut at) = (text.as_bytes(), 0);
+    while at < length {
+        match bytes[at..] {
+            [b'\\', b'Q', ..] => return false,
+            [b'\\', b'1'..=b'7', b'0'..=b'7', ..] => at += 3,
+            [b'\\', b'u' | b'U' | b'1'..=b'9', ..] => return true,
+            [b'\\', ..] => at += 2,
+            _ => at += 1,
+        }
+    }
+    false
 }
 
 /// An expression with Unicode classes, over its own alphabet. `None` for any other, and for one that does not parse.

@@ -77,9 +77,9 @@ impl Fold {
         match self {
             Self::All => 3,
             Self::Exists => 4,
-            Self::ExistsOne => 1,
+            Self::ExistsOne | Self::Entries => 2,
             Self::List => LIST_COST + 2,
-            Self::Values | Self::Entries => 2,
+            Self::Values => 3,
         }
     }
 }

@@ -43,6 +43,8 @@ pub enum Type {
     Bounded(Arc<Self>, u64),
     /// A parameter in the signature of a function.
     Parameter(usize),
+    /// Open until it meets another type, as the items of `[]` are. Otherwise it counts as `dyn`.
+    Unbound,
 }
 
 /// Stands in where a reference to a type is needed and none is known.
@@ -71,8 +73,14 @@ impl Type {
 
     /// Whether a value of one type may be of the other at run time.
     pub fn is_compatible(&self, other: &Self) -> bool {
+        self.fits(other, false)
+    }
+
+    /// Compatibility. Strictly, each object of a schema is a type of its own, even where two have the same fields.
+    pub(crate) fn fits(&self, other: &Self, is_strict: bool) -> bool {
         match (self.bare(), other.bare()) {
-            (Self::Dyn, _) | (_, Self::Dyn) | (Self::Object(..), Self::Object(..)) => true,
+            (Self::Dyn, _) | (_, Self::Dyn) => true,
+            (Self::Object(_, a), Self::Object(_, b)) => !is_strict || Arc::ptr_eq(a, b),
             (Self::Null, ty) | (ty, Self::Null) => {
                 matches!(
                     ty,
@@ -84,24 +92,50 @@ impl Type {
                         | Self::Timestamp
                 )
             }
-            (a, b) => a.name() == b.name() && a.arguments().zip(b.arguments()).all(|(a, b)| a.is_compatible(b)),
+            (a, b) => a.name() == b.name() && a.arguments().zip(b.arguments()).all(|(a, b)| a.fits(b, is_strict)),
+        }
+    }
+
+    /// Whether two types are the same, once their open parts are filled in from each other.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Unbound, _) | (_, Self::Unbound) => true,
+            (a, b) if a.arguments().next().is_none() => a.name() == b.name() && a.fits(b, true),
+            (a, b) => a.name() == b.name() && a.arguments().zip(b.arguments()).all(|(a, b)| a.is_same(b)),
         }
     }
 
     /// The type of a value that is of this or of a compatible one.
     pub(crate) fn join(&self, other: &Self) -> Self {
-        let joined = match (self.bare(), other.bare()) {
+        if let (Self::Unbound, ty) | (ty, Self::Unbound) = (self, other) {
+            return ty.clone();
+        }
+        match (self.bare(), other.bare()) {
             (Self::Dyn, _) | (_, Self::Dyn) => Self::Dyn,
             (Self::List(a, _), Self::List(b, _)) => Self::list(a.join(b)),
             (Self::Map(key_a, a), Self::Map(key_b, b)) => Self::map(key_a.join(key_b), a.join(b)),
             (Self::Optional(a), Self::Optional(b)) => Self::optional(a.join(b)),
             (Self::Null, ty) | (ty, _) => ty.clone(),
-        };
-        match (self, other) {
-            // An empty literal says nothing about items.
-            (Self::Bounded(_, 0), ty) | (ty, Self::Bounded(_, 0)) => ty.clone(),
-            _ if self.size() == 0 && other.size() == 0 => joined,
-            _ => joined.bounded(self.size().max(other.size())),
+        }
+    }
+
+    /// With `dyn` for its open parts.
+    pub(crate) fn closed(&self) -> Self {
+        match self.bare() {
+            Self::List(item, _) => Self::list(item.closed()),
+            Self::Map(key, value) => Self::map(key.closed(), value.closed()),
+            Self::Optional(value) => Self::optional(value.closed()),
+            other => other.clone(),
+        }
+    }
+
+    /// As a policy's variable has it: `dyn` for all but scalars, lists and maps.
+    pub(crate) fn erased(&self) -> Self {
+        match self.bare() {
+            Self::List(item, _) => Self::list(item.erased()),
+            Self::Map(key, value) => Self::map(key.erased(), value.erased()),
+            Self::Optional(_) | Self::Object(..) | Self::Opaque(_) => Self::Dyn,
+            other => other.clone(),
         }
     }
 
@@ -109,12 +143,16 @@ impl Type {
         Self::Bounded(self.bare().clone().into(), size)
     }
 
-    /// Without a bound.
+    /// Without a bound, and `dyn` for an open type.
     pub(crate) fn bare(&self) -> &Self {
-        if let Self::Bounded(ty, _) = self { ty } else { self }
+        match self {
+            Self::Bounded(ty, _) => ty,
+            Self::Unbound => &DYN,
+            other => other,
+        }
     }
 
-    /// The bound. An unknown one counts as 0: an estimate that is too low refuses nothing that Kubernetes accepts.
+    /// The bound. As in Kubernetes it is 0 for numbers, objects and the keys of maps.
     pub(crate) fn size(&self) -> u64 {
         if let Self::Bounded(_, size) = self { *size } else { 0 }
     }
@@ -137,7 +175,7 @@ impl Type {
     /// The name without arguments, as `type()` has it.
     pub(crate) fn name(&self) -> &str {
         match self {
-            Self::Dyn | Self::Parameter(_) => "dyn",
+            Self::Dyn | Self::Parameter(_) | Self::Unbound => "dyn",
             Self::Null => "null_type",
             Self::Bool => "bool",
             Self::Int => "int",

@@ -24,6 +24,6 @@ mod structural;
 mod tests;
 
 pub use custom_schema::CustomSchema;
-pub use definition::validate_schemas;
+pub use definition::{schema_warnings, validate_schemas};
 pub use printer::Printer;
 pub use resource::{CustomResource, CustomVersion};

@@ -1,9 +1,11 @@
 //! Calls: the overloads that fit, and the literals that are parsed in advance.
 
-use super::{Checked, Checker, Typed, no_overload, total, undeclared, unzip};
+use super::estimate::{Estimate, total};
+use super::{Checked, Checker, Typed, no_overload, undeclared};
 use crate::error::Issue;
-use crate::library::{self, Price};
-use crate::pattern::compile_regex;
+use crate::library::{self, Overload, Price};
+use crate::meter::{Budget, CALL_COST_MAX, Meter};
+use crate::pattern::{check_syntax, compile_regex};
 use crate::plan::{Access, Plan};
 use crate::syntax::{Expr, Form};
 use crate::types::Type;
@@ -11,6 +13,9 @@ use crate::value::{Val, time};
 
 /// The regular expressions that are compiled with one program. Further ones are compiled when they run, which is metered.
 const PATTERNS_MAX: usize = 32;
+/// The functions that run at compile time when their argument is a constant.
+const CONVERSIONS: [&str; 10] =
+    ["bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"];
 
 impl Checker<'_> {
     pub(super) fn function(&mut self, at: usize, name: &str, operands: &[Expr]) -> Checked {
@@ -19,34 +24,71 @@ impl Checker<'_> {
                 self.select(expr, field, Access::Presence)
             }
             ("has", [other]) => Err(Issue::new(other.at, "invalid argument to has() macro")),
-            _ => call(at, name, false, self.arguments(name, operands)?),
+            _ => {
+                let arguments = self.arguments(name, false, operands)?;
+                self.call(at, name, false, arguments)
+            }
         }
     }
 
     pub(super) fn method(&mut self, at: usize, name: &str, operands: &[Expr]) -> Checked {
         let qualified = operands[0].qualified_name().map(|namespace| format!("{namespace}.{name}")).unwrap_or_default();
         match operands {
-            [_, variable, value, body] if qualified == "cel.bind" => self.bind(variable, value, body),
-            [_, arguments @ ..] if !library::overloads(&qualified).is_empty() => {
+            [_, variable, value, body] if qualified == "cel.bind" && self.offers(&qualified) => {
+                self.bind(variable, value, body)
+            }
+            [_, arguments @ ..] if !library::overloads(&qualified).is_empty() && self.offers(&qualified) => {
                 self.function(at, &qualified, arguments)
             }
-            _ => {
-                self.expand(at, name, operands).unwrap_or_else(|| call(at, name, true, self.arguments(name, operands)?))
-            }
+            _ => self.expand(at, name, operands).unwrap_or_else(|| {
+                let arguments = self.arguments(name, true, operands)?;
+                let call = self.call(at, name, true, arguments)?;
+                if name == "format" && self.env.is_strict {
+                    self.check_format(at, operands)?;
+                }
+                Ok(call)
+            }),
         }
     }
 
-    fn arguments(&mut self, function: &str, operands: &[Expr]) -> Checked<Vec<Typed>> {
+    /// Whether a function exists here. Stored expressions have all of them everywhere.
+    fn offers(&self, function: &str) -> bool {
+        !self.env.is_strict
+            || match function {
+                "cel.bind" | "includes" => self.env.is_for_devices,
+                "jsonpatch.escapeKey" => self.env.has_constructors,
+                _ => true,
+            }
+    }
+
+    /// Compares the clauses of a literal format with the literal list that was checked last.
+    fn check_format(&self, at: usize, operands: &[Expr]) -> Checked<()> {
+        let [Expr { form: Form::Literal(Val::String(format)), .. }, list @ Expr { form: Form::List, .. }] = operands
+        else {
+            return Ok(());
+        };
+        library::check_clauses(format, &self.listed)
+            .map_err(|(position, why)| Issue::new(position.map_or(at, |position| list.operands[position].at), why))
+    }
+
+    fn arguments(&mut self, function: &str, is_method: bool, operands: &[Expr]) -> Checked<Vec<Typed>> {
         let was_in_format = self.is_in_format;
         self.is_in_format |= function == "format";
         let mut arguments = Vec::new();
         for (position, operand) in operands.iter().enumerate() {
             let mut argument = self.check(operand)?;
+            let invalid = || Issue::new(operand.at, format!("invalid {function} argument"));
             if let Form::Literal(Val::String(text)) = &operand.form {
-                let prepared = self.prepare(function, position, text);
-                argument.plan = Plan::Constant(
-                    prepared.ok_or_else(|| Issue::new(operand.at, format!("invalid {function} argument")))?,
-                );
+                match (function, position) {
+                    ("duration", 0) if api_duration::parse_ns(text).is_none() => return Err(invalid()),
+                    ("timestamp", 0) if time::parse_timestamp(text).is_none() => return Err(invalid()),
+                    ("matches" | "find" | "findAll", 1) => match self.pattern(text) {
+                        Ok(pattern) => argument.plan = Plan::Constant(pattern),
+                        Err(_) if function == "matches" && is_method => return Err(invalid()),
+                        Err(why) => drop(self.failure.get_or_insert(why)),
+                    },
+                    _ => {}
+                }
             }
             arguments.push(argument);
         }
@@ -54,40 +96,62 @@ impl Checker<'_> {
         Ok(arguments)
     }
 
-    /// The value of a string literal as an argument; `None` when the call could only fail.
-    fn prepare(&mut self, function: &str, position: usize, text: &str) -> Option<Val<'static>> {
-        match (function, position) {
-            ("duration", 0) => api_duration::parse_ns(text).map(|_| text.into()),
-            ("timestamp", 0) => time::parse_timestamp(text).map(|_| text.into()),
-            ("matches" | "find" | "findAll", 1) if self.patterns < PATTERNS_MAX => {
-                self.patterns += 1;
-                Some(Val::Pattern(compile_regex(text).ok()?.into(), text.len()))
+    fn pattern(&mut self, source: &str) -> Result<Val<'static>, String> {
+        if self.env.is_strict {
+            check_syntax(source)?;
+        }
+        if self.patterns == PATTERNS_MAX {
+            return Ok(source.into());
+        }
+        self.patterns += 1;
+        Ok(Val::Pattern(compile_regex(source)?.into(), source.len()))
+    }
+
+    pub(super) fn call(&mut self, at: usize, name: &str, is_method: bool, arguments: Vec<Typed>) -> Checked {
+        let (declared, is_strict) = (library::overloads(name), self.env.is_strict);
+        if declared.is_empty() || !self.offers(name) {
+            return Err(undeclared(at, name));
+        }
+        let types: Vec<Type> = arguments.iter().map(|argument| argument.ty.clone()).collect();
+        // Kubernetes has `sign` as a function only.
+        let is_withheld = is_strict && is_method && name == "sign";
+        let styled = declared.iter().filter(|overload| overload.is_method == is_method && !is_withheld);
+        let (overloads, results): (Vec<_>, Vec<_>) =
+            styled.filter_map(|overload| Some((overload, overload.result_for(&types, is_strict)?))).unzip();
+        let ty =
+            results.into_iter().reduce(|a, b| if a.name() == b.name() && a.is_compatible(&b) { a } else { Type::Dyn });
+        let ty = ty.ok_or_else(|| no_overload(at, name, is_method, &types))?;
+        let estimate = self.estimate_call(name, &overloads, &arguments);
+        let plans: Vec<Plan> = arguments.into_iter().map(|argument| argument.plan).collect();
+        let converted = if CONVERSIONS.contains(&name) { self.convert(&overloads, &plans) } else { None };
+        Ok(Typed::new(converted.map_or(Plan::Call(overloads, plans), Plan::Constant), ty, estimate))
+    }
+
+    fn estimate_call(&self, name: &str, overloads: &[&Overload], arguments: &[Typed]) -> Estimate {
+        let bounds: Vec<_> = arguments.iter().map(|argument| self.bounds(argument)).collect();
+        let estimates = overloads.iter().map(|overload| overload.price.estimate(&bounds));
+        let (price, size) = estimates.fold((0, None), |a, b| (a.0.max(b.0), a.1.max(b.1)));
+        let cost = total(arguments.iter().map(|argument| argument.estimate.cost).chain([price]));
+        match arguments {
+            [only] if name == "dyn" => only.estimate.handed_on(cost),
+            [a, b] if overloads.iter().any(|overload| overload.price == Price::Append) => {
+                Estimate { size, entries: a.estimate.shared_entries(&b.estimate), ..Estimate::costing(cost) }
             }
-            _ => Some(text.into()),
+            _ => Estimate { size, ..Estimate::costing(cost) },
         }
     }
-}
 
-pub(super) fn call(at: usize, name: &str, is_method: bool, arguments: Vec<Typed>) -> Checked {
-    let declared = library::overloads(name);
-    if declared.is_empty() {
-        return Err(undeclared(at, name));
+    /// The conversion of a constant. When it fails, a new expression is refused, and a stored one fails as it runs.
+    fn convert(&mut self, overloads: &[&Overload], arguments: &[Plan]) -> Option<Val<'static>> {
+        let [Plan::Constant(value)] = arguments else { return None };
+        let values = std::slice::from_ref(value);
+        let overload = overloads.iter().find(|overload| overload.accepts(values))?;
+        let result = (overload.run)(values, &mut Meter::new(Budget::new(CALL_COST_MAX)));
+        if let Err(why) = &result
+            && self.env.is_strict
+        {
+            self.failure.get_or_insert(why.to_string());
+        }
+        result.ok()
     }
-    let (plans, types, cost) = unzip(arguments);
-    let styled = declared.iter().filter(|overload| overload.is_method == is_method);
-    let (overloads, results): (Vec<_>, Vec<_>) =
-        styled.filter_map(|overload| Some((overload, overload.result_for(&types)?))).unzip();
-    let ty = results.into_iter().reduce(|a, b| if a.name() == b.name() && a.is_compatible(&b) { a } else { Type::Dyn });
-    let ty = ty.ok_or_else(|| no_overload(at, name, is_method, &types))?;
-    let price =
-        overloads.iter().map(|overload| overload.price.of(|position| types[position].size())).max().unwrap_or(0);
-    let size = match (name, plans.get(2)) {
-        ("_+_", _) => total(types.iter().map(Type::size)),
-        ("split", Some(Plan::Constant(Val::Int(count @ 0..)))) => count.unsigned_abs(),
-        // A function that reads its first argument returns about as much.
-        _ if matches!(overloads[0].price, Price::Scan(0) | Price::Items(0) | Price::Match) => types[0].size(),
-        _ => 0,
-    };
-    let ty = if size > 0 && matches!(ty, Type::String | Type::Bytes | Type::List(..)) { ty.bounded(size) } else { ty };
-    Ok(Typed { plan: Plan::Call(overloads, plans), ty, cost: total([cost, price]) })
 }

@@ -1,44 +1,67 @@
 //! Literals: constants, lists, maps and objects.
 
+use super::estimate::{Entries, Estimate, total};
 use super::members::unescape;
-use super::{Checked, Checker, Typed, mismatch, total, undeclared, undefined_field, unzip};
+use super::{Checked, Checker, Typed, mismatch, undeclared, undefined_field};
 use crate::plan::{LIST_COST, MAP_COST, Plan};
 use crate::syntax::{Expr, Form};
 use crate::types::Type;
-use crate::value::Val;
+use crate::value::{Map, Val};
+
+/// The items of a list, or the keys or the values of a map.
+struct Elements {
+    plans: Vec<Plan>,
+    types: Vec<Type>,
+    common: Type,
+    cost: u64,
+    size_max: u64,
+}
 
 pub(super) fn constant(value: Val<'static>) -> Typed {
-    let ty = match &value {
-        Val::Null => Type::Null,
-        Val::Bool(_) => Type::Bool,
-        Val::Int(_) => Type::Int,
-        Val::Uint(_) => Type::Uint,
-        Val::Double(_) => Type::Double,
-        Val::String(text) => Type::String.bounded(text.chars().count() as u64),
-        Val::Bytes(bytes) => Type::Bytes.bounded(bytes.len() as u64),
-        _ => Type::Dyn,
+    let (ty, size) = match &value {
+        Val::Null => (Type::Null, 1),
+        Val::Bool(_) => (Type::Bool, 1),
+        Val::Int(_) => (Type::Int, 1),
+        Val::Uint(_) => (Type::Uint, 1),
+        Val::Double(_) => (Type::Double, 1),
+        Val::String(text) => (Type::String, text.chars().count()),
+        Val::Bytes(bytes) => (Type::Bytes, bytes.len()),
+        _ => (Type::Dyn, 1),
     };
-    Typed { plan: Plan::Constant(value), ty, cost: 0 }
+    Typed::new(Plan::Constant(value), ty, Estimate { size: Some(size as u64), ..Estimate::default() })
+}
+
+fn constants(plans: &[Plan]) -> Option<Vec<Val<'static>>> {
+    plans.iter().map(|plan| if let Plan::Constant(value) = plan { Some(value.clone()) } else { None }).collect()
 }
 
 impl Checker<'_> {
     pub(super) fn list(&mut self, items: &[Expr]) -> Checked {
-        let (plans, item, cost) = self.homogeneous(&mut items.iter())?;
-        let constants =
-            plans.iter().map(|plan| if let Plan::Constant(value) = plan { Some(value.clone()) } else { None });
-        let plan = constants.collect::<Option<Val<'static>>>().map_or(Plan::List(plans), Plan::Constant);
-        Ok(Typed { plan, ty: Type::list(item).bounded(items.len() as u64), cost: total([cost, LIST_COST]) })
+        let Elements { plans, types, common, cost, size_max } = self.homogeneous(&mut items.iter())?;
+        self.listed = types;
+        let estimate = Estimate {
+            size: Some(items.len() as u64),
+            entries: Some(Entries { key: 1, value: size_max, is_list: true }),
+            ..Estimate::costing(total([cost, LIST_COST]))
+        };
+        let plan = constants(&plans).map_or(Plan::List(plans), |items| Plan::Constant(Val::from_iter(items)));
+        Ok(Typed::new(plan, Type::list(common), estimate))
     }
 
     pub(super) fn map(&mut self, operands: &[Expr]) -> Checked {
-        let (keys, key, keys_cost) = self.homogeneous(&mut operands.iter().step_by(2))?;
-        let (values, value, values_cost) = self.homogeneous(&mut operands.iter().skip(1).step_by(2))?;
-        let ty = Type::map(key, value).bounded(keys.len() as u64);
-        Ok(Typed {
-            plan: Plan::Map(keys.into_iter().zip(values).collect()),
-            ty,
-            cost: total([keys_cost, values_cost, MAP_COST]),
-        })
+        let keys = self.homogeneous(&mut operands.iter().step_by(2))?;
+        let values = self.homogeneous(&mut operands.iter().skip(1).step_by(2))?;
+        let estimate = Estimate {
+            size: Some(keys.plans.len() as u64),
+            entries: Some(Entries { key: keys.size_max, value: values.size_max, is_list: false }),
+            ..Estimate::costing(total([keys.cost, values.cost, MAP_COST]))
+        };
+        let known = constants(&keys.plans).zip(constants(&values.plans));
+        let plan = match known.map(|(keys, values)| Map::literal(keys.into_iter().zip(values).collect())) {
+            Some(Ok(map)) => Plan::Constant(map),
+            _ => Plan::Map(keys.plans.into_iter().zip(values.plans).collect()),
+        };
+        Ok(Typed::new(plan, Type::map(keys.common, values.common), estimate))
     }
 
     /// The fields of an `Object` are checked when it is applied: one expression serves several kinds.
@@ -54,32 +77,33 @@ impl Checker<'_> {
                 ("JSONPatch", other) if other != "value" => return Err(undefined_field(key.at, other)),
                 _ => self.check(value)?,
             };
-            cost = total([cost, value.cost]);
+            cost = total([cost, value.estimate.cost]);
             fields.push((Plan::Constant(unescape(field).into()), value.plan));
         }
         let ty = if name.contains('.') { Type::Dyn } else { Type::Opaque(name.into()) };
-        Ok(Typed { plan: Plan::Map(fields), ty, cost })
+        Ok(Typed::new(Plan::Map(fields), ty, Estimate::costing(cost)))
     }
 
     pub(super) fn if_present(&mut self, optional: &Expr) -> Checked {
-        let Typed { plan, ty, cost } = self.check_as(optional, &Type::optional(Type::Dyn))?;
-        Ok(Typed { plan: Plan::IfPresent(plan.into()), ty: ty.item().clone(), cost })
+        let Typed { plan, ty, estimate } = self.check_as(optional, &Type::optional(Type::Dyn))?;
+        Ok(Typed::new(Plan::IfPresent(plan.into()), ty.item().clone(), estimate))
     }
 
-    /// The plans, the common type and the cost of expressions that must be of one type.
-    fn homogeneous(&mut self, exprs: &mut dyn Iterator<Item = &Expr>) -> Checked<(Vec<Plan>, Type, u64)> {
-        let (mut all, mut common) = (Vec::new(), None::<Type>);
+    /// Checks expressions that must be of one type. In a new expression `dyn` is a type like any other for this.
+    fn homogeneous(&mut self, exprs: &mut dyn Iterator<Item = &Expr>) -> Checked<Elements> {
+        let mut all = Elements { plans: Vec::new(), types: Vec::new(), common: Type::Unbound, cost: 0, size_max: 0 };
         for expr in exprs {
-            let typed = self.check(expr)?;
-            common = Some(match common {
-                None => typed.ty.clone(),
-                Some(ty) if ty.is_compatible(&typed.ty) => ty.join(&typed.ty),
-                Some(_) if self.is_in_format => Type::Dyn,
-                Some(ty) => return Err(mismatch(expr.at, &ty, &typed.ty)),
-            });
-            all.push(typed);
+            let Typed { plan, ty, estimate } = self.check(expr)?;
+            let fits = if self.env.is_strict { all.common.is_same(&ty) } else { all.common.is_compatible(&ty) };
+            all.common = match (fits, self.is_in_format) {
+                (true, _) => all.common.join(&ty),
+                (false, true) => Type::Dyn,
+                (false, false) => return Err(mismatch(expr.at, &all.common, &ty)),
+            };
+            (all.cost, all.size_max) = (total([all.cost, estimate.cost]), all.size_max.max(estimate.size_max()));
+            all.plans.push(plan);
+            all.types.push(ty);
         }
-        let (plans, _, cost) = unzip(all);
-        Ok((plans, common.unwrap_or(Type::Dyn), cost))
+        Ok(all)
     }
 }

@@ -1,9 +1,9 @@
 //! Macros: methods that bind variables, or do not evaluate all arguments.
 
-use super::calls::call;
-use super::{Checked, Checker, Typed, no_overload, total};
+use super::estimate::{Entries, Estimate, Step, is_scalar, total};
+use super::{Checked, Checker, Local, Typed, no_overload};
 use crate::error::Issue;
-use crate::plan::{Comprehension, Fold, Plan};
+use crate::plan::{Comprehension, Fold, LIST_COST, MAP_COST, Plan};
 use crate::syntax::{Expr, Form};
 use crate::types::Type;
 use crate::value::Val;
@@ -34,17 +34,17 @@ impl Checker<'_> {
         Some(self.check(target).and_then(|range| self.comprehension(fold, range, variables, filter, body)))
     }
 
-    fn declare(&mut self, variable: &Expr, ty: Type) -> Checked<()> {
+    fn declare(&mut self, variable: &Expr, ty: Type, estimate: Estimate) -> Checked<()> {
         let Form::Identifier(name) = &variable.form else {
             return Err(Issue::new(variable.at, "argument must be a simple name"));
         };
-        self.locals.push((name.clone(), ty));
+        self.locals.push(Local { name: name.clone(), ty, estimate });
         Ok(())
     }
 
     /// Declares the variables of a loop, and returns the type of the range's keys.
-    fn declare_loop(&mut self, range: &Type, variables: &[Expr]) -> Checked<Type> {
-        let (key, single) = match range.bare() {
+    fn declare_loop(&mut self, range: &Typed, variables: &[Expr]) -> Checked<Type> {
+        let (key, single) = match range.ty.bare() {
             Type::List(item, _) => (Type::Int, Type::clone(item)),
             Type::Map(key, _) => (Type::clone(key), Type::clone(key)),
             Type::Dyn => (Type::Dyn, Type::Dyn),
@@ -53,13 +53,27 @@ impl Checker<'_> {
                 return Err(Issue::new(variables[0].at, format!("expression of type '{ty}' {why}")));
             }
         };
+        let is_list = range.estimate.entries.map_or(matches!(range.ty.bare(), Type::List(..)), |known| known.is_list);
         if let [first, second] = variables {
-            self.declare(first, key.clone())?;
-            self.declare(second, range.item().clone())?;
+            if self.env.is_strict
+                && let Some(name) = first.qualified_name().filter(|name| Some(name) == second.qualified_name().as_ref())
+            {
+                return Err(Issue::new(second.at, format!("duplicate variable name: {name}")));
+            }
+            self.declare_entry(first, key.clone(), range, if is_list { Step::Index } else { Step::Key })?;
+            self.declare_entry(second, range.ty.item().clone(), range, Step::Item)?;
         } else {
-            self.declare(&variables[0], single)?;
+            self.declare_entry(&variables[0], single, range, if is_list { Step::Item } else { Step::Key })?;
         }
         Ok(key)
+    }
+
+    fn declare_entry(&mut self, variable: &Expr, ty: Type, range: &Typed, step: Step<'_>) -> Checked<()> {
+        let mut estimate = Estimate::at(self.below(&range.estimate.origin, step), 0);
+        let built =
+            range.estimate.entries.map(|known| if matches!(step, Step::Item) { known.value } else { known.key });
+        estimate.size = estimate.size.or(built.filter(|_| !is_scalar(&ty)));
+        self.declare(variable, ty, estimate)
     }
 
     fn comprehension(
@@ -70,7 +84,7 @@ impl Checker<'_> {
         filter: Option<&Expr>,
         body: &Expr,
     ) -> Checked {
-        let key = self.declare_loop(&range.ty, variables)?;
+        let key = self.declare_loop(&range, variables)?;
         let filter = filter.map(|filter| self.check_as(filter, &Type::Bool)).transpose()?;
         let expected = match fold {
             Fold::All | Fold::Exists | Fold::ExistsOne => Type::Bool,
@@ -79,24 +93,33 @@ impl Checker<'_> {
         };
         let body = self.check_as(body, &expected)?;
         self.locals.truncate(self.locals.len() - variables.len());
-        let rounds = range.ty.size().max(1);
-        let ty = match fold {
-            Fold::All | Fold::Exists | Fold::ExistsOne => Type::Bool,
-            Fold::List => Type::list(body.ty).bounded(rounds),
-            Fold::Values => Type::map(key, body.ty).bounded(rounds),
-            Fold::Entries => body.ty.bounded(rounds),
+        let rounds = range.estimate.size_max();
+        let items = Entries { key: 1, value: body.estimate.size_max(), is_list: true };
+        // The last is the cost of the accumulator's first value, and of reading its last.
+        let (ty, size, frame) = match fold {
+            Fold::All | Fold::Exists => (Type::Bool, 1, 1),
+            Fold::ExistsOne => (Type::Bool, 1, 2),
+            Fold::List => (Type::list(body.ty), rounds, LIST_COST + 1),
+            Fold::Values => (Type::map(key, body.ty), rounds, MAP_COST + 1),
+            Fold::Entries => (body.ty, rounds, MAP_COST + 1),
         };
-        let round = total([fold.round_cost(), filter.as_ref().map_or(0, |filter| filter.cost), body.cost]);
+        let test = filter.as_ref().map_or(0, |filter| filter.estimate.cost);
+        let round = total([fold.round_cost(), test, body.estimate.cost]);
+        let estimate = Estimate {
+            size: Some(size),
+            entries: (fold == Fold::List).then_some(items),
+            ..Estimate::costing(total([range.estimate.cost, frame, round.saturating_mul(rounds)]))
+        };
         let (is_paired, filter) = (variables.len() == 2, filter.map(|filter| filter.plan));
         let plan =
             Plan::Comprehension(Comprehension { fold, range: range.plan, is_paired, filter, body: body.plan }.into());
-        Ok(Typed { plan, ty, cost: total([range.cost, round.saturating_mul(rounds)]) })
+        Ok(Typed::new(plan, ty, estimate))
     }
 
     /// `cel.bind(variable, value, body)`.
     pub(super) fn bind(&mut self, variable: &Expr, value: &Expr, body: &Expr) -> Checked {
         let value = self.check(value)?;
-        self.declare(variable, value.ty.clone())?;
+        self.declare(variable, value.ty.clone(), value.estimate.clone())?;
         let body = self.check(body)?;
         self.locals.pop();
         Ok(bound(value, body))
@@ -104,43 +127,50 @@ impl Checker<'_> {
 
     fn sort_by(&mut self, at: usize, list: &Expr, arguments: &[Expr]) -> Checked {
         let list = self.check(list)?;
-        self.locals.push(("@list".into(), list.ty.clone()));
-        let keys = self.comprehension(Fold::List, innermost(&list.ty), &arguments[..1], None, &arguments[1])?;
+        let local = Local { name: "@list".into(), ty: list.ty.clone(), estimate: list.estimate.clone() };
+        let (range, target) = (local.read(0), local.read(0));
+        self.locals.push(local);
+        let keys = self.comprehension(Fold::List, range, &arguments[..1], None, &arguments[1])?;
         self.locals.pop();
-        let sorted = call(at, "@sortByAssociatedKeys", true, vec![innermost(&list.ty), keys])?;
+        let sorted = self.call(at, "@sortByAssociatedKeys", true, vec![target, keys])?;
         Ok(bound(list, sorted))
     }
 
     fn fallback(&mut self, at: usize, name: &str, optional: &Expr, other: &Expr) -> Checked {
         let (optional, other) = (self.check(optional)?, self.check(other)?);
-        let value = innermost(optional.ty.item());
-        let present = if name == "or" { call(at, "optional.of", false, vec![value])? } else { value };
-        if !optional.ty.is_compatible(&Type::optional(Type::Dyn)) || !present.ty.is_compatible(&other.ty) {
+        // In Kubernetes the fallback of a `dyn` gives the result its type.
+        let is_open = self.env.is_strict && *optional.ty.bare() == Type::Dyn;
+        let ty = if is_open { Type::Unbound } else { optional.ty.item().clone() };
+        let value = Typed::new(Plan::Local(0), ty, Estimate::default());
+        let present = if name == "or" { self.call(at, "optional.of", false, vec![value])? } else { value };
+        if !optional.ty.is_compatible(&Type::optional(Type::Dyn)) || !present.ty.fits(&other.ty, self.env.is_strict) {
             return Err(no_overload(at, name, true, &[optional.ty, other.ty]));
         }
-        let (ty, cost) = (present.ty.join(&other.ty), total([optional.cost, other.cost, 1]));
-        Ok(Typed { plan: Plan::Unwrap([optional.plan, present.plan, other.plan].into()), ty, cost })
+        let estimate = Estimate::costing(total([optional.estimate.cost, other.estimate.cost, 1]));
+        let plan = Plan::Unwrap([optional.plan, present.plan, other.plan].into());
+        Ok(Typed::new(plan, present.ty.join(&other.ty), estimate))
     }
 
     fn optional_map(&mut self, is_flat: bool, optional: &Expr, arguments: &[Expr]) -> Checked {
         let (any, body) = (Type::optional(Type::Dyn), &arguments[1]);
         let optional = self.check_as(optional, &any)?;
-        self.declare(&arguments[0], optional.ty.item().clone())?;
+        self.declare(&arguments[0], optional.ty.item().clone(), Estimate::default())?;
         let body = if is_flat {
             self.check_as(body, &any)
         } else {
-            call(body.at, "optional.of", false, vec![self.check(body)?])
+            self.check(body).and_then(|value| self.call(body.at, "optional.of", false, vec![value]))
         }?;
         self.locals.pop();
+        // cel-go expands it to `hasValue()` and a binding of `value()`, and so evaluates the optional twice.
+        let read = total([optional.estimate.cost, 1]);
+        let estimate = Estimate::costing(total([read, read, LIST_COST, body.estimate.cost]));
         let plan = Plan::Unwrap([optional.plan, body.plan, Plan::Constant(Val::Optional(None))].into());
-        Ok(Typed { plan, ty: body.ty, cost: total([optional.cost, body.cost]) })
+        Ok(Typed::new(plan, body.ty, estimate))
     }
 }
 
-fn innermost(ty: &Type) -> Typed {
-    Typed { plan: Plan::Local(0), ty: ty.clone(), cost: 1 }
-}
-
+/// cel-go binds a variable by a loop over an empty list.
 fn bound(value: Typed, body: Typed) -> Typed {
-    Typed { plan: Plan::Bind([value.plan, body.plan].into()), ty: body.ty, cost: total([value.cost, body.cost]) }
+    let estimate = body.estimate.handed_on(total([LIST_COST, value.estimate.cost, body.estimate.cost]));
+    Typed::new(Plan::Bind([value.plan, body.plan].into()), body.ty, estimate)
 }

@@ -2,8 +2,9 @@
 
 use api_json::Text;
 
+use super::estimate::{Estimate, Step, total};
 use super::literals::constant;
-use super::{Checked, Checker, Typed, no_overload, total, undefined_field};
+use super::{Checked, Checker, Typed, no_overload, undefined_field};
 use crate::error::Issue;
 use crate::plan::{Access, Plan};
 use crate::syntax::{Expr, RESERVED};
@@ -18,26 +19,51 @@ impl Checker<'_> {
             return Ok(if access == Access::Presence { constant(Val::Bool(true)) } else { variable });
         }
         let container = self.check(&expr.operands[0])?;
-        let (field, ty) = match content(&container.ty) {
-            Type::Object(_, fields) => {
-                fields.get_key_value(&*unescape(field)).ok_or_else(|| undefined_field(expr.at, field))?
-            }
+        let (key, ty) = match content(&container.ty) {
+            Type::Object(_, fields) => fields
+                .get_key_value(&*unescape(field))
+                .filter(|(name, _)| {
+                    !self.env.is_strict || RESERVED.contains(&field.as_str()) || escape(name) == field.as_str()
+                })
+                .ok_or_else(|| undefined_field(expr.at, field))?,
             ty @ (Type::Map(..) | Type::Dyn) => (field, ty.item()),
             ty => return Err(Issue::new(expr.at, format!("type '{ty}' does not support field selection"))),
         };
-        let (key, ty) = (constant(Val::String(field.clone())), ty.clone());
-        Ok(member(container, key, ty, access))
+        let Estimate { cost, origin, .. } = &container.estimate;
+        let estimate = match access {
+            Access::Presence => Estimate::costing(*cost),
+            Access::Optional => Estimate::costing(total([*cost, 1])),
+            Access::Required => {
+                let is_charged = matches!(container.ty.bare(), Type::Map(..) | Type::Object(..));
+                Estimate::at(self.below(origin, Step::Field(field)), total([*cost, is_charged.into()]))
+            }
+        };
+        let (key, ty) = (Plan::Constant(Val::String(key.clone())), result(&container.ty, ty.clone(), access));
+        Ok(Typed::new(Plan::Member([container.plan, key].into(), access), ty, estimate))
     }
 
     pub(super) fn index(&mut self, expr: &Expr, access: Access) -> Checked {
         let (container, key) = (self.check(&expr.operands[0])?, self.check(&expr.operands[1])?);
+        let is_optional = matches!(container.ty.bare(), Type::Optional(_));
+        let found = |ty: &Type| result(&container.ty, ty.clone(), access);
         let ty = match content(&container.ty) {
+            Type::Dyn if !self.env.is_strict => found(&Type::Dyn),
+            // One overload of cel-go fits, which leaves the type open. Where several fit, the result is `dyn`.
+            Type::Dyn if is_optional && !key.ty.is_compatible(&Type::Int) => found(&Type::Unbound),
             Type::Dyn => Type::Dyn,
-            Type::List(item, _) if key.ty.is_compatible(&Type::Int) => Type::clone(item),
-            Type::Map(keys, value) if key.ty.is_compatible(keys) => Type::clone(value),
-            _ => return Err(no_overload(expr.at, "_[_]", false, &[container.ty, key.ty])),
+            Type::List(item, _) if key.ty.is_compatible(&Type::Int) => found(item),
+            Type::Map(keys, value) if key.ty.is_compatible(keys) => found(value),
+            _ => {
+                let name = if access == Access::Optional { "_[?_]" } else { "_[_]" };
+                return Err(no_overload(expr.at, name, false, &[container.ty.clone(), key.ty]));
+            }
         };
-        Ok(member(container, key, ty, access))
+        let mut estimate = Estimate::costing(total([container.estimate.cost, key.estimate.cost, 1]));
+        if access == Access::Required && !is_optional {
+            estimate = Estimate::at(self.below(&container.estimate.origin, Step::Item), estimate.cost);
+            estimate.size = container.estimate.entries.map(|entries| entries.value).or(estimate.size);
+        }
+        Ok(Typed::new(Plan::Member([container.plan, key.plan].into(), access), ty, estimate))
     }
 }
 
@@ -46,14 +72,28 @@ fn content(ty: &Type) -> &Type {
     if let Type::Optional(value) = ty.bare() { value.bare() } else { ty.bare() }
 }
 
-fn member(container: Typed, key: Typed, ty: Type, access: Access) -> Typed {
-    let ty = match (access, container.ty.bare()) {
+/// The type of a lookup that finds a member of a type.
+fn result(container: &Type, member: Type, access: Access) -> Type {
+    match (access, container.bare()) {
         (Access::Presence, _) => Type::Bool,
-        (Access::Optional, _) | (_, Type::Optional(_)) => Type::optional(ty),
-        _ => ty,
-    };
-    let cost = total([container.cost, key.cost, (access != Access::Presence).into()]);
-    Typed { plan: Plan::Member([container.plan, key.plan].into(), access), ty, cost }
+        (Access::Optional, _) | (_, Type::Optional(_)) => Type::optional(member),
+        _ => member,
+    }
+}
+
+/// The identifier that stands for a property; empty when it has none.
+fn escape(name: &str) -> String {
+    if RESERVED.contains(&name) {
+        return format!("__{name}__");
+    }
+    let escaped = name
+        .replace("__", "__underscores__")
+        .replace('.', "__dot__")
+        .replace('-', "__dash__")
+        .replace('/', "__slash__");
+    let is_identifier = !escaped.starts_with(|c: char| c.is_ascii_digit())
+        && escaped.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if is_identifier { escaped } else { String::new() }
 }
 
 /// The property that an identifier stands for: `x__dash__y` for `x-y`, `__if__` for `if`.

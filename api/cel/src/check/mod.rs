@@ -1,14 +1,20 @@
 //! The type checker. One pass over the syntax tree yields its plan, its type, and the estimate of its highest cost.
+//!
+//! It has two modes, as Kubernetes has two environments. A new expression is checked strictly, by cel-go's rules. A stored one runs
+//! by wider rules, which accept all that any release accepted.
 
 mod calls;
+mod estimate;
 mod literals;
 mod macros;
 mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use api_json::Text;
 
+use self::estimate::{Estimate, Origin, is_scalar, total};
 use crate::error::{CompileError, Issue};
 use crate::library::TYPE_NAMES;
 use crate::plan::{Access, Plan};
@@ -25,14 +31,43 @@ const TYPE_PARTS_MAX: usize = 32;
 pub struct Env {
     variables: BTreeMap<Text, Type>,
     /// The fields of `variables`, each with its position.
-    composed: BTreeMap<Text, (usize, Type)>,
+    composed: Arc<BTreeMap<Text, (usize, Type)>>,
+    /// The schema from which estimates take all sizes. Without one, each variable has its own.
+    root: Option<Type>,
     has_constructors: bool,
+    /// Device selectors have `cel.bind` and `includes`.
+    is_for_devices: bool,
+    is_strict: bool,
 }
 
 impl Env {
-    /// An environment with all libraries and no variables.
+    /// An environment for stored expressions, with all libraries and no variables.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The environment of a schema's rules: `self` and `oldSelf`.
+    pub fn of_rules(ty: &Type, is_old_optional: bool) -> Self {
+        let old = if is_old_optional { Type::optional(ty.clone()) } else { ty.clone() };
+        Self { root: Some(ty.clone()), ..Self::new() }.variable("self", ty.clone()).variable("oldSelf", old)
+    }
+
+    /// The environment of a device selector.
+    pub(crate) fn of_device(ty: Type) -> Self {
+        Self { is_for_devices: true, ..Self::new() }.variable("device", ty)
+    }
+
+    /// For new expressions: accepts exactly what Kubernetes accepts.
+    #[must_use]
+    pub fn strict(self) -> Self {
+        Self { is_strict: true, ..self }
+    }
+
+    /// Removes a variable, and those whose names begin with its name.
+    #[must_use]
+    pub fn without(mut self, name: &str) -> Self {
+        self.variables.retain(|known, _| !known.starts_with(name));
+        self
     }
 
     /// Declares a variable. Its name may have dots.
@@ -45,23 +80,46 @@ impl Env {
     /// Declares `variables.name`: the result of the program at this position of an [`Activation`](crate::Activation).
     #[must_use]
     pub fn composed(mut self, name: &str, position: usize, ty: Type) -> Self {
-        self.composed.insert(name.into(), (position, ty));
+        Arc::make_mut(&mut self.composed).insert(name.into(), (position, ty.erased()));
         self
     }
 
-    /// Allows `Object{…}` and `JSONPatch{…}`, for mutations.
+    /// Allows or forbids `Object{…}`, `JSONPatch{…}` and `jsonpatch.escapeKey`, which mutations have.
     #[must_use]
-    pub fn with_constructors(self) -> Self {
-        Self { has_constructors: true, ..self }
+    pub fn with_constructors(self, has_constructors: bool) -> Self {
+        Self { has_constructors, ..self }
     }
 
     /// Parses and checks an expression. The error is its first fault.
     pub fn compile(&self, source: &str) -> Result<Program, CompileError> {
-        let mut checker =
-            Checker { env: self, locals: Vec::new(), used: BTreeSet::new(), is_in_format: false, patterns: 0 };
+        match self.compile_once(source) {
+            // Strict inference is not always the narrower one, and all that it lets in must run.
+            Err(error) if !self.is_strict => self.clone().strict().compile_once(source).map_err(|_| error),
+            result => result,
+        }
+    }
+
+    fn compile_once(&self, source: &str) -> Result<Program, CompileError> {
+        let mut checker = Checker {
+            env: self,
+            locals: Vec::new(),
+            used: BTreeSet::new(),
+            is_in_format: false,
+            listed: Vec::new(),
+            patterns: 0,
+            failure: None,
+        };
         let checked = syntax::parse(source).and_then(|expr| checker.check(&expr));
-        let Typed { plan, ty, cost } = checked.map_err(|issue| issue.located(source))?;
-        Ok(Program { plan: plan.into(), ty, cost, used: checker.used })
+        let Typed { plan, ty, estimate } = checked.map_err(|issue| issue.located(source))?;
+        match checker.failure {
+            Some(why) => Err(CompileError::Instantiation(why)),
+            None => Ok(Program { plan: plan.into(), ty, cost: estimate.cost, used: checker.used }),
+        }
+    }
+
+    /// Whether the result of a program is of a type. That of a stored expression need only be so when it runs.
+    pub fn gives(&self, program: &Program, ty: &Type) -> bool {
+        if self.is_strict { program.ty.closed().is_same(ty) } else { program.ty.is_compatible(ty) }
     }
 }
 
@@ -69,7 +127,27 @@ impl Env {
 struct Typed {
     plan: Plan,
     ty: Type,
-    cost: u64,
+    estimate: Estimate,
+}
+
+impl Typed {
+    fn new(plan: Plan, ty: Type, estimate: Estimate) -> Self {
+        let size = estimate.size.or(is_scalar(&ty).then_some(1));
+        Self { plan, ty, estimate: Estimate { size, ..estimate } }
+    }
+}
+
+/// A variable of a macro.
+struct Local {
+    name: Text,
+    ty: Type,
+    estimate: Estimate,
+}
+
+impl Local {
+    fn read(&self, depth: usize) -> Typed {
+        Typed::new(Plan::Local(depth), self.ty.clone(), Estimate { cost: 1, ..self.estimate.clone() })
+    }
 }
 
 type Checked<T = Typed> = Result<T, Issue>;
@@ -77,12 +155,16 @@ type Checked<T = Typed> = Result<T, Issue>;
 struct Checker<'e> {
     env: &'e Env,
     /// The variables of the macros around the expression, the innermost last.
-    locals: Vec<(Text, Type)>,
+    locals: Vec<Local>,
     used: BTreeSet<Text>,
     /// The arguments of `format` may be of mixed types.
     is_in_format: bool,
+    /// The types of the items of the last list literal.
+    listed: Vec<Type>,
     /// The regular expressions that were compiled.
     patterns: usize,
+    /// The first constant that a function refuses. Faults of types are reported before it.
+    failure: Option<String>,
 }
 
 impl Checker<'_> {
@@ -112,39 +194,46 @@ impl Checker<'_> {
     /// The variable or type that has a name, which may have dots.
     fn resolve(&mut self, at: usize, name: &str) -> Checked<Option<Typed>> {
         let root = name.split('.').next().unwrap_or(name);
-        let (plan, ty) =
-            if let Some((depth, (_, ty))) = self.locals.iter().rev().enumerate().find(|(_, local)| local.0 == root) {
-                return Ok((root == name).then(|| Typed { plan: Plan::Local(depth), ty: ty.clone(), cost: 1 }));
-            } else if let Some((name, ty)) = self.env.variables.get_key_value(name) {
-                self.used.insert(root.into());
-                (Plan::Variable(name.clone()), ty.clone())
-            } else if let Some(field) = name.strip_prefix("variables.").filter(|field| !field.contains('.')) {
-                let (position, ty) = self.env.composed.get(field).ok_or_else(|| undefined_field(at, field))?;
-                (Plan::Composed(*position), ty.clone())
-            } else if let Some(name) = TYPE_NAMES.iter().find(|known| **known == name) {
-                (Plan::Constant(Val::Type(name)), Type::Opaque("type".into()))
-            } else {
-                return Ok(None);
-            };
-        Ok(Some(Typed { plan, ty, cost: 1 }))
+        if let Some((depth, local)) = self.locals.iter().rev().enumerate().find(|(_, local)| local.name == root) {
+            return Ok((root == name).then(|| local.read(depth)));
+        }
+        let (plan, ty, origin) = if let Some((name, ty)) = self.env.variables.get_key_value(name) {
+            self.used.insert(root.into());
+            (Plan::Variable(name.clone()), ty.clone(), self.start(Some(ty)))
+        } else if let Some(field) = name.strip_prefix("variables.").filter(|field| !field.contains('.')) {
+            let (position, ty) = self.env.composed.get(field).ok_or_else(|| undefined_field(at, field))?;
+            (Plan::Composed(*position), ty.clone(), Origin::Undeclared)
+        } else if let Some(name) = TYPE_NAMES.iter().find(|known| **known == name) {
+            (Plan::Constant(Val::Type(name)), Type::Opaque("type".into()), self.start(None))
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Typed::new(plan, ty, Estimate::at(origin, 1))))
     }
 
     fn logic(&mut self, decisive: bool, operands: &[Expr]) -> Checked {
         let terms = operands.iter().map(|term| self.check_as(term, &Type::Bool)).collect::<Checked<Vec<_>>>()?;
-        let (terms, _, cost) = unzip(terms);
-        Ok(Typed { plan: Plan::Logic { decisive, terms }, ty: Type::Bool, cost })
+        let estimate = Estimate::costing(total(terms.iter().map(|term| term.estimate.cost)));
+        let terms = terms.into_iter().map(|term| term.plan).collect();
+        Ok(Typed::new(Plan::Logic { decisive, terms }, Type::Bool, estimate))
     }
 
     fn conditional(&mut self, expr: &Expr) -> Checked {
         let [test, then, otherwise] =
             [self.check(&expr.operands[0])?, self.check(&expr.operands[1])?, self.check(&expr.operands[2])?];
-        // Kubernetes' manual has `… ? 'text' : null` for audit annotations.
-        let is_nullable = then.ty == Type::Null || otherwise.ty == Type::Null;
-        if !test.ty.is_compatible(&Type::Bool) || !(is_nullable || then.ty.is_compatible(&otherwise.ty)) {
+        // Stored audit annotations may have `… ? 'text' : null`.
+        let is_nullable = !self.env.is_strict && (then.ty == Type::Null || otherwise.ty == Type::Null);
+        if !test.ty.is_compatible(&Type::Bool) || !(is_nullable || then.ty.fits(&otherwise.ty, self.env.is_strict)) {
             return Err(no_overload(expr.at, "_?_:_", false, &[test.ty, then.ty, otherwise.ty]));
         }
-        let (ty, cost) = (then.ty.join(&otherwise.ty), total([test.cost, then.cost.max(otherwise.cost)]));
-        Ok(Typed { plan: Plan::Conditional([test.plan, then.plan, otherwise.plan].into()), ty, cost })
+        let (a, b) = (&then.estimate, &otherwise.estimate);
+        let estimate = Estimate {
+            size: Some(a.size_max().max(b.size_max())),
+            entries: a.shared_entries(b),
+            ..Estimate::costing(total([test.estimate.cost, a.cost.max(b.cost)]))
+        };
+        let ty = then.ty.join(&otherwise.ty);
+        Ok(Typed::new(Plan::Conditional([test.plan, then.plan, otherwise.plan].into()), ty, estimate))
     }
 }
 
@@ -154,17 +243,6 @@ fn access(is_optional: bool) -> Access {
 
 fn parts(ty: &Type) -> usize {
     1 + ty.arguments().map(parts).sum::<usize>()
-}
-
-fn total(costs: impl IntoIterator<Item = u64>) -> u64 {
-    costs.into_iter().fold(0, u64::saturating_add)
-}
-
-/// The plans, the types, and the sum of the costs.
-fn unzip(operands: Vec<Typed>) -> (Vec<Plan>, Vec<Type>, u64) {
-    let cost = total(operands.iter().map(|operand| operand.cost));
-    let (plans, types) = operands.into_iter().map(|operand| (operand.plan, operand.ty)).unzip();
-    (plans, types, cost)
 }
 
 fn undeclared(at: usize, name: &str) -> Issue {

@@ -1,14 +1,21 @@
 //! Questions to the authorizer: `authorizer.group('apps').resource('deployments').check('get').allowed()`.
 
 use api_json::Text;
+use api_kinds::names;
 
-use super::Price::{Authorization, Scan, Unit};
+use super::Price::{Authorization, Selector, Unit};
 use super::{Row, row};
 use crate::error::{Result, failed};
 use crate::value::{AccessCheck, CheckBuilder, Stage, Val};
 
 pub(super) const ROWS: &[Row] = &[
     row(".serviceAccount(Authorizer, string, string) -> Authorizer", Unit, |a, _| {
+        if !names::dns1123_subdomain(a[2].text()?).is_empty() {
+            return Err(failed("Invalid service account name"));
+        }
+        if !names::dns1123_label(a[1].text()?).is_empty() {
+            return Err(failed("Invalid service account namespace"));
+        }
         let mut builder = a[0].check()?.clone();
         builder.check.service_account = Some((a[1].shared_text()?, a[2].shared_text()?));
         Ok(Val::Check(builder.into()))
@@ -27,10 +34,10 @@ pub(super) const ROWS: &[Row] = &[
         set(a, Stage::Resource, |check| &mut check.namespace)
     }),
     row(".name(ResourceCheck, string) -> ResourceCheck", Unit, |a, _| set(a, Stage::Resource, |check| &mut check.name)),
-    row(".fieldSelector(ResourceCheck, string) -> ResourceCheck", Scan(1), |a, _| {
+    row(".fieldSelector(ResourceCheck, string) -> ResourceCheck", Selector, |a, _| {
         set(a, Stage::Resource, |check| &mut check.field_selector)
     }),
-    row(".labelSelector(ResourceCheck, string) -> ResourceCheck", Scan(1), |a, _| {
+    row(".labelSelector(ResourceCheck, string) -> ResourceCheck", Selector, |a, _| {
         set(a, Stage::Resource, |check| &mut check.label_selector)
     }),
     row(".check(T, string) -> Decision where T: PathCheck ResourceCheck", Authorization, |a, _| {

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::Price::{Scan, Unit};
+use super::Price::{self, Rewrite, Unit};
 use super::{Row, row};
 use crate::error::{EvalError, Result, failed};
 use crate::value::Val;
@@ -24,8 +24,10 @@ pub(super) const ROWS: &[Row] = &[
     row("double(T) -> double where T: int uint double", Unit, |a, _| a[0].number().map(Val::Double)),
     row("double(string) -> double", Unit, |a, _| parse(&a[0], "double").map(Val::Double)),
     row("bytes(bytes) -> bytes", Unit, |a, _| Ok(a[0].clone())),
-    row("bytes(string) -> bytes", Scan(0), |a, _| Ok(Val::Bytes(a[0].text()?.as_bytes().into()))),
-    row("string(bytes) -> string", Scan(0), |a, _| Ok(a[0].to_text()?.into())),
+    row("bytes(string) -> bytes", Rewrite { factor: 4, extra: 0 }, |a, _| {
+        Ok(Val::Bytes(a[0].text()?.as_bytes().into()))
+    }),
+    row("string(bytes) -> string", Price::COPY, |a, _| Ok(a[0].to_text()?.into())),
     row("string(T) -> string where T: string bool int uint double duration timestamp IP CIDR", Unit, |a, _| {
         Ok(a[0].to_text()?.into())
     }),

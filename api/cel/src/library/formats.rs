@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::civil::Date;
 
-use super::Price::{Items, Unit};
+use super::Price::{Unit, Validation};
 use super::{Row, row};
 use crate::value::time::parse_timestamp;
 use crate::value::{Url, Val};
@@ -34,7 +34,7 @@ pub(super) const ROWS: &[Row] = &[
         let name = a[0].text()?;
         Ok(Val::optional(faults(name, "").map(|_| Val::Format(name.into()))))
     }),
-    row(".validate(NamedFormat, string) -> optional<list<string>>", Items(1), |a, _| {
+    row(".validate(NamedFormat, string) -> optional<list<string>>", Validation, |a, _| {
         Ok(Val::optional(faults(a[0].format()?, a[1].text()?).filter(|faults| !faults.is_empty()).map(Val::from_iter)))
     }),
 ];

@@ -3,8 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::Price::{Items, Pairs, Unit};
+use super::Price::{Append, Distinct, Flatten, Membership, Pairs, Range, Reverse, Slice, Sort, Traversal};
 use super::operators::add;
+use super::price::RANGE_MAX;
 use super::{Row, row};
 use crate::error::{Result, failed};
 use crate::meter::Meter;
@@ -18,54 +19,53 @@ macro_rules! ordered {
 }
 
 pub(super) const ROWS: &[Row] = &[
-    row("_+_(list<A>, list<A>) -> list<A>", Unit, |a, meter| concatenate(a[0].list()?, a[1].list()?, meter)),
-    row("@in(A, list<A>) -> bool", Items(1), |a, meter| Ok(contains(&a[1], &a[0], meter)?.into())),
-    row(".includes(dyn, dyn) -> bool", Items(0), |a, meter| match a[0] {
+    row("_+_(list<A>, list<A>) -> list<A>", Append, |a, meter| concatenate(a[0].list()?, a[1].list()?, meter)),
+    row("@in(A, list<A>) -> bool", Membership, |a, meter| Ok(contains(&a[1], &a[0], meter)?.into())),
+    row(".includes(dyn, dyn) -> bool", Traversal, |a, meter| match a[0] {
         Val::List(_) => contains(&a[0], &a[1], meter).map(Val::Bool),
         _ => a[0].equals(&a[1], meter).map(Val::Bool),
     }),
-    row(".indexOf(list<A>, A) -> int", Items(0), |a, meter| {
+    row(".indexOf(list<A>, A) -> int", Traversal, |a, meter| {
         find(a[0].list()?.iter().enumerate(), &a[1], meter).map(Val::Int)
     }),
-    row(".lastIndexOf(list<A>, A) -> int", Items(0), |a, meter| {
+    row(".lastIndexOf(list<A>, A) -> int", Traversal, |a, meter| {
         find(a[0].list()?.iter().enumerate().rev(), &a[1], meter).map(Val::Int)
     }),
-    row(".sum(list<int>) -> int", Items(0), |a, _| sum(&a[0], Val::Int(0))),
-    row(".sum(list<uint>) -> uint", Items(0), |a, _| sum(&a[0], Val::Uint(0))),
-    row(".sum(list<double>) -> double", Items(0), |a, _| sum(&a[0], Val::Double(0.0))),
-    row(".sum(list<duration>) -> duration", Items(0), |a, _| sum(&a[0], Val::Duration(0))),
-    row(ordered!(".min(list<T>) -> T"), Items(0), |a, meter| {
+    row(".sum(list<int>) -> int", Traversal, |a, _| sum(&a[0], Val::Int(0))),
+    row(".sum(list<uint>) -> uint", Traversal, |a, _| sum(&a[0], Val::Uint(0))),
+    row(".sum(list<double>) -> double", Traversal, |a, _| sum(&a[0], Val::Double(0.0))),
+    row(".sum(list<duration>) -> duration", Traversal, |a, _| sum(&a[0], Val::Duration(0))),
+    row(ordered!(".min(list<T>) -> T"), Traversal, |a, meter| {
         comparable(&a[0], meter)?.into_iter().min_by(order).ok_or_else(|| failed("min called on empty list"))
     }),
-    row(ordered!(".max(list<T>) -> T"), Items(0), |a, meter| {
+    row(ordered!(".max(list<T>) -> T"), Traversal, |a, meter| {
         comparable(&a[0], meter)?.into_iter().max_by(order).ok_or_else(|| failed("max called on empty list"))
     }),
-    row(ordered!(".isSorted(list<T>) -> bool"), Items(0), |a, meter| {
+    row(ordered!(".isSorted(list<T>) -> bool"), Traversal, |a, meter| {
         Ok(comparable(&a[0], meter)?.is_sorted_by(|a, b| order(a, b).is_le()).into())
     }),
-    row(ordered!(".sort(list<T>) -> list<T>"), Items(0), |a, meter| sort(&a[0], &a[0], meter)),
-    row(ordered!(".@sortByAssociatedKeys(list<A>, list<T>) -> list<A>"), Items(0), |a, meter| {
-        sort(&a[0], &a[1], meter)
-    }),
-    row(".reverse(list<A>) -> list<A>", Items(0), |a, _| Ok(a[0].list()?.iter().rev().collect())),
-    row(".distinct(list<A>) -> list<A>", Items(0), distinct),
-    row(".slice(list<A>, int, int) -> list<A>", Unit, |a, _| slice(a[0].list()?, a[1].int()?, a[2].int()?)),
-    row(".flatten(list<list<A>>) -> list<A>", Items(0), |a, meter| {
+    row(ordered!(".sort(list<T>) -> list<T>"), Sort(0), |a, meter| sort(&a[0], &a[0], meter)),
+    row(ordered!(".@sortByAssociatedKeys(list<A>, list<T>) -> list<A>"), Sort(1), |a, meter| sort(&a[0], &a[1], meter)),
+    row(".reverse(list<A>) -> list<A>", Reverse, |a, _| Ok(a[0].list()?.iter().rev().collect())),
+    row(".distinct(list<A>) -> list<A>", Distinct, distinct),
+    row(".slice(list<A>, int, int) -> list<A>", Slice, |a, _| slice(a[0].list()?, a[1].int()?, a[2].int()?)),
+    row(".flatten(list<list<A>>) -> list<A>", Flatten, |a, meter| {
         Ok(flatten(a[0].list()?, 1, meter)?.into_iter().collect())
     }),
-    row(".flatten(list<dyn>, int) -> list<dyn>", Items(0), |a, meter| {
+    row(".flatten(list<dyn>, int) -> list<dyn>", Flatten, |a, meter| {
         let levels = a[1].int()?.try_into().map_err(|_| failed("level must be non-negative"))?;
         Ok(flatten(a[0].list()?, levels, meter)?.into_iter().collect())
     }),
-    row("lists.range(int) -> list<int>", Unit, |a, meter| {
-        meter.charge(a[0].int()?.try_into().unwrap_or(0))?;
-        Ok((0..a[0].int()?).collect())
+    row("lists.range(int) -> list<int>", Range, |a, _| match a[0].int()? {
+        count @ ..0 => Err(failed(format!("lists.range: size must be non-negative, got {count}"))),
+        count @ 0..=RANGE_MAX => Ok((0..count).collect()),
+        count => Err(failed(format!("lists.range: size {count} exceeds maximum allowed ({RANGE_MAX})"))),
     }),
-    row("sets.contains(list<A>, list<A>) -> bool", Pairs, |a, meter| Ok(is_subset(&a[1], &a[0], meter)?.into())),
-    row("sets.equivalent(list<A>, list<A>) -> bool", Pairs, |a, meter| {
+    row("sets.contains(list<A>, list<A>) -> bool", Pairs(1), |a, meter| Ok(is_subset(&a[1], &a[0], meter)?.into())),
+    row("sets.equivalent(list<A>, list<A>) -> bool", Pairs(2), |a, meter| {
         Ok((is_subset(&a[0], &a[1], meter)? && is_subset(&a[1], &a[0], meter)?).into())
     }),
-    row("sets.intersects(list<A>, list<A>) -> bool", Pairs, |a, meter| {
+    row("sets.intersects(list<A>, list<A>) -> bool", Pairs(1), |a, meter| {
         Ok((count_shared(&a[0], &a[1], meter)? > 0).into())
     }),
 ];

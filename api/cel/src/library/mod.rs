@@ -10,6 +10,7 @@ mod operators;
 mod optionals;
 mod overload;
 mod patterns;
+mod price;
 mod quantities;
 mod strings;
 mod time;
@@ -19,7 +20,9 @@ mod versions;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-pub(crate) use overload::{ARGUMENTS_MAX, Overload, Price, TYPE_NAMES};
+pub(crate) use interpolation::check_clauses;
+pub(crate) use overload::{ARGUMENTS_MAX, Overload, TYPE_NAMES};
+pub(crate) use price::{Bounds, Price};
 
 use self::overload::{Row, row};
 

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::Price::{Scan, Unit};
+use super::Price::{ContainsAddress, ContainsNetwork, DoubleScan, Scan, Unit};
 use super::{Row, row};
 use crate::error::{Result, failed};
 use crate::value::Val;
@@ -10,7 +10,7 @@ use crate::value::Val;
 pub(super) const ROWS: &[Row] = &[
     row("ip(string) -> IP", Scan(0), |a, _| address(&a[0]).map(Val::Ip)),
     row("isIP(string) -> bool", Scan(0), |a, _| Ok(address(&a[0]).is_ok().into())),
-    row("ip.isCanonical(string) -> bool", Scan(0), |a, _| Ok((address(&a[0])?.to_string() == a[0].text()?).into())),
+    row("ip.isCanonical(string) -> bool", DoubleScan, |a, _| Ok((address(&a[0])?.to_string() == a[0].text()?).into())),
     row(".family(IP) -> int", Unit, |a, _| Ok(Val::Int(if a[0].ip()?.is_ipv4() { 4 } else { 6 }))),
     row(".isUnspecified(IP) -> bool", Unit, |a, _| Ok(a[0].ip()?.is_unspecified().into())),
     row(".isLoopback(IP) -> bool", Unit, |a, _| Ok(a[0].ip()?.is_loopback().into())),
@@ -33,10 +33,10 @@ pub(super) const ROWS: &[Row] = &[
     row(".ip(CIDR) -> IP", Unit, |a, _| Ok(Val::Ip(a[0].cidr()?.0))),
     row(".prefixLength(CIDR) -> int", Unit, |a, _| Ok(Val::Int(a[0].cidr()?.1.into()))),
     row(".masked(CIDR) -> CIDR", Unit, |a, _| a[0].cidr().map(|(ip, bits)| Val::Cidr((masked(ip, bits), bits)))),
-    row(".containsIP(CIDR, T) -> bool where T: IP string", Scan(1), |a, _| {
+    row(".containsIP(CIDR, T) -> bool where T: IP string", ContainsAddress, |a, _| {
         Ok(contains(a[0].cidr()?, (address(&a[1])?, u8::MAX)).into())
     }),
-    row(".containsCIDR(CIDR, T) -> bool where T: CIDR string", Scan(1), |a, _| {
+    row(".containsCIDR(CIDR, T) -> bool where T: CIDR string", ContainsNetwork, |a, _| {
         Ok(contains(a[0].cidr()?, network(&a[1])?).into())
     }),
 ];

@@ -1,16 +1,14 @@
 //! Arithmetic, comparisons, `in` and `size`.
 
-use super::Price::{Comparison, Unit};
+use super::Price::{Comparison, Equality, Unit};
 use super::{Row, row};
 use crate::error::{Result, failed, no_overload};
 use crate::value::Val;
 
 /// The row of a comparison, whose right side has the type of the left one, or is another number.
 macro_rules! comparison {
-    ($name:literal, $test:ident) => {
-        row(concat!($name, "(T, T) -> bool where T: string bytes bool duration timestamp"), Comparison, |a, _| {
-            Ok(a[0].compare(&a[1])?.$test().into())
-        })
+    ($name:literal, $test:ident, $types:literal, $price:ident) => {
+        row(concat!($name, "(T, T) -> bool where T: ", $types), $price, |a, _| Ok(a[0].compare(&a[1])?.$test().into()))
     };
     ($name:literal, $test:ident, $left:literal) => {
         row(concat!($name, "(", $left, ", T) -> bool where T: int uint double"), Unit, |a, _| {
@@ -20,24 +18,28 @@ macro_rules! comparison {
 }
 
 pub(super) const ROWS: &[Row] = &[
-    row("_==_(A, A) -> bool", Comparison, |a, meter| Ok(a[0].equals(&a[1], meter)?.into())),
+    row("_==_(A, A) -> bool", Equality, |a, meter| Ok(a[0].equals(&a[1], meter)?.into())),
     row("_!=_(A, A) -> bool", Comparison, |a, meter| Ok((!a[0].equals(&a[1], meter)?).into())),
     comparison!("_<_", is_lt, "int"),
     comparison!("_<_", is_lt, "uint"),
     comparison!("_<_", is_lt, "double"),
-    comparison!("_<_", is_lt),
+    comparison!("_<_", is_lt, "string bytes", Comparison),
+    comparison!("_<_", is_lt, "bool duration timestamp", Unit),
     comparison!("_<=_", is_le, "int"),
     comparison!("_<=_", is_le, "uint"),
     comparison!("_<=_", is_le, "double"),
-    comparison!("_<=_", is_le),
+    comparison!("_<=_", is_le, "string bytes", Comparison),
+    comparison!("_<=_", is_le, "bool duration timestamp", Unit),
     comparison!("_>_", is_gt, "int"),
     comparison!("_>_", is_gt, "uint"),
     comparison!("_>_", is_gt, "double"),
-    comparison!("_>_", is_gt),
+    comparison!("_>_", is_gt, "string bytes", Comparison),
+    comparison!("_>_", is_gt, "bool duration timestamp", Unit),
     comparison!("_>=_", is_ge, "int"),
     comparison!("_>=_", is_ge, "uint"),
     comparison!("_>=_", is_ge, "double"),
-    comparison!("_>=_", is_ge),
+    comparison!("_>=_", is_ge, "string bytes", Comparison),
+    comparison!("_>=_", is_ge, "bool duration timestamp", Unit),
     row("!_(bool) -> bool", Unit, |a, _| Ok((!a[0].bool()?).into())),
     row("-_(int) -> int", Unit, |a, _| arithmetic(&Val::Int(0), &a[0], i128::checked_sub)),
     row("-_(double) -> double", Unit, |a, _| Ok((-a[0].double()?).into())),

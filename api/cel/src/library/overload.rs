@@ -3,6 +3,7 @@
 //! A signature reads `.name(string, int?) -> list<A>`. A leading dot makes it a method of its first argument. A last argument
 //! with `?` may be left out. `A` and `B` stand for any type, and `where T: int uint` repeats the signature for each of these.
 
+use super::price::Price;
 use crate::error::Result;
 use crate::meter::Meter;
 use crate::types::Type;
@@ -40,45 +41,6 @@ pub(crate) const TYPE_NAMES: &[&str] = &[
 ];
 
 type Implementation = for<'a> fn(&[Val<'a>], &mut Meter) -> Result<Val<'a>>;
-
-/// How the cost of a call follows from the sizes of its first two arguments, as in Kubernetes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Price {
-    Unit,
-    /// Reads the string that is this argument.
-    Scan(usize),
-    /// Visits the items of the list that is this argument.
-    Items(usize),
-    /// Reads both arguments.
-    Concatenation,
-    /// Reads as far as the shorter argument goes.
-    Comparison,
-    /// Looks for the second string in the first.
-    Search,
-    /// Runs a regular expression over a string.
-    Match,
-    /// Compares each item of one list with each of another.
-    Pairs,
-    /// Asks the authorizer, which one expression may do twice.
-    Authorization,
-}
-
-impl Price {
-    pub(crate) fn of(self, size: impl Fn(usize) -> u64) -> u64 {
-        let scan = |bytes: u64| bytes.div_ceil(10);
-        match self {
-            Self::Unit => 1,
-            Self::Scan(argument) => scan(size(argument)),
-            Self::Items(argument) => size(argument),
-            Self::Concatenation => scan(size(0).saturating_add(size(1))),
-            Self::Comparison => scan(size(0).min(size(1))),
-            Self::Search => scan(size(0)).saturating_mul(scan(size(1))),
-            Self::Match => scan(size(0).saturating_add(1)).saturating_mul(size(1).div_ceil(4)),
-            Self::Pairs => size(0).saturating_mul(size(1)).saturating_add(1),
-            Self::Authorization => 350_000,
-        }
-    }
-}
 
 /// A row of a library.
 pub(super) struct Row {
@@ -157,11 +119,16 @@ type Bindings = [Option<Type>; 2];
 
 impl Overload {
     /// The type of the result; `None` when the arguments do not fit.
-    pub(crate) fn result_for(&self, arguments: &[Type]) -> Option<Type> {
+    pub(crate) fn result_for(&self, arguments: &[Type], is_strict: bool) -> Option<Type> {
         let mut bindings = Bindings::default();
         let fits = arguments.len() == self.parameters.len()
-            && self.parameters.iter().zip(arguments).all(|(parameter, ty)| unify(parameter, ty, &mut bindings));
-        fits.then(|| substitute(&self.result, &bindings))
+            && self
+                .parameters
+                .iter()
+                .zip(arguments)
+                .all(|(parameter, ty)| unify(parameter, ty, is_strict, &mut bindings));
+        let open = if is_strict { Type::Unbound } else { Type::Dyn };
+        fits.then(|| substitute(&self.result, &bindings.map(|bound| bound.unwrap_or_else(|| open.clone()))))
     }
 
     /// Whether it takes these values. Of a list, the first item speaks for all.
@@ -185,26 +152,27 @@ fn has_type(value: &Val<'_>, ty: &Type) -> bool {
     }
 }
 
-fn unify(parameter: &Type, ty: &Type, bindings: &mut Bindings) -> bool {
+fn unify(parameter: &Type, ty: &Type, is_strict: bool, bindings: &mut Bindings) -> bool {
     match (parameter, ty.bare()) {
         (Type::Parameter(index), _) => {
             let bound = bindings[*index].get_or_insert_with(|| ty.clone());
-            let fits = bound.is_compatible(ty);
+            let fits = bound.fits(ty, is_strict);
             *bound = bound.join(ty);
             fits
         }
         (Type::Dyn, _) => true,
-        (_, Type::Dyn) => parameter.arguments().all(|inner| unify(inner, &Type::Dyn, bindings)),
+        // In cel-go a `dyn` in the place of `list<A>` says nothing about `A`.
+        (_, Type::Dyn) => is_strict || parameter.arguments().all(|inner| unify(inner, &Type::Dyn, false, bindings)),
         _ => {
             parameter.name() == ty.name()
-                && parameter.arguments().zip(ty.arguments()).all(|(inner, ty)| unify(inner, ty, bindings))
+                && parameter.arguments().zip(ty.arguments()).all(|(inner, ty)| unify(inner, ty, is_strict, bindings))
         }
     }
 }
 
-fn substitute(ty: &Type, bindings: &Bindings) -> Type {
+fn substitute(ty: &Type, bindings: &[Type; 2]) -> Type {
     match ty {
-        Type::Parameter(index) => bindings[*index].clone().unwrap_or(Type::Dyn),
+        Type::Parameter(index) => bindings[*index].clone(),
         Type::List(item, _) => Type::list(substitute(item, bindings)),
         Type::Optional(value) => Type::optional(substitute(value, bindings)),
         other => other.clone(),

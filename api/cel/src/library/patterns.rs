@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Price::Match;
+use super::Price::{Find, Match};
 use super::strings::limit;
 use super::{Row, row};
 use crate::error::{Result, failed};
@@ -19,10 +19,10 @@ const LARGE_STEPS: usize = 1_000_000;
 pub(super) const ROWS: &[Row] = &[
     row("matches(string, string) -> bool", Match, matches),
     row(".matches(string, string) -> bool", Match, matches),
-    row(".find(string, string) -> string", Match, |a, meter| {
+    row(".find(string, string) -> string", Find, |a, meter| {
         Ok(regex(&a[1], meter)?.find_all(a[0].text()?, |found| found.next().map_or("", |(_, found)| found)).into())
     }),
-    row(".findAll(string, string, int?) -> list<string>", Match, |a, meter| {
+    row(".findAll(string, string, int?) -> list<string>", Find, |a, meter| {
         let (regex, text) = (regex(&a[1], meter)?, a[0].text()?);
         let keep = |(start, found): (usize, &str)| {
             // Each search may read to the end.

@@ -1,6 +1,7 @@
 //! Strings. Indexes count characters.
 
-use super::Price::{Concatenation, Scan, Search, Unit};
+use super::Price::{self, Concatenation, Join, Replace, Rewrite, Scan, Search, Split, Traversal, Unit};
+use super::price::double_scan;
 use super::{Row, row};
 use crate::error::{Result, failed};
 use crate::meter::Meter;
@@ -14,31 +15,32 @@ pub(super) const ROWS: &[Row] = &[
     row(".contains(string, string) -> bool", Search, |a, _| Ok(a[0].text()?.contains(a[1].text()?).into())),
     row(".startsWith(string, string) -> bool", Scan(1), |a, _| Ok(a[0].text()?.starts_with(a[1].text()?).into())),
     row(".endsWith(string, string) -> bool", Scan(1), |a, _| Ok(a[0].text()?.ends_with(a[1].text()?).into())),
-    row(".lowerAscii(string) -> string", Scan(0), |a, _| Ok(a[0].text()?.to_ascii_lowercase().into())),
-    row(".upperAscii(string) -> string", Scan(0), |a, _| Ok(a[0].text()?.to_ascii_uppercase().into())),
-    row(".trim(string) -> string", Scan(0), |a, _| Ok(a[0].text()?.trim().into())),
+    row(".lowerAscii(string) -> string", Price::COPY, |a, _| Ok(a[0].text()?.to_ascii_lowercase().into())),
+    row(".upperAscii(string) -> string", Price::COPY, |a, _| Ok(a[0].text()?.to_ascii_uppercase().into())),
+    row(".trim(string) -> string", Price::COPY, |a, _| Ok(a[0].text()?.trim().into())),
     row(".charAt(string, int) -> string", Unit, |a, _| {
         Ok(a[0].text()?[offset(a, 1, 0)?..].chars().take(1).collect::<String>().into())
     }),
-    row(".indexOf(string, string, int?) -> int", Scan(0), |a, _| {
-        let (text, start) = (a[0].text()?, offset(a, 2, 0)?);
+    row(".indexOf(string, string, int?) -> int", Traversal, |a, _| {
+        let (text, start) = (a[0].text()?, search_start(a, 0)?);
         Ok(index(text, text[start..].find(a[1].text()?).map(|found| start + found)))
     }),
-    row(".lastIndexOf(string, string, int?) -> int", Scan(0), |a, _| {
-        let (text, sought) = (a[0].text()?, a[1].text()?);
-        Ok(index(text, text[..text.floor_char_boundary(offset(a, 2, text.len())? + sought.len())].rfind(sought)))
+    row(".lastIndexOf(string, string, int?) -> int", Traversal, |a, _| {
+        let (text, sought, start) = (a[0].text()?, a[1].text()?, search_start(a, a[0].size())?);
+        let is_beyond = a.len() == 3 && start == text.len() && !sought.is_empty();
+        Ok(index(text, text[..text.floor_char_boundary(start + sought.len())].rfind(sought).filter(|_| !is_beyond)))
     }),
-    row(".substring(string, int, int?) -> string", Scan(0), |a, _| {
+    row(".substring(string, int, int?) -> string", Price::COPY, |a, _| {
         match a[0].text()?.get(offset(a, 1, 0)?..offset(a, 2, a[0].size())?) {
             Some(part) => Ok(part.into()),
             None => Err(failed(format!("invalid substring range. start: {}, end: {}", a[1].int()?, a[2].int()?))),
         }
     }),
-    row(".replace(string, string, string, int?) -> string", Scan(0), replace),
-    row(".split(string, string, int?) -> list<string>", Scan(0), split),
-    row(".join(list<string>, string?) -> string", Scan(0), join),
-    row("strings.quote(string) -> string", Scan(0), |a, _| Ok(quote(a[0].text()?).into())),
-    row("jsonpatch.escapeKey(string) -> string", Scan(0), |a, _| {
+    row(".replace(string, string, string, int?) -> string", Replace, replace),
+    row(".split(string, string, int?) -> list<string>", Split, split),
+    row(".join(list<string>, string?) -> string", Join, join),
+    row("strings.quote(string) -> string", Rewrite { factor: 2, extra: 2 }, |a, _| Ok(quote(a[0].text()?).into())),
+    row("jsonpatch.escapeKey(string) -> string", Price::COPY, |a, _| {
         Ok(a[0].text()?.replace('~', "~0").replace('/', "~1").into())
     }),
 ];
@@ -50,6 +52,14 @@ fn offset(arguments: &[Val<'_>], position: usize, default: usize) -> Result<usiz
     let mut rest = text.chars();
     let is_within = index == 0 || usize::try_from(index).is_ok_and(|index| rest.nth(index - 1).is_some());
     if is_within { Ok(text.len() - rest.as_str().len()) } else { Err(failed(format!("index out of range: {index}"))) }
+}
+
+/// Where a search begins: an index beyond the string stands for its end.
+fn search_start(arguments: &[Val<'_>], default: usize) -> Result<usize> {
+    match (offset(arguments, 2, default), arguments.get(2)) {
+        (Err(_), Some(Val::Int(1..))) => Ok(arguments[0].size()),
+        (offset, _) => offset,
+    }
 }
 
 fn index(text: &str, offset: Option<usize>) -> Val<'static> {
@@ -84,10 +94,11 @@ fn join<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
         meter.allocate(separator.len() + item.size())?;
         joined.extend([if index == 0 { "" } else { separator }, item.text()?]);
     }
+    meter.charge(double_scan(joined.chars().count() as u64))?;
     Ok(joined.into())
 }
 
-pub(super) fn quote(text: &str) -> String {
+fn quote(text: &str) -> String {
     let mut quoted = String::from('"');
     for letter in text.chars() {
         match "\x07\x08\x0c\n\r\t\x0b\\\"".find(letter) {

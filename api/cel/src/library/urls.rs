@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use super::Price::{Scan, Unit};
+use super::Price::{self, Unit};
 use super::{Row, row};
 use crate::error::{Result, failed};
 use crate::meter::Meter;
@@ -15,7 +15,7 @@ const ESCAPED: &AsciiSet =
     &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
 pub(super) const ROWS: &[Row] = &[
-    row("url(string) -> URL", Scan(0), |a, _| match Url::parse(a[0].text()?) {
+    row("url(string) -> URL", Price::COPY, |a, _| match Url::parse(a[0].text()?) {
         Some(url) => Ok(Val::Url(url.into())),
         None => Err(failed(format!(
             "URL parse error during conversion from string: parse {:?}: invalid URI for request",

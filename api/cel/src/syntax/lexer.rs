@@ -16,6 +16,8 @@ pub(super) struct Token<'s> {
 #[derive(Clone)]
 pub(super) enum Class {
     Word,
+    /// The name of a field between backticks.
+    QuotedName,
     Symbol,
     /// Its range depends on the sign before it.
     Integer(u64),
@@ -49,6 +51,10 @@ fn is_digit(letter: char) -> bool {
 fn token(text: &str) -> Option<(Class, &str)> {
     if text.strip_prefix('.').unwrap_or(text).starts_with(is_digit) {
         return number(text);
+    }
+    if let Some(name) = text.strip_prefix('`') {
+        let rest = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_.-/ ".contains(c));
+        return Some((Class::QuotedName, rest.strip_prefix('`').filter(|_| rest.len() < name.len())?));
     }
     let rest = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
     let word = text[..text.len() - rest.len()].to_ascii_lowercase();

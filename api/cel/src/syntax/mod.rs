@@ -76,7 +76,7 @@ impl Expr {
     pub(crate) fn qualified_name(&self) -> Option<String> {
         match &self.form {
             Form::Identifier(name) => Some(name.to_string()),
-            Form::Select { field, is_optional: false } => {
+            Form::Select { field, is_optional: false } if !field.contains('.') => {
                 Some(self.operands[0].qualified_name()? + "." + field.as_str())
             }
             _ => None,

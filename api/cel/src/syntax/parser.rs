@@ -73,6 +73,13 @@ impl<'s> Parser<'s> {
         Ok(text)
     }
 
+    /// The name of a field, which may be quoted.
+    fn field_name(&mut self) -> Parsed<&'s str> {
+        let Token { text, class: Class::QuotedName, .. } = *self.peek() else { return self.word() };
+        self.position += 1;
+        Ok(text.trim_matches('`'))
+    }
+
     fn expression(&mut self) -> Parsed {
         self.nesting += 1;
         if self.nesting > NESTING_MAX {
@@ -128,8 +135,9 @@ impl<'s> Parser<'s> {
     fn postfix(&mut self, mut expr: Expr) -> Parsed {
         loop {
             expr = if let Some(at) = self.accept(".") {
-                let (is_optional, field) = (self.accept("?").is_some(), self.word()?.into());
-                match if is_optional { None } else { self.accept("(") } {
+                let (is_optional, is_word) = (self.accept("?").is_some(), matches!(self.peek().class, Class::Word));
+                let field = self.field_name()?.into();
+                match if is_word && !is_optional { self.accept("(") } else { None } {
                     Some(at) => node(at, Form::Method(field), self.sequence(vec![expr], ")", Self::argument)?),
                     None => node(at, Form::Select { field, is_optional }, vec![expr]),
                 }
@@ -149,7 +157,7 @@ impl<'s> Parser<'s> {
 
     fn primary(&mut self, sign: i128) -> Parsed {
         let Token { at, text, class } = self.peek().clone();
-        if matches!(class, Class::Symbol | Class::End) && !matches!(text, "(" | "[" | "{" | ".") {
+        if matches!(class, Class::Symbol | Class::QuotedName | Class::End) && !matches!(text, "(" | "[" | "{" | ".") {
             return Err(self.mismatch("an expression"));
         }
         self.position += 1;
@@ -211,7 +219,7 @@ impl<'s> Parser<'s> {
     }
 
     fn field(&mut self) -> Parsed<Vec<Expr>> {
-        let (mark, name) = (self.accept("?"), self.word()?);
+        let (mark, name) = (self.accept("?"), self.field_name()?);
         Ok(vec![node(self.expect(":")?, Form::Literal(name.into()), Vec::new())?, self.marked(mark)?])
     }
 

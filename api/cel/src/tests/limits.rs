@@ -18,7 +18,8 @@ fn hostile_expressions_end_with_an_error() {
         ("!".repeat(50_000) + "true", "max recursion depth exceeded"),
         ("1 + ".repeat(20_000) + "1", "max recursion depth exceeded"),
         (" ".repeat(100_001), "size exceeds limit"),
-        ("lists.range(9000000000000)".to_owned(), COST),
+        ("lists.range(9000000000000)".to_owned(), "exceeds maximum allowed"),
+        ("lists.range(1000000)".to_owned(), COST),
         ("cel.bind(l, lists.range(1000), l.all(a, l.all(b, true))) || true".to_owned(), COST),
         ("[1, 2, 3].all(n, authorizer.path('/').check('get').allowed())".to_owned(), COST),
         ("'a'.matches('((a{999}){999}){999}')".to_owned(), "invalid matches argument"),
@@ -49,8 +50,8 @@ fn the_deepest_expressions_fit_the_stack_of_a_thread() {
 #[test]
 fn estimates_follow_the_bounds_of_the_schema() {
     for (schema, expected) in [
-        (json!({"type": "array", "maxItems": 10, "items": {"type": "string", "maxLength": 10}}), 1 + 10 * (4 + 4)),
-        (json!({"type": "array", "items": {"type": "string"}}), 1 + 1_048_575 * (4 + 314_573)),
+        (json!({"type": "array", "maxItems": 10, "items": {"type": "string", "maxLength": 10}}), 2 + 10 * (4 + 4)),
+        (json!({"type": "array", "items": {"type": "string"}}), 2 + 1_048_575 * (4 + 314_573)),
     ] {
         let env = Env::new().variable("self", Type::from_schema(&schema, false));
         assert_eq!(env.compile("self.all(s, s.contains('x'))").unwrap().estimated_cost(), expected);

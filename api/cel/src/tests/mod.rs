@@ -21,11 +21,14 @@ impl Authorizer for Reader {
 
 /// The result as JSON, or the error. `self` has a schema; `any` is the same object without one.
 fn run(source: &str) -> Result<Value, String> {
+    run_in(Env::new().with_constructors(true), source)
+}
+
+fn run_in(env: Env, source: &str) -> Result<Value, String> {
     let fixture: Value = api_json::from_slice(include_bytes!("object.json")).unwrap();
     let (ty, object) = (Type::from_schema(&fixture["schema"], true), &fixture["object"]);
-    let env =
-        Env::new().variable("self", ty.clone()).variable("any", Type::Dyn).variable("authorizer", Type::AUTHORIZER);
-    let program = env.with_constructors().compile(source).map_err(|error| error.to_string())?;
+    let env = env.variable("self", ty.clone()).variable("any", Type::Dyn).variable("authorizer", Type::AUTHORIZER);
+    let program = env.compile(source).map_err(|error| error.to_string())?;
     let variables =
         [("self", Val::typed(object, &ty)), ("any", Val::json(object)), ("authorizer", Val::authorizer(&Reader))];
     program
@@ -51,8 +54,36 @@ fn expressions_are_true_or_fail_as_listed() {
 }
 
 #[test]
+fn new_expressions_are_refused_where_stored_ones_run() {
+    for (source, expected) in [
+        ("cel.bind(x, 1, x == 1)", "undeclared reference to 'cel'"),
+        ("[1].includes(1)", "undeclared reference to 'includes'"),
+        ("quantity('1').sign() == 1", "no matching overload for 'sign'"),
+        ("jsonpatch.escapeKey('a') == 'a'", "undeclared reference to 'jsonpatch'"),
+        ("[any.count, 1].size() == 2", "expected type 'dyn' but found 'int'"),
+        ("(true ? 'a' : null) == 'a'", "no matching overload for '_?_:_'"),
+        ("self.metadata != self.keyed[0]", "no matching overload for '_!=_'"),
+        ("self.`x-y` == 'z'", "undefined field 'x-y'"),
+        ("[1].all(x, x, true)", "duplicate variable name: x"),
+        ("true || '%d'.format(['a']) == ''", "decimal clause can only be used on integers, was given string"),
+        ("'%s'.format([1, 2]) == '1'", "too many arguments supplied to string.format (expected 1, got 2)"),
+        ("true || bool('yes')", "program instantiation failed: type conversion error"),
+        (r"!'ll'.matches(r'(l)\1')", "invalid matches argument"),
+        ("'a'.find('(a{40}){40}') == ''", "invalid repeat count"),
+        ("'a'.matches('a++')", "invalid matches argument"),
+    ] {
+        assert_eq!(run(source), Ok(json!(true)), "{source}");
+        let error = run_in(Env::new().strict(), source).unwrap_err();
+        assert!(error.contains(expected), "{source}: {error}");
+    }
+}
+
+#[test]
 fn errors_point_at_their_place() {
-    assert_eq!(run("true &&\n self.z").unwrap_err(), "ERROR: <input>:2:6: undefined field 'z'\n |  self.z\n | .....^");
+    assert_eq!(
+        run("true &&\n self.z").unwrap_err(),
+        "compilation failed: ERROR: <input>:2:6: undefined field 'z'\n |  self.z\n | .....^"
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Lists and maps: borrowed from JSON, or built by an expression.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_json::{Text, Value};
@@ -89,6 +89,14 @@ impl<'a> Map<'a> {
             }
         }
         Ok(Val::Map(Self::Built { entries: entries.into(), depth, default: default.map(Arc::new) }))
+    }
+
+    /// The value of `{…}`, in which the last entry of a key counts.
+    pub(crate) fn literal(mut pairs: Vec<(Val<'a>, Val<'a>)>) -> Result<Val<'a>> {
+        let mut seen = BTreeSet::new();
+        pairs.reverse();
+        pairs.retain(|(key, _)| Key::of(key).is_none_or(|key| seen.insert(key)));
+        Self::build(pairs, None)
     }
 
     pub(crate) fn len(&self) -> usize {

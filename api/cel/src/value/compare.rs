@@ -19,7 +19,7 @@ impl Val<'_> {
             (Self::List(a), Self::List(b)) => a.len() == b.len() && lists_equal(a, b, meter)?,
             (Self::Map(a), Self::Map(b)) => a.len() == b.len() && maps_equal(a, b, meter)?,
             (Self::Type(a), Self::Type(b)) => a == b,
-            (Self::Quantity(a), Self::Quantity(b)) => a == b,
+            (Self::Quantity(a), Self::Quantity(b)) => a.quantity == b.quantity,
             (Self::Semver(a), Self::Semver(b)) => a == b,
             (Self::Url(a), Self::Url(b)) => a.source == b.source,
             (Self::Ip(a), Self::Ip(b)) => a == b,

@@ -56,7 +56,7 @@ impl<'a> Val<'a> {
             Self::Uint(value) => (*value).into(),
             Self::Double(value) => (*value).into(),
             Self::Bytes(bytes) => STANDARD.encode(bytes).into(),
-            Self::Quantity(quantity) => quantity.to_string().into(),
+            Self::Quantity(amount) => amount.quantity.to_string().into(),
             Self::List(list) => list.iter().map(|item| item.metered_json(meter)).collect::<Result<_>>()?,
             Self::Map(map) => {
                 let field = |(key, value): (Self, Self)| {
@@ -75,7 +75,7 @@ impl<'a> Val<'a> {
             Self::Bool(value) => value.to_string(),
             Self::Int(value) => value.to_string(),
             Self::Uint(value) => value.to_string(),
-            Self::Double(value) => value.to_string(),
+            Self::Double(value) => double_text(*value),
             Self::String(text) => text.to_string(),
             Self::Bytes(bytes) => String::from_utf8(bytes.to_vec())
                 .map_err(|_| failed("invalid UTF-8 in bytes, cannot convert to string"))?,
@@ -85,5 +85,16 @@ impl<'a> Val<'a> {
             Self::Cidr((address, bits)) => format!("{address}/{bits}"),
             _ => return Err(no_overload()),
         })
+    }
+}
+
+/// As Go's `%g` writes it: `0.0001` and `1e-05`, `100000` and `1e+06`.
+fn double_text(number: f64) -> String {
+    let scientific = format!("{number:e}");
+    match scientific.split_once('e').and_then(|(digits, exponent)| Some((digits, exponent.parse::<i32>().ok()?))) {
+        Some((_, -4..6)) => number.to_string(),
+        Some((digits, exponent)) => format!("{digits}e{exponent:+03}"),
+        None if number.is_nan() => "NaN".to_owned(),
+        None => if number < 0.0 { "-Inf" } else { "+Inf" }.to_owned(),
     }
 }

@@ -1,6 +1,7 @@
 //! Values at run time.
 
 mod access;
+mod amount;
 mod collections;
 mod compare;
 mod json;
@@ -17,6 +18,7 @@ use jiff::civil::DateTime;
 
 pub use access::{AccessCheck, Authorizer, Decision};
 pub(crate) use access::{CheckBuilder, Stage};
+pub(crate) use amount::Amount;
 pub(crate) use collections::{List, Map};
 pub(crate) use semver::Version;
 pub(crate) use url::Url;
@@ -57,7 +59,7 @@ pub enum Val<'a> {
     /// A type, by its name.
     Type(&'static str),
     /// `kubernetes.Quantity`.
-    Quantity(Arc<Quantity>),
+    Quantity(Arc<Amount>),
     /// `kubernetes.Semver`.
     Semver(Arc<Version>),
     /// `kubernetes.URL`.
@@ -98,7 +100,8 @@ impl<'a> Val<'a> {
         list: List(value) => &List<'a> = value;
         map: Map(value) => &Map<'a> = value;
         option: Optional(value) => Option<Self> = value.as_deref().cloned();
-        quantity: Quantity(value) => Quantity = **value;
+        quantity: Quantity(value) => Quantity = value.quantity;
+        amount: Quantity(value) => Amount = **value;
         semver: Semver(value) => &Version = value;
         url: Url(value) => &Url = value;
         ip: Ip(value) => IpAddr = *value;
@@ -184,4 +187,4 @@ macro_rules! conversions {
     )*};
 }
 
-conversions!(bool => Bool, i64 => Int, u64 => Uint, f64 => Double, &str => String, String => String, Quantity => Quantity);
+conversions!(bool => Bool, i64 => Int, u64 => Uint, f64 => Double, &str => String, String => String, Amount => Quantity);

@@ -10,15 +10,17 @@ pub struct Version {
 }
 
 impl Version {
-    /// With `normalize`, a leading `v`, leading zeros and missing numbers are accepted.
+    /// With `normalize`, a leading `v`, leading zeros and missing numbers are accepted; the last only without a label.
     pub(crate) fn parse(text: &str, normalize: bool) -> Option<Self> {
         let text = text.strip_prefix('v').filter(|_| normalize).unwrap_or(text);
+        let is_labelled = text.contains(['+', '-']);
         let (text, _) = split_identifiers(text, '+')?;
         let (core, prerelease) = split_identifiers(text, '-')?;
         let is_padded =
             |part: &str| part.len() > 1 && part.starts_with('0') && part.bytes().all(|byte| byte.is_ascii_digit());
-        let is_strict = core.split('.').count() == 3 && !core.split('.').any(is_padded);
-        if !(normalize || is_strict) || prerelease.split('.').any(is_padded) {
+        let is_whole = core.split('.').count() == 3;
+        let is_sound = if normalize { is_whole || !is_labelled } else { is_whole && !core.split('.').any(is_padded) };
+        if !is_sound || prerelease.split('.').any(is_padded) {
             return None;
         }
         let mut numbers = [0; 3];

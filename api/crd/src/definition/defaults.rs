@@ -4,7 +4,7 @@ use api_json::Value;
 use api_kinds::findings::Findings;
 use api_kinds::path::Path;
 
-use crate::structural::{Node, Place, defaulting, pruning, rules, validation};
+use crate::structural::{Node, Place, pruning, rules, validation};
 
 pub(super) fn validate(node: &Node, at: Path<'_>, findings: &mut Findings) {
     if let Some(default) = &node.default {
@@ -26,10 +26,13 @@ fn value(node: &Node, default: &Value, at: Path<'_>, findings: &mut Findings) {
         Ok(_) => findings.invalid(at, default, "must not have unknown fields"),
         Err(why) => findings.invalid(at, default, &format!("must result in valid metadata: {why}")),
     }
-    defaulting::apply(node, &mut value);
+    // The defaults below it do not help: it must have its required fields itself.
     let mut causes = validation::validate(node, &value, None, Place::Root);
     if causes.is_empty() {
         rules::validate(node, &value, None, Place::Root, &mut causes, &mut Vec::new());
+    }
+    if causes.is_empty() {
+        rules::validate(node, &value, Some(&value), Place::Root, &mut causes, &mut Vec::new());
     }
     for cause in &mut causes {
         cause.field = if cause.field == "<nil>" { at.to_string() } else { at.field(&cause.field).to_string() };

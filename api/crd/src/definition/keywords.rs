@@ -8,11 +8,16 @@ use api_kinds::path::{Path, count, has, is_true};
 
 use super::{list_types, rules, walk};
 
+const PRESERVES: &str = "x-kubernetes-preserve-unknown-fields";
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
 const UNSUPPORTED: [&str; 6] = ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
 
 /// Keywords at the root that would tie the status to the rest, which is written apart from it.
-const NOT_BESIDE_STATUS: [&str; 10] = [
+const NOT_BESIDE_STATUS: [&str; 14] = [
+    "$schema",
+    "additionalProperties",
+    "nullable",
+    "x-kubernetes-int-or-string",
     "allOf",
     "anyOf",
     "oneOf",
@@ -29,7 +34,11 @@ const NOT_BESIDE_STATUS: [&str; 10] = [
 const PATTERNS_MAX: usize = 1000;
 
 pub(super) fn validate_root(root: &Value, has_status: bool, at: Path<'_>, findings: &mut Findings) {
-    if has_status && NOT_BESIDE_STATUS.iter().any(|keyword| has(root, keyword)) {
+    if has_status && has(root, "type") && root["type"] != "object" {
+        let why =
+            r#"only "object" is allowed as the type at the root of the schema if the status subresource is enabled"#;
+        findings.invalid(at.field("type"), &root["type"], why);
+    } else if has_status && NOT_BESIDE_STATUS.iter().any(|keyword| has(root, keyword)) {
         let why = "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs Example XPreserveUnknownFields XValidations] fields are allowed at the root of the schema if the status subresource is enabled";
         findings.invalid(at, Shown::Omitted, why);
     }
@@ -48,28 +57,38 @@ fn without_defaults(schema: &Value, top_level: &str, at: Path<'_>, findings: &mu
     walk::parts(schema, at, |below, at| without_defaults(below, top_level, at, findings));
 }
 
-pub(super) fn validate(root: &Value, at: Path<'_>, findings: &mut Findings) {
-    let mut patterns = BTreeSet::new();
-    node(root, at, &mut patterns, findings);
-    if patterns.len() > PATTERNS_MAX {
+/// The first keyword that keeps a schema from being read as a structural one.
+pub(super) fn unreadable(schema: &Value) -> Option<&'static str> {
+    let mut found = UNSUPPORTED.into_iter().chain(["$schema"]).find(|keyword| has(schema, keyword));
+    found =
+        found.or(schema["items"].is_array().then_some("items")).or((schema[PRESERVES] == false).then_some(PRESERVES));
+    walk::below(schema, Path::root(""), |below, _| found = found.or_else(|| unreadable(below)));
+    found
+}
+
+pub(super) fn validate_patterns(root: &Value, at: Path<'_>, findings: &mut Findings) {
+    let mut seen = BTreeSet::new();
+    patterns(root, at, &mut seen, findings);
+    if seen.len() > PATTERNS_MAX {
         findings.forbidden(at, &format!("must not have more than {PATTERNS_MAX} different patterns"));
     }
 }
 
-fn node<'s>(schema: &'s Value, at: Path<'_>, patterns: &mut BTreeSet<&'s str>, findings: &mut Findings) {
-    supported(schema, at, findings);
-    if let Some(pattern) =
-        schema["pattern"].as_str().filter(|pattern| patterns.insert(pattern) && patterns.len() <= PATTERNS_MAX)
-        && let Err(why) = api_cel::compile_regex(pattern)
-    {
-        findings.invalid(
-            at.field("pattern"),
-            pattern,
-            &format!("must be a valid regular expression, but isn't: {why}"),
-        );
+fn patterns<'s>(schema: &'s Value, at: Path<'_>, seen: &mut BTreeSet<&'s str>, findings: &mut Findings) {
+    if let Some(pattern) = schema["pattern"].as_str() {
+        let is_first = seen.insert(pattern) && seen.len() <= PATTERNS_MAX;
+        let compile = || if is_first { api_cel::compile_regex(pattern).map(drop) } else { Ok(()) };
+        if let Err(why) = api_cel::check_regex_syntax(pattern).and_then(|()| compile()) {
+            let why = format!("must be a valid regular expression, but isn't: {why}");
+            findings.invalid(at.field("pattern"), pattern, &why);
+        }
     }
-    walk::parts(schema, at, |below, at| node(below, at, patterns, findings));
-    walk::junctors(schema, at, |below, at| node(below, at, patterns, findings));
+    walk::below(schema, at, |below, at| patterns(below, at, seen, findings));
+}
+
+pub(super) fn validate(schema: &Value, at: Path<'_>, findings: &mut Findings) {
+    supported(schema, at, findings);
+    walk::below(schema, at, |below, at| validate(below, at, findings));
     list_types::validate(schema, at, findings);
     rules::validate_sources(schema, at, findings);
 }
@@ -97,8 +116,7 @@ fn supported(schema: &Value, at: Path<'_>, findings: &mut Findings) {
             findings.forbidden(at.field(keyword), why);
         }
     }
-    let preserves = "x-kubernetes-preserve-unknown-fields";
-    if schema[preserves] == false {
-        findings.invalid(at.field(preserves), &schema[preserves], "must be true or undefined");
+    if schema[PRESERVES] == false {
+        findings.invalid(at.field(PRESERVES), &schema[PRESERVES], "must be true or undefined");
     }
 }

@@ -4,10 +4,14 @@
 mod defaults;
 mod keywords;
 mod list_types;
+mod precedents;
 mod rules;
 mod selectable_fields;
 mod structure;
 mod walk;
+mod warnings;
+
+pub use warnings::schema_warnings;
 
 use api_json::Value;
 use api_kinds::Causes;
@@ -15,20 +19,25 @@ use api_kinds::apiextensions::{each_schema, each_selectable_fields};
 use api_kinds::findings::Findings;
 use api_kinds::path::{Path, has, items};
 
+use self::precedents::Precedents;
 use crate::nesting;
 use crate::structural::Node;
 
-/// Findings about the schemas of a definition. Versions that are as in the `old` definition were judged before.
+/// Findings about the schemas of a definition. An update may keep what the `old` definition has, even where it is refused today.
 pub fn validate_schemas(crd: &Value, old: Option<&Value>) -> Causes {
     if let Some(cause) = nesting::validate(crd) {
         return vec![cause];
     }
     let mut findings = Findings::default();
     let known = old.map(|old| items(&old["spec"], "versions")).unwrap_or_default();
+    let mut precedents = None;
     each_schema(crd, |version, at| {
-        if let Some(schema) = version["schema"].get("openAPIV3Schema").filter(|_| !known.contains(version)) {
-            findings.extend(validate(schema, has(&version["subresources"], "status"), at.field("openAPIV3Schema")));
-        }
+        let Some(schema) = Schema::of(version, at).filter(|_| !known.contains(version)) else { return };
+        let causes = schema.validate(&Precedents::default());
+        findings.extend(match old.filter(|_| !causes.is_empty()) {
+            Some(old) => schema.validate(precedents.get_or_insert_with(|| precedents_of(old))),
+            None => causes,
+        });
     });
     each_selectable_fields(crd, |version, at| {
         selectable_fields::validate(version, at, &mut findings);
@@ -36,18 +45,72 @@ pub fn validate_schemas(crd: &Value, old: Option<&Value>) -> Causes {
     findings.done()
 }
 
-fn validate(schema: &Value, has_status: bool, at: Path<'_>) -> Causes {
-    let mut findings = Findings::default();
-    keywords::validate_root(schema, has_status, at, &mut findings);
-    structure::validate(schema, at, &mut findings);
-    keywords::validate(schema, at, &mut findings);
-    // Defaults and rules have a meaning only in a sound schema.
-    if findings.is_empty() {
-        let root = Node::root(schema);
-        rules::validate_compiled(&root, at, &mut findings);
-        if findings.is_empty() {
-            defaults::validate(&root, at, &mut findings);
+fn precedents_of(stored: &Value) -> Precedents {
+    let mut precedents = Precedents::default();
+    each_schema(stored, |version, at| {
+        let Some(schema) = Schema::of(version, at) else { return };
+        for stage in [Schema::keywords, Schema::structure, Schema::defaults] {
+            precedents.add_faults(&stage(&schema));
         }
+        rules::record(schema.root, &mut precedents);
+    });
+    precedents
+}
+
+/// The schema of one version.
+struct Schema<'a> {
+    root: &'a Value,
+    has_status: bool,
+    parent: Path<'a>,
+}
+
+impl<'a> Schema<'a> {
+    fn of(version: &'a Value, parent: Path<'a>) -> Option<Self> {
+        let root = version["schema"].get("openAPIV3Schema")?;
+        Some(Self { root, has_status: has(&version["subresources"], "status"), parent })
     }
-    findings.done()
+
+    /// Structure, defaults and rules each have a meaning only when what comes before them is sound.
+    fn validate(&self, precedents: &Precedents) -> Causes {
+        let keywords = precedents.unprecedented(self.keywords());
+        let mut causes = precedents.unprecedented(self.structure());
+        if !keywords.is_empty() && keywords::unreadable(self.root).is_some() {
+            return keywords;
+        }
+        if causes.is_empty() {
+            causes = precedents.unprecedented(self.defaults());
+        }
+        if causes.is_empty() {
+            causes = self.findings(|at, findings| rules::validate(self.root, at, &keywords, precedents, findings));
+        }
+        [keywords, causes].concat()
+    }
+
+    fn keywords(&self) -> Causes {
+        self.findings(|at, findings| {
+            keywords::validate_root(self.root, self.has_status, at, findings);
+            keywords::validate(self.root, at, findings);
+        })
+    }
+
+    fn structure(&self) -> Causes {
+        self.findings(|at, findings| {
+            if let Some(keyword) = keywords::unreadable(self.root) {
+                let name = keyword.trim_start_matches('$');
+                findings.invalid(at, "", &format!("OpenAPIV3Schema '{name}' is not supported"));
+            }
+            structure::validate(self.root, at, findings);
+            keywords::validate_patterns(self.root, at, findings);
+        })
+    }
+
+    fn defaults(&self) -> Causes {
+        self.findings(|at, findings| defaults::validate(&Node::root(self.root), at, findings))
+    }
+
+    fn findings(&self, find: impl FnOnce(Path<'_>, &mut Findings)) -> Causes {
+        let mut findings = Findings::default();
+        find(self.parent.field("openAPIV3Schema"), &mut findings);
+        findings.done()
+    }
 }

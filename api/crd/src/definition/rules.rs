@@ -1,13 +1,14 @@
 //! Validation of `x-kubernetes-validations`: the fields of each rule, that it compiles, and its estimated cost.
 
+use api_cel::{Env, Program, Type};
 use api_json::Value;
-use api_kinds::Reason;
 use api_kinds::findings::Findings;
-use api_kinds::path::{Path, has, items, text};
-use api_schema::definitions::ListKind;
+use api_kinds::path::{Path, entries, has, is_true, items, text};
+use api_kinds::{Cause, Reason};
 
-use crate::structural::rule::{REASONS, Rule};
-use crate::structural::{JsonType, Node, field_path};
+use super::precedents::Precedents;
+use crate::structural::field_path;
+use crate::structural::rule::{REASONS, compile_message, compile_rule};
 
 const RULES: &str = "x-kubernetes-validations";
 /// The estimated cost of one rule over all values that it may apply to, as in Kubernetes.
@@ -40,23 +41,30 @@ pub(super) fn validate_sources(schema: &Value, at: Path<'_>, findings: &mut Find
         if let Some(reason) = source["reason"].as_str() {
             findings.one_of(at.field("reason"), reason, &REASONS.map(Reason::as_str));
         }
-        if field_path::resolve(text(source, "fieldPath"), schema).is_err() {
-            findings.invalid(at.field("fieldPath"), &source["fieldPath"], "must be a valid path");
+        let path = text(source, "fieldPath");
+        if !path.is_empty() && path.trim().is_empty() {
+            findings.invalid(at.field("fieldPath"), path, "must be non-empty if specified");
+        }
+        if path.contains(['\n', '\r']) {
+            findings.invalid(at.field("fieldPath"), path, "must not contain line breaks");
+        }
+        if field_path::resolve(path, schema).is_err() {
+            findings.invalid(at.field("fieldPath"), path, "must be a valid path");
         }
     }
 }
 
-/// Findings about all compiled rules of a schema.
-pub(super) fn validate_compiled(root: &Node, at: Path<'_>, findings: &mut Findings) {
-    let mut checker = RuleChecker { findings, costs: Vec::new() };
-    checker.node(root, Surroundings { cardinality: Some(1), uncorrelated: None }, at);
+/// Findings about the compiled rules of a schema. Those at or above one of the `faults` are left for later.
+pub(super) fn validate(root: &Value, at: Path<'_>, faults: &[Cause], precedents: &Precedents, findings: &mut Findings) {
+    let mut checker = RuleChecker { findings, faults, precedents: Some(precedents), costs: Vec::new() };
+    checker.node(root, Surroundings::ROOT, at);
     let mut costs = checker.costs;
-    let total = costs.iter().fold(0, |total: u64, (cost, _)| total.saturating_add(*cost));
+    let total = total(&costs);
     if total > SCHEMA_COST_MAX {
-        costs.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
-        for (_, path) in costs.iter().take(BLAMED_MAX).filter(|(cost, _)| *cost >= SCHEMA_COST_MAX / 100) {
+        costs.sort_by_key(|expression| std::cmp::Reverse(expression.cost));
+        for expression in costs.iter().take(BLAMED_MAX).filter(|expression| expression.cost >= SCHEMA_COST_MAX / 100) {
             findings.forbidden(
-                Path::root(path),
+                Path::root(&expression.path),
                 "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema",
             );
         }
@@ -65,81 +73,131 @@ pub(super) fn validate_compiled(root: &Node, at: Path<'_>, findings: &mut Findin
     }
 }
 
+/// Adds the expressions of a stored schema to the precedents.
+pub(super) fn record(root: &Value, precedents: &mut Precedents) {
+    let mut checker =
+        RuleChecker { findings: &mut Findings::default(), faults: &[], precedents: None, costs: Vec::new() };
+    checker.node(root, Surroundings::ROOT, Path::root(""));
+    precedents.is_over_budget |= total(&checker.costs) > SCHEMA_COST_MAX;
+    for Expression { source, cost, .. } in checker.costs {
+        precedents.is_over_budget |= cost > RULE_COST_MAX;
+        precedents.add_expression(source, cost);
+    }
+}
+
+struct Expression<'s> {
+    source: &'s str,
+    path: String,
+    cost: u64,
+}
+
+fn total(expressions: &[Expression<'_>]) -> u64 {
+    expressions.iter().fold(0, |total, expression| total.saturating_add(expression.cost))
+}
+
 /// What the lists and maps around a node mean for its rules.
 #[derive(Clone, Copy)]
 struct Surroundings<'a> {
+    is_root: bool,
     /// How many values of the node an object may have; `None` when only the size of a request limits them.
     cardinality: Option<u64>,
     /// The outermost list whose items have no keys, and so no old values.
     uncorrelated: Option<Path<'a>>,
 }
 
-struct RuleChecker<'a> {
-    findings: &'a mut Findings,
-    /// Of each expression, with its path.
-    costs: Vec<(u64, String)>,
+impl Surroundings<'_> {
+    const ROOT: Self = Self { is_root: true, cardinality: Some(1), uncorrelated: None };
 }
 
-impl RuleChecker<'_> {
-    fn node(&mut self, node: &Node, around: Surroundings<'_>, at: Path<'_>) {
-        if !node.has_rules {
+/// The node that has some rules.
+struct Subject<'a> {
+    schema: &'a Value,
+    /// Its type for new expressions.
+    strict: Option<Type>,
+    /// How many of its values an object may have.
+    values: u64,
+    around: Surroundings<'a>,
+}
+
+struct RuleChecker<'a, 's> {
+    findings: &'a mut Findings,
+    faults: &'a [Cause],
+    /// `None` when the schema is itself a stored one.
+    precedents: Option<&'a Precedents>,
+    costs: Vec<Expression<'s>>,
+}
+
+impl<'s> RuleChecker<'_, 's> {
+    fn node(&mut self, schema: &'s Value, around: Surroundings<'_>, at: Path<'_>) {
+        let size_max = match text(schema, "type") {
+            "array" => schema["maxItems"].as_u64(),
+            "object" if schema.get("additionalProperties").is_some() => schema["maxProperties"].as_u64(),
+            _ => Some(1),
+        };
+        let cardinality = around.cardinality.zip(size_max).map(|(outer, own)| outer.saturating_mul(own));
+        let inside = Surroundings { is_root: false, cardinality, ..around };
+        for (name, below) in entries(schema, "properties") {
+            self.node(below, inside, at.field("properties").key(name));
+        }
+        if let Some(below) = schema.get("additionalProperties") {
+            self.node(below, inside, at.field("additionalProperties"));
+        }
+        if let Some(below) = schema.get("items") {
+            let uncorrelated = around.uncorrelated.or((schema["x-kubernetes-list-type"] != "map").then_some(at));
+            self.node(below, Surroundings { uncorrelated, ..inside }, at.field("items"));
+        }
+        if items(schema, RULES).is_empty() || self.faults.iter().any(|fault| fault.field.starts_with(&at.to_string())) {
             return;
         }
-        for (name, below) in &node.properties {
-            self.node(below, around, at.field("properties").key(name));
-        }
-        let cardinality = around.cardinality.zip(node.size_max).map(|(outer, own)| outer.saturating_mul(own.into()));
-        if let Some(below) = &node.additional {
-            self.node(below, Surroundings { cardinality, ..around }, at.field("additionalProperties"));
-        }
-        if let Some(below) = &node.items {
-            let uncorrelated = around.uncorrelated.or((!matches!(node.list, ListKind::Map(_))).then_some(at));
-            self.node(below, Surroundings { cardinality, uncorrelated }, at.field("items"));
-        }
-        for (index, rule) in node.rules.iter().flat_map(|rules| &rules.rules).enumerate() {
-            self.rule(rule, node, around, at.field(RULES).index(index));
+        let (strict, bytes_min) = Type::from_schema_strictly(schema, around.is_root).unzip();
+        let values = around.cardinality.unwrap_or(REQUEST_BYTES_MAX / (bytes_min.unwrap_or(1) + 1));
+        let subject = Subject { schema, strict, values, around };
+        for (index, rule) in items(schema, RULES).iter().enumerate() {
+            if subject.strict.is_none() && !self.is_stored(text(rule, "rule")) {
+                let why = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to convert structural schema to CEL declarations";
+                return self.findings.internal(at.field(RULES), why);
+            }
+            self.rule(rule, &subject, at.field(RULES).index(index));
         }
     }
 
-    fn rule(&mut self, rule: &Rule, node: &Node, around: Surroundings<'_>, at: Path<'_>) {
-        let values = around.cardinality.unwrap_or_else(|| REQUEST_BYTES_MAX / (bytes_min(node) + 1));
-        match &rule.program {
-            Ok(program) => self.cost("rule", program.estimated_cost().saturating_mul(values), at),
-            Err(why) => return self.findings.invalid(at.field("rule"), &rule.source, why),
+    fn rule(&mut self, rule: &'s Value, subject: &Subject<'_>, at: Path<'_>) {
+        let program = self.expression(rule, "rule", subject, at);
+        if program.is_some() && has(rule, "messageExpression") {
+            self.expression(rule, "messageExpression", subject, at);
         }
-        match &rule.message_program {
-            Some(Ok(program)) => self.cost("messageExpression", program.estimated_cost(), at),
-            Some(Err(why)) => self.findings.invalid(at.field("messageExpression"), &rule.source, why),
-            None => {}
-        }
-        if let Some(list) = around.uncorrelated.filter(|_| rule.is_transition) {
+        let is_transition = program.is_some_and(|program| program.uses("oldSelf"));
+        if let Some(list) = subject.around.uncorrelated.filter(|_| is_transition) {
             let why = format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {list}");
-            self.findings.invalid(at.field("rule"), &rule.source["rule"], &why);
+            self.findings.invalid(at.field("rule"), &rule["rule"], &why);
         }
-        if let Some(flag) = rule.source.get("optionalOldSelf").filter(|_| !rule.is_transition) {
+        if let Some(flag) = rule.get("optionalOldSelf").filter(|_| !is_transition) {
             self.findings.invalid(at.field("optionalOldSelf"), flag, "may not be set if oldSelf is not used in rule");
         }
     }
 
-    fn cost(&mut self, field: &str, cost: u64, at: Path<'_>) {
-        if cost > RULE_COST_MAX {
-            self.findings
-                .forbidden(at.field(field), &over_budget(&format!("estimated {field} cost"), cost, RULE_COST_MAX));
-        }
-        self.costs.push((cost, at.field(field).to_string()));
+    fn is_stored(&self, source: &str) -> bool {
+        self.precedents.is_none_or(|precedents| precedents.has_expression(source))
     }
-}
 
-/// The length of the shortest valid value as JSON.
-fn bytes_min(node: &Node) -> u64 {
-    let required =
-        node.properties.iter().filter(|(name, below)| below.default.is_none() && node.required.contains(name));
-    match node.ty {
-        JsonType::Any | JsonType::Integer | JsonType::Number | JsonType::IntOrString => 1,
-        JsonType::String | JsonType::Array => 2,
-        JsonType::Boolean => 4,
-        // Two quotes, a colon and a comma for each field.
-        JsonType::Object => 2 + required.map(|(name, below)| name.len() as u64 + 4 + bytes_min(below)).sum::<u64>(),
+    /// Compiles one field of a rule, and counts its cost.
+    fn expression(&mut self, rule: &'s Value, field: &str, subject: &Subject<'_>, at: Path<'_>) -> Option<Program> {
+        let (source, at, is_rule) = (text(rule, field), at.field(field), field == "rule");
+        let compile = if is_rule { compile_rule } else { compile_message };
+        let env = |ty: &Type| Env::of_rules(ty, is_true(rule, "optionalOldSelf"));
+        let compiled = match subject.strict.as_ref().map(|ty| compile(&env(ty).strict(), source)) {
+            Some(compiled) if compiled.is_ok() || !self.is_stored(source) => compiled,
+            _ => compile(&env(&Type::from_schema(subject.schema, subject.around.is_root)), source),
+        };
+        let program = compiled.map_err(|why| self.findings.invalid(at, rule, &why)).ok()?;
+        let cost = program.estimated_cost().saturating_mul(if is_rule { subject.values } else { 1 });
+        if !self.precedents.is_some_and(|precedents| precedents.excuses(source, cost)) {
+            if cost > RULE_COST_MAX {
+                self.findings.forbidden(at, &over_budget(&format!("estimated {field} cost"), cost, RULE_COST_MAX));
+            }
+            self.costs.push(Expression { source, path: at.to_string(), cost });
+        }
+        Some(program)
     }
 }
 

@@ -13,6 +13,12 @@ pub(super) fn parts<'s>(schema: &'s Value, at: Path<'_>, mut visit: impl FnMut(&
     }
 }
 
+/// Visits parts and junctors.
+pub(super) fn below<'s>(schema: &'s Value, at: Path<'_>, mut visit: impl FnMut(&'s Value, Path<'_>)) {
+    parts(schema, at, &mut visit);
+    junctors(schema, at, visit);
+}
+
 /// Visits the further schemas of the same value.
 pub(super) fn junctors<'s>(schema: &'s Value, at: Path<'_>, mut visit: impl FnMut(&'s Value, Path<'_>)) {
     for keyword in ["allOf", "anyOf", "oneOf"] {

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 /// The test of a format. Hyphens in its name do not count.
-pub(super) fn named(format: &str) -> Option<fn(&str) -> bool> {
+pub(crate) fn named(format: &str) -> Option<fn(&str) -> bool> {
     Some(match &*format.replace('-', "") {
         "bsonobjectid" => |text| is_hex(text, 24),
         "byte" => |text| STANDARD.decode(text).is_ok(),
@@ -27,6 +27,7 @@ pub(super) fn named(format: &str) -> Option<fn(&str) -> bool> {
         "k8slongname" => |text| names::dns1123_subdomain(text).is_empty(),
         "k8sshortname" => |text| names::dns1123_label(text).is_empty(),
         "mac" => mac,
+        "password" => |_| true,
         "rgbcolor" => rgb_color,
         "ssn" => |text| fits(&text.replace(' ', "-"), "000-00-0000"),
         "uri" => uri,

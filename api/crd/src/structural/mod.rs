@@ -4,7 +4,7 @@ mod correlation;
 pub(crate) mod defaulting;
 mod embedded;
 pub(crate) mod field_path;
-mod formats;
+pub(crate) mod formats;
 mod node;
 mod place;
 pub(crate) mod pruning;

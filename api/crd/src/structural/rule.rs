@@ -1,5 +1,7 @@
 //! The compiled form of `x-kubernetes-validations` (KEP-2876).
 
+use std::sync::OnceLock;
+
 use api_cel::{Env, Program, Type};
 use api_json::Value;
 use api_kinds::Reason;
@@ -21,10 +23,9 @@ pub(crate) struct Rules {
 pub(crate) struct Rule {
     /// As the definition has it.
     pub(crate) source: Value,
-    pub(crate) program: Result<Program, String>,
-    pub(crate) message_program: Option<Result<Program, String>>,
-    /// Whether it uses `oldSelf`.
-    pub(crate) is_transition: bool,
+    /// Compiled when a value first meets the rule.
+    program: OnceLock<Result<Program, String>>,
+    message_program: OnceLock<Option<Program>>,
     /// Whether it runs without an old value too.
     pub(crate) is_old_optional: bool,
     pub(crate) reason: Reason,
@@ -40,37 +41,37 @@ impl Rules {
             return None;
         }
         let ty = Type::from_schema(schema, is_resource);
-        let rules = sources.iter().map(|source| Rule::compile(source, schema, &ty)).collect();
+        let rules = sources.iter().map(|source| Rule::new(source, schema)).collect();
         Some(Box::new(Self { ty, rules }))
     }
 }
 
 impl Rule {
-    fn compile(source: &Value, schema: &Value, ty: &Type) -> Self {
-        let is_old_optional = is_true(source, "optionalOldSelf");
-        let old = if is_old_optional { Type::optional(ty.clone()) } else { ty.clone() };
-        let env = Env::new().variable("self", ty.clone()).variable("oldSelf", old);
-        let program = match env.compile(text(source, "rule")) {
-            Ok(program) if matches!(program.result_type(), Type::Bool) => Ok(program),
-            Ok(_) => Err("cel expression must evaluate to a bool".to_owned()),
-            Err(error) => Err(format!("compilation failed: {error}")),
-        };
-        let message_program = source["messageExpression"].as_str().map(|expression| match env.compile(expression) {
-            Ok(program) if matches!(program.result_type(), Type::String) => Ok(program),
-            Ok(_) => Err("messageExpression must evaluate to a string".to_owned()),
-            Err(error) => Err(format!("messageExpression compilation failed: {error}")),
-        });
+    fn new(source: &Value, schema: &Value) -> Self {
         Self {
             source: source.clone(),
-            is_transition: program.as_ref().is_ok_and(|program| program.uses("oldSelf")),
-            program,
-            message_program,
-            is_old_optional,
+            program: OnceLock::new(),
+            message_program: OnceLock::new(),
+            is_old_optional: is_true(source, "optionalOldSelf"),
             reason: REASONS.into_iter().find(|reason| source["reason"] == reason.as_str()).unwrap_or(Reason::Invalid),
             field_path: field_path::resolve(text(source, "fieldPath"), schema)
                 .map(|(path, _)| path)
                 .unwrap_or_default(),
         }
+    }
+
+    /// Its program for a `self` of this type.
+    pub(super) fn program(&self, ty: &Type) -> Result<&Program, &str> {
+        let compile = || compile_rule(&Env::of_rules(ty, self.is_old_optional), text(&self.source, "rule"));
+        self.program.get_or_init(compile).as_ref().map_err(String::as_str)
+    }
+
+    /// The program of its `messageExpression`.
+    pub(super) fn message_program(&self, ty: &Type) -> Option<&Program> {
+        let source = self.source["messageExpression"].as_str()?;
+        self.message_program
+            .get_or_init(|| compile_message(&Env::of_rules(ty, self.is_old_optional), source).ok())
+            .as_ref()
     }
 
     /// How errors of its evaluation name it.
@@ -85,5 +86,23 @@ impl Rule {
         } else {
             format!("failed rule: {}", self.name())
         }
+    }
+}
+
+/// Compiles a `rule`.
+pub(crate) fn compile_rule(env: &Env, source: &str) -> Result<Program, String> {
+    match env.compile(source) {
+        Ok(program) if env.gives(&program, &Type::Bool) => Ok(program),
+        Ok(_) => Err("cel expression must evaluate to a bool".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Compiles a `messageExpression`.
+pub(crate) fn compile_message(env: &Env, source: &str) -> Result<Program, String> {
+    match env.compile(source) {
+        Ok(program) if env.gives(&program, &Type::String) => Ok(program),
+        Ok(_) => Err("messageExpression must evaluate to a string".to_owned()),
+        Err(error) => Err(format!("messageExpression {error}")),
     }
 }

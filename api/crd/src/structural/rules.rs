@@ -92,11 +92,12 @@ impl Evaluator<'_> {
 
     /// Runs one rule. An error says why it has no result.
     fn rule(&mut self, rule: &Rule, ty: &Type, update: Update<'_>, at: Place<'_>) -> Result<(), String> {
-        let program = rule.program.as_ref().map_err(|why| format!("rule compile error: {why}"))?;
+        let program = rule.program(ty).map_err(|why| format!("rule compile error: {why}"))?;
+        let is_transition = program.uses("oldSelf");
         let old = match update.old.map(|old| Val::typed(old, ty)) {
             old if rule.is_old_optional => Val::optional(old),
             Some(old) => old,
-            None if rule.is_transition => return Ok(()),
+            None if is_transition => return Ok(()),
             None => Val::optional(None),
         };
         let variables = [("self", Val::typed(update.new, ty)), ("oldSelf", old)];
@@ -105,12 +106,12 @@ impl Evaluator<'_> {
             Ok(_) => {}
             Err(error) => return Err(self.failure(rule, &error)),
         }
-        let program = rule.message_program.as_ref().and_then(|program| program.as_ref().ok());
-        let computed = program.and_then(|program| program.eval(&variables, &mut self.budget).ok());
+        let computed = rule.message_program(ty).and_then(|program| program.eval(&variables, &mut self.budget).ok());
         let computed = computed.as_ref().and_then(Val::as_str).map(str::trim);
-        let usable = computed.filter(|text| (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains('\n'));
+        let usable =
+            computed.filter(|text| (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains(['\n', '\r']));
         let cause = violation(rule, update.new, &usable.map_or_else(|| rule.message(), str::to_owned), at);
-        if rule.is_transition || !update.is_unchanged {
+        if is_transition || !update.is_unchanged {
             self.causes.push(cause);
         } else if self.warnings.len() < CAUSES_MAX {
             self.warnings.push(cause.to_string());
@@ -124,6 +125,10 @@ impl Evaluator<'_> {
             EvalError::BudgetExhausted => format!("validation failed due to running out of cost budget, {NO_FURTHER}"),
             EvalError::CostLimit => {
                 format!("'{error}': {NO_FURTHER} due to call cost exceeds limit for rule: {}", rule.name())
+            }
+            EvalError::Failed(why) if why.starts_with("no such overload") => {
+                let what = "call arguments did not match a supported operator, function or macro signature";
+                format!("'{why}': {what} for rule: {}", rule.name())
             }
             _ => format!("{error} evaluating rule: {}", rule.name()),
         }

@@ -74,7 +74,8 @@ impl ScalarKeywords {
         });
         Some(Box::new(Self {
             format: text(schema, "format").into(),
-            has_format: formats::named(text(schema, "format")),
+            has_format: formats::named(text(schema, "format"))
+                .filter(|_| matches!(text(schema, "type"), "" | "string")),
             pattern,
             length_min: schema["minLength"].as_u64(),
             length_max: schema["maxLength"].as_u64(),

@@ -2,8 +2,8 @@
 
 use api_json::{Value, json};
 
-use super::{schema_findings, with_field};
-use crate::CustomSchema;
+use super::{definition, schema_findings, with_field};
+use crate::{CustomSchema, schema_warnings, validate_schemas};
 
 fn yaml(text: &str) -> Value {
     api_schema::parse::yaml(format!("f: {text}").as_bytes()).unwrap().value
@@ -111,5 +111,53 @@ fn unsound_schemas_are_refused_with_their_path() {
             found.starts_with(&format!("spec.validation.openAPIV3Schema.properties[f].{expected}")),
             "{schema}: {found}"
         );
+    }
+}
+
+#[test]
+fn a_stored_definition_keeps_what_a_new_one_may_not_have() {
+    let sorted = "x-kubernetes-validations: [{rule: self.sort() == self}";
+    for (stored, value, changed) in [
+        (
+            "{type: integer, x-kubernetes-validations: [{rule: 'cel.bind(x, self, x > 1)'}]}".to_owned(),
+            "1",
+            ("x > 1", "x > 2"),
+        ),
+        (
+            format!("{{type: array, maxItems: 10000, items: {{type: integer}}, {sorted}]}}"),
+            "[2, 1]",
+            ("10000", "20000"),
+        ),
+        (
+            "{x-kubernetes-preserve-unknown-fields: true, x-kubernetes-validations: [{rule: self.a == 1}]}".to_owned(),
+            "{a: 2}",
+            ("== 1", "== 2"),
+        ),
+        ("{type: string, pattern: '^a{1001}'}".to_owned(), "a", ("1001", "1002")),
+    ] {
+        let schema = with_field(&yaml(&stored)["f"]);
+        let (old, mut updated) = (definition(&schema), schema.clone());
+        assert_ne!(validate_schemas(&old, None), [], "{stored}");
+        let causes = CustomSchema::compile(&schema).validate(&yaml(value), None, &mut Vec::new());
+        assert!(matches!(&causes[..], [only] if !only.message.contains("compil")), "{stored}: {causes:?}");
+        updated["properties"]["g"] = json!({"type": "integer", "x-kubernetes-validations": [{"rule": "self > 0"}]});
+        assert_eq!(validate_schemas(&definition(&updated), Some(&old)), [], "{stored}");
+        let changed = with_field(&yaml(&stored.replace(changed.0, changed.1))["f"]);
+        assert_ne!(validate_schemas(&definition(&changed), Some(&old)), [], "{stored}");
+    }
+}
+
+#[test]
+fn keywords_without_effect_are_warned_of_once() {
+    let set = "x-kubernetes-list-type: set for items of type \"array\" is not supported by server-side apply or CEL validation rules";
+    for (schema, expected) in [
+        ("{type: string, format: password}", None),
+        ("{type: integer, format: int64}", None),
+        ("{type: string, format: int64}", Some(r#"unrecognized format "int64""#)),
+        ("{type: array, x-kubernetes-list-type: set, items: {type: array, items: {type: string}}}", Some(set)),
+    ] {
+        let crd = definition(&with_field(&yaml(schema)["f"]));
+        assert_eq!(schema_warnings(&crd, None), expected.as_slice(), "{schema}");
+        assert_eq!(schema_warnings(&crd, Some(&crd)), [""; 0], "{schema}");
     }
 }

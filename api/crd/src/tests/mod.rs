@@ -12,6 +12,9 @@ fn with_field(schema: &Value) -> Value {
 
 /// Findings about a definition with this schema.
 fn schema_findings(schema: &Value) -> Vec<String> {
-    let crd = json!({"spec": {"versions": [{"name": "v1", "schema": {"openAPIV3Schema": schema}}]}});
-    crate::validate_schemas(&crd, None).iter().map(ToString::to_string).collect()
+    crate::validate_schemas(&definition(schema), None).iter().map(ToString::to_string).collect()
+}
+
+fn definition(schema: &Value) -> Value {
+    json!({"spec": {"versions": [{"name": "v1", "schema": {"openAPIV3Schema": schema}}]}})
 }

@@ -17,7 +17,7 @@ pub(super) fn default(config: &mut WebhookClientConfig) {
 }
 
 /// Findings about a client configuration.
-pub(super) fn validate(config: Cursor<'_, WebhookClientConfig>, findings: &mut Findings) {
+pub(crate) fn validate(config: Cursor<'_, WebhookClientConfig>, findings: &mut Findings) {
     match (config.find(WebhookClientConfig::URL), config.find(WebhookClientConfig::SERVICE)) {
         (Some(url), None) => validate_url(url, findings),
         (None, Some(service)) => {

@@ -1,6 +1,6 @@
 //! admissionregistration.k8s.io/v1: webhooks and policies. Their CEL is compiled by the API server, not here.
 
-mod client_config;
+pub(crate) mod client_config;
 mod matching;
 pub mod mutating_policy;
 mod policy;

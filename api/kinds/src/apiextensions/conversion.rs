@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
-use api_types::apiextensions::{CustomResourceConversion as Conversion, ServiceReference, WebhookClientConfig};
+use api_types::apiextensions::{CustomResourceConversion as Conversion, WebhookClientConfig};
 use api_types::{ListOf, View};
 
+use crate::admission_registration::client_config;
 use crate::certificates::x509;
 use crate::findings::Findings;
 use crate::names;
 use crate::path::Path;
-use crate::validation::{Cursor, service_reference};
+use crate::validation::Cursor;
 
 const CLIENT: Path<'static> = Path::root("spec.conversion.webhookClientConfig");
 const REVIEW_VERSIONS: Path<'static> = Path::root("spec.conversion.conversionReviewVersions");
@@ -48,23 +49,10 @@ pub(super) fn validate_update(new: &Conversion, old: &Conversion, findings: &mut
 }
 
 fn client(config: Cursor<'_, WebhookClientConfig>, findings: &mut Findings) {
-    match (config.find(WebhookClientConfig::URL), config.find(WebhookClientConfig::SERVICE)) {
-        _ if !config.is_set() => findings.required(config.at, "required when strategy is set to Webhook"),
-        (Some(given), None) => url(given, findings),
-        (None, Some(service)) => {
-            service_reference(service.cast::<api_types::admissionregistration::ServiceReference>(), findings);
-            if service.path().starts_with(|first| first != '/') {
-                service.field(ServiceReference::PATH).invalid("must start with a '/'", findings);
-            }
-        }
-        _ => findings.required(config.at, "exactly one of url or service is required"),
-    }
-}
-
-fn url(url: Cursor<'_, String>, findings: &mut Findings) {
-    let (scheme, _) = url.text().split_once("://").unwrap_or_default();
-    if scheme != "https" {
-        findings.invalid(url.at, scheme, "'https' is the only allowed URL scheme; desired format: https://host[/path]");
+    if config.is_set() {
+        client_config::validate(config.cast(), findings);
+    } else {
+        findings.required(config.at, "required when strategy is set to Webhook");
     }
 }
 
@@ -76,8 +64,9 @@ fn review_versions(versions: Cursor<'_, ListOf<String>>, findings: &mut Findings
     for version in versions.items() {
         if !seen.insert(version.text()) {
             version.invalid("duplicate version", findings);
+        } else {
+            version.name(names::dns1035_label, findings);
         }
-        version.name(names::dns1035_label, findings);
     }
     if !seen.contains("v1") && !seen.contains("v1beta1") {
         versions.invalid("must include at least one of v1, v1beta1", findings);

@@ -10,7 +10,7 @@ mod request;
 mod server_fields;
 
 pub(crate) use api_admission::Operation;
-pub(crate) use dynamic::{expression_warnings, may_mutate};
+pub(crate) use dynamic::{expression_warnings, may_mutate, validate_expressions};
 pub(crate) use quota::put;
 pub(crate) use request::Request;
 

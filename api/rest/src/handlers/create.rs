@@ -192,6 +192,7 @@ fn validate(api: &Api, context: &Context, object: &Value, warnings: &mut Vec<Str
         causes.extend((kind.strategy.validate_create)(object));
         causes.extend((kind.strategy.validate_gated)(object, None, &api.config.gates));
         causes.extend(context.object_type().validate_by_schema(object, None, warnings));
+        causes.extend(admission::validate_expressions(kind, object, None));
     }
     causes
 }

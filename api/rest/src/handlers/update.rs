@@ -161,6 +161,9 @@ async fn try_update(
     }
     let mut causes = validate(api, context, change.subresource, &new, &old);
     causes.extend(ty.validate_by_schema(&new, Some(&old), warnings));
+    if change.subresource.is_empty() {
+        causes.extend(admission::validate_expressions(kind, &new, Some(&old)));
+    }
     if !causes.is_empty() {
         return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &causes)));
     }

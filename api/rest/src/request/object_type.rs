@@ -79,7 +79,13 @@ impl<'a> ObjectType<'a> {
     pub(crate) fn validate_by_schema(self, new: &Value, old: Option<&Value>, warnings: &mut Vec<String>) -> Causes {
         match self.custom {
             Some(version) => version.validate(new, old, warnings),
-            None if self.kind.is(&CUSTOM_RESOURCE_DEFINITION) => api_crd::validate_schemas(new, old),
+            None if self.kind.is(&CUSTOM_RESOURCE_DEFINITION) => {
+                let causes = api_crd::validate_schemas(new, old);
+                if causes.is_empty() {
+                    warnings.extend(api_crd::schema_warnings(new, old));
+                }
+                causes
+            }
             None => Causes::new(),
         }
     }

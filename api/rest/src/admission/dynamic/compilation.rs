@@ -1,9 +1,12 @@
 //! Validation of the kinds that hold CEL: their expressions must compile.
 
-use api_cel::{DeviceSelector, Type};
-use api_json::Value;
+use std::collections::BTreeSet;
+
+use api_cel::{CompileError, DeviceSelector, Type};
+use api_json::{Text, Value};
 use api_kinds::findings::Findings;
 use api_kinds::path::Path;
+use api_kinds::{Causes, Kind};
 use api_types::View;
 use api_types::resource::{
     self, CELDeviceSelector, DeviceClass, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate,
@@ -12,60 +15,115 @@ use api_types::resource::{
 use super::compiler::Compiler;
 use super::policy::Policy;
 use super::webhook;
-use crate::Status;
-use crate::admission::request::Request;
 
-pub(super) fn check(request: &Request<'_>, object: &Value) -> Result<(), Status> {
-    let (kind, mut findings) = (request.context.kind, Findings::default());
-    match (kind.builtin_name(), request.subresource) {
-        ("MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration", "") => {
-            report(|compiler| webhook::compile(object, compiler), &mut findings)
+/// The longest device selector. The validation of the kind refuses longer ones.
+const SELECTOR_BYTES_MAX: usize = 10 << 10;
+
+/// Findings about the expressions of an object. Those that the `old` object has need only compile as stored ones.
+pub(crate) fn validate_expressions(kind: &Kind, object: &Value, old: Option<&Value>) -> Causes {
+    let (mut checker, spec) = (Checker { old, findings: Findings::default() }, Path::root("spec"));
+    match kind.builtin_name() {
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => {
+            checker.report(|compiler| webhook::compile(object, compiler))
         }
-        ("MutatingAdmissionPolicy" | "ValidatingAdmissionPolicy", "") => {
-            report(|compiler| Policy::compile(object, Type::Dyn, compiler), &mut findings)
+        "MutatingAdmissionPolicy" | "ValidatingAdmissionPolicy" => {
+            checker.report(|compiler| Policy::compile(object, Type::Dyn, compiler))
         }
-        ("DeviceClass", "") => {
-            device_selectors(DeviceClass::of(object).spec().selectors(), Path::root("spec"), &mut findings)
-        }
-        ("ResourceClaim", "") => claim_selectors(ResourceClaim::of(object).spec(), Path::root("spec"), &mut findings),
-        ("ResourceClaimTemplate", "") => {
-            claim_selectors(ResourceClaimTemplate::of(object).spec().spec(), Path::root("spec.spec"), &mut findings)
-        }
+        "DeviceClass" => checker.selectors(DeviceClass::of(object).spec().selectors(), spec, &checker.stored()),
+        "ResourceClaim" => checker.claim(ResourceClaim::of(object).spec(), spec),
+        "ResourceClaimTemplate" => checker.claim(ResourceClaimTemplate::of(object).spec().spec(), spec.field("spec")),
         _ => {}
     }
-    if findings.is_empty() { Ok(()) } else { Err(Status::invalid(kind, request.name, &findings.done())) }
+    checker.findings.done()
 }
 
-fn report<T>(compile: impl FnOnce(&mut Compiler) -> T, findings: &mut Findings) {
-    let mut compiler = Compiler::new(Type::Dyn);
-    compile(&mut compiler);
-    for fault in compiler.faults {
-        findings.invalid(Path::root(&fault.field), fault.source.as_str(), &fault.error.to_string());
+struct Checker<'a> {
+    old: Option<&'a Value>,
+    findings: Findings,
+}
+
+impl Checker<'_> {
+    /// The expressions of the old object.
+    fn stored(&self) -> BTreeSet<Text> {
+        let (mut sources, mut pending) = (BTreeSet::new(), Vec::from_iter(self.old));
+        while let Some(value) = pending.pop() {
+            pending.extend(value.as_array().into_iter().flatten());
+            for (name, below) in value.as_object().into_iter().flatten() {
+                match below.as_str() {
+                    Some(source) if name == "expression" || name.ends_with("Expression") => {
+                        sources.insert(source.trim().into());
+                    }
+                    _ => pending.push(below),
+                }
+            }
+        }
+        sources
     }
-}
 
-fn claim_selectors(spec: &ResourceClaimSpec, at: Path<'_>, findings: &mut Findings) {
-    let requests = at.field("devices.requests");
-    for (index, request) in spec.devices().requests().iter().enumerate() {
-        let at = requests.index(index);
-        device_selectors(request.exactly().selectors(), at.field("exactly"), findings);
-        for (index, alternative) in request.first_available().iter().enumerate() {
-            device_selectors(alternative.selectors(), at.field("firstAvailable").index(index), findings);
+    fn report<T>(&mut self, compile: impl FnOnce(&mut Compiler) -> T) {
+        let mut compiler = Compiler::for_write(self.stored());
+        compile(&mut compiler);
+        // The validation of the kind reports those that are blank.
+        for fault in compiler.faults.iter().filter(|fault| !fault.source.is_empty()) {
+            self.fault(Path::root(&fault.field), &fault.source, &fault.error);
+        }
+    }
+
+    fn fault(&mut self, at: Path<'_>, source: &str, error: &CompileError) {
+        match error {
+            CompileError::Instantiation(_) => self.findings.internal(at, &error.to_string()),
+            _ => self.findings.invalid(at, source, &error.to_string()),
+        }
+    }
+
+    fn claim(&mut self, spec: &ResourceClaimSpec, at: Path<'_>) {
+        let (requests, stored) = (at.field("devices.requests"), self.stored());
+        for (index, request) in spec.devices().requests().iter().enumerate() {
+            let at = requests.index(index);
+            self.selectors(request.exactly().selectors(), at.field("exactly"), &stored);
+            for (index, alternative) in request.first_available().iter().enumerate() {
+                self.selectors(alternative.selectors(), at.field("firstAvailable").index(index), &stored);
+            }
+        }
+    }
+
+    /// `parent` is the place of the struct that has the selectors.
+    fn selectors(&mut self, selectors: &[resource::DeviceSelector], parent: Path<'_>, stored: &BTreeSet<Text>) {
+        let list = parent.field("selectors");
+        for (index, selector) in selectors.iter().enumerate() {
+            let source = selector.cel().text(CELDeviceSelector::EXPRESSION);
+            let is_new = |source: &&str| source.len() <= SELECTOR_BYTES_MAX && !stored.contains(source.trim());
+            let Some(source) = source.filter(is_new) else { continue };
+            let item = list.index(index);
+            let at = item.field("cel.expression");
+            match DeviceSelector::compile_new(source) {
+                Ok(selector) if selector.is_affordable() => {}
+                Ok(_) => self.findings.forbidden(at, "too complex, exceeds cost limit"),
+                Err(error) => self.fault(at, source, &error),
+            }
         }
     }
 }
 
-/// `parent` is the place of the struct that has the selectors.
-fn device_selectors(selectors: &[resource::DeviceSelector], parent: Path<'_>, findings: &mut Findings) {
-    let list = parent.field("selectors");
-    for (index, selector) in selectors.iter().enumerate() {
-        let Some(source) = selector.cel().text(CELDeviceSelector::EXPRESSION) else { continue };
-        let item = list.index(index);
-        let at = item.field("cel.expression");
-        match DeviceSelector::compile(source) {
-            Ok(selector) if selector.is_affordable() => {}
-            Ok(_) => findings.forbidden(at, "too complex, exceeds cost limit"),
-            Err(error) => findings.invalid(at, source, &error.to_string()),
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+    use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY;
+
+    use super::*;
+
+    #[test]
+    fn an_update_may_keep_what_a_new_policy_may_not_have() {
+        for validation in [
+            json!({"expression": "object.spec.paused"}),
+            json!({"expression": "cel.bind(x, 1, x == 1)"}),
+            json!({"expression": "namespaceObject.metadata.uid == 'a'"}),
+            json!({"expression": "true", "messageExpression": "authorizer.path('/').check('get').reason()"}),
+        ] {
+            let policy = json!({"spec": {"validations": [validation]}});
+            let faults = |old| validate_expressions(&VALIDATING_ADMISSION_POLICY, &policy, old).len();
+            let other = json!({"spec": {"validations": [{"expression": "true"}]}});
+            assert_eq!([faults(None), faults(Some(&other)), faults(Some(&policy))], [1, 1, 0], "{policy}");
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Compiles the expressions of one configuration, and collects their faults.
 
-use api_cel::{Env, Program, Type};
+use std::collections::BTreeSet;
+
+use api_cel::{CompileError, Env, Program, Type};
 use api_json::Text;
 use api_kinds::path::Path;
 use api_types::admissionregistration::MatchCondition;
@@ -20,28 +22,11 @@ pub(super) struct Fault {
     pub(super) error: CompileError,
 }
 
-/// Why an expression has no program.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum CompileError {
-    /// CEL's parser or type checker refuses it.
-    #[error("compilation failed: {0}")]
-    Invalid(String),
-    /// Its result is of a type that its field does not take.
-    #[error("{0}")]
-    ResultType(String),
-}
-
-impl CompileError {
-    /// The message without a preamble, as warnings of type checking quote it.
-    pub(super) fn detail(&self) -> &str {
-        let (Self::Invalid(detail) | Self::ResultType(detail)) = self;
-        detail
-    }
-}
-
 pub(super) struct Compiler {
     pub(super) env: Env,
     pub(super) faults: Vec<Fault>,
+    /// Set for a write: all expressions but these are new, and are compiled strictly.
+    stored: Option<BTreeSet<Text>>,
 }
 
 impl Compiler {
@@ -54,14 +39,27 @@ impl Compiler {
             .variable("namespaceObject", Type::Dyn)
             .variable("authorizer", Type::AUTHORIZER)
             .variable("authorizer.requestResource", Type::RESOURCE_CHECK);
-        Self { env, faults: Vec::new() }
+        Self { env, faults: Vec::new(), stored: None }
+    }
+
+    /// For an object that is being written, whose old version has these expressions.
+    pub(super) fn for_write(stored: BTreeSet<Text>) -> Self {
+        Self { stored: Some(stored), ..Self::new(Type::Dyn) }
+    }
+
+    /// The environment of a new expression in a field, whose result is of a type.
+    fn strict_env(&self, field: &str, result: &Type) -> Env {
+        let is_mutation = matches!(result, Type::List(..) | Type::Opaque(_));
+        let env =
+            self.env.clone().strict().with_constructors(is_mutation).variable("namespaceObject", namespace_type());
+        if field == "messageExpression" { env.without("authorizer") } else { env }
     }
 
     pub(super) fn extend(&mut self, extend: impl FnOnce(Env) -> Env) {
         self.env = extend(std::mem::take(&mut self.env));
     }
 
-    /// Compiles a field of the object at a path. Its result must be of one of these types.
+    /// Compiles a field of the object at a path. Its result must be of one of these types; `dyn` stands for any.
     pub(super) fn field<S: View>(
         &mut self,
         parent: &S,
@@ -70,14 +68,16 @@ impl Compiler {
         types: &[Type],
     ) -> Expression {
         let source = Text::from(parent.get(field).trim());
-        let program = match self.env.compile(&source) {
-            Ok(program) if types.iter().any(|ty| ty.is_compatible(program.result_type())) => Ok(program),
-            Ok(program) => Err(CompileError::ResultType(format!(
-                "must evaluate to {} but got {}",
-                types[0],
-                program.result_type()
-            ))),
-            Err(error) => Err(CompileError::Invalid(error.to_string())),
+        let compile = |env: &Env| {
+            let program = env.compile(&source)?;
+            let fits = types.iter().any(|ty| *ty == Type::Dyn || env.gives(&program, ty));
+            if fits { Ok(program) } else { Err(result_mismatch(types, program.result_type())) }
+        };
+        // A stored variable keeps its strict type if it has one: new expressions may rely on it.
+        let program = match &self.stored {
+            Some(stored) => compile(&self.strict_env(field.name(), &types[0]))
+                .or_else(|error| if stored.contains(&source) { compile(&self.env) } else { Err(error) }),
+            None => compile(&self.env),
         };
         if let Err(error) = &program {
             self.faults.push(Fault {
@@ -115,6 +115,37 @@ impl Compiler {
             compiler.field(condition, at, MatchCondition::EXPRESSION, &[Type::Bool])
         })
     }
+}
+
+fn result_mismatch(expected: &[Type], found: &Type) -> CompileError {
+    let expected = match expected {
+        [only] => only.to_string(),
+        _ => "one of [string null_type]".to_owned(),
+    };
+    CompileError::ResultType(format!("must evaluate to {expected} but got {found}"))
+}
+
+fn namespace_type() -> Type {
+    let strings = |names: &'static [&str]| names.iter().map(|name| (*name, Type::String));
+    let (labels, finalizers) = (Type::map(Type::String, Type::String), ("finalizers", Type::list(Type::String)));
+    let others = [
+        ("labels", labels.clone()),
+        ("annotations", labels),
+        ("creationTimestamp", Type::Timestamp),
+        ("deletionTimestamp", Type::Timestamp),
+        ("deletionGracePeriodSeconds", Type::Int),
+        ("generation", Type::Int),
+        finalizers.clone(),
+    ];
+    let metadata = strings(&["name", "generateName", "namespace", "UID", "resourceVersion"]).chain(others);
+    let condition = strings(&["type", "status", "reason", "message"]).chain([("lastTransitionTime", Type::Timestamp)]);
+    let conditions = Type::list(Type::object("kubernetes.NamespaceCondition", condition));
+    let parts = [
+        ("metadata", Type::object("kubernetes.NamespaceMetadata", metadata)),
+        ("spec", Type::object("kubernetes.NamespaceSpec", [finalizers])),
+        ("status", Type::object("kubernetes.NamespaceStatus", [("conditions", conditions), ("phase", Type::String)])),
+    ];
+    Type::object("kubernetes.Namespace", parts)
 }
 
 fn request_type() -> Type {

@@ -20,6 +20,7 @@ mod validating_policy;
 mod webhook;
 mod webhook_call;
 
+pub(crate) use compilation::validate_expressions;
 pub(crate) use type_checking::expression_warnings;
 
 use api_json::Value;
@@ -47,14 +48,13 @@ pub(super) async fn mutate(
     attempt.end(verdict, warnings)
 }
 
-/// Checks the expressions in the object itself, then runs validating policies and webhooks.
+/// Runs validating policies and webhooks.
 pub(super) async fn validate(
     api: &Api,
     request: &Request<'_>,
     object: &Value,
     warnings: &mut Vec<String>,
 ) -> Result<(), Status> {
-    compilation::check(request, object)?;
     if request.context.kind.group == EXEMPT_GROUP {
         return Box::pin(param_access::check(api, request, object)).await;
     }

@@ -1,6 +1,6 @@
 //! Compiled admission policies, validating and mutating.
 
-use api_cel::{Env, Program, Type};
+use api_cel::{Program, Type};
 use api_json::{Text, Value};
 use api_kinds::path::Path;
 use api_types::View;
@@ -49,7 +49,7 @@ impl Policy {
             compiler.extend(|env| env.variable("params", params));
         }
         if mutating.mutations().is_present() {
-            compiler.extend(Env::with_constructors);
+            compiler.extend(|env| env.with_constructors(true));
         }
         Self {
             name: policy.metadata().name().into(),

@@ -42,8 +42,8 @@ async fn validations_decide_with_parameters_and_variables() {
         (explained, json!({}), 403, "ValidatingAdmissionPolicy 'p' with binding 'b' denied request: not b in default"),
         (demanding("oldObject == null && authorizer.requestResource.check('x').allowed()"), json!({}), 201, ""),
         (demanding(stranger), json!({}), 422, "failed expression"),
-        (demanding("object.none"), json!({}), 422, "resulted in error: no such key: none"),
-        (merged(demanding("object.none"), &json!({"failurePolicy": "Ignore"})), json!({}), 201, ""),
+        (demanding("object.none == 1"), json!({}), 422, "resulted in error: no such key: none"),
+        (merged(demanding("object.none == 1"), &json!({"failurePolicy": "Ignore"})), json!({}), 201, ""),
         (demanding("true"), json!({"paramRef": {"name": "none"}}), 422, "no params found"),
         (demanding("false"), json!({"paramRef": {"name": "none", "parameterNotFoundAction": "Allow"}}), 201, ""),
         (demanding("params.data.app == 'b'"), json!({"paramRef": {"name": null, "selector": {}}}), 201, ""),
@@ -67,7 +67,7 @@ async fn mutations_apply_one_after_another() {
         (vec![patch(tested)], 201, r#""log":"""#),
         (vec![patch("[JSONPatch{op: 'remove', path: '/none'}]")], 422, "JSON Patch"),
         (vec![apply("Object{none: 1}")], 422, "field not declared in schema"),
-        (vec![apply("dyn(1)")], 422, "error applying patch"),
+        (vec![apply("Object{data: 1}")], 422, "error applying patch"),
     ] {
         let server = enforcing("mutating", &json!({"mutations": mutations}), &json!({})).await;
         assert_answer(&create_config_map(&server).await, code, part);
@@ -79,6 +79,7 @@ async fn the_status_has_the_warnings_of_type_checking() {
     let (server, policies) = (Server::new().await, format!("{REGISTRATION}/validatingadmissionpolicies"));
     run_controllers(&server).await;
     assert_answer(&server.post(&policies, &policy(&demanding("1"))).await, 422, "must evaluate to bool");
+    assert_answer(&server.post(&policies, &policy(&demanding("object.spec.paused"))).await, 422, "but got dyn");
     let rule = json!({"operations": ["*"], "apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments"]});
     let spec = merged(
         demanding("object.spec.replicas > params.data.max"),

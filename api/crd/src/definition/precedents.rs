@@ -1,0 +1,49 @@
+//! What a stored definition has that a new one may not. An update can keep it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_json::Text;
+use api_kinds::{Cause, Causes};
+
+/// The faults and the expressions of a stored definition; empty for a new one.
+#[derive(Default)]
+pub(super) struct Precedents {
+    /// Fields within their schemas, and messages.
+    faults: BTreeSet<(String, String)>,
+    /// Each expression with its highest estimated cost.
+    costs: BTreeMap<Text, u64>,
+    /// Whether it is beyond a limit of cost, as one can be whose release estimated less.
+    pub(super) is_over_budget: bool,
+}
+
+impl Precedents {
+    pub(super) fn add_faults(&mut self, causes: &[Cause]) {
+        self.faults.extend(causes.iter().map(fault));
+    }
+
+    pub(super) fn add_expression(&mut self, source: &str, cost: u64) {
+        let highest = self.costs.entry(source.into()).or_default();
+        *highest = cost.max(*highest);
+    }
+
+    /// The findings that the stored definition does not have.
+    pub(super) fn unprecedented(&self, mut causes: Causes) -> Causes {
+        causes.retain(|cause| !self.faults.contains(&fault(cause)));
+        causes
+    }
+
+    pub(super) fn has_expression(&self, source: &str) -> bool {
+        self.costs.contains_key(source)
+    }
+
+    /// Whether a cost does not count: the limits were exceeded before, and this expression has become no dearer.
+    pub(super) fn excuses(&self, source: &str, cost: u64) -> bool {
+        self.is_over_budget && self.costs.get(source).is_some_and(|known| cost <= *known)
+    }
+}
+
+/// A schema moves between `spec.validation` and its version when other versions come and go.
+fn fault(cause: &Cause) -> (String, String) {
+    let within = cause.field.split_once("openAPIV3Schema").map_or("", |(_, within)| within);
+    (within.to_owned(), cause.message.clone())
+}
