@@ -68,10 +68,11 @@ class Cluster:
         self.define("registry", "lan", sys.executable, Path(__file__).with_name("registry.py"), LAN, REGISTRY_PORT)
         endpoints = self.start_masters(binary, range(1, masters + 1), server_flags)
         for node, address in NODES.items():
-            hosts = self.folder / node / "var/lib/kubelet/certs.d/_default/hosts.toml"
-            hosts.parent.mkdir(parents=True)
-            url = f'"http://{LAN}:{REGISTRY_PORT}"'
-            hosts.write_text(f'server = {url}\n[host.{url}]\ncapabilities = ["pull", "resolve"]\n')
+            # Kubernetes' tests run a registry of their own on a node.
+            for registry, server in (("_default", f"{LAN}:{REGISTRY_PORT}"), ("localhost:5000", "localhost:5000")):
+                hosts, url = self.folder / node / "var/lib/kubelet/certs.d" / registry / "hosts.toml", f'"http://{server}"'
+                hosts.parent.mkdir(parents=True)
+                hosts.write_text(f'server = {url}\n[host.{url}]\ncapabilities = ["pull", "resolve"]\n')
             cgroup = [f"--cgroup-root=/{self.cgroup}-{node}"] if agent == "agent" else []
             self.define(node, node, binary, agent, *(f"--api={endpoint}" for endpoint in endpoints),
                         f"--ca={self.folder}/trust/ca.crt", f"--tls-dir={self.folder}/{node}/tls", f"--node={node}",

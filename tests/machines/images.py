@@ -3,15 +3,18 @@
 import hashlib
 import json
 import os
+import platform
 import re
 import shutil
 import subprocess
 from functools import partial
 from pathlib import Path
 
-from packages import cached, library_path, run, unpack
+from packages import CACHE, cached, library_path, run, unpack
 
 KUBERNETES = "1.37.2"
+MEDIA = "application/vnd.oci.image."
+ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 NETWORK_TOOLS = (
     "bash curl libcurl4 netcat-openbsd socat libwrap0 iproute2 bind9-dnsutils bind9-libs "
     "libuv1 libfstrm0 libjemalloc2 libjson-c5 liblmdb0 libmaxminddb0 libprotobuf-c1 libxml2"
@@ -28,6 +31,10 @@ http {
 PAUSE = "#include <signal.h>\n#include <unistd.h>\nvoid end(int s) { _exit(0); }\n" \
     "int main() { signal(SIGTERM, end); signal(SIGINT, end); for (;;) pause(); }"
 EFFECTIVE_UID = '#include <stdio.h>\n#include <unistd.h>\nint main() { printf("Effective uid: %d\\n", geteuid()); }'
+COREDNS = """package main
+import ("github.com/coredns/coredns/coremain"; _ "github.com/coredns/coredns/plugin/hosts"; _ "github.com/coredns/coredns/plugin/log")
+func main() { coremain.Run() }
+"""
 PASSWD = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\nwww-data:x:33:33::/:/bin/false\n"
 GROUP = "root:x:0:\nnogroup:x:65534:\nwww-data:x:33:\n"
 
@@ -71,6 +78,18 @@ def network_tools(root):
     (root / "bin/sh").symlink_to("bash")
 
 
+def suite_tools(root):
+    """What Kubernetes' tests miss in Debian's busybox: `wget -T`, `printenv`, a shell that passes on every variable."""
+    install("bash wget", root)
+    for tool in ("printenv", "nsenter"):
+        shutil.copy(shutil.which(tool), root / "bin")
+    (root / "bin/sh").symlink_to("bash")
+
+
+def conntrack(root):
+    install("conntrack libnetfilter-conntrack3 libnfnetlink0 libmnl0", root)
+
+
 def nginx(root):
     install("nginx nginx-common", root)
     write(root / "etc/nginx/nginx.conf", NGINX_CONF)
@@ -94,11 +113,11 @@ def kubernetes_source():
     return Path(json.loads(run("go", "mod", "download", "-json", f"k8s.io/kubernetes@v{KUBERNETES}", cwd="/"))["Dir"])
 
 
-def compile_go(package, program):
+def compile_go(package, program, requirements=""):
     # Kubernetes' go.mod names folders that its module lacks. They are published as modules, with 0 as the major version.
     staged = re.findall(r"(k8s.io/\S+) => \./staging", (kubernetes_source() / "go.mod").read_text())
     replaced = "".join(f"replace {module} => {module} v0{KUBERNETES[1:]}\n" for module in staged)
-    write(program.parent / "go.mod", f"module images\nrequire k8s.io/kubernetes v{KUBERNETES}\n{replaced}")
+    write(program.parent / "go.mod", f"module images\nrequire k8s.io/kubernetes v{KUBERNETES}\n{requirements}{replaced}")
     run("go", "build", "-mod=mod", "-ldflags=-s -w", "-o", program, package,
         cwd=program.parent, env={**os.environ, "CGO_ENABLED": "0"})
 
@@ -112,6 +131,33 @@ def agnhost(root):
     write(root / "etc/passwd", PASSWD + "user-defined-in-image:x:1000:1000:::/bin/sh\n")
     groups = "user-defined-in-image:x:1000:\ngroup-defined-in-image:x:50000:user-defined-in-image\n"
     write(root / "etc/group", GROUP + groups)
+
+
+def private_registry(root):
+    """`pause:testing`, in the folders from which `agnhost fake-registry-server` serves it."""
+    build("pause")
+    manifest, config = documents("pause", "testing")
+    image = root / "var/registry/pause"
+    write(image / "manifests/testing", digest(manifest))
+    blobs = [config, *(archive.read_bytes() for archive in archives("pause"))]
+    for kind, data in [("manifests", manifest), *(("blobs", blob) for blob in blobs)]:
+        hexadecimal = digest(data).removeprefix("sha256:")
+        folder = image / kind / "sha256" / hexadecimal[:2] / hexadecimal
+        folder.mkdir(parents=True)
+        (folder / "data").write_bytes(data)
+
+
+def coredns(root):
+    """With the two plugins that Kubernetes' tests configure."""
+    module = root.parent / "coredns"
+    write(module / "main.go", COREDNS)
+    compile_go(".", module / "coredns", "require github.com/coredns/coredns v1.13.1\n")
+    shutil.copy(module / "coredns", root)
+
+
+def conntrack_regression(root):
+    package = "k8s.io/kubernetes/test/images/regression-issue-74839"
+    shutil.copy(cached("regression-issue-74839", partial(compile_go, package)), root)
 
 
 def sample_apiserver(root):
@@ -137,11 +183,14 @@ def traefik(root):
     shutil.copy(prefix / "bin/traefik", root)
 
 
-AGNHOST = [busybox, network_tools, agnhost]
-# By name: the layers, lowest first, and the configuration.
+AGNHOST = [busybox, network_tools, suite_tools, agnhost, private_registry, coredns]
+# By name, or by folder and name: the layers, lowest first, and the configuration.
 IMAGES = {
     "pause": ([pause], {"Entrypoint": ["/pause"], "User": "65535:65535"}),
     "busybox": ([busybox], {"Cmd": ["sh"]}),
+    "e2e-test-images/busybox": ([busybox, suite_tools], {"Cmd": ["sh"]}),
+    "distroless-iptables": ([busybox, conntrack], {"Cmd": ["sh"]}),
+    "regression-issue-74839": ([conntrack_regression], {"Entrypoint": ["/regression-issue-74839"]}),
     "nonroot": ([busybox], {"Cmd": ["sh"], "User": "1234"}),
     "nonewprivs": ([busybox, nonewprivs], {"Cmd": ["/nnp"]}),
     "nginx": ([busybox, nginx], {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"}),
@@ -170,6 +219,26 @@ def pack(fill, folder):
     run("tar", "-cf", archive, "--sort=name", "--mtime=@0", "--owner=0", "--group=0", "-C", root, ".")
     folder.mkdir()
     archive.rename(folder / digest(archive.read_bytes()))
+
+
+def archives(name):
+    """The layers of an image that was built, lowest first."""
+    return [next(CACHE.glob(f"layer-{fill.__name__}/*")) for fill in IMAGES[name][0]]
+
+
+def documents(name, tag):
+    """An image's manifest and configuration. Each tag is an image of its own, as tests of updates expect."""
+    config = json.dumps({
+        "architecture": ARCHITECTURE, "os": "linux",
+        "config": {"Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin"], "Labels": {"tag": tag}, **IMAGES[name][1]},
+        "rootfs": {"type": "layers", "diff_ids": [archive.name for archive in archives(name)]},
+    }).encode()
+    manifest = json.dumps({
+        "schemaVersion": 2, "mediaType": MEDIA + "manifest.v1+json",
+        "config": {"mediaType": MEDIA + "config.v1+json", "digest": digest(config), "size": len(config)},
+        "layers": [{"mediaType": MEDIA + "layer.v1.tar", "digest": a.name, "size": a.stat().st_size} for a in archives(name)],
+    }).encode()
+    return manifest, config
 
 
 def digest(data):

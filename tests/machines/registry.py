@@ -4,38 +4,23 @@ Paths below `private/` need the login LOGIN.
 """
 
 import base64
-import json
-import platform
 import sys
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 
-from images import IMAGES, digest
+import images
+from images import MEDIA, digest
 from packages import CACHE
 
-MEDIA = "application/vnd.oci.image."
-ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 LOGIN = "alice:pw:1"
 documents = {}
 
 
-def publish(kind, document):
-    data = json.dumps(document).encode()
-    documents[digest(data)] = data
-    return {"mediaType": MEDIA + kind, "digest": digest(data), "size": len(data)}
-
-
-def manifest(name, tag):
-    """The digest of an image's manifest. Each tag is an image of its own, as tests of updates expect."""
-    fills, config = IMAGES[name]
-    archives = [next(CACHE.glob(f"layer-{fill.__name__}/*")) for fill in fills]
-    config = publish("config.v1+json", {
-        "architecture": ARCHITECTURE, "os": "linux",
-        "config": {"Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin"], "Labels": {"tag": tag}, **config},
-        "rootfs": {"type": "layers", "diff_ids": [archive.name for archive in archives]},
-    })
-    layers = [{"mediaType": MEDIA + "layer.v1.tar", "digest": a.name, "size": a.stat().st_size} for a in archives]
-    return publish("manifest.v1+json", {"schemaVersion": 2, "config": config, "layers": layers})["digest"]
+def publish(folder, name, tag):
+    """The digest of an image's manifest."""
+    manifest, config = images.documents(f"{folder}/{name}" if f"{folder}/{name}" in images.IMAGES else name, tag)
+    documents.update({digest(data): data for data in (manifest, config)})
+    return digest(manifest)
 
 
 class Registry(BaseHTTPRequestHandler):
@@ -45,8 +30,8 @@ class Registry(BaseHTTPRequestHandler):
             self.send_header("WWW-Authenticate", 'Basic realm="private"')
             return self.end_headers()
         try:
-            name, kind, reference = self.path.split("?")[0].split("/")[-3:]
-            found = reference if reference.startswith("sha256:") else manifest(name, reference)
+            folder, name, kind, reference = self.path.split("?")[0].split("/")[-4:]
+            found = reference if reference.startswith("sha256:") else publish(folder, name, reference)
             data = documents.get(found) or next(CACHE.glob(f"layer-*/{found}")).read_bytes()
         except (KeyError, StopIteration, ValueError):
             return self.send_error(404)
