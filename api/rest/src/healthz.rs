@@ -43,7 +43,7 @@ const READINESS_CHECKS: [(&str, Condition); 3] = [
     ("shutdown", Condition::Running),
 ];
 /// The steps in which kube-apiserver starts. All are done here once the cluster is bootstrapped.
-const START_CHECKS: [&str; 19] = [
+const START_CHECKS: [&str; 21] = [
     "poststarthook/start-apiserver-admission-initializer",
     "poststarthook/generic-apiserver-start-informers",
     "poststarthook/priority-and-fairness-config-consumer",
@@ -54,6 +54,8 @@ const START_CHECKS: [&str; 19] = [
     "poststarthook/crd-informer-synced",
     "poststarthook/start-system-namespaces-controller",
     "poststarthook/start-cluster-authentication-info-controller",
+    "poststarthook/start-service-ip-repair-controllers",
+    "poststarthook/storage-readiness",
     "poststarthook/rbac/bootstrap-roles",
     "poststarthook/scheduling/bootstrap-system-priority-classes",
     "poststarthook/bootstrap-controller",
