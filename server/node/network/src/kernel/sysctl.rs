@@ -6,6 +6,14 @@ use std::fs;
 use anyhow::{Context, Result};
 use api_kinds::networking::cidr::Family;
 
+/// Settings of connection tracking. A node works without them, so one that cannot be written is no error.
+const CONNTRACK: [(&str, &str); 2] = [
+    // A segment out of the window would pass untranslated, and the client would reset the connection.
+    ("netfilter/nf_conntrack_tcp_be_liberal", "1"),
+    // An hour, as kube-proxy sets it. After the kernel's minute, the answer to a client that has closed its half is lost.
+    ("netfilter/nf_conntrack_tcp_timeout_close_wait", "3600"),
+];
+
 pub fn enable_forwarding(families: &BTreeSet<Family>, uplink: &str) -> Result<()> {
     write("ipv4/ip_forward", "1")?;
     if families.contains(&Family::V6) {
@@ -16,9 +24,10 @@ pub fn enable_forwarding(families: &BTreeSet<Family>, uplink: &str) -> Result<()
         }
         write("ipv6/conf/all/forwarding", "1")?;
     }
-    // A segment out of the window would pass untranslated, and the client would reset the connection.
-    if let Err(error) = write("netfilter/nf_conntrack_tcp_be_liberal", "1") {
-        tracing::debug!("{error:#}");
+    for (name, value) in CONNTRACK {
+        if let Err(error) = write(name, value) {
+            tracing::debug!("{error:#}");
+        }
     }
     Ok(())
 }
