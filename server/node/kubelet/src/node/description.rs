@@ -13,8 +13,12 @@ use crate::host::{files, machine};
 /// The largest images that a Node lists, as by the kubelet.
 const IMAGES_MAX: usize = 50;
 /// What pods may need, and the API and the scheduler ask nodes for. In order.
-const DECLARED_FEATURES: [&str; 3] =
-    ["ExtendWebSocketsToKubelet", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits"];
+const DECLARED_FEATURES: [&str; 4] = [
+    "ExtendWebSocketsToKubelet",
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
 /// Each pressure condition, with its reason when it does not hold and when it does.
 const PRESSURES: [(&str, [&str; 2]); 3] = [
     ("MemoryPressure", ["KubeletHasSufficientMemory", "KubeletHasInsufficientMemory"]),

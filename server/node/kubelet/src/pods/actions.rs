@@ -4,12 +4,13 @@ use std::fs;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use api_kinds::pod::requests::ResourceList;
 use api_types::core::{Lifecycle, LifecycleHandler, Pod, PodStatus, ResourceRequirements};
 use api_types::node::RuntimeClass;
 use api_types::{Field, View};
 use server_pod_planner::spec::containers::{self, Container};
 use server_pod_planner::spec::redaction;
-use server_pod_planner::sync::{self, Action, Instance, Observed, Target, report};
+use server_pod_planner::sync::{self, Action, Instance, Observed, Target, report, resize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::handlers::Subject;
@@ -31,8 +32,8 @@ const ATTACH_DELAY_S: i64 = 1;
 pub enum Done {
     Plain,
     Mounted(Volumes),
-    /// The id of an instance, and its new resources.
-    Resized(String, Option<ResourceRequirements>),
+    /// The id of an instance, its new resources, and the limits that it has from its pod.
+    Resized(String, Option<ResourceRequirements>, ResourceList),
     /// The id of an instance whose pre-stop hook has run.
     PreStopped(String),
     Released,
@@ -126,7 +127,7 @@ impl Executor {
                 self.context.events.of(&self.pod, self.container(&id)).normal("Killing", &why);
                 self.stop(&id, grace_s).await.map_err(failed("FailedKillPod"))?;
             }
-            Action::Resize(id) => return self.resize(id).await.map_err(failed("FailedResize")),
+            Action::Resize(id) => return self.resize(id).await.map_err(failed("ResizeError")),
             Action::Remove(id) => self.remove(&id).await.map_err(failed("FailedKillPod"))?,
             Action::RemoveSandbox(id) => {
                 self.context.runtime.remove_sandbox(&id).await.map_err(failed("FailedKillPod"))?
@@ -138,6 +139,13 @@ impl Executor {
 
     async fn run_sandbox(&self, attempt: u32) -> Result<()> {
         let (context, spec) = (&self.context, self.pod.spec());
+        if !self.observed.sandboxes.is_empty() {
+            context.events.normal(
+                &self.pod,
+                "SandboxChanged",
+                "Pod sandbox changed, it will be killed and re-created.",
+            );
+        }
         self.stop_sandboxes().await?;
         if spec.host_network() != Some(true)
             && let Some(problem) = context.runtime.problem().await?
@@ -247,7 +255,7 @@ impl Executor {
         );
         self.context.runtime.resize_container(&id, resources).await?;
         files::replace(&self.context.dirs(&self.pod).resources(name, *attempt), spec.resources().json().to_string())?;
-        Ok(Done::Resized(id, spec.resources().present().cloned()))
+        Ok(Done::Resized(id, spec.resources().present().cloned(), resize::inherited_limits(&self.pod, spec)))
     }
 
     async fn remove(&self, id: &str) -> Result<()> {

@@ -8,7 +8,7 @@ use anyhow::Result;
 use api_types::View;
 use api_types::core::{Pod, ResourceRequirements, TerminationMessagePolicy};
 use server_pod_planner::spec::{containers, redaction};
-use server_pod_planner::sync::{Health, Instance, Observed, Sandbox, State};
+use server_pod_planner::sync::{Health, Instance, Observed, Sandbox, State, resize};
 
 use super::config::{BACKOFF_ANNOTATION, IMAGE_ANNOTATION};
 use crate::cluster::uid;
@@ -82,6 +82,7 @@ async fn inspect(context: &Context, pod: &Pod, listed: cri::Container, health: H
             .ok()
             .map(ResourceRequirements::from_json)
             .filter(View::is_present),
+        inherited_limits: containers::named(pod, &name).map(|container| resize::inherited_limits(pod, container.spec)),
         name,
         attempt,
         health,

@@ -76,7 +76,13 @@ struct Prober {
 
 impl Prober {
     async fn keep_running(self) {
-        restarting(Part::Pod, sleep, || self.run()).await;
+        let probing = Box::pin(restarting(Part::Pod, sleep, || self.run()));
+        // A pod that ends is not restarted, but its Services go by its readiness to the last.
+        if self.kind == Kind::Readiness {
+            probing.await;
+        } else {
+            self.handle.unless_ending(probing).await;
+        }
     }
 
     async fn run(&self) {

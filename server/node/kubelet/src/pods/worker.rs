@@ -46,6 +46,8 @@ pub struct Worker {
     /// When the node got the pod, until it runs. `None` for one that an earlier agent has started.
     pending_since: Option<Instant>,
     resize_pending: Option<(&'static str, String)>,
+    /// Whether a resize was granted, and is not yet reported as completed.
+    is_resizing: bool,
 }
 
 impl Worker {
@@ -76,6 +78,7 @@ impl Worker {
             limits: None,
             pending_since,
             resize_pending: None,
+            is_resizing: false,
         }
     }
 
@@ -176,6 +179,14 @@ impl Worker {
         let plan = sync::step(&self.pod, &self.observed, now_us);
         plan.actions.into_iter().for_each(|action| self.begin(action));
         self.report(now_us);
+        if self.is_resizing && resize::in_progress(&self.pod, &self.observed).is_none() {
+            self.context.events.normal(
+                &self.pod,
+                "ResizeCompleted",
+                &resize::event_message("completed", &self.pod, ""),
+            );
+            self.is_resizing = false;
+        }
         let shown = |failure: &Failure| failure.at_us + report::PULL_ERROR_SHOWN_US;
         let times = [plan.again_at_us, deadline_us, self.resize_pending.as_ref().map(|_| now_us + RETRY_US)];
         Ok(times
@@ -188,13 +199,23 @@ impl Worker {
 
     /// Takes a version of the pod. A resize that the node has no room for is left out.
     fn accept(&mut self, mut pod: Pod) {
-        self.resize_pending = None;
-        if resize::is_requested(&self.pod, &pod)
-            && !sync::is_ending(&pod, &self.observed)
-            && let Err(shortage) = self.context.allocations.lock().allocate(&pod, &self.context.node())
-        {
-            self.resize_pending = Some((if shortage.infeasible { "Infeasible" } else { "Deferred" }, shortage.message));
-            pod = resize::undone(&pod, &self.pod);
+        let (context, was_pending) = (&self.context, self.resize_pending.take());
+        if resize::is_requested(&self.pod, &pod) && !sync::is_ending(&pod, &self.observed) {
+            let outcome = context.allocations.lock().resize(&pod, &context.node(), now_us());
+            if let Err(shortage) = outcome {
+                let state = if shortage.infeasible { "Infeasible" } else { "Deferred" };
+                if was_pending.is_none_or(|(before, _)| before != state) {
+                    let message = resize::event_message(state, &pod, &shortage.message);
+                    context.events.warning(&pod, &format!("Resize{state}"), &message);
+                }
+                self.resize_pending = Some((state, shortage.message));
+                pod = resize::undone(&pod, &self.pod);
+            } else {
+                context.events.normal(&pod, "ResizeStarted", &resize::event_message("started", &pod, ""));
+                self.is_resizing = true;
+            }
+        } else if was_pending.is_some() {
+            context.allocations.lock().withdraw_resize(uid(&pod));
         }
         if pod.spec() != self.pod.spec() {
             self.observed.failures.clear();
@@ -279,8 +300,10 @@ impl Worker {
         match outcome {
             Ok(Done::Plain) => {}
             Ok(Done::Mounted(volumes)) => (self.volumes, self.observed.mounted) = (Arc::new(volumes), true),
-            Ok(Done::Resized(id, resources)) => {
-                self.observed.instances.iter_mut().filter(|i| i.id == id).for_each(|i| i.resources = resources.clone());
+            Ok(Done::Resized(id, resources, inherited)) => {
+                if let Some(instance) = self.observed.instances.iter_mut().find(|instance| instance.id == id) {
+                    (instance.resources, instance.inherited_limits) = (resources, Some(inherited));
+                }
             }
             Ok(Done::Released) => self.observed.released = true,
             Ok(Done::PreStopped(id)) => drop(self.observed.pre_stopped.insert(id)),

@@ -1,5 +1,6 @@
 //! Node admission: the node checks a pod itself, since `spec.nodeName` can be set without the scheduler.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use api_types::ConditionStatus;
@@ -34,6 +35,16 @@ struct Allocation {
     requests: Amounts,
     host_ports: Vec<ContainerPort>,
     burstable: bool,
+    /// The resize that waits for room.
+    deferred: Option<(Turn, Amounts)>,
+}
+
+/// The order in which deferred resizes get room, as with the kubelet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    priority: Reverse<i64>,
+    is_burstable: bool,
+    since_us: i64,
 }
 
 /// A resource that the node has too little of.
@@ -52,7 +63,7 @@ impl Allocation {
         requests.insert("pods".to_owned(), 1);
         let ports = containers::all(pod).flat_map(|container| container.spec.ports());
         let host_ports = ports.filter(|port| port.host_port().unwrap_or(0) > 0).cloned().collect();
-        Self { requests, host_ports, burstable: qos_class(pod) == PodQOSClass::Burstable }
+        Self { requests, host_ports, burstable: qos_class(pod) == PodQOSClass::Burstable, deferred: None }
     }
 }
 
@@ -74,15 +85,58 @@ impl Allocations {
         sum
     }
 
-    /// Records the requests of a new or resized pod.
+    /// Records the requests of a resized pod. If they do not fit, they keep their turn until they do, or are withdrawn.
+    ///
+    /// # Errors
+    /// When they do not fit beside those of the other pods, or the room is owed to another pod's resize.
+    pub fn resize(&mut self, pod: &Pod, node: &Node, now_us: i64) -> Result<(), Shortage> {
+        let (uid, wanted) = (pod.metadata().uid(), Allocation::of(pod));
+        let own = self.0.get(uid);
+        let turn = Turn {
+            priority: Reverse(pod.spec().priority().unwrap_or(0)),
+            is_burstable: wanted.burstable,
+            since_us: own.and_then(|own| own.deferred.as_ref()).map_or(now_us, |(turn, _)| turn.since_us),
+        };
+        let grows = own.is_some_and(|own| wanted.requests.iter().any(|(name, new)| own.requests.get(name) < Some(new)));
+        let goes_first = |(other, allocation): (&String, &Allocation)| {
+            let earlier = allocation.deferred.as_ref().filter(|(theirs, _)| other != uid && *theirs < turn);
+            earlier.is_some_and(|(_, requests)| self.check(other, requests, node).is_ok())
+        };
+        let mut outcome = self.check(uid, &wanted.requests, node);
+        if outcome.is_ok() && grows && self.0.iter().any(goes_first) {
+            let message = "The resize of another pod goes first".to_owned();
+            outcome = Err(Shortage { resource: String::new(), infeasible: false, message });
+        }
+        match (&outcome, self.0.get_mut(uid)) {
+            (Ok(()), _) => self.insert(pod),
+            (Err(_), Some(own)) => own.deferred = Some((turn, wanted.requests)),
+            (Err(_), None) => {}
+        }
+        outcome
+    }
+
+    /// Forgets the resize that a pod has waited for.
+    pub fn withdraw_resize(&mut self, uid: &str) {
+        if let Some(own) = self.0.get_mut(uid) {
+            own.deferred = None;
+        }
+    }
+
+    /// Records the requests of a new pod.
     ///
     /// # Errors
     /// When they do not fit beside those of the other pods.
     pub fn allocate(&mut self, pod: &Pod, node: &Node) -> Result<(), Shortage> {
-        let (uid, allocatable) = (pod.metadata().uid(), amounts(node.status().allocatable()));
+        self.check(pod.metadata().uid(), &Allocation::of(pod).requests, node)?;
+        self.insert(pod);
+        Ok(())
+    }
+
+    fn check(&self, uid: &str, requests: &Amounts, node: &Node) -> Result<(), Shortage> {
+        let allocatable = amounts(node.status().allocatable());
         let mut in_use = Amounts::new();
         self.0.iter().filter(|(other, _)| *other != uid).for_each(|(_, other)| add(&mut in_use, &other.requests));
-        for (resource, requested) in Allocation::of(pod).requests {
+        for (resource, requested) in requests.clone() {
             // An extended resource that the node does not list is managed elsewhere.
             let Some(capacity) = allocatable.get(&resource).copied().or((!resource.contains('/')).then_some(0)) else {
                 continue;
@@ -95,7 +149,6 @@ impl Allocations {
                 return Err(Shortage { resource, infeasible: requested > capacity, message });
             }
         }
-        self.insert(pod);
         Ok(())
     }
 
@@ -165,6 +218,32 @@ mod tests {
     use api_types::View;
 
     use super::*;
+
+    #[test]
+    fn deferred_resizes_go_by_priority_class_and_age() {
+        let node = Node::from_json(json!({"status": {"allocatable": {"cpu": "10", "memory": "1Gi", "pods": "9"}}}));
+        let pod = |uid: &str, cpu: &str| {
+            let amounts = json!({"cpu": cpu, "memory": "1Mi"});
+            let limits = if uid == "guaranteed" { amounts.clone() } else { json!({}) };
+            let containers = json!([{"resources": {"requests": amounts, "limits": limits}}]);
+            let spec = json!({"priority": i64::from(uid == "important"), "containers": containers});
+            Pod::from_json(json!({"metadata": {"uid": uid}, "spec": spec}))
+        };
+        let (mut allocations, mut holder) = (Allocations::default(), "first");
+        let mut waiting = vec!["early", "guaranteed", "important", "late"];
+        allocations.insert(&pod(holder, "6"));
+        waiting.iter().for_each(|uid| allocations.insert(&pod(uid, "1")));
+        for (now_us, uid) in (0..).zip(&waiting) {
+            assert!(allocations.resize(&pod(uid, "7"), &node, now_us).is_err());
+        }
+        waiting.reverse();
+        for expected in ["important", "guaranteed", "early", "late"] {
+            allocations.remove(holder);
+            let granted = waiting.iter().position(|uid| allocations.resize(&pod(uid, "7"), &node, 9).is_ok());
+            holder = waiting.remove(granted.unwrap());
+            assert_eq!(holder, expected);
+        }
+    }
 
     #[test]
     fn pods_that_do_not_fit_are_rejected_with_the_reason() {

@@ -88,11 +88,14 @@ impl<'a> Container<'a> {
         self.spec.restart_policy_rules().iter().find(matches).map(ContainerRestartRule::action)
     }
 
+    /// Its own restart policy, or else the pod's.
+    pub fn restart_policy(&self, pod: &Pod) -> Option<RestartPolicy> {
+        self.spec.text(ContainerSpec::RESTART_POLICY).map_or(pod.spec().restart_policy(), RestartPolicy::parse)
+    }
+
     /// Whether it starts again after it ended. `unhealthy`: a failed probe or hook ended it, whatever its exit code.
     pub fn restarts(&self, pod: &Pod, exit_code: i32, unhealthy: bool) -> bool {
-        let policy =
-            self.spec.text(ContainerSpec::RESTART_POLICY).map_or(pod.spec().restart_policy(), RestartPolicy::parse);
-        match (self.role, policy) {
+        match (self.role, self.restart_policy(pod)) {
             (Role::Ephemeral, _) => false,
             (Role::Init, _) if exit_code == 0 => false,
             _ if self.rule_for(exit_code).is_some() => true,

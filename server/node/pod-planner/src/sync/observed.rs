@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_kinds::pod::requests::ResourceList;
 use api_types::View;
 use api_types::core::{ContainerStateTerminated, Pod, PodStatus, ResourceRequirements};
 
@@ -155,6 +156,8 @@ pub struct Instance {
     pub backoff_us: i64,
     /// The requests and limits in force, where they are known.
     pub resources: Option<ResourceRequirements>,
+    /// The limits in force that it has from its pod's `spec.resources`, where they are known.
+    pub inherited_limits: Option<ResourceList>,
     /// What its probes say.
     pub health: Health,
 }

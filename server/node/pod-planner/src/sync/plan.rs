@@ -1,11 +1,12 @@
 //! The next actions for a pod.
 
 use api_types::View;
-use api_types::core::{ContainerResizePolicy, Pod};
+use api_types::core::{ContainerResizePolicy, Pod, RestartPolicy};
 use planted_bugs::planted_panic;
 
 use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
 use super::progress::Progress;
+use super::resize;
 use crate::spec::containers::{self, Container, Role};
 
 /// Instances kept of each container: the last one, and the one for `kubectl logs --previous`.
@@ -181,7 +182,8 @@ impl Planner<'_> {
                 Some(container) if current && instance.state == State::Running => self.maintain(container, instance),
                 _ => {
                     leftovers = true;
-                    self.stop(instance, grace_s(pod, observed));
+                    let is_reset = self.progress.superseded(instance);
+                    self.stop(instance, if is_reset { 0 } else { grace_s(pod, observed) });
                 }
             }
         }
@@ -199,34 +201,31 @@ impl Planner<'_> {
 
     /// Restarts or resizes a running instance that is unhealthy, or differs from its spec.
     fn maintain(&mut self, container: Container<'_>, instance: &Instance) {
-        let (id, name, wanted) = (instance.id.clone(), container.name, container.spec.resources());
-        let grace_s = grace_s(self.progress.pod, self.progress.observed);
-        let resized = |resource: &str| {
-            wanted.requests().at(resource) != instance.resources().requests().at(resource)
-                || wanted.limits().at(resource) != instance.resources().limits().at(resource)
-        };
+        let Progress { pod, observed, .. } = self.progress;
+        let (id, name, grace_s) = (instance.id.clone(), container.name, grace_s(pod, observed));
         let restarts = |policy: &ContainerResizePolicy| {
-            policy.restart_policy() == "RestartContainer" && resized(policy.resource_name())
+            policy.restart_policy() == "RestartContainer"
+                && resize::differs_in(policy.resource_name(), pod, container.spec, instance)
         };
-        if let Some(probe) = instance.health.failed {
-            let grace_s = container
-                .spec
-                .get(probe.field())
-                .termination_grace_period_seconds()
-                .map_or(grace_s, |own_s| own_s.clamp(0, GRACE_MAX_S));
-            let why = format!(
-                "Container {name} failed {} probe, will be restarted",
-                probe.field().name().trim_end_matches("Probe")
-            );
+        // An init container runs to its end, and a sidecar until it has started, whatever image the spec names by then.
+        let follows_image = container.role == Role::App || (container.role == Role::Sidecar && instance.health.started);
+        let why = |what: &str, restarts: bool| match container.role {
+            Role::App if restarts => format!("Container {name} {what}, will be restarted"),
+            Role::App | Role::Ephemeral => format!("Container {name} {what}"),
+            Role::Init | Role::Sidecar => format!("Init container {name} {what}"),
+        };
+        if follows_image && instance.image != container.spec.image() {
+            self.propose(Action::Stop { id, grace_s, why: why("definition changed", true), replace: true });
+        } else if let Some(probe) = instance.health.failed {
+            let own_s = container.spec.get(probe.field()).termination_grace_period_seconds();
+            let grace_s = own_s.map_or(grace_s, |own_s| own_s.clamp(0, GRACE_MAX_S));
+            let what = format!("failed {} probe", probe.field().name().trim_end_matches("Probe"));
+            let why = why(&what, container.restart_policy(pod) != Some(RestartPolicy::Never));
             self.propose(Action::Stop { id, grace_s, why, replace: false });
-        } else if instance.image != container.spec.image() || container.spec.resize_policy().iter().any(restarts) {
-            self.propose(Action::Stop {
-                id,
-                grace_s,
-                why: format!("Container {name} definition changed, will be restarted"),
-                replace: true,
-            });
-        } else if wanted != instance.resources() {
+        } else if container.spec.resize_policy().iter().any(restarts) {
+            let why = format!("Container {name} resize requires restart");
+            self.propose(Action::Stop { id, grace_s, why, replace: true });
+        } else if resize::differs(pod, container.spec, instance) {
             self.propose(Action::Resize(id));
         }
     }
@@ -256,7 +255,7 @@ impl Planner<'_> {
         let Some(last) = self.progress.latest(container) else {
             return self.propose(Action::Start { name, attempt: 0, backoff_us: 0 });
         };
-        let backoff_us = Progress::backoff_us(container, last);
+        let backoff_us = self.progress.backoff_us(container, last);
         last.state == State::Exited
             && (container.role == Role::Init || self.progress.restarts(container, last))
             && self.has_passed(backoff_us, last.finished_us)

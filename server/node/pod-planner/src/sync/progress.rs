@@ -8,6 +8,10 @@ use crate::spec::containers::{self, Container, Role};
 
 /// An instance that ran for this time is followed by the next without back-off, as with the kubelet.
 const BACKOFF_RESET_US: i64 = 600_000_000;
+/// The action of a restart rule that begins a new run of the pod in its sandbox.
+pub(super) const RESTART_ALL: &str = "RestartAllContainers";
+/// The longest pause before such a run. The kubelet has no back-off there, and takes about so long to notice an exit.
+const RESTART_ALL_PAUSE_US: i64 = 1_000_000;
 
 pub(super) struct Progress<'a> {
     pub pod: &'a Pod,
@@ -20,7 +24,7 @@ impl<'a> Progress<'a> {
     pub fn new(pod: &'a Pod, observed: &'a Observed) -> Self {
         let restarts_all = |instance: &&Instance| {
             let rule = || containers::named(pod, &instance.name)?.rule_for(instance.exit_code);
-            instance.state == State::Exited && rule() == Some("RestartAllContainers")
+            instance.state == State::Exited && rule() == Some(RESTART_ALL)
         };
         Self {
             pod,
@@ -37,7 +41,8 @@ impl<'a> Progress<'a> {
         self.observed.history(container.name).next()
     }
 
-    fn superseded(&self, instance: &Instance) -> bool {
+    /// Whether an instance belongs to a run that a rule `RestartAllContainers` has ended.
+    pub fn superseded(&self, instance: &Instance) -> bool {
         self.restart_all_us.is_some_and(|at_us| instance.created_us <= at_us)
     }
 
@@ -53,10 +58,17 @@ impl<'a> Progress<'a> {
             || container.restarts(self.pod, ended.exit_code, ended.health.failed.is_some())
     }
 
-    /// How long after the end of an instance its successor starts.
-    pub fn backoff_us(container: Container<'_>, ended: &Instance) -> i64 {
+    /// How long after the end of an instance its successor starts. Another image or other resources may fare better.
+    pub fn backoff_us(&self, container: Container<'_>, ended: &Instance) -> i64 {
         let ran_long = ended.started_us > 0 && ended.finished_us - ended.started_us >= BACKOFF_RESET_US;
-        if ran_long || ended.image != container.spec.image() { 0 } else { ended.backoff_us }
+        let is_resized = ended.resources.as_ref().is_some_and(|had| had != container.spec.resources());
+        if ran_long || is_resized || ended.image != container.spec.image() {
+            0
+        } else if self.superseded(ended) {
+            ended.backoff_us.min(RESTART_ALL_PAUSE_US)
+        } else {
+            ended.backoff_us
+        }
     }
 
     /// Whether a container runs, and is past its post-start hook and startup probe.

@@ -7,7 +7,7 @@ use api_types::core::{
 use api_types::{ConditionStatus, ListOf, Time, View, fill, typed};
 
 use super::observed::{Instance, Observed, State, Target};
-use super::progress::Progress;
+use super::progress::{Progress, RESTART_ALL};
 use crate::spec::containers::{self, Container, Role};
 use crate::spec::limits::qos_class;
 
@@ -90,12 +90,15 @@ impl Reporter<'_> {
         if let Some(ips) = observed.sandbox().map(|sandbox| &sandbox.ips).filter(|ips| !ips.is_empty()) {
             status.set_pod_ip(&ips[0]);
             status.pod_ips_mut().extend(ips.iter().map(|ip| typed!(PodIP { ip })));
+        } else if pod.spec().host_network() == Some(true) && previous.pod_ip().is_empty() {
+            fill!(status, pod_ip: host_ip, pod_ips: [{ ip: host_ip }]);
         } else {
             fill!(status, pod_ip: previous.pod_ip(), pod_ips: previous.pod_ips());
         }
         if let Some(kill) = observed.kill.as_ref().filter(|_| self.outcome.is_some()) {
             fill!(status, reason: kill.reason, message: kill.message);
         }
+        super::resize::report_totals(pod, observed, previous, &mut status);
         for role in [Role::Init, Role::App, Role::Ephemeral] {
             let list = role.status_list();
             let mut listed: Vec<_> =
@@ -126,6 +129,7 @@ impl Reporter<'_> {
             unless("ContainersReady", self.unready()),
             self.condition("PodScheduled", true, "", ""),
         ];
+        conditions.extend(self.all_restarting());
         if let Some(kill) = observed.kill.as_ref().filter(|kill| kill.disruption) {
             conditions.push(self.condition("DisruptionTarget", true, "TerminationByKubelet", &kill.message));
         }
@@ -138,6 +142,21 @@ impl Reporter<'_> {
             conditions.push(self.condition("PodResizeInProgress", true, reason, message));
         }
         conditions
+    }
+
+    /// The condition of a pod with a rule `RestartAllContainers`. It holds until the containers of the last run have ended.
+    fn all_restarting(&self) -> Option<PodCondition> {
+        let Progress { pod, observed, .. } = self.progress;
+        let mut rules = containers::all(pod).flat_map(|container| container.spec.restart_policy_rules());
+        rules.find(|rule| rule.action() == RESTART_ALL)?;
+        let holds = observed.instances.iter().any(|instance| instance.alive() && self.progress.superseded(instance));
+        let (reason, message) = match self.outcome {
+            Some(PodPhase::Succeeded) => ("PodCompleted", ""),
+            Some(_) => ("PodFailed", ""),
+            None if holds => ("RestartAllContainersStarted", "container exited with restart policy rule"),
+            None => ("", ""),
+        };
+        Some(self.condition("AllContainersRestarting", holds, reason, message))
     }
 
     fn condition(&self, kind: &str, holds: bool, reason: &str, message: &str) -> PodCondition {
@@ -169,9 +188,17 @@ impl Reporter<'_> {
 
     fn closed_gate(&self) -> Option<(&'static str, String)> {
         let pod = self.progress.pod;
-        let mut gates = pod.spec().readiness_gates().iter().map(|gate| gate.condition_type());
-        let closed = gates.find(|gate| !pod.status().conditions().is_true(gate))?;
-        Some(("ReadinessGatesNotReady", format!("the status of pod readiness gate {closed:?} is not \"True\"")))
+        let problem = |gate: &str| match pod.status().conditions().condition(gate).map(PodCondition::status) {
+            None => Some(format!("corresponding condition of pod readiness gate {gate:?} does not exist.")),
+            Some(Some(ConditionStatus::True)) => None,
+            Some(status) => {
+                let status = status.map_or("", ConditionStatus::as_str);
+                Some(format!("the status of pod readiness gate {gate:?} is not \"True\", but {status}"))
+            }
+        };
+        let problems: Vec<_> =
+            pod.spec().readiness_gates().iter().filter_map(|gate| problem(gate.condition_type())).collect();
+        (!problems.is_empty()).then(|| ("ReadinessGatesNotReady", problems.join(", ")))
     }
 
     fn is_ready(&self, container: Container<'_>) -> bool {
@@ -226,7 +253,11 @@ impl Reporter<'_> {
             }
             return Some((failure.reason, failure.message.clone()));
         }
-        let backoff_s = Progress::backoff_us(container, latest?) / 1_000_000;
+        if self.progress.superseded(latest?) {
+            let message = "The container is removed because RestartAllContainers in place";
+            return Some(("RestartingAllContainers", message.to_owned()));
+        }
+        let backoff_s = self.progress.backoff_us(container, latest?) / 1_000_000;
         let [name, namespace, uid] = [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
         let message = format!(
             "back-off {backoff_s}s restarting failed container={} pod={name}_{namespace}({uid})",

@@ -1,10 +1,13 @@
 //! In-place resize: a pod's desired resources, those that the node has granted, and those in force.
 
+use api_json::{Value, json};
+use api_kinds::pod::requests::{self, Options, ResourceList};
 use api_types::View;
 use api_types::core::{Pod, PodSpec, PodStatus, ResourceRequirements};
 
 use super::observed::{Instance, Observed};
-use crate::spec::containers;
+use crate::spec::containers::{self, ContainerSpec};
+use crate::spec::limits::Limits;
 
 /// Whether two versions of a pod differ in their resources.
 pub fn is_requested(granted: &Pod, desired: &Pod) -> bool {
@@ -23,15 +26,82 @@ pub fn undone(desired: &Pod, granted: &Pod) -> Pod {
 
 /// A pod with the resources that a status shows in force.
 pub fn in_force(pod: &Pod, status: &PodStatus) -> Pod {
-    with_resources(pod, |name| Some(containers::named(pod, name)?.status(status)?.resources()))
+    let mut in_force = with_resources(pod, |name| Some(containers::named(pod, name)?.status(status)?.resources()));
+    let (own, reported) = (pod.spec().resources(), status.resources());
+    for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
+        if own.has(list) && reported.is_present() {
+            // The status also has the sums of what only containers name.
+            let amounts = reported.get(list).iter().filter(|(name, _)| own.get(list).contains_key(name));
+            in_force.spec_mut().resources_mut().set(list, amounts.collect::<ResourceList>());
+        }
+    }
+    in_force
+}
+
+/// The limits of `spec.resources` that hold for a container, which has none of its own for them.
+pub fn inherited_limits(pod: &Pod, container: &ContainerSpec) -> ResourceList {
+    let limits = pod.spec().resources().limits().iter();
+    limits.filter(|(name, _)| !container.resources().limits().contains_key(name)).collect()
+}
+
+/// Whether an instance has another request or limit of a resource than its container was granted.
+pub(super) fn differs_in(resource: &str, granted: &Pod, container: &ContainerSpec, instance: &Instance) -> bool {
+    let (wanted, inherited) = (container.resources(), instance.inherited_limits.as_ref());
+    wanted.requests().at(resource) != instance.resources().requests().at(resource)
+        || wanted.limits().at(resource) != instance.resources().limits().at(resource)
+        || inherited.is_some_and(|had| had.at(resource) != inherited_limits(granted, container).at(resource))
+}
+
+/// Whether an instance has other resources than its container was granted.
+pub(super) fn differs(granted: &Pod, container: &ContainerSpec, instance: &Instance) -> bool {
+    container.resources() != instance.resources()
+        || instance.inherited_limits.as_ref().is_some_and(|had| *had != inherited_limits(granted, container))
 }
 
 /// A running instance that does not have its granted resources yet.
 pub fn in_progress<'a>(granted: &Pod, observed: &'a Observed) -> Option<&'a Instance> {
-    let differs = |instance: &Instance| {
-        containers::named(granted, &instance.name).is_some_and(|c| c.spec.resources() != instance.resources())
+    let is_behind = |instance: &Instance| {
+        containers::named(granted, &instance.name).is_some_and(|container| differs(granted, container.spec, instance))
     };
-    observed.instances.iter().find(|instance| instance.alive() && differs(instance))
+    observed.instances.iter().find(|instance| instance.alive() && is_behind(instance))
+}
+
+/// Adds the resources of the pod as a whole to its status: those that are granted, and those of its cgroup.
+pub(super) fn report_totals(granted: &Pod, observed: &Observed, previous: &PodStatus, status: &mut PodStatus) {
+    let (requests, cgroup) = (requests::pod_requests(granted, Options::default()).to_list(), Limits::of_pod(granted));
+    let mut limits = requests::pod_limits(granted, Options::default()).to_list();
+    limits.retain(|name, _| match name {
+        "cpu" => cgroup.cpu_quota_us.is_some(),
+        "memory" => cgroup.memory_bytes.is_some(),
+        _ => true,
+    });
+    for (list, amounts) in [(ResourceRequirements::REQUESTS, &requests), (ResourceRequirements::LIMITS, &limits)] {
+        if !amounts.is_empty() {
+            status.resources_mut().set(list, amounts);
+        }
+    }
+    if previous.resources().is_present() && in_progress(granted, observed).is_some() {
+        status.set_resources(previous.resources());
+    }
+    if !requests.is_empty() {
+        status.set_allocated_resources(requests);
+    }
+}
+
+/// The message of an event about a resize that is `started`, `Deferred` …: the resources that it is about, in JSON.
+pub fn event_message(state: &str, pod: &Pod, error: &str) -> String {
+    let mut summary = json!({});
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS].into_iter().filter(|list| pod.spec().has(*list)) {
+        let containers = pod.spec().get(list).iter();
+        summary[list.name()] = containers
+            .map(|one| json!({"name": one.name(), "resources": one.resources().present().cloned().unwrap_or_default().into_json()}))
+            .collect::<Value>();
+    }
+    summary["generation"] = pod.metadata().generation().unwrap_or(0).into();
+    if !error.is_empty() {
+        summary["error"] = error.into();
+    }
+    format!("Pod resize {state}: {summary}")
 }
 
 fn with_resources<'a>(pod: &Pod, source: impl Fn(&str) -> Option<&'a ResourceRequirements>) -> Pod {

@@ -2,7 +2,7 @@
 
 use api_json::{Value, json};
 use api_types::View;
-use api_types::core::{Pod, PodStatus, Probe, ResourceRequirements};
+use api_types::core::{Pod, PodStatus, Probe};
 
 use super::*;
 use crate::spec::containers;
@@ -52,6 +52,7 @@ impl World {
                     started_us: self.now_us,
                     image: spec.image().to_owned(),
                     resources: spec.resources().present().cloned(),
+                    inherited_limits: Some(resize::inherited_limits(Pod::of(&self.pod), spec)),
                     health: Health { started: true, ready: true, failed: None },
                     name,
                     attempt,
@@ -71,8 +72,11 @@ impl World {
                 format!("-{id}")
             }
             Action::Resize(id) => {
-                self.instance(&id).resources =
-                    ResourceRequirements::of(&self.pod["spec"]["containers"][0]["resources"]).present().cloned();
+                let pod = Pod::from_json(self.pod.clone());
+                let instance = self.instance(&id);
+                let spec = containers::named(&pod, &instance.name).unwrap().spec;
+                instance.resources = spec.resources().present().cloned();
+                instance.inherited_limits = Some(resize::inherited_limits(&pod, spec));
                 format!("resize:{id}")
             }
             Action::Remove(id) | Action::RemoveSandbox(id) => {
@@ -216,6 +220,19 @@ fn changes_of_the_spec_resize_or_restart() {
 }
 
 #[test]
+fn a_pods_limit_resizes_the_containers_without_their_own() {
+    let containers = json!([{"name": "a"}, {"name": "b", "resources": {"limits": {"memory": "1Mi"}}}]);
+    let limit = |memory: &str| json!({"limits": {"memory": memory}});
+    let mut world = World::new(json!({"resources": limit("1Gi"), "containers": containers}));
+    world.settle();
+    let before = world.status();
+    world.pod["spec"]["resources"] = limit("2Gi");
+    assert_eq!(resize::in_force(Pod::of(&world.pod), PodStatus::of(&before)).spec().resources().json(), &limit("1Gi"));
+    assert_eq!(world.settle(), "resize:a0");
+    assert_eq!(world.status()["resources"], limit("2Gi"));
+}
+
+#[test]
 fn a_new_image_restarts_what_runs_whatever_the_policy_but_not_what_has_finished() {
     for policy in ["Never", "OnFailure"] {
         let mut world = World::new(json!({"restartPolicy": policy, "containers": [{"name": "a"}, {"name": "b"}]}));
@@ -226,6 +243,58 @@ fn a_new_image_restarts_what_runs_whatever_the_policy_but_not_what_has_finished(
         assert_eq!(world.exit("a1", 0).settle(), "release", "{policy}");
         assert_eq!(world.status()["phase"], "Succeeded", "{policy}");
     }
+}
+
+#[test]
+fn a_new_image_spares_init_containers_and_starting_sidecars() {
+    let init =
+        |image: &str| json!([{"name": "s", "restartPolicy": "Always", "image": image}, {"name": "i", "image": image}]);
+    let mut world = World::new(json!({"initContainers": init("old"), "containers": [{"name": "a"}]}));
+    assert_eq!(world.settle(), "mount sandbox0 +s0 +i0");
+    world.instance("s0").health.started = false;
+    world.pod["spec"]["initContainers"] = init("new");
+    assert_eq!(world.settle(), "");
+    world.instance("s0").health.started = true;
+    assert_eq!(world.settle(), "-s0 +s1");
+    assert_eq!(world.exit("i0", 0).settle(), "+a0");
+}
+
+#[test]
+fn a_new_image_outweighs_a_failed_probe() {
+    let mut world = World::new(json!({"restartPolicy": "Never", "containers": [{"name": "a"}]}));
+    world.settle();
+    world.instance("a0").health.failed = Some(probe::Kind::Liveness);
+    world.pod["spec"]["containers"][0]["image"] = "new".into();
+    assert_eq!(world.settle(), "-a0 +a1");
+}
+
+#[test]
+fn other_resources_end_a_back_off() {
+    let mut world = World::new(json!({"containers": [{"name": "a", "resources": {"limits": {"memory": "1Mi"}}}]}));
+    world.settle();
+    world.exit("a0", 137).settle();
+    assert_eq!(world.exit("a1", 137).settle(), "");
+    world.pod["spec"]["containers"][0]["resources"]["limits"]["memory"] = "1Gi".into();
+    assert_eq!(world.settle(), "+a2 remove:a0");
+}
+
+#[test]
+fn restarting_all_containers_has_no_grace_and_no_back_off() {
+    let rules = json!([{"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}]);
+    let containers = json!([{"name": "a", "restartPolicy": "Never", "restartPolicyRules": rules}, {"name": "b"}]);
+    let mut world = World::new(json!({"terminationGracePeriodSeconds": 30, "containers": containers}));
+    let restarting = |world: &World| PodStatus::of(&world.status()).conditions().status_of("AllContainersRestarting");
+    world.settle();
+    assert_eq!(restarting(&world), Some(false.into()));
+    assert_eq!(restarting(world.exit("a0", 42)), Some(true.into()));
+    let actions = step(Pod::of(&world.pod), &world.observed, world.now_us).actions;
+    assert!(matches!(actions[..], [Action::Stop { grace_s: 0, .. }]), "{actions:?}");
+    assert_eq!(world.settle(), "-b0 +a1 +b1");
+    assert_eq!(world.exit("a1", 42).settle(), "-b1");
+    assert_eq!(world.status()["containerStatuses"][1]["state"]["waiting"]["reason"], "RestartingAllContainers");
+    world.now_us += SECOND_US;
+    assert_eq!(world.settle(), "+a2 +b2 remove:b0 remove:a0");
+    assert_eq!(restarting(&world), Some(false.into()));
 }
 
 #[test]
