@@ -10,6 +10,7 @@ const POINTERS: &[&str] = &[
     "backoffLimit",
     "completions",
     "defaultMode",
+    "defaultUser",
     "enableServiceLinks",
     "fsGroup",
     "hostUsers",

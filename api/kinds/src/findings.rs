@@ -175,6 +175,11 @@ impl Findings {
         self.push(Reason::NotFound, at, format_args!("Not found: {}", Shown::Text(value)));
     }
 
+    /// `Not found: "x": detail`
+    pub fn not_found_because(&mut self, at: Path<'_>, value: &str, detail: &str) {
+        self.push(Reason::NotFound, at, format_args!("Not found: {}: {detail}", Shown::Text(value)));
+    }
+
     /// `Internal error: detail`
     pub fn internal(&mut self, at: Path<'_>, detail: &str) {
         self.push(Reason::Internal, at, format_args!("Internal error: {detail}"));

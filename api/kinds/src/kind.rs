@@ -137,6 +137,8 @@ pub struct Strategy {
     pub validate_status: fn(new: &Value, old: &Value) -> Causes,
     /// What is dubious about a new object, or about an update, that is accepted. Not asked for the writes of controllers.
     pub warnings: fn(new: &Value, old: Option<&Value>) -> Vec<String>,
+    /// Warnings about those parts of a new object that `prepare_create` rewrites. Asked before it.
+    pub unprepared_warnings: fn(&Value) -> Vec<String>,
     /// Whether an update without `metadata.resourceVersion` is accepted.
     pub unconditional_update: bool,
     /// Whether PUT on a name that does not exist creates it.
@@ -179,6 +181,7 @@ impl Strategy {
         validate_update: |_, _| Causes::new(),
         validate_status: |_, _| Causes::new(),
         warnings: |_, _| Vec::new(),
+        unprepared_warnings: |_| Vec::new(),
         unconditional_update: true,
         create_on_update: false,
         orphans_dependents: false,

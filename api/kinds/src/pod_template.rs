@@ -6,12 +6,11 @@ use api_types::apps::{ReplicaSet, ReplicaSetSpec};
 use api_types::core::{Container, PodSpec, PodTemplateSpec, RestartPolicy};
 use api_types::meta::{LabelSelector, ObjectMeta, PartialObjectMetadata};
 
-use crate::Cell;
 use crate::findings::Findings;
 use crate::selector::Selector;
-use crate::validation::Cursor;
+use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
-use crate::{meta, pod, selector};
+use crate::{Causes, Cell, FeatureGates, Strategy, meta, pod, selector};
 
 /// Fills in what a template leaves out. It has a spec even when nothing is said of it.
 pub(crate) fn default(template: &mut PodTemplateSpec) {
@@ -25,7 +24,9 @@ pub(crate) fn validate(template: Cursor<'_, PodTemplateSpec>, findings: &mut Fin
     meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
     meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
     let spec = template.field(PodTemplateSpec::SPEC);
+    pod::annotations::validate(metadata.field(ObjectMeta::ANNOTATIONS), &spec, findings);
     pod::validate_spec(spec, findings);
+    pod::annotations::validate_profiles(metadata.annotations(), spec, findings);
     let ephemeral = spec.field(PodSpec::EPHEMERAL_CONTAINERS);
     if !ephemeral.is_empty() {
         ephemeral.forbid("ephemeral containers not allowed in pod template", findings);
@@ -35,6 +36,11 @@ pub(crate) fn validate(template: Cursor<'_, PodTemplateSpec>, findings: &mut Fin
 /// Findings about a template whose pods run for ever, on behalf of a workload of this kind.
 pub(crate) fn validate_endless(template: Cursor<'_, PodTemplateSpec>, kind: &str, findings: &mut Findings) {
     validate(template, findings);
+    validate_restarts(template, kind, findings);
+}
+
+/// The pods of a workload of this kind are always restarted, and have no deadline.
+pub(crate) fn validate_restarts(template: Cursor<'_, PodTemplateSpec>, kind: &str, findings: &mut Findings) {
     let spec = template.field(PodTemplateSpec::SPEC);
     let policy = spec.field(PodSpec::RESTART_POLICY);
     findings.one_of(policy.at, policy.text(), &[RestartPolicy::Always.as_str()]);
@@ -44,30 +50,42 @@ pub(crate) fn validate_endless(template: Cursor<'_, PodTemplateSpec>, kind: &str
 }
 
 /// Findings about a selector and the template whose pods it must select. The workload is named as in
-/// `empty selector is invalid for deployment`.
+/// `empty selector is invalid for deployment`. Returns whether the selector can be read: Kubernetes looks at the template only then.
 pub(crate) fn validate_selector(
     wanted: Cursor<'_, LabelSelector>,
     template: Cursor<'_, PodTemplateSpec>,
     workload: &str,
     findings: &mut Findings,
-) {
-    if wanted.require("", findings) {
-        let mut found = Findings::default();
-        selector::validate_label_selector(wanted, &mut found);
-        let unsound = !found.is_empty();
-        findings.extend(found.done());
-        if wanted.match_labels().is_empty() && wanted.match_expressions().is_empty() {
-            wanted.invalid(&format!("empty selector is invalid for {workload}"), findings);
-        }
-        if unsound {
-            return match workload {
-                "daemonset" => {}
-                "statefulset" => wanted.invalid("", findings),
-                _ => wanted.invalid("invalid label selector", findings),
-            };
-        }
+) -> bool {
+    if workload != "daemonset" {
+        wanted.require("", findings);
     }
-    validate_selected(template, &Selector::from_object(wanted.value), findings);
+    if wanted.is_set() && wanted.match_labels().is_empty() && wanted.match_expressions().is_empty() {
+        wanted.invalid(&format!("empty selector is invalid for {workload}"), findings);
+    }
+    let is_readable = validate_readable_selector(wanted, template, findings);
+    match workload {
+        "statefulset" if !is_readable => wanted.invalid("", findings),
+        "deployment" if !is_readable => wanted.invalid("invalid label selector", findings),
+        _ => {}
+    }
+    is_readable
+}
+
+/// Findings about the form of a selector and, if that is valid, about the labels of the template. Returns whether it is.
+pub(crate) fn validate_readable_selector(
+    wanted: Cursor<'_, LabelSelector>,
+    template: Cursor<'_, PodTemplateSpec>,
+    findings: &mut Findings,
+) -> bool {
+    let mut found = Findings::default();
+    selector::validate_label_selector(wanted, &mut found);
+    let is_readable = found.is_empty();
+    findings.extend(found.done());
+    if is_readable {
+        validate_selected(template, &Selector::from_object(wanted.value), findings);
+    }
+    is_readable
 }
 
 /// The selector of a workload must select the pods of its template.
@@ -78,6 +96,29 @@ pub(crate) fn validate_selected(template: Cursor<'_, PodTemplateSpec>, selector:
         labels.invalid("`selector` does not match template `labels`", findings);
     }
 }
+
+/// Drops the disabled fields of a workload that has its template where a ReplicaSet has it.
+pub(crate) fn drop_disabled(new: &mut Value, old: Option<&Value>, gates: &FeatureGates) {
+    let spec = ReplicaSet::of_mut(new).get_mut(ReplicaSet::SPEC);
+    if let Some(template) = spec.and_then(|spec| spec.get_mut(ReplicaSetSpec::TEMPLATE)) {
+        pod::gated::drop_from_template(
+            template,
+            old.map_or(ReplicaSet::absent(), ReplicaSet::of).spec().template(),
+            gates,
+        );
+    }
+}
+
+/// Findings that depend on feature gates, about such a workload.
+pub(crate) fn validate_gated(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
+    let old = old.map_or(ReplicaSet::absent(), ReplicaSet::of).spec().template().spec();
+    findings_at(new, ReplicaSet::SPEC, |spec, findings| {
+        pod::gated::validate(spec.field(ReplicaSetSpec::TEMPLATE).field(PodTemplateSpec::SPEC), old, gates, findings);
+    })
+}
+
+/// A workload that has its template where a ReplicaSet has it.
+pub(crate) const WORKLOAD: Strategy = Strategy { drop_disabled, validate_gated, ..Strategy::SPEC_AND_STATUS };
 
 /// Whether a workload's spec is worth another look: it is new, or has changed.
 pub(crate) fn is_news(new: &Value, old: Option<&Value>) -> bool {

@@ -8,7 +8,7 @@ use api_json::{Map, Value, json};
 use api_kinds::core::service::{assign_families, has_cluster_ip, has_node_ports};
 use api_kinds::equality::same;
 use api_kinds::networking::cidr::Family;
-use api_kinds::{Causes, Kind, meta, registry};
+use api_kinds::{Causes, FeatureGates, Kind, meta, registry};
 
 /// A message without what depends on how Go prints structs, and without differences that are for people only.
 fn plain(message: &str) -> String {
@@ -63,10 +63,12 @@ fn create(kind: &Kind, object: &mut Value) -> Causes {
     }
     object["metadata"]["uid"] = "UID".into();
     (kind.strategy.default)(object);
+    (kind.strategy.drop_disabled)(object, None, &FeatureGates::kube_apiserver());
     (kind.strategy.prepare_create)(object);
     let mut causes = meta::validate(kind, object);
     causes.extend((kind.strategy.validate)(object));
     causes.extend((kind.strategy.validate_create)(object));
+    causes.extend((kind.strategy.validate_gated)(object, None, &FeatureGates::kube_apiserver()));
     causes.extend(families(object, None, &causes));
     causes
 }
@@ -81,6 +83,7 @@ fn update(kind: &Kind, new: &mut Value, old: &Value, subresource: &str) -> Cause
         (kind.strategy.prepare_update)(new, old);
         causes.extend((kind.strategy.validate)(new));
         causes.extend((kind.strategy.validate_update)(new, old));
+        causes.extend((kind.strategy.validate_gated)(new, Some(old), &FeatureGates::kube_apiserver()));
     }
     causes.extend(meta::validate(kind, new));
     causes.extend(meta::validate_update(new, old));

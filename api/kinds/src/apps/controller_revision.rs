@@ -6,7 +6,7 @@ use api_types::apps::ControllerRevision;
 use api_types::meta::ObjectMeta;
 
 use crate::kind::{age, column};
-use crate::validation::{findings_of, immutable_fields};
+use crate::validation::{findings_at, immutable_fields};
 use crate::{Causes, Kind, Strategy};
 
 /// ControllerRevision.
@@ -17,7 +17,10 @@ pub static CONTROLLER_REVISION: Kind = Kind {
     singular: "controllerrevision",
     schema: "io.k8s.api.apps.v1.ControllerRevision",
     strategy: Strategy {
-        validate,
+        validate: |object| {
+            findings_at(object, ControllerRevision::REVISION, |number, findings| number.non_negative(findings))
+        },
+        validate_create,
         validate_update: |new, old| immutable_fields(new, old, &[ControllerRevision::DATA]),
         ..Strategy::PLAIN
     },
@@ -30,15 +33,11 @@ pub static CONTROLLER_REVISION: Kind = Kind {
     ..Kind::BASE
 };
 
-fn validate(object: &Value) -> Causes {
-    findings_of::<ControllerRevision>(object, |revision, findings| {
-        revision.field(ControllerRevision::REVISION).non_negative(findings);
-        let data = revision.field(ControllerRevision::DATA);
-        match data.value {
-            Value::Null => findings.required(data.at, "data is mandatory"),
-            Value::Object(_) => {}
-            _ => findings.required(data.at, "data must be a valid JSON object"),
-        }
+fn validate_create(object: &Value) -> Causes {
+    findings_at(object, ControllerRevision::DATA, |data, findings| match data.value {
+        Value::Null => findings.required(data.at, "data is mandatory"),
+        Value::Object(_) => {}
+        _ => findings.required(data.at, "data must be a valid JSON object"),
     })
 }
 

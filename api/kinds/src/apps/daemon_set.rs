@@ -41,7 +41,8 @@ pub static DAEMON_SET: Kind = Kind {
                 desired_number_scheduled: 0,
                 number_ready: 0,
             }));
-            count_template(set, 1);
+            let generation = template_generation(set).max(1);
+            count_template(set, generation);
         },
         prepare_update,
         validate,
@@ -51,8 +52,15 @@ pub static DAEMON_SET: Kind = Kind {
             })
         },
         validate_status,
-        warnings: pod_template::warnings,
-        ..Strategy::SPEC_AND_STATUS
+        warnings: |new, old| {
+            let generation = |set| template_generation(DaemonSet::of(set));
+            if old.is_some_and(|old| generation(old) == generation(new)) {
+                Vec::new()
+            } else {
+                pod_template::warnings(new, old)
+            }
+        },
+        ..pod_template::WORKLOAD
     },
     columns: &[
         integer("Desired"),
@@ -90,6 +98,10 @@ fn set_defaults(object: &mut Value) {
     spec.set_default(Spec::REVISION_HISTORY_LIMIT, 10);
 }
 
+fn template_generation(set: &DaemonSet) -> i64 {
+    set.metadata().annotations().at(TEMPLATE_GENERATION).parse().unwrap_or(1)
+}
+
 fn count_template(set: &mut DaemonSet, generation: i64) {
     if let Some(metadata) = set.get_mut(DaemonSet::METADATA) {
         metadata.annotations_mut().insert(TEMPLATE_GENERATION, generation.to_string());
@@ -99,10 +111,10 @@ fn count_template(set: &mut DaemonSet, generation: i64) {
 fn prepare_update(new: &mut Value, old: &Value) {
     keep_status(new, old);
     let (set, old) = (DaemonSet::of_mut(new), DaemonSet::of(old));
-    let templates: i64 = old.metadata().annotations().at(TEMPLATE_GENERATION).parse().unwrap_or(1);
+    let templates: i64 = template_generation(old);
     let new_template = !same(set.spec().template().json(), old.spec().template().json());
     let new_spec = new_template || !same(set.spec().json(), old.spec().json());
-    count_template(set, templates + i64::from(new_template));
+    count_template(set, templates.saturating_add(i64::from(new_template)));
     set_generation(new, old.metadata().generation().unwrap_or(0) + i64::from(new_spec));
 }
 

@@ -44,7 +44,7 @@ pub static DEPLOYMENT: Kind = Kind {
         },
         validate_status,
         warnings: pod_template::warnings_with_name,
-        ..Strategy::SPEC_AND_STATUS
+        ..pod_template::WORKLOAD
     },
     columns: &[
         column("Ready"),
@@ -78,8 +78,9 @@ fn validate(object: &Value) -> Causes {
     findings_at(object, Deployment::SPEC, |spec, findings| {
         spec.field(Spec::REPLICAS).non_negative(findings);
         let template = spec.field(Spec::TEMPLATE);
-        pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings);
-        pod_template::validate_endless(template, "ReplicaSet", findings);
+        if pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings) {
+            pod_template::validate_endless(template, "ReplicaSet", findings);
+        }
         validate_strategy(spec.field(Spec::STRATEGY), findings);
         spec.non_negatives(
             &[Spec::MIN_READY_SECONDS, Spec::REVISION_HISTORY_LIMIT, Spec::PROGRESS_DEADLINE_SECONDS],
@@ -124,7 +125,7 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
             Status::COLLISION_COUNT,
         ];
         let below = [Status::UPDATED_REPLICAS, Status::READY_REPLICAS, Status::AVAILABLE_REPLICAS];
-        validate_counts(status, &counts, &below, findings);
+        validate_counts(status, &counts, &below, "readyReplicas", findings);
         let collisions = Deployment::of(old).status().collision_count();
         validate_collisions(status.field(Status::COLLISION_COUNT), collisions, findings);
     })

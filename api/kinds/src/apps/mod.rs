@@ -15,11 +15,12 @@ use crate::kind::{bump_generation, set_generation};
 use crate::names;
 use crate::validation::Cursor;
 
-/// Findings about counts in a status: none negative, none above the replicas.
+/// Findings about counts in a status: none negative, none above the replicas. `ready` is how a finding names the ready ones.
 fn validate_counts<S>(
     status: Cursor<'_, S>,
     counts: &[Field<S, i64>],
     below_replicas: &[Field<S, i64>],
+    ready: &str,
     findings: &mut Findings,
 ) {
     status.non_negatives(counts, findings);
@@ -31,7 +32,7 @@ fn validate_counts<S>(
     }
     let available = common.field(ReplicaSetStatus::AVAILABLE_REPLICAS);
     if available.integer() > common.ready_replicas().unwrap_or(0) {
-        findings.invalid(available.at, available.integer(), "cannot be greater than readyReplicas");
+        findings.invalid(available.at, available.integer(), &format!("cannot be greater than {ready}"));
     }
 }
 
@@ -46,7 +47,8 @@ fn validate_collisions(count: Cursor<'_, i64>, old: Option<i64>, findings: &mut 
 pub(crate) fn number_or_percent(amount: Cursor<'_, IntOrString>, findings: &mut Findings) -> i64 {
     if let Some(text) = amount.as_str() {
         findings.names(amount.at, text, names::percent(text));
-        return text.strip_suffix('%').and_then(|n| n.parse().ok()).unwrap_or(0);
+        let digits = text.strip_suffix('%').filter(|_| names::percent(text).is_empty());
+        return digits.unwrap_or(text).parse().unwrap_or(0);
     }
     let number = amount.as_int().unwrap_or(0);
     if number < 0 {

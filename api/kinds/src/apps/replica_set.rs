@@ -39,7 +39,7 @@ pub static REPLICA_SET: Kind = Kind {
         },
         validate_status,
         warnings: pod_template::warnings_with_name,
-        ..Strategy::SPEC_AND_STATUS
+        ..pod_template::WORKLOAD
     },
     columns: COLUMNS,
     cells,
@@ -70,7 +70,7 @@ pub(crate) fn validate_status(new: &Value, _: &Value) -> Causes {
             Status::TERMINATING_REPLICAS,
         ];
         let below = [Status::FULLY_LABELED_REPLICAS, Status::READY_REPLICAS, Status::AVAILABLE_REPLICAS];
-        validate_counts(status, &counts, &below, findings);
+        validate_counts(status, &counts, &below, "readyReplicas", findings);
     })
 }
 
@@ -78,8 +78,9 @@ fn validate(object: &Value) -> Causes {
     findings_at(object, ReplicaSet::SPEC, |spec, findings| {
         spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
         let template = spec.field(Spec::TEMPLATE);
-        pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings);
-        pod_template::validate_endless(template, "ReplicaSet", findings);
+        if pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings) {
+            pod_template::validate_endless(template, "ReplicaSet", findings);
+        }
     })
 }
 

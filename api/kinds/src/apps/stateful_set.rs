@@ -18,7 +18,7 @@ use crate::kind::{SCALE, age, column, set_generation, status, wide};
 use crate::pod_template::{self, container_cells};
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
-use crate::{Causes, Cell, Kind, Strategy, names, storage};
+use crate::{Causes, Cell, FeatureGates, Gate, Kind, Strategy, names, storage};
 
 /// StatefulSet.
 pub static STATEFUL_SET: Kind = Kind {
@@ -37,10 +37,12 @@ pub static STATEFUL_SET: Kind = Kind {
             StatefulSet::of_mut(object).set_status(typed!(Status { replicas: 0, available_replicas: 0 }));
         },
         validate,
+        validate_create,
+        validate_gated,
         validate_update,
         validate_status,
         warnings,
-        ..Strategy::SPEC_AND_STATUS
+        ..pod_template::WORKLOAD
     },
     columns: &[column("Ready"), column("Age"), wide("Containers"), wide("Images")],
     cells,
@@ -48,11 +50,16 @@ pub static STATEFUL_SET: Kind = Kind {
     ..Kind::BASE
 };
 
+const STRATEGIES: &str = "must be 'RollingUpdate' or 'OnDelete'";
+const ONLY_ROLLING: &str = "only allowed for updateStrategy 'RollingUpdate'";
+
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
     let spec = Cursor::top(new, StatefulSet::SPEC);
     for claim in spec.field(Spec::VOLUME_CLAIM_TEMPLATES).items() {
-        storage::claim::warn_of_claim_spec(Cursor::new(claim.spec().json(), claim.at), &mut warnings);
+        // Kubernetes' paths.
+        let at = if old.is_some() { claim.at.field("Spec") } else { claim.at };
+        storage::claim::warn_of_claim_spec(Cursor::new(claim.spec().json(), at), &mut warnings);
     }
     let limit = spec.field(Spec::REVISION_HISTORY_LIMIT);
     if limit.integer() < 0 {
@@ -84,8 +91,8 @@ fn set_defaults(object: &mut Value) {
     spec.set_default(Spec::REPLICAS, 1);
     spec.set_default(Spec::REVISION_HISTORY_LIMIT, 10);
     for claim in spec.each_mut(Spec::VOLUME_CLAIM_TEMPLATES) {
-        claim.set_default(PersistentVolumeClaim::API_VERSION, "v1");
-        claim.set_default(PersistentVolumeClaim::KIND, "PersistentVolumeClaim");
+        claim.set_api_version("v1");
+        claim.set_kind("PersistentVolumeClaim");
         storage::claim::set_defaults(claim.json_mut());
     }
 }
@@ -101,34 +108,31 @@ fn validate(object: &Value) -> Causes {
         for event in [Retention::WHEN_DELETED, Retention::WHEN_SCALED] {
             retention.field(event).supported(&["Retain", "Delete"], findings);
         }
+        spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
+        spec.field(Spec::ORDINALS).field(StatefulSetOrdinals::START).non_negative(findings);
+        let template = spec.field(Spec::TEMPLATE);
+        if pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "statefulset", findings) {
+            pod_template::validate(Cursor::new(with_claims(&spec).json(), template.at), findings);
+        }
+        pod_template::validate_restarts(template, "StatefulSet", findings);
+    })
+}
+
+/// Findings about fields that cannot change later.
+fn validate_create(object: &Value) -> Causes {
+    findings_at(object, StatefulSet::SPEC, |spec, findings| {
         for claim in spec.field(Spec::VOLUME_CLAIM_TEMPLATES).items() {
             storage::claim::validate_claim_spec(claim.field(PersistentVolumeClaim::SPEC), findings);
         }
-        spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
-        spec.field(Spec::ORDINALS).field(StatefulSetOrdinals::START).non_negative(findings);
         spec.field(Spec::SERVICE_NAME).optional_name(names::dns1123_label, findings);
-        pod_template::validate_selector(
-            spec.field(Spec::SELECTOR),
-            spec.field(Spec::TEMPLATE),
-            "statefulset",
-            findings,
-        );
-        let template = with_claims(&spec);
-        pod_template::validate_endless(
-            Cursor::new(template.json(), spec.at.child(Spec::TEMPLATE)),
-            "StatefulSet",
-            findings,
-        );
     })
 }
 
 fn validate_strategy(strategy: Cursor<'_, StatefulSetUpdateStrategy>, findings: &mut Findings) {
     let update = strategy.field(StatefulSetUpdateStrategy::ROLLING_UPDATE);
     match strategy.type_() {
-        Some(StrategyType::OnDelete) if update.is_set() => {
-            update.invalid("only allowed for updateStrategy 'RollingUpdate'", findings)
-        }
-        Some(StrategyType::OnDelete) => {}
+        Some(StrategyType::OnDelete) if update.is_set() => update.invalid(ONLY_ROLLING, findings),
+        Some(StrategyType::OnDelete | StrategyType::Recreate) => {}
         Some(StrategyType::RollingUpdate) => {
             update.field(RollingUpdate::PARTITION).non_negative(findings);
             if let Some(most) = update.find(RollingUpdate::MAX_UNAVAILABLE) {
@@ -139,8 +143,24 @@ fn validate_strategy(strategy: Cursor<'_, StatefulSetUpdateStrategy>, findings: 
             }
         }
         None if strategy.field(StatefulSetUpdateStrategy::TYPE).is_blank() => findings.required(strategy.at, ""),
-        Some(StrategyType::Recreate) | None => strategy.invalid("must be 'RollingUpdate' or 'OnDelete'", findings),
+        None => strategy.invalid(STRATEGIES, findings),
     }
+}
+
+fn validate_gated(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
+    let recreates = |set: &Value| StatefulSet::of(set).spec().update_strategy().type_() == Some(StrategyType::Recreate);
+    findings_at(new, StatefulSet::SPEC, |spec, findings| {
+        findings.extend(pod_template::validate_gated(new, old, gates));
+        if !recreates(new) {
+            return;
+        }
+        let strategy = spec.field(Spec::UPDATE_STRATEGY);
+        if !gates.enabled(Gate::StatefulSetRecreateStrategy) && !old.is_some_and(recreates) {
+            strategy.invalid(STRATEGIES, findings);
+        } else if let Some(update) = strategy.find(StatefulSetUpdateStrategy::ROLLING_UPDATE) {
+            update.invalid(ONLY_ROLLING, findings);
+        }
+    })
 }
 
 /// The template as its pods will have it: with a volume for each claim.
@@ -152,10 +172,9 @@ fn with_claims(spec: &Spec) -> PodTemplateSpec {
     if spec.volume_claim_templates().is_empty() {
         return template;
     }
-    let names = spec.volume_claim_templates().iter().map(|claim| claim.metadata().name());
-    let volume = |name: &str| typed!(Volume { name, persistent_volume_claim: { claim_name: name } });
-    let mut volumes: ListOf<Volume> = names.clone().map(volume).collect();
-    let claimed: BTreeSet<&str> = names.collect();
+    let claimed: BTreeSet<&str> = spec.volume_claim_templates().iter().map(|claim| claim.metadata().name()).collect();
+    let volume = |name: &&str| typed!(Volume { name, persistent_volume_claim: { claim_name: name } });
+    let mut volumes: ListOf<Volume> = claimed.iter().map(volume).collect();
     volumes.extend(pod.volumes().iter().filter(|volume| !claimed.contains(volume.name())));
     *pod.volumes_mut() = volumes;
     template
@@ -184,7 +203,7 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
         ];
         let below =
             [Status::READY_REPLICAS, Status::CURRENT_REPLICAS, Status::UPDATED_REPLICAS, Status::AVAILABLE_REPLICAS];
-        validate_counts(status, &counts, &below, findings);
+        validate_counts(status, &counts, &below, "status.readyReplicas", findings);
         let collisions = StatefulSet::of(old).status().collision_count();
         validate_collisions(status.field(Status::COLLISION_COUNT), collisions, findings);
     })
@@ -236,7 +255,8 @@ mod tests {
             let mut object = database();
             change(&mut object["spec"]);
             set_defaults(&mut object);
-            let found: Vec<String> = validate(&object).iter().map(ToString::to_string).collect();
+            let found: Vec<String> =
+                [validate(&object), validate_create(&object)].concat().iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
         check(

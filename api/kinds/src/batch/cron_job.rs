@@ -2,7 +2,8 @@
 
 use api_json::Value;
 use api_types::View;
-use api_types::batch::{CompletionMode, ConcurrencyPolicy, CronJob, CronJobSpec, JobSpec, JobTemplateSpec};
+use api_types::batch::{ConcurrencyPolicy, CronJob, CronJobSpec, JobSpec, JobTemplateSpec};
+use api_types::core::PodTemplateSpec;
 
 use super::job;
 use super::schedule::Schedule;
@@ -14,7 +15,7 @@ use crate::pod_template::{self, container_cells};
 use crate::time::{self, Zone};
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
-use crate::{Causes, Cell, Kind, Strategy};
+use crate::{Causes, Cell, Kind, Strategy, pod};
 
 /// CronJob.
 pub static CRON_JOB: Kind = Kind {
@@ -26,7 +27,30 @@ pub static CRON_JOB: Kind = Kind {
     categories: &["all"],
     schema: "io.k8s.api.batch.v1.CronJob",
     subresources: &[status("CronJob")],
-    strategy: Strategy { default: set_defaults, validate, warnings, ..Strategy::SPEC_AND_STATUS },
+    strategy: Strategy {
+        default: set_defaults,
+        drop_disabled: |new, old, gates| {
+            if let Some(spec) = CronJob::of_mut(new).get_mut(CronJob::SPEC) {
+                job::drop_disabled(spec.job_template_mut().spec_mut(), job_spec(old), gates);
+            }
+        },
+        validate_gated: |new, old, gates| {
+            findings_at(new, CronJob::SPEC, |spec, findings| {
+                let job = spec.field(CronJobSpec::JOB_TEMPLATE);
+                let job = job.field(JobTemplateSpec::SPEC);
+                let template = job.field(JobSpec::TEMPLATE);
+                pod::gated::validate(
+                    template.field(PodTemplateSpec::SPEC),
+                    job_spec(old).template().spec(),
+                    gates,
+                    findings,
+                );
+            })
+        },
+        validate,
+        warnings,
+        ..Strategy::SPEC_AND_STATUS
+    },
     columns: &[
         column("Schedule"),
         column("Timezone"),
@@ -43,6 +67,11 @@ pub static CRON_JOB: Kind = Kind {
 };
 
 const NAME_BYTES_MAX: usize = 52;
+
+/// The spec of the Jobs of a CronJob, if there is one.
+fn job_spec(cron_job: Option<&Value>) -> &JobSpec {
+    cron_job.map_or(CronJob::absent(), CronJob::of).spec().job_template().spec()
+}
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
@@ -66,9 +95,7 @@ fn set_defaults(object: &mut Value) {
     spec.set_default(CronJobSpec::SUSPEND, false);
     spec.set_default(CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, 3);
     spec.set_default(CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, 1);
-    if let Some(spec) = spec.get_mut(CronJobSpec::JOB_TEMPLATE).and_then(|job| job.get_mut(JobTemplateSpec::SPEC)) {
-        job::default_parts(spec);
-    }
+    job::default_parts(spec.job_template_mut().spec_mut());
 }
 
 fn validate(object: &Value) -> Causes {
@@ -102,13 +129,7 @@ fn validate(object: &Value) -> Causes {
 }
 
 fn validate_job(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
-    // Defaults of the Jobs to come are theirs, not the CronJob's.
-    let mut defaulted = spec.read().clone();
-    if spec.is_set() {
-        defaulted.default_text(JobSpec::COMPLETION_MODE, CompletionMode::NonIndexed);
-        defaulted.default_text(JobSpec::POD_REPLACEMENT_POLICY, job::default_replacement_policy(&spec));
-    }
-    job::validate_spec(Cursor::new(defaulted.json(), spec.at), findings);
+    job::validate_spec(spec, findings);
     if let Some(selector) = spec.find(JobSpec::SELECTOR) {
         selector.invalid("`selector` will be auto-generated", findings);
     }

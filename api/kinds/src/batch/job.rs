@@ -7,9 +7,9 @@ use api_types::batch::{
 };
 use api_types::core::{Affinity, Container, PodSpec, PodTemplateSpec, RestartPolicy};
 use api_types::meta::ObjectMeta;
-use api_types::{Enum, MapOf, View};
+use api_types::{Enum, Field, MapOf, View};
 
-use super::{job_policy, job_status};
+use super::{job_policy, job_scheduling, job_status};
 use crate::defaults::Defaults;
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, status, wide};
@@ -18,7 +18,7 @@ use crate::pod_template::{self, wide_cells};
 use crate::selector::{self, Selector};
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
-use crate::{Causes, Cell, Kind, Strategy, names, pod, time};
+use crate::{Causes, Cell, FeatureGates, Gate, Kind, Strategy, names, pod, time};
 
 /// Job.
 pub static JOB: Kind = Kind {
@@ -31,6 +31,11 @@ pub static JOB: Kind = Kind {
     subresources: &[status("Job")],
     strategy: Strategy {
         default: set_defaults,
+        drop_disabled: |new, old, gates| {
+            if let Some(spec) = Job::of_mut(new).get_mut(Job::SPEC) {
+                drop_disabled(spec, old.map_or(Job::absent(), Job::of).spec(), gates);
+            }
+        },
         prepare_create,
         validate,
         validate_update,
@@ -47,7 +52,7 @@ pub static JOB: Kind = Kind {
             warnings.done()
         },
         orphans_dependents: true,
-        ..Strategy::SPEC_AND_STATUS
+        ..pod_template::WORKLOAD
     },
     columns: &[
         column("Status"),
@@ -88,6 +93,14 @@ pub(super) fn warn_of_spec(spec: Cursor<'_, JobSpec>, warnings: &mut Warnings) {
 
 pub(super) fn is_indexed(spec: &JobSpec) -> bool {
     spec.completion_mode() == Some(CompletionMode::Indexed)
+}
+
+/// Drops the disabled fields of a Job's spec, or of a CronJob's template. `old` is absent for a new object.
+pub(super) fn drop_disabled(spec: &mut JobSpec, old: &JobSpec, gates: &FeatureGates) {
+    if !gates.enabled(Gate::WorkloadWithJob) && !old.has(JobSpec::SCHEDULING) {
+        spec.remove(JobSpec::SCHEDULING);
+    }
+    pod::gated::drop_from_template(spec.template_mut(), old.template(), gates);
 }
 
 /// Sets the defaults of a Job.
@@ -148,7 +161,7 @@ fn default_spec(spec: &mut JobSpec) {
     spec.set_default(JobSpec::MANUAL_SELECTOR, false);
 }
 
-pub(super) fn default_replacement_policy(spec: &JobSpec) -> PodReplacementPolicy {
+fn default_replacement_policy(spec: &JobSpec) -> PodReplacementPolicy {
     if spec.has(JobSpec::POD_FAILURE_POLICY) {
         PodReplacementPolicy::Failed
     } else {
@@ -176,14 +189,8 @@ fn validate(object: &Value) -> Causes {
     findings_at(object, Job::SPEC, |spec, findings| {
         validate_spec(spec, findings);
         let wanted = spec.field(JobSpec::SELECTOR);
-        if !wanted.require("", findings) {
-            return;
-        }
-        selector::validate_label_selector(wanted, findings);
-        let labels = spec.template().metadata().labels().json();
-        if !Selector::from_object(wanted.value).matches_json(labels) {
-            findings.invalid(POD_LABELS, labels, "`selector` does not match template `labels`");
-        }
+        wanted.require("", findings);
+        pod_template::validate_readable_selector(wanted, spec.field(JobSpec::TEMPLATE), findings);
         if let Some(completions @ 1..) = spec.completions().filter(|_| is_indexed(&spec)) {
             let name = Job::of(object).metadata().name();
             let host = format!("{name}-{}", completions - 1);
@@ -214,7 +221,9 @@ fn validate_create(object: &Value) -> Causes {
             }
         }
         let generated = |key: &str| expected.iter().find(|(label, _)| *label == key).map(|(_, value)| *value);
-        if !Selector::from_object(wanted.value).matches(generated) {
+        let mut malformed = Findings::default();
+        selector::validate_label_selector(wanted, &mut malformed);
+        if malformed.is_empty() && !Selector::from_object(wanted.value).matches(generated) {
             wanted.invalid("`selector` not auto-generated", findings);
         }
     })
@@ -235,19 +244,18 @@ pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) 
     if spec.has(JobSpec::MAX_FAILED_INDEXES) {
         spec.field(JobSpec::BACKOFF_LIMIT_PER_INDEX).require("when maxFailedIndexes is specified", findings);
     }
-    spec.field(JobSpec::COMPLETION_MODE).supported(&["NonIndexed", "Indexed"], findings);
+    spec.field(JobSpec::COMPLETION_MODE).one_of(&["NonIndexed", "Indexed"], findings);
     if let Some(manager) = spec.find(JobSpec::MANAGED_BY) {
         managed_by(manager, findings);
     }
     if is_indexed(&spec) {
         indexed(spec, findings);
     } else {
-        let of_indexes = [
-            JobSpec::BACKOFF_LIMIT_PER_INDEX.untyped(),
-            JobSpec::MAX_FAILED_INDEXES.untyped(),
-            JobSpec::SUCCESS_POLICY.untyped(),
-        ];
-        for field in of_indexes.into_iter().filter_map(|name| spec.find(name)) {
+        let limits = [JobSpec::BACKOFF_LIMIT_PER_INDEX, JobSpec::MAX_FAILED_INDEXES];
+        let is_known = spec.completion_mode().is_some() || !spec.has(JobSpec::COMPLETION_MODE);
+        let of_indexes =
+            limits.into_iter().filter(|_| is_known).map(Field::untyped).chain([JobSpec::SUCCESS_POLICY.untyped()]);
+        for field in of_indexes.filter_map(|name| spec.find(name)) {
             field.invalid("requires indexed completion mode", findings);
         }
     }
@@ -259,7 +267,8 @@ pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) 
     }
     let has_failure_policy = spec.has(JobSpec::POD_FAILURE_POLICY);
     let supported = if has_failure_policy { &["Failed"] } else { PodReplacementPolicy::NAMES };
-    spec.field(JobSpec::POD_REPLACEMENT_POLICY).supported(supported, findings);
+    spec.field(JobSpec::POD_REPLACEMENT_POLICY).one_of(supported, findings);
+    job_scheduling::validate(spec, findings);
     let template = spec.field(JobSpec::TEMPLATE);
     pod_template::validate(template, findings);
     restart_policy(template.field(PodTemplateSpec::SPEC).field(PodSpec::RESTART_POLICY), has_failure_policy, findings);
@@ -322,7 +331,7 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             let completions = spec.field(JobSpec::COMPLETIONS);
             if !is_indexed(&spec) {
                 completions.invalid(IMMUTABLE, findings);
-            } else if spec.completions() != spec.parallelism() {
+            } else if completions.is_set() && spec.completions() != spec.parallelism() {
                 completions.invalid("can only be modified in tandem with spec.parallelism", findings);
             }
         }
@@ -339,6 +348,7 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
         spec.immutable(JobSpec::BACKOFF_LIMIT_PER_INDEX, old, findings);
         spec.immutable(JobSpec::MANAGED_BY, old, findings);
         spec.immutable(JobSpec::SUCCESS_POLICY, old, findings);
+        job_scheduling::validate_update(spec, old, findings);
     })
 }
 

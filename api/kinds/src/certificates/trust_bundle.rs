@@ -55,7 +55,7 @@ fn validate(bundle: &Value) -> Causes {
 }
 
 /// The name of a bundle begins with that of its signer.
-fn name_faults(name: &str, signer: &str) -> Vec<String> {
+pub(crate) fn name_faults(name: &str, signer: &str) -> Vec<String> {
     if signer.is_empty() && name.contains(':') {
         return vec!["ClusterTrustBundle without signer name must not have \":\" in its name".to_owned()];
     }

@@ -1,10 +1,10 @@
 //! PodTemplate.
 
 use api_types::View;
-use api_types::core::PodTemplate;
+use api_types::core::{PodTemplate, PodTemplateSpec};
 
 use crate::kind::column;
-use crate::validation::{Cursor, findings_of};
+use crate::validation::{Cursor, findings_at, findings_of};
 use crate::warnings::Warnings;
 use crate::{Kind, Strategy};
 use crate::{pod, pod_template, selector, strategy};
@@ -17,6 +17,16 @@ pub static POD_TEMPLATE: Kind = Kind {
     schema: "io.k8s.api.core.v1.PodTemplate",
     strategy: Strategy {
         default: |object| pod_template::default(PodTemplate::of_mut(object).template_mut()),
+        drop_disabled: |new, old, gates| {
+            let old = old.map_or(PodTemplate::absent(), PodTemplate::of).template();
+            pod::gated::drop_from_template(PodTemplate::of_mut(new).template_mut(), old, gates);
+        },
+        validate_gated: |new, old, gates| {
+            let old = old.map_or(PodTemplate::absent(), PodTemplate::of).template().spec();
+            findings_at(new, PodTemplate::TEMPLATE, |template, findings| {
+                pod::gated::validate(template.field(PodTemplateSpec::SPEC), old, gates, findings);
+            })
+        },
         prepare_update: |new, old| strategy::bump_generation_by(PodTemplate::TEMPLATE, new, old),
         validate: |object| {
             findings_of::<PodTemplate>(object, |object, findings| {

@@ -30,7 +30,7 @@ pub static REPLICATION_CONTROLLER: Kind = Kind {
         validate_status: replica_set::validate_status,
         warnings: pod_template::warnings_with_name,
         orphans_dependents: true,
-        ..Strategy::SPEC_AND_STATUS
+        ..pod_template::WORKLOAD
     },
     columns: replica_set::COLUMNS,
     cells,

@@ -15,6 +15,23 @@ const ON_IN_TRIREME: &[Gate] = &[
 
 /// The gates that the API asks for, one a line and in alphabetical order. A master warns when any other is changed.
 const EFFECTIVE: &[Gate] = &[
+    // Fields of pods, workloads and volumes.
+    Gate::AtomicWriteVolumeUserFields,
+    Gate::CSIVolumeHealth,
+    Gate::ContainerStopSignals,
+    Gate::CrossNamespaceVolumeDataSource,
+    Gate::DRANodeAllocatableResources,
+    Gate::EmptyDirVolumeMode,
+    Gate::EvictionRequestAPI,
+    Gate::GRPCContainerProbeTLS,
+    Gate::H2CContainerProbe,
+    Gate::ImageVolumeWithDigest,
+    Gate::MutablePVNodeAffinity,
+    Gate::StatefulSetRecreateStrategy,
+    Gate::TaintTolerationComparisonOperators,
+    Gate::UserNamespacesHostNetworkSupport,
+    Gate::VolumeBindMountOptions,
+    Gate::WorkloadWithJob,
     // Kinds.
     Gate::ClusterTrustBundle,
     Gate::GenericWorkload,

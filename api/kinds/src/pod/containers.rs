@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use api_json::Value;
 use api_types::core::{
     Container, ContainerPort, ContainerResizePolicy, ContainerRestartRule, ContainerRestartRuleOnExitCodes,
-    EphemeralContainer, PodSpec, RestartPolicy, VolumeMount,
+    EphemeralContainer, PodOS, PodSpec, RestartPolicy, VolumeMount,
 };
 use api_types::{Field, ListOf, View};
 
 use super::field_formats::port_number;
 use super::requests::is_sidecar;
-use super::volumes::Volumes;
-use super::{env, mounts, probes, resources, security};
+use super::volumes::{Volumes, mounts};
+use super::{env, probes, resources, security};
 use crate::findings::Findings;
 use crate::names;
 use crate::validation::Cursor;
@@ -25,6 +25,9 @@ const EXIT_CODES_MAX: usize = 255;
 /// What the validation of a container needs to know about its pod.
 pub(super) struct PodScope<'a> {
     pub(super) volumes: Volumes<'a>,
+    /// The names of its resource claims.
+    pub(super) claims: BTreeSet<&'a str>,
+    pub(super) os: &'a PodOS,
     pub(super) grace_s: Option<i64>,
     pub(super) host_users: bool,
     pub(super) restart_policy: Option<RestartPolicy>,
@@ -49,7 +52,8 @@ pub(super) fn validate(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, findings: 
         common(container, pod, findings);
         restarts(container, findings);
         unique_name(container, &mut names, findings);
-        host_ports(container, &mut BTreeSet::new(), findings);
+        // Kubernetes checks each as a list of one.
+        host_ports(container.shown_at(init.at.index(0)), &mut BTreeSet::new(), findings);
         if is_sidecar(&container) {
             hooks_and_probes(container, pod, findings);
         } else {
@@ -57,6 +61,12 @@ pub(super) fn validate(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, findings: 
             container.field(Container::LIFECYCLE).forbid(message, findings);
             for probe in probes::PROBES {
                 container.field(probe).forbid(message, findings);
+            }
+            for policy in container.field(Container::RESIZE_POLICY).items() {
+                let restart = policy.field(ContainerResizePolicy::RESTART_POLICY);
+                if restart.text() == "RestartContainer" {
+                    restart.invalid("must not be set to 'RestartContainer' for non-sidecar initContainers", findings);
+                }
             }
         }
     }
@@ -83,6 +93,7 @@ pub(super) fn validate_ephemeral(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, 
     let mut names = others.clone();
     for container in list.items() {
         common(container.cast(), pod, findings);
+        trimmed_image(container.cast(), findings);
         unique_name(container.cast(), &mut names, findings);
         let target = container.field(EphemeralContainer::TARGET_CONTAINER_NAME);
         if !target.is_blank() && !others.contains(target.text()) {
@@ -98,6 +109,14 @@ pub(super) fn validate_ephemeral(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, 
                 }
             }
         }
+    }
+}
+
+/// The image of a pod's container has no spaces around it. That of a template may: a controller may replace it.
+pub(super) fn trimmed_image(container: Cursor<'_, Container>, findings: &mut Findings) {
+    let image = container.field(Container::IMAGE);
+    if image.text().trim() != image.text() {
+        image.invalid("must not have leading or trailing whitespace", findings);
     }
 }
 
@@ -128,6 +147,7 @@ fn common(container: Cursor<'_, Container>, pod: &PodScope<'_>, findings: &mut F
     mounts::validate(container, &pod.volumes, findings);
     container.field(Container::IMAGE_PULL_POLICY).required_known(findings);
     resources::validate(container.field(Container::RESOURCES), findings);
+    resources::used_claims(container.field(Container::RESOURCES), &pod.claims, findings);
     resize_policy(container.field(Container::RESIZE_POLICY), pod, findings);
     if let Some(context) = container.find(Container::SECURITY_CONTEXT) {
         security::container(context, pod.host_users, findings);
@@ -171,7 +191,7 @@ fn host_ports(container: Cursor<'_, Container>, taken: &mut BTreeSet<String>, fi
 }
 
 fn hooks_and_probes(container: Cursor<'_, Container>, pod: &PodScope<'_>, findings: &mut Findings) {
-    probes::lifecycle(container.field(Container::LIFECYCLE), pod.grace_s, findings);
+    probes::lifecycle(container.field(Container::LIFECYCLE), pod.grace_s, pod.os, findings);
     probes::validate(container, findings);
 }
 
@@ -179,7 +199,7 @@ fn hooks_and_probes(container: Cursor<'_, Container>, pod: &PodScope<'_>, findin
 fn restarts(container: Cursor<'_, Container>, findings: &mut Findings) {
     let (policy, rules) =
         (container.field(Container::RESTART_POLICY), container.field(Container::RESTART_POLICY_RULES));
-    if !policy.is_blank() {
+    if policy.is_set() {
         policy.one_of(RESTART_POLICIES, findings);
     } else if !rules.is_empty() {
         findings.required(policy.at, "must specify restartPolicy when restart rules are used");

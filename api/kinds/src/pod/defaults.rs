@@ -2,18 +2,17 @@
 
 use api_json::Value;
 use api_types::core::{
-    AzureDataDiskCachingMode, AzureDataDiskKind, AzureDiskVolumeSource, ConfigMapVolumeSource, Container,
-    ContainerPort, DNSPolicy, DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource,
-    EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource, FileKeySelector, GRPCAction, HTTPGetAction,
-    HostPathType, HostPathVolumeSource, ISCSIVolumeSource, ImageVolumeSource, Lifecycle, LifecycleHandler,
-    ObjectFieldSelector, PersistentVolumeClaimTemplate, Pod, PodCertificateProjection, PodIP, PodSpec, PodStatus,
-    Probe, ProjectedVolumeSource, Protocol, PullPolicy, RBDVolumeSource, ResourceFieldSelector, ResourceRequirements,
-    RestartPolicy, ScaleIOVolumeSource, SecretVolumeSource, ServiceAccountTokenProjection, TerminationMessagePolicy,
-    URIScheme, Volume, VolumeProjection,
+    ConfigMapVolumeSource, Container, ContainerPort, ContainerStatus, DNSPolicy, DownwardAPIProjection,
+    DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource,
+    FileKeySelector, GRPCAction, HTTPGetAction, ImageVolumeSource, Lifecycle, LifecycleHandler, ObjectFieldSelector,
+    PersistentVolumeClaimTemplate, Pod, PodCertificateProjection, PodIP, PodSpec, PodStatus, Probe,
+    ProjectedVolumeSource, Protocol, ResourceFieldSelector, ResourceRequirements, RestartPolicy, SecretVolumeSource,
+    ServiceAccountTokenProjection, TerminationMessagePolicy, URIScheme, Volume, VolumeProjection,
 };
 use api_types::{MapOf, View, fill, typed};
 
-use super::field_formats::CONTAINER_LISTS;
+use super::field_formats::{CONTAINER_LISTS, STATUS_LISTS};
+use super::image::pull_policy;
 use super::probes::PROBES;
 use crate::defaults::Defaults;
 use crate::defaults::{canonicalize, canonicalize_list, default_amounts};
@@ -45,6 +44,7 @@ pub(super) fn pod(pod: &mut Value) {
     }
     if let Some(status) = pod.get_mut(Pod::STATUS) {
         pod_ips(status);
+        canonicalize_status(status);
     }
 }
 
@@ -113,13 +113,6 @@ fn use_host_port(port: &mut ContainerPort) {
     }
 }
 
-/// `Always` for an image with the tag `latest`, or none.
-fn pull_policy(image: &str) -> PullPolicy {
-    let last = image.rsplit('/').next().unwrap_or_default();
-    let latest = !image.contains('@') && last.split_once(':').is_none_or(|(_, tag)| tag == "latest");
-    if latest { PullPolicy::Always } else { PullPolicy::IfNotPresent }
-}
-
 fn probe(probe: &mut Probe) {
     probe.default_number(Probe::TIMEOUT_SECONDS, 1);
     probe.default_number(Probe::PERIOD_SECONDS, 10);
@@ -175,9 +168,6 @@ fn volume(volume: &mut Volume) {
         projected.set_default(ProjectedVolumeSource::DEFAULT_MODE, FILE_MODE);
         projected.each_mut(ProjectedVolumeSource::SOURCES).for_each(projection);
     }
-    if let Some(path) = volume.get_mut(Volume::HOST_PATH) {
-        path.set_default(HostPathVolumeSource::TYPE, HostPathType::Unset);
-    }
     if let Some(directory) = volume.get_mut(Volume::EMPTY_DIR) {
         canonicalize(directory.get_mut(EmptyDirVolumeSource::SIZE_LIMIT));
     }
@@ -190,7 +180,7 @@ fn volume(volume: &mut Volume) {
     {
         crate::storage::claim::default_claim_spec(spec);
     }
-    old_sources(volume);
+    crate::storage::sources::set_defaults(volume);
 }
 
 fn projection(source: &mut VolumeProjection) {
@@ -205,25 +195,14 @@ fn projection(source: &mut VolumeProjection) {
     }
 }
 
-/// Volumes that few clusters have still have their defaults.
-fn old_sources(volume: &mut Volume) {
-    if let Some(iscsi) = volume.get_mut(Volume::ISCSI) {
-        iscsi.default_text(ISCSIVolumeSource::ISCSI_INTERFACE, "default");
-    }
-    if let Some(rbd) = volume.get_mut(Volume::RBD) {
-        rbd.default_text(RBDVolumeSource::POOL, "rbd");
-        rbd.default_text(RBDVolumeSource::USER, "admin");
-        rbd.default_text(RBDVolumeSource::KEYRING, "/etc/ceph/keyring");
-    }
-    if let Some(disk) = volume.get_mut(Volume::AZURE_DISK) {
-        disk.set_default(AzureDiskVolumeSource::CACHING_MODE, AzureDataDiskCachingMode::ReadWrite);
-        disk.set_default(AzureDiskVolumeSource::KIND, AzureDataDiskKind::Shared);
-        disk.set_default(AzureDiskVolumeSource::FS_TYPE, "ext4");
-        disk.set_default(AzureDiskVolumeSource::READ_ONLY, false);
-    }
-    if let Some(scale_io) = volume.get_mut(Volume::SCALE_IO) {
-        scale_io.default_text(ScaleIOVolumeSource::STORAGE_MODE, "ThinProvisioned");
-        scale_io.default_text(ScaleIOVolumeSource::FS_TYPE, "xfs");
+fn canonicalize_status(status: &mut PodStatus) {
+    canonicalize_list(status.get_mut(PodStatus::ALLOCATED_RESOURCES));
+    status.get_mut(PodStatus::RESOURCES).into_iter().for_each(canonicalize_resources);
+    for list in STATUS_LISTS {
+        for container in status.each_mut(list) {
+            canonicalize_list(container.get_mut(ContainerStatus::ALLOCATED_RESOURCES));
+            container.get_mut(ContainerStatus::RESOURCES).into_iter().for_each(canonicalize_resources);
+        }
     }
 }
 
@@ -241,17 +220,6 @@ mod tests {
     use api_json::json;
 
     use super::*;
-
-    #[test]
-    fn an_image_without_a_tag_is_pulled_always() {
-        let check = |image: &str, expected: &str| assert_eq!(pull_policy(image).as_str(), expected, "{image}");
-        check("nginx", "Always");
-        check("nginx:latest", "Always");
-        check("nginx:1.29", "IfNotPresent");
-        check("r:5000/nginx", "Always");
-        check("a/b@sha256:0", "IfNotPresent");
-        check("a/b:latest@sha256:0", "IfNotPresent");
-    }
 
     #[test]
     fn a_small_pod_gets_kubernetes_defaults_once() {

@@ -6,10 +6,10 @@ use api_types::core::{
 };
 use api_types::{Amount, ListOf};
 
-use super::field_formats::forbid_backsteps;
 use crate::findings::Findings;
 use crate::names;
 use crate::validation::Cursor;
+use crate::validation::paths::forbid_backsteps;
 
 const ENV_FIELDS: &[&str] = &[
     "metadata.name",
@@ -107,7 +107,12 @@ pub(super) fn field_ref(reference: Cursor<'_, ObjectFieldSelector>, supported: &
     if !reference.field(ObjectFieldSelector::API_VERSION).require("", findings) || !selected.require("", findings) {
         return;
     }
-    let path = selected.text();
+    if reference.api_version() != "v1" {
+        let message = format!("error converting fieldPath: unsupported pod version: {}", reference.api_version());
+        return selected.invalid(&message, findings);
+    }
+    // The name of this field before version 1.
+    let path = if selected.text() == "spec.host" { "spec.nodeName" } else { selected.text() };
     if let Some((field, key)) = path.strip_suffix("']").and_then(|p| p.split_once("['")) {
         let key = if field == "metadata.annotations" { key.to_lowercase() } else { key.to_owned() };
         match field {

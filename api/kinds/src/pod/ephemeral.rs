@@ -5,6 +5,8 @@ use api_json::Value;
 use api_types::View;
 use api_types::core::{EphemeralContainer, Pod, PodSpec};
 
+use super::annotations::MIRROR;
+use super::spec::CONTAINERS_MAX;
 use crate::Causes;
 use crate::equality::same;
 use crate::kind::bump_generation;
@@ -32,25 +34,12 @@ pub fn prepare(new: &mut Value, old: &Value) {
     bump_generation(new, old);
 }
 
-/// Containers of each sort in a pod: a hundred times what pods have. Scheduler, quota and node look each one up in the status.
-const CONTAINERS_MAX: usize = 1000;
-
-/// A pod begins without, and with a bounded number of the others. A stored pod may have more.
-pub(super) fn validate_create(pod: &Value) -> Causes {
-    findings_of::<Pod>(pod, |pod, findings| {
-        let spec = pod.field(Pod::SPEC);
-        let ephemeral = spec.field(PodSpec::EPHEMERAL_CONTAINERS);
-        if !ephemeral.is_empty() {
-            ephemeral.forbid("cannot be set on create", findings);
-        }
-        spec.field(PodSpec::INIT_CONTAINERS).max_items(CONTAINERS_MAX, findings);
-        spec.field(PodSpec::CONTAINERS).max_items(CONTAINERS_MAX, findings);
-    })
-}
-
 /// Findings about an update: those that are there stay.
 pub fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_of::<Pod>(new, |pod, findings| {
+        if Pod::of(old).metadata().annotations().contains_key(MIRROR) {
+            return findings.forbidden(pod.at, "static pods do not support ephemeral containers");
+        }
         let spec = pod.field(Pod::SPEC);
         let (list, old) = (spec.field(PodSpec::EPHEMERAL_CONTAINERS), Pod::of(old).spec().ephemeral_containers());
         if list.len() > old.len() {

@@ -1,5 +1,6 @@
 //! Pod, and what everything with a pod template shares with it.
 
+pub(crate) mod annotations;
 pub mod binding;
 mod containers;
 mod defaults;
@@ -7,7 +8,8 @@ mod dns;
 mod env;
 pub mod ephemeral;
 mod field_formats;
-mod mounts;
+pub(crate) mod gated;
+mod image;
 mod overlaps;
 mod printing;
 mod probes;
@@ -26,7 +28,6 @@ mod warnings;
 
 use api_json::Value;
 use api_types::core::{Pod, PodCondition, PodPhase, PodSpec, PodStatus};
-use api_types::meta::ObjectMeta;
 use api_types::{AnyCondition, ConditionStatus, View, fill, typed};
 
 pub(crate) use defaults::pod_spec as default_spec;
@@ -40,9 +41,8 @@ pub(crate) use scheduling::{TAINT_EFFECTS, tolerations as check_tolerations};
 pub(crate) use spec::validate as validate_spec;
 pub(crate) use warnings::template as warn_of_template;
 
-use crate::kind::{
-    Subresource, bump_generation, column, keep_all_but_status, keep_status, set_generation, status, wide,
-};
+use crate::kind::{Subresource, bump_generation, column, keep_status, set_generation, status, wide};
+use crate::validation::findings_at;
 use crate::{Kind, Strategy};
 
 /// Pod.
@@ -82,17 +82,27 @@ pub static POD: Kind = Kind {
     ],
     strategy: Strategy {
         default: defaults::pod,
+        drop_disabled: gated::drop_from_pod,
+        validate_gated: |new, old, gates| {
+            let old = old.map_or(Pod::absent(), Pod::of).spec();
+            findings_at(new, Pod::SPEC, |spec, findings| gated::validate(spec, old, gates, findings))
+        },
         prepare_create,
         prepare_update: |new, old| {
             keep_status(new, old);
+            // An older client drops the resources of the pod as a whole.
+            if let Some(spec) = Pod::of_mut(new).get_mut(Pod::SPEC).filter(|spec| !spec.has(PodSpec::RESOURCES)) {
+                spec.copy_from(Pod::of(old).spec(), PodSpec::RESOURCES);
+            }
             bump_generation(new, old);
         },
-        prepare_status,
+        prepare_status: status::prepare,
         validate: spec::validate_pod,
-        validate_create: ephemeral::validate_create,
+        validate_create: spec::validate_create,
         validate_update: update::validate,
         validate_status: status::validate,
         warnings: warnings::pod,
+        unprepared_warnings: warnings::unprepared,
         grace_period_s: |pod| Some(grace_period_s(Pod::of(pod))),
         ..Strategy::PLAIN
     },
@@ -126,6 +136,7 @@ fn prepare_create(pod: &mut Value) {
     set_generation(pod, 1);
     let pod = Pod::of_mut(pod);
     scheduling::merge_label_keys(pod);
+    annotations::migrate_app_armor(pod);
     if let Some(spec) = pod.get_mut(Pod::SPEC) {
         resources::default_pod(spec);
     }
@@ -140,17 +151,6 @@ fn prepare_create(pod: &mut Value) {
         status.conditions_mut().push(gated);
     }
     pod.set_status(status);
-}
-
-fn prepare_status(new: &mut Value, old: &Value) {
-    keep_all_but_status(new, old);
-    let (new, old) = (Pod::of_mut(new), Pod::of(old));
-    if let Some(metadata) = new.get_mut(Pod::METADATA) {
-        metadata.copy_from(old.metadata(), ObjectMeta::OWNER_REFERENCES);
-    }
-    if let Some(status) = new.get_mut(Pod::STATUS).filter(|status| !status.has(PodStatus::QOS_CLASS)) {
-        status.copy_from(old.status(), PodStatus::QOS_CLASS);
-    }
 }
 
 /// How long a pod has to end: its own grace; none before it has a node, and none when it has ended already.

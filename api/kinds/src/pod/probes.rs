@@ -1,10 +1,10 @@
 //! Validation of probes and lifecycle hooks.
 
-use api_types::Field;
 use api_types::core::{
-    Container, ExecAction, GRPCAction, HTTPGetAction, HTTPHeader, Lifecycle, LifecycleHandler, Probe, SleepAction,
-    TCPSocketAction,
+    Container, ExecAction, GRPCAction, HTTPGetAction, HTTPHeader, HTTPProtocol, Lifecycle, LifecycleHandler, PodOS,
+    Probe, SleepAction, TCPSocketAction,
 };
+use api_types::{Field, View};
 
 use super::field_formats::{port_number, port_number_or_name};
 use crate::findings::Findings;
@@ -29,6 +29,7 @@ fn probe(probe: Cursor<'_, Probe>, is_readiness: bool, findings: &mut Findings) 
     let mut actions = Actions::common(probe.cast(), findings);
     if let Some(grpc) = probe.find(Probe::GRPC).filter(|grpc| actions.is_first(grpc.at, findings)) {
         port_number(grpc.field(GRPCAction::PORT), findings);
+        grpc.field(GRPCAction::MODE).known(findings);
     }
     actions.require(probe.at, findings);
     for field in [
@@ -53,7 +54,7 @@ fn probe(probe: Cursor<'_, Probe>, is_readiness: bool, findings: &mut Findings) 
 }
 
 /// Findings about a container's hooks.
-pub(super) fn lifecycle(lifecycle: Cursor<'_, Lifecycle>, grace_s: Option<i64>, findings: &mut Findings) {
+pub(super) fn lifecycle(lifecycle: Cursor<'_, Lifecycle>, grace_s: Option<i64>, os: &PodOS, findings: &mut Findings) {
     for hook in [Lifecycle::POST_START, Lifecycle::PRE_STOP] {
         let Some(handler) = lifecycle.find(hook) else { continue };
         let mut actions = Actions::common(handler, findings);
@@ -63,6 +64,13 @@ pub(super) fn lifecycle(lifecycle: Cursor<'_, Lifecycle>, grace_s: Option<i64>, 
             sleep(action, grace_s, findings);
         }
         actions.require(handler.at, findings);
+    }
+    let signal = lifecycle.field(Lifecycle::STOP_SIGNAL);
+    match os.present().map(PodOS::name) {
+        None => signal.forbid("may not be set for containers with empty `spec.os.name`", findings),
+        Some("linux") => signal.known(findings),
+        Some("windows") => signal.one_of(&["SIGKILL", "SIGTERM"], findings),
+        Some(_) => {}
     }
 }
 
@@ -110,6 +118,15 @@ fn http_get(action: Cursor<'_, HTTPGetAction>, findings: &mut Findings) {
     let headers = action.field(HTTPGetAction::HTTP_HEADERS);
     for name in headers.iter().map(HTTPHeader::name) {
         findings.names(headers.at, name, names::http_header(name));
+    }
+    let protocol = action.field(HTTPGetAction::PROTOCOL);
+    protocol.known(findings);
+    if protocol.read() == Some(HTTPProtocol::Http2) {
+        if scheme.text() != "HTTP" {
+            protocol.invalid("is only supported with HTTP (H2C)", findings);
+        } else if !action.host().is_empty() {
+            action.field(HTTPGetAction::HOST).invalid("must be empty when `protocol` is \"HTTP2\"", findings);
+        }
     }
 }
 

@@ -4,6 +4,8 @@ use api_json::Value;
 use api_types::View;
 use api_types::core::{Container, PodQOSClass, PodSpec, ResourceRequirements};
 
+use super::requests::is_pod_level;
+
 /// The name of the class of a pod's spec.
 pub fn class(spec: &Value) -> &'static str {
     class_of(PodSpec::of(spec)).as_str()
@@ -21,7 +23,7 @@ pub(super) fn class_of(spec: &PodSpec) -> PodQOSClass {
             all_equal &= limit.is_some() && request == limit;
         }
     };
-    match spec.resources().present() {
+    match Some(spec.resources()).filter(|own| own.requests().keys().chain(own.limits().keys()).any(is_pod_level)) {
         Some(resources) => judge(resources),
         None => spec.containers().iter().chain(spec.init_containers()).map(Container::resources).for_each(judge),
     }

@@ -6,13 +6,12 @@ use api_types::core::{Container, Pod, PodSpec, ResourceRequirements};
 
 use super::field_formats::CONTAINER_LISTS;
 use super::requests::is_sidecar;
-use super::{qos, spec};
+use super::{annotations, qos, resources, spec};
 use crate::Causes;
 use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
 use crate::kind::{bump_generation, keep_status};
-use crate::path::Path;
 use crate::strategy::{PartialUpdate, keep_metadata};
 use crate::validation::{Cursor, findings_of};
 
@@ -28,13 +27,16 @@ fn prepare(new: &mut Value, old: &Value) {
     }
     let spec = Pod::of_mut(new).spec_mut();
     let wanted = std::mem::replace(spec, Pod::of(old).spec().clone());
-    spec.copy_from(&wanted, PodSpec::RESOURCES);
+    if wanted.has(PodSpec::RESOURCES) {
+        spec.copy_from(&wanted, PodSpec::RESOURCES);
+    }
     for list in CONTAINER_LISTS {
         for (container, wanted) in spec.each_mut(list).zip(wanted.get(list)) {
             container.copy_from(wanted, Container::RESOURCES);
             container.copy_from(wanted, Container::RESIZE_POLICY);
         }
     }
+    resources::default_pod(spec);
     bump_generation(new, old);
 }
 
@@ -58,26 +60,32 @@ fn validate_order(new: &Value, old: &Value) -> Causes {
 fn validate(new: &Value, old: &Value) -> Causes {
     findings_of::<Pod>(new, |pod, findings| {
         let (spec, before) = (pod.field(Pod::SPEC), Pod::of(old).spec());
-        if Pod::of(old).metadata().annotations().contains_key("kubernetes.io/config.mirror") {
-            findings.forbidden(pod.at, "static pods cannot be resized");
+        if Pod::of(old).metadata().annotations().contains_key(annotations::MIRROR) {
+            return findings.forbidden(pod.at, "static pods cannot be resized");
         } else if before.os().name() == "windows" {
-            findings.forbidden(pod.at, "windows pods cannot be resized");
-        }
-        findings.extend(validate_order(new, old));
-        if !findings.is_empty() {
-            return;
+            return findings.forbidden(pod.at, "windows pods cannot be resized");
         }
         findings.extend(spec::validate_pod(new));
-        let class = qos::class_of(before);
+        let class = Pod::of(old).status().qos_class().unwrap_or_else(|| qos::class_of(before));
         if qos::class_of(&spec) != class {
             findings.invalid(spec.at, class.as_str(), "Pod QOS Class may not change as a result of resizing");
         }
-        validate_resources(spec.field(PodSpec::RESOURCES), before.resources(), "pod-level resource", findings);
+        if changes_others(spec.field(PodSpec::RESOURCES), before.resources(), "pod-level resource", findings) {
+            findings.forbidden(spec.at, "only cpu and memory resources are mutable at pod-level");
+        }
+        let reordered = validate_order(new, old);
+        if !reordered.is_empty() {
+            return findings.extend(reordered);
+        }
         for (container, before) in spec.field(PodSpec::CONTAINERS).items().zip(before.containers()) {
-            validate_resources(container.field(Container::RESOURCES), before.resources(), "resource", findings);
+            if changes_container(container, before, findings) {
+                findings.forbidden(spec.at, "only cpu and memory resources are mutable");
+            }
         }
         for (container, before) in spec.field(PodSpec::INIT_CONTAINERS).items().zip(before.init_containers()) {
-            validate_resources(container.field(Container::RESOURCES), before.resources(), "resource", findings);
+            if changes_container(container, before, findings) {
+                container.forbid("only cpu and memory resources for init or sidecar containers are mutable", findings);
+            }
             if would_rerun(&container) && !same(container.value, before.json()) {
                 let message = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
                 container.forbid(message, findings);
@@ -92,22 +100,28 @@ fn would_rerun(container: &Container) -> bool {
         && container.resize_policy().iter().any(|policy| policy.restart_policy() == "RestartContainer")
 }
 
-fn validate_resources(
+/// As [`changes_others`], for a container. Its resize policy cannot change either.
+fn changes_container(new: Cursor<'_, Container>, old: &Container, findings: &mut Findings) -> bool {
+    changes_others(new.field(Container::RESOURCES), old.resources(), "resource", findings)
+        || !same(new.resize_policy().json(), old.resize_policy().json())
+}
+
+/// Refuses the removal of a resource. Returns whether anything but the processor and memory changes.
+fn changes_others(
     new: Cursor<'_, ResourceRequirements>,
     old: &ResourceRequirements,
     noun: &str,
     findings: &mut Findings,
-) {
+) -> bool {
     let mut others_change = !same(new.claims().json(), old.claims().json());
     for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
         let (amounts, before) = (new.field(list), old.get(list));
         if before.keys().any(|name| !amounts.contains_key(name)) {
             findings.forbidden(amounts.at, &format!("{noun} {list} cannot be removed"));
         }
+        let differs = |name: &str| before.at(name).quantity() != amounts.read().at(name).quantity();
         others_change |=
-            amounts.iter().any(|(name, amount)| !matches!(name, "cpu" | "memory") && before.at(name) != amount);
+            amounts.keys().chain(before.keys()).any(|name| !matches!(name, "cpu" | "memory") && differs(name));
     }
-    if others_change {
-        findings.forbidden(Path::OBJECT.child(Pod::SPEC), "only cpu and memory resources are mutable");
-    }
+    others_change
 }

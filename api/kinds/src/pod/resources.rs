@@ -2,34 +2,58 @@
 
 use std::collections::BTreeSet;
 
-use api_types::core::{Container, PodResourceClaim, PodSpec, ResourceRequirements};
-use api_types::{Amount, View};
+use api_types::core::{PodResourceClaim, PodSpec, ResourceClaim, ResourceRequirements};
+use api_types::{Amount, ListOf, View};
 
-use super::field_formats::CONTAINER_LISTS;
-use super::requests::container_requests;
+use super::field_formats::all_containers;
+use super::requests::{container_limits, container_requests, is_pod_level};
 use crate::findings::{Findings, NEGATIVE};
 use crate::names;
 use crate::path::Path;
 use crate::quantity::Quantity;
 use crate::validation::Cursor;
 
-/// Unless they are said, a pod asks as a whole for what its containers ask for together, or for its limits.
+/// Whether a pod has requests or limits as a whole (KEP-2837).
+pub(super) fn has_pod_level(spec: &PodSpec) -> bool {
+    !spec.resources().limits().is_empty() || !spec.resources().requests().is_empty()
+}
+
+/// Completes the resources of a pod as a whole. It requests what its containers request together, or else its limit. It is
+/// limited to what they are limited to together: for huge pages, and for what every container limits.
 pub(super) fn default_pod(spec: &mut PodSpec) {
-    if spec.resources().limits().is_empty() && spec.resources().requests().is_empty() {
+    if !has_pod_level(spec) {
         return;
     }
-    let of_containers = container_requests(spec);
-    for name in ["cpu", "memory"] {
-        if spec.resources().requests().contains_key(name) {
-            continue;
-        }
-        if let Some(sum) = of_containers.get(name) {
-            spec.resources_mut().requests_mut().insert(name, sum);
-        } else if let Some(limit) = spec.resources().limits().get(name).cloned() {
-            spec.resources_mut().requests_mut().insert(name, limit);
+    let (requested, limited) = (container_requests(spec), container_limits(spec));
+    let mut own = spec.resources().clone();
+    for (name, sum) in limited.iter().filter(|(name, _)| is_huge_page(name)) {
+        if !own.requests().contains_key(name) && !own.limits().contains_key(name) {
+            own.limits_mut().insert(name, sum);
         }
     }
+    for (name, sum) in requested.iter().filter(|(name, _)| matches!(*name, "cpu" | "memory")) {
+        if !own.requests().contains_key(name) {
+            own.requests_mut().insert(name, sum);
+        }
+    }
+    for (name, limit) in own.limits().clone().iter().filter(|(name, _)| is_pod_level(name)) {
+        if !own.requests().contains_key(name) {
+            own.requests_mut().insert(name, limit);
+        }
+    }
+    for (name, sum) in limited.iter().filter(|(name, _)| is_pod_level(name)) {
+        let Some(request) = own.requests().at(name).quantity() else { continue };
+        if !own.limits().contains_key(name) && all_containers(spec).all(|c| c.resources().limits().contains_key(name)) {
+            own.limits_mut().insert(name, if request > sum { request } else { sum });
+        }
+    }
+    spec.set_resources(own);
 }
+
+/// Starts the name of the resource of huge pages; their size follows.
+const HUGE_PAGES: &str = "hugepages-";
+/// Names of a pod's claims that a finding lists: each finding would repeat all of them.
+const CLAIMS_SHOWN_MAX: usize = 100;
 
 /// Resources that the API knows by an unqualified name.
 const STANDARD: &[&str] = &[
@@ -69,14 +93,26 @@ const COUNTED: &[&str] = &[
 
 /// Findings about the resources of a container.
 pub(crate) fn validate(resources: Cursor<'_, ResourceRequirements>, findings: &mut Findings) {
+    requirements(resources, container_resource, findings);
+}
+
+fn requirements(
+    resources: Cursor<'_, ResourceRequirements>,
+    check_name: fn(&str, Path<'_>, &mut Findings),
+    findings: &mut Findings,
+) {
     let (limits, requests) =
         (resources.field(ResourceRequirements::LIMITS), resources.field(ResourceRequirements::REQUESTS));
     let (mut huge, mut computing) = (false, false);
     let mut check = |name: &str, amount: Cursor<'_, Amount>, findings: &mut Findings| {
-        container_resource(name, amount.at, findings);
+        check_name(name, amount.at, findings);
         huge |= is_huge_page(name);
         computing |= matches!(name, "cpu" | "memory");
-        quantity(name, amount, findings)
+        let value = quantity(name, amount, findings);
+        if name.strip_prefix(HUGE_PAGES).is_some_and(|size| !is_multiple(value, size)) {
+            amount.invalid(&format!("{value} is not positive integer multiple of {name}"), findings);
+        }
+        value
     };
     for (name, amount) in limits.entries() {
         check(name, amount, findings);
@@ -102,24 +138,50 @@ pub(crate) fn validate(resources: Cursor<'_, ResourceRequirements>, findings: &m
     }
 }
 
+/// Whether an amount is a number of whole pages of a size.
+fn is_multiple(amount: Quantity, page_size: &str) -> bool {
+    let size = Quantity::parse(page_size).filter(|size| size.is_whole()).map(Quantity::value);
+    size.is_some_and(|size| size > 0 && amount.value() % size == 0)
+}
+
 /// Findings about the resources of a pod as a whole (KEP-2837).
-pub(super) fn validate_pod(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+pub(super) fn validate_pod(spec: Cursor<'_, PodSpec>, claims: &BTreeSet<&str>, findings: &mut Findings) {
     let Some(resources) = spec.find(PodSpec::RESOURCES) else { return };
+    if spec.os().name() == "windows" {
+        return resources.forbid("may not be set for a windows pod", findings);
+    }
     resources.field(ResourceRequirements::CLAIMS).forbid("claims may not be set for Resources at pod-level", findings);
-    let requests = resources.field(ResourceRequirements::REQUESTS);
-    for (name, amount) in resources.field(ResourceRequirements::LIMITS).entries().chain(requests.entries()) {
-        if !matches!(name, "cpu" | "memory") && !is_huge_page(name) {
-            findings.unsupported(amount.at, name, &["cpu", "hugepages-", "memory"]);
+    requirements(resources, pod_resource, findings);
+    used_claims(resources, claims, findings);
+    let (requests, limits) =
+        (resources.field(ResourceRequirements::REQUESTS), resources.field(ResourceRequirements::LIMITS));
+    let mut covers = |amount: Cursor<'_, Amount>, sum: Quantity, what: &str| {
+        if amount.quantity().is_some_and(|own| sum > own) {
+            amount.invalid(&format!("must be greater than or equal to aggregate container {what} of {sum}"), findings);
         }
-        quantity(name, amount, findings);
+    };
+    container_requests(&spec).iter().for_each(|(name, sum)| covers(requests.key(name), sum, "requests"));
+    for (name, sum) in container_limits(&spec).iter().filter(|(name, _)| is_huge_page(name)) {
+        covers(limits.key(name), sum, "limits");
     }
-    for (name, amount) in requests.entries() {
-        let sum: Quantity = spec.containers().iter().filter_map(|c| c.resources().requests().at(name).quantity()).sum();
-        if sum > amount.quantity().unwrap_or_default() {
-            amount
-                .invalid(&format!("must be greater than or equal to aggregate container requests of {sum}"), findings);
+    let at = resources.at.child(PodSpec::CONTAINERS);
+    for (index, container) in spec.containers().iter().enumerate() {
+        for (name, own) in container.resources().limits().iter() {
+            if let Some(most) = limits.read().at(name).quantity().filter(|most| own.quantity() > Some(*most)) {
+                let message = format!("must be less than or equal to pod limits of {most}");
+                findings.invalid(at.index(index).key(name).child(ResourceRequirements::LIMITS), own.json(), &message);
+            }
         }
     }
+}
+
+fn pod_resource(name: &str, at: Path<'_>, findings: &mut Findings) {
+    let mut found = Findings::default();
+    resource_name(name, at, &mut found);
+    if found.is_empty() && !is_pod_level(name) {
+        found.unsupported(at, name, &["cpu", HUGE_PAGES, "memory"]);
+    }
+    findings.extend(found.done());
 }
 
 /// Findings about the name of a resource.
@@ -143,7 +205,7 @@ fn container_resource(name: &str, at: Path<'_>, findings: &mut Findings) {
         if !matches!(name, "cpu" | "memory" | "ephemeral-storage") && !is_huge_page(name) {
             findings.invalid(at, name, "must be a standard resource for containers");
         }
-    } else if !is_native(name) && name.starts_with("requests.") {
+    } else if !is_native(name) && !is_extended(name) {
         findings.invalid(at, name, "doesn't follow extended resource name standard");
     }
 }
@@ -154,7 +216,7 @@ pub(crate) fn quantity(name: &str, amount: Cursor<'_, Amount>, findings: &mut Fi
     if value.sign().is_lt() {
         amount.invalid(NEGATIVE, findings);
     }
-    let counted = COUNTED.contains(&name) || (!is_native(name) && !name.starts_with("requests."));
+    let counted = COUNTED.contains(&name) || is_extended(name);
     if counted && !value.is_whole() {
         amount.invalid("must be an integer", findings);
     }
@@ -167,21 +229,24 @@ fn may_overcommit(name: &str) -> bool {
 }
 
 fn is_native(name: &str) -> bool {
-    !name.contains('/') || name.split('/').next().is_some_and(|d| d == "kubernetes.io" || d.ends_with(".kubernetes.io"))
+    !name.contains('/') || name.contains("kubernetes.io/")
 }
 
 /// Whether a resource is one that nodes advertise beside those of Kubernetes, as `nvidia.com/gpu`.
 pub fn is_extended(name: &str) -> bool {
-    !is_native(name) && !name.starts_with("requests.")
+    // A quota names it with this prefix.
+    !is_native(name) && !name.starts_with("requests.") && names::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
 fn is_huge_page(name: &str) -> bool {
-    name.starts_with("hugepages-")
+    name.starts_with(HUGE_PAGES)
 }
 
-/// Findings about the names of a pod's claims on devices.
-pub(super) fn claims(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
-    let claims = spec.field(PodSpec::RESOURCE_CLAIMS);
+/// Findings about a pod's claims on devices.
+pub(super) fn claims(claims: Cursor<'_, ListOf<PodResourceClaim>>, is_mirror: bool, findings: &mut Findings) {
+    if is_mirror && !claims.is_empty() {
+        return findings.forbidden(Path::OBJECT, "static pods do not support resource claims");
+    }
     let mut known = BTreeSet::new();
     for claim in claims.items() {
         let name = claim.field(PodResourceClaim::NAME);
@@ -190,25 +255,56 @@ pub(super) fn claims(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
         } else {
             findings.duplicate(name.at, name.text());
         }
-        let message = match (
-            claim.has(PodResourceClaim::RESOURCE_CLAIM_NAME),
-            claim.has(PodResourceClaim::RESOURCE_CLAIM_TEMPLATE_NAME),
-        ) {
-            (true, true) => "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified",
-            (false, false) => "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`",
-            _ => continue,
-        };
-        claim.invalid(message, findings);
-    }
-    for list in CONTAINER_LISTS {
-        for container in spec.field(list).items() {
-            for claim in container.field(Container::RESOURCES).field(ResourceRequirements::CLAIMS).items() {
-                match claim.name() {
-                    "" => findings.required(claim.at, ""),
-                    name if !known.contains(name) => findings.not_found(claim.at, name),
-                    _ => {}
-                }
+        let sources = [PodResourceClaim::RESOURCE_CLAIM_NAME, PodResourceClaim::RESOURCE_CLAIM_TEMPLATE_NAME];
+        match sources.map(|source| claim.has(source)) {
+            [true, true] => claim.invalid(
+                "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified",
+                findings,
+            ),
+            [false, false] => {
+                claim.invalid("must specify one of: `resourceClaimName`, `resourceClaimTemplateName`", findings);
             }
+            _ => {}
+        }
+        for source in sources.into_iter().filter_map(|source| claim.find(source)) {
+            source.name(names::dns1123_subdomain, findings);
+        }
+    }
+}
+
+/// Findings about the claims that a container uses: each is one of the pod's, and is used whole or by single requests.
+pub(super) fn used_claims(
+    resources: Cursor<'_, ResourceRequirements>,
+    known: &BTreeSet<&str>,
+    findings: &mut Findings,
+) {
+    let claims = resources.field(ResourceRequirements::CLAIMS);
+    let (mut whole, mut in_part, mut requests) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    for claim in claims.items() {
+        let (name, request) = (claim.read().name(), claim.read().request());
+        if name.is_empty() {
+            findings.required(claim.at, "");
+            continue;
+        }
+        if whole.contains(name) {
+            findings.duplicate(claim.at, name);
+        } else if request.is_empty() {
+            whole.insert(name);
+            if in_part.contains(name) {
+                findings.duplicate(claim.at, name);
+            }
+        } else {
+            claim.field(ResourceClaim::REQUEST).name(names::dns1123_label, findings);
+            in_part.insert(name);
+            if !requests.insert((name, request)) {
+                findings.duplicate(claim.at, format!("{name}/{request}").as_str());
+            }
+        }
+        if !known.contains(name) && !findings.is_full() {
+            let names: Vec<&str> = known.iter().copied().take(CLAIMS_SHOWN_MAX).collect();
+            let names = if names.is_empty() { " which is empty".to_owned() } else { format!(": {}", names.join(", ")) };
+            let message = format!("must be one of the names in pod.spec.resourceClaims{names}");
+            findings.not_found_because(claim.at, name, &message);
         }
     }
 }

@@ -13,6 +13,7 @@ use api_types::{Field, ListOf, MapOf, View, typed};
 use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::names;
+use crate::path::Path;
 use crate::selector;
 use crate::validation::Cursor;
 
@@ -31,7 +32,7 @@ pub(super) fn affinity(affinity: Cursor<'_, Affinity>, findings: &mut Findings) 
     }
     for preferred in node.field(NodeAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
         weight(preferred.field(PreferredSchedulingTerm::WEIGHT), findings);
-        selector::validate_node_term(preferred.field(PreferredSchedulingTerm::PREFERENCE), findings);
+        selector::validate_preferred_term(preferred.field(PreferredSchedulingTerm::PREFERENCE), findings);
     }
     // An anti-affinity has the fields of an affinity.
     for pod in [affinity.field(Affinity::POD_AFFINITY), affinity.field(Affinity::POD_ANTI_AFFINITY).cast()] {
@@ -62,6 +63,8 @@ fn pod_term(term: Cursor<'_, PodAffinityTerm>, findings: &mut Findings) {
     let mismatching = term.field(PodAffinityTerm::MISMATCH_LABEL_KEYS);
     label_keys(matching, term.label_selector(), findings);
     label_keys(mismatching, term.label_selector(), findings);
+    selected_twice(&matching, term.label_selector(), term.at, findings);
+    let mismatching: BTreeSet<&str> = mismatching.iter().collect();
     for key in matching.items().filter(|key| mismatching.contains(key.text())) {
         key.invalid("exists in both matchLabelKeys and mismatchLabelKeys", findings);
     }
@@ -78,8 +81,46 @@ fn label_keys(keys: Cursor<'_, ListOf<String>>, selector: &LabelSelector, findin
     keys.items().for_each(|key| key.name(names::qualified_name, findings));
 }
 
-/// Findings about the tolerations of a spec.
+/// A key of `matchLabelKeys` may be in the selector once, for the API merges it in. Findings name the key by its index at `owner`.
+fn selected_twice(keys: &ListOf<String>, selector: &LabelSelector, owner: Path<'_>, findings: &mut Findings) {
+    if keys.is_empty() {
+        return;
+    }
+    let indexes: BTreeMap<&str, usize> = keys.iter().zip(0..).collect();
+    let mut selected: BTreeSet<&str> = selector.match_labels().keys().collect();
+    for key in selector.match_expressions().iter().map(LabelSelectorRequirement::key) {
+        if let (false, Some(index)) = (selected.insert(key), indexes.get(key)) {
+            findings.invalid(owner.index(*index), key, "exists in both matchLabelKeys and labelSelector");
+        }
+    }
+}
+
+/// Findings about tolerations that may not compare numbers.
 pub(crate) fn tolerations(tolerations: Cursor<'_, ListOf<Toleration>>, findings: &mut Findings) {
+    tolerations_but_comparisons(tolerations, findings);
+    comparisons(tolerations, false, findings);
+}
+
+/// Whether a toleration compares the value of a taint with a number.
+pub(super) fn compares(toleration: &Toleration) -> bool {
+    matches!(toleration.operator(), Some(TolerationOperator::Lt | TolerationOperator::Gt))
+}
+
+/// Findings about the tolerations that compare numbers.
+pub(super) fn comparisons(tolerations: Cursor<'_, ListOf<Toleration>>, are_allowed: bool, findings: &mut Findings) {
+    for toleration in tolerations.items().filter(|toleration| compares(toleration)) {
+        let (operator, value) = (toleration.field(Toleration::OPERATOR), toleration.value());
+        if !are_allowed {
+            findings.unsupported(operator.at, operator.text(), &["Equal", "Exists", "Lt", "Gt"]);
+        } else if !value.parse::<i64>().is_ok_and(|number| number.to_string() == value) {
+            let message = "must be a valid decimal integer in canonical form";
+            findings.invalid(toleration.at.child(Toleration::VALUE), value, message);
+        }
+    }
+}
+
+/// Findings about tolerations, except those of [`comparisons`].
+pub(super) fn tolerations_but_comparisons(tolerations: Cursor<'_, ListOf<Toleration>>, findings: &mut Findings) {
     for toleration in tolerations.items() {
         let (key, operator) = (toleration.field(Toleration::KEY), toleration.field(Toleration::OPERATOR));
         let (value, effect) = (toleration.value(), toleration.field(Toleration::EFFECT));
@@ -97,9 +138,7 @@ pub(crate) fn tolerations(tolerations: Cursor<'_, ListOf<Toleration>>, findings:
             Some(TolerationOperator::Exists) => {
                 findings.invalid(operator.at, value, "value must be empty when `operator` is 'Exists'");
             }
-            Some(TolerationOperator::Lt | TolerationOperator::Gt) => {
-                findings.unsupported(operator.at, operator.text(), &["Equal", "Exists", "Lt", "Gt"]);
-            }
+            Some(TolerationOperator::Lt | TolerationOperator::Gt) => {}
             None if !operator.is_blank() => findings.unsupported(operator.at, operator.text(), &["Equal", "Exists"]),
             Some(TolerationOperator::Equal) | None => {
                 let messages = names::label_value(value);
@@ -147,6 +186,7 @@ pub(super) fn spread(constraints: Cursor<'_, ListOf<TopologySpreadConstraint>>, 
         constraint.field(Constraint::NODE_TAINTS_POLICY).known(findings);
         let labels = constraint.field(Constraint::LABEL_SELECTOR);
         label_keys(constraint.field(Constraint::MATCH_LABEL_KEYS), &labels, findings);
+        selected_twice(constraint.match_label_keys(), &labels, constraint.at, findings);
         selector::validate_label_selector(labels, findings);
     }
 }
@@ -170,47 +210,58 @@ pub(super) fn gates(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
 /// At create, keys whose values are to be the pod's own become part of the selectors (KEP-3633, KEP-3243).
 pub(super) fn merge_label_keys(pod: &mut Pod) {
     let labels = pod.metadata().labels().clone();
+    let mut merger = Merger { labels: &labels, repeats: 0 };
     let Some(spec) = pod.get_mut(Pod::SPEC) else { return };
     for constraint in spec.each_mut(PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS) {
         let keys = constraint.match_label_keys().clone();
-        merge(constraint.get_mut(TopologySpreadConstraint::LABEL_SELECTOR), &keys, "In", &labels);
+        merger.merge(constraint.get_mut(TopologySpreadConstraint::LABEL_SELECTOR), &keys, "In");
     }
     let Some(affinity) = spec.get_mut(PodSpec::AFFINITY) else { return };
     if let Some(affinity) = affinity.get_mut(Affinity::POD_AFFINITY) {
-        merge_terms(affinity, &labels);
+        merge_terms(affinity, &mut merger);
     }
     if let Some(anti_affinity) = affinity.get_mut(Affinity::POD_ANTI_AFFINITY) {
-        merge_terms(PodAffinity::of_mut(anti_affinity.json_mut()), &labels);
+        merge_terms(PodAffinity::of_mut(anti_affinity.json_mut()), &mut merger);
     }
 }
 
-fn merge_terms(affinity: &mut PodAffinity, labels: &MapOf<String>) {
-    let merge_term = |term: &mut PodAffinityTerm| {
+fn merge_terms(affinity: &mut PodAffinity, merger: &mut Merger<'_>) {
+    let mut merge_term = |term: &mut PodAffinityTerm| {
         for (field, operator) in
             [(PodAffinityTerm::MATCH_LABEL_KEYS, "In"), (PodAffinityTerm::MISMATCH_LABEL_KEYS, "NotIn")]
         {
             let keys = term.get(field).clone();
-            merge(term.get_mut(PodAffinityTerm::LABEL_SELECTOR), &keys, operator, labels);
+            merger.merge(term.get_mut(PodAffinityTerm::LABEL_SELECTOR), &keys, operator);
         }
     };
-    affinity.each_mut(REQUIRED).for_each(merge_term);
+    affinity.each_mut(REQUIRED).for_each(&mut merge_term);
     let preferred = affinity.each_mut(PREFERRED);
     preferred.filter_map(|weighted| weighted.get_mut(WeightedPodAffinityTerm::POD_AFFINITY_TERM)).for_each(merge_term);
 }
 
 const LABEL_BYTES_MAX: usize = 63;
+/// Repeated keys that are merged in a pod. Each makes a requirement that is many times larger than the key.
+const REPEATS_MAX: usize = 1000;
 
-fn merge(selector: Option<&mut LabelSelector>, keys: &ListOf<String>, operator: &str, labels: &MapOf<String>) {
-    let Some(selector) = selector.filter(|_| !keys.is_empty()) else { return };
-    let identity =
-        |one: &LabelSelectorRequirement| (one.key().to_owned(), one.operator().to_owned(), one.values().to_vec());
-    let mut present: BTreeSet<_> = selector.match_expressions().iter().map(identity).collect();
-    for key in keys {
-        // A longer value is no label's, and the pod is refused for it.
-        let Some(value) = labels.get(key).filter(|value| value.len() <= LABEL_BYTES_MAX) else { continue };
-        let requirement = typed!(LabelSelectorRequirement { key, operator, values: [value] });
-        if present.insert(identity(&requirement)) {
-            selector.match_expressions_mut().push(requirement);
+/// Merges the labels of one pod into its selectors.
+struct Merger<'a> {
+    labels: &'a MapOf<String>,
+    repeats: usize,
+}
+
+impl Merger<'_> {
+    fn merge(&mut self, selector: Option<&mut LabelSelector>, keys: &ListOf<String>, operator: &str) {
+        let Some(selector) = selector else { return };
+        let mut seen = BTreeSet::new();
+        for key in keys {
+            // A longer value is no label's, and the pod is refused for it.
+            let Some(value) = self.labels.get(key).filter(|value| value.len() <= LABEL_BYTES_MAX) else { continue };
+            let is_repeated = !seen.insert(key);
+            self.repeats += usize::from(is_repeated);
+            if !is_repeated || self.repeats <= REPEATS_MAX {
+                let requirement = typed!(LabelSelectorRequirement { key, operator, values: [value] });
+                selector.match_expressions_mut().push(requirement);
+            }
         }
     }
 }

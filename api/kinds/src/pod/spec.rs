@@ -1,17 +1,27 @@
 //! Validation of a pod's spec (`ValidatePodSpec` and what is asked of pods alone).
 
 use api_json::Value;
-use api_types::View;
-use api_types::core::{Container, ContainerPort, Pod, PodOS, PodPhase, PodSpec, ResourceRequirements};
+use api_types::core::{
+    Container, ContainerPort, EvictionResponder, Pod, PodResourceClaim, PodSchedulingGroup, PodSpec,
+    ResourceRequirements,
+};
+use api_types::meta::ObjectMeta;
+use api_types::{View, typed};
 
 use super::containers::{self, PodScope};
-use super::field_formats::CONTAINER_LISTS;
-use super::{dns, resources, scheduling, security, volumes};
-use crate::findings::{Findings, NEGATIVE};
+use super::field_formats::{CONTAINER_LISTS, each_container};
+use super::security::operating_system;
+use super::{annotations, dns, resources, scheduling, security, volumes};
+use crate::findings::Findings;
 use crate::meta;
 use crate::validation::{Cursor, findings_of};
 use crate::{Causes, names};
 
+/// Containers of each sort in a pod: a hundred times what pods have. Scheduler, quota and node look each one up in the status.
+pub(super) const CONTAINERS_MAX: usize = 1000;
+/// Kubernetes' limits.
+const RESPONDERS_MAX: usize = 10;
+const RESPONDER_PRIORITY_MAX: i64 = 100_000;
 const RESTART_POLICIES: &[&str] = &["Always", "OnFailure", "Never"];
 const DNS_POLICIES: &[&str] = &["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
 
@@ -19,49 +29,62 @@ const DNS_POLICIES: &[&str] = &["ClusterFirstWithHostNet", "ClusterFirst", "Defa
 pub(super) fn validate_pod(pod: &Value) -> Causes {
     findings_of::<Pod>(pod, |pod, findings| {
         let spec = pod.field(Pod::SPEC);
-        inner(spec, pod.metadata().name(), true, findings);
+        annotations::validate(pod.field(Pod::METADATA).field(ObjectMeta::ANNOTATIONS), &spec, findings);
+        inner(spec, Some(pod.metadata()), findings);
         volumes::tokens_need_account(spec, findings);
         spec.field(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS).non_negative(findings);
         for list in CONTAINER_LISTS {
-            for container in spec.field(list).items() {
-                let image = container.field(Container::IMAGE);
-                if image.text().trim() != image.text() {
-                    image.invalid("must not have leading or trailing whitespace", findings);
-                }
-            }
+            spec.field(list).items().for_each(|container| containers::trimmed_image(container, findings));
         }
-        let is_pending = pod.status().phase() == Some(PodPhase::Pending);
-        if is_pending && !spec.node_name().is_empty() && !spec.scheduling_gates().is_empty() {
+    })
+}
+
+/// Further findings about a new pod. It has no ephemeral containers, and a bounded number of the others; a stored pod may have more.
+pub(super) fn validate_create(pod: &Value) -> Causes {
+    findings_of::<Pod>(pod, |pod, findings| {
+        let spec = pod.field(Pod::SPEC);
+        let ephemeral = spec.field(PodSpec::EPHEMERAL_CONTAINERS);
+        if !ephemeral.is_empty() {
+            ephemeral.forbid("cannot be set on create", findings);
+        }
+        spec.field(PodSpec::INIT_CONTAINERS).max_items(CONTAINERS_MAX, findings);
+        spec.field(PodSpec::CONTAINERS).max_items(CONTAINERS_MAX, findings);
+        if !spec.node_name().is_empty() && !spec.scheduling_gates().is_empty() {
             spec.field(PodSpec::NODE_NAME)
                 .forbid("cannot be set until all schedulingGates have been cleared", findings);
         }
+        annotations::validate_profiles(pod.metadata().annotations(), spec, findings);
     })
 }
 
 /// Findings about the spec of a pod template.
 pub(crate) fn validate(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
-    inner(spec, "", false, findings);
+    inner(spec, None, findings);
 }
 
-fn inner(spec: Cursor<'_, PodSpec>, pod_name: &str, is_pod: bool, findings: &mut Findings) {
+/// `pod` is the metadata of a pod, and `None` for a template.
+fn inner(spec: Cursor<'_, PodSpec>, pod: Option<&ObjectMeta>, findings: &mut Findings) {
     let grace = spec.field(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS);
     grace.require("", findings);
     let volumes = spec.field(PodSpec::VOLUMES);
     let scope = PodScope {
-        volumes: volumes::validate(&volumes, pod_name, findings),
+        volumes: volumes::validate(&volumes, pod.map_or("", ObjectMeta::name), findings),
+        claims: spec.resource_claims().iter().map(PodResourceClaim::name).filter(|name| !name.is_empty()).collect(),
+        os: spec.os(),
         grace_s: grace.read(),
         host_users: spec.host_users() != Some(false),
         restart_policy: spec.restart_policy(),
     };
-    resources::claims(spec, findings);
+    let is_mirror = pod.is_some_and(|pod| pod.annotations().contains_key(annotations::MIRROR));
+    resources::claims(spec.field(PodSpec::RESOURCE_CLAIMS), is_mirror, findings);
     containers::validate(spec, &scope, findings);
     containers::validate_ephemeral(spec, &scope, findings);
-    resources::validate_pod(spec, findings);
-    host_network(spec, is_pod, findings);
+    resources::validate_pod(spec, &scope.claims, findings);
+    host_network(spec, pod.is_some(), findings);
     spec.field(PodSpec::RESTART_POLICY).required_one_of(RESTART_POLICIES, findings);
     spec.field(PodSpec::DNS_POLICY).required_one_of(DNS_POLICIES, findings);
     meta::validate_labels(spec.field(PodSpec::NODE_SELECTOR), findings);
-    security::pod(spec.field(PodSpec::SECURITY_CONTEXT), findings);
+    security::pod(spec, findings);
     let shares_processes = spec.field(PodSpec::SHARE_PROCESS_NAMESPACE);
     if shares_processes.is_true() && spec.host_pid() == Some(true) {
         shares_processes.invalid("ShareProcessNamespace and HostPID cannot both be enabled", findings);
@@ -80,21 +103,45 @@ fn inner(spec: Cursor<'_, PodSpec>, pod_name: &str, is_pod: bool, findings: &mut
             deadline.invalid(&message, findings);
         }
     }
-    scheduling::tolerations(spec.field(PodSpec::TOLERATIONS), findings);
-    spec.field(PodSpec::PREEMPTION_POLICY).one_of(&["PreemptLowerPriority", "Never"], findings);
-    let overhead = spec.field(PodSpec::OVERHEAD);
-    for (name, amount) in overhead.iter() {
-        if amount.quantity().is_some_and(|amount| amount.sign().is_lt()) {
-            findings.invalid(overhead.at.child(ResourceRequirements::LIMITS).key(name), amount.json(), NEGATIVE);
-        }
+    scheduling::tolerations_but_comparisons(spec.field(PodSpec::TOLERATIONS), findings);
+    if let Some(policy) = spec.find(PodSpec::PREEMPTION_POLICY) {
+        policy.required_one_of(&["PreemptLowerPriority", "Never"], findings);
     }
-    if let Some(os) = spec.find(PodSpec::OS) {
-        let name = os.field(PodOS::NAME);
-        if name.require("", findings) {
-            findings.one_of(os.at, name.text(), &["linux", "windows"]);
-        }
+    if let Some(overhead) = spec.find(PodSpec::OVERHEAD) {
+        let as_limits = typed!(ResourceRequirements { limits: overhead.read() });
+        resources::validate(Cursor::new(as_limits.json(), overhead.at), findings);
     }
+    operating_system::validate(spec, findings);
+    group_and_responders(spec, findings);
     volumes::file_keys(spec, findings);
+}
+
+/// A pod is evicted either with its group, or by its own responders.
+fn group_and_responders(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let responders = spec.field(PodSpec::EVICTION_RESPONDERS);
+    if let Some(group) = spec.find(PodSpec::SCHEDULING_GROUP) {
+        let name = group.field(PodSchedulingGroup::POD_GROUP_NAME);
+        if name.is_set() {
+            name.name(names::dns1123_subdomain, findings);
+        } else {
+            name.invalid("must specify one of: `podGroupName`", findings);
+        }
+        if !responders.is_empty() {
+            group.forbid("may not be set when evictionResponders is set", findings);
+        }
+    }
+    responders.unique_by(EvictionResponder::NAME, findings);
+    responders.each(RESPONDERS_MAX, findings, &|responder, findings| {
+        let (name, priority) = (responder.field(EvictionResponder::NAME), responder.field(EvictionResponder::PRIORITY));
+        name.required_name(names::qualified_name, findings);
+        if !name.is_blank() && !name.text().contains('/') {
+            name.invalid("must include a prefix (e.g. 'example.com/key')", findings);
+        }
+        priority.require("", findings);
+        priority.non_negative(findings);
+        let message = format!("must be less than or equal to {RESPONDER_PRIORITY_MAX}");
+        priority.within(..=RESPONDER_PRIORITY_MAX, &message, findings);
+    });
 }
 
 fn host_network(spec: Cursor<'_, PodSpec>, is_pod: bool, findings: &mut Findings) {
@@ -111,14 +158,17 @@ fn host_network(spec: Cursor<'_, PodSpec>, is_pod: bool, findings: &mut Findings
     }
 }
 
-/// A pod with its own users shares no other namespace with the host.
+/// A pod with its own users shares no processes, IPC or block devices with the host. For its network there is a feature gate.
 fn user_namespace(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
-    let shared = [(spec.host_network(), "hostNetwork"), (spec.host_pid(), "HostPID"), (spec.host_ipc(), "HostIPC")];
+    let shared = [(spec.host_pid(), "HostPID"), (spec.host_ipc(), "HostIPC")];
     for (is_shared, shown) in shared {
         if is_shared == Some(true) {
             findings.forbidden(spec.at.field(shown), "when `hostUsers` is false");
         }
     }
+    each_container(spec, &mut |container| {
+        container.field(Container::VOLUME_DEVICES).forbid("when `hostUsers` is false", findings);
+    });
 }
 
 /// Names of other objects that a spec refers to.

@@ -7,8 +7,10 @@ use api_types::core::{
     Affinity, Container, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSchedulingGate,
     PodSpec, Toleration,
 };
+use api_types::meta::ObjectMeta;
 use api_types::{Field, ListOf, View};
 
+use super::annotations;
 use super::field_formats::CONTAINER_LISTS;
 use crate::defaults::Defaults;
 use crate::equality::same;
@@ -24,6 +26,12 @@ const FIXED: &str = "pod updates may not change fields other than `spec.containe
 /// through `/binding`.
 pub(super) fn validate(new: &Value, old: &Value) -> Causes {
     findings_of::<Pod>(new, |pod, findings| {
+        let metadata = pod.field(Pod::METADATA);
+        annotations::validate_update(
+            metadata.field(ObjectMeta::ANNOTATIONS),
+            Pod::of(old).metadata().annotations(),
+            findings,
+        );
         let (new, old) = (pod.field(Pod::SPEC), Pod::of(old).spec());
         if let Some(list) = CONTAINER_LISTS.into_iter().find(|list| new.get(*list).len() != old.get(*list).len()) {
             return findings.forbidden(new.at.child(list), "pod updates may not add or remove containers");
@@ -131,7 +139,7 @@ fn narrow(munged: &mut PodSpec, new: Cursor<'_, PodSpec>, old: &PodSpec, finding
 }
 
 fn narrow_terms(terms: Cursor<'_, ListOf<NodeSelectorTerm>>, old: &[NodeSelectorTerm], findings: &mut Findings) {
-    if terms.len() != old.len() {
+    if terms.len() != old.len() && !old.is_empty() {
         return terms.invalid("no additions/deletions to non-empty NodeSelectorTerms list are allowed", findings);
     }
     for (term, before) in terms.items().zip(old) {
@@ -139,7 +147,12 @@ fn narrow_terms(terms: Cursor<'_, ListOf<NodeSelectorTerm>>, old: &[NodeSelector
             let (new, old) = (term.get(field), before.get(field));
             new.len() >= old.len() && old.iter().zip(new).all(|(old, new)| same(old.json(), new.json()))
         };
-        if !grows(NodeSelectorTerm::MATCH_EXPRESSIONS) || !grows(NodeSelectorTerm::MATCH_FIELDS) {
+        // An empty term matches no node, so an addition would widen it.
+        let is_empty = |term: &NodeSelectorTerm| term.match_expressions().is_empty() && term.match_fields().is_empty();
+        if (is_empty(before) && !is_empty(&term))
+            || !grows(NodeSelectorTerm::MATCH_EXPRESSIONS)
+            || !grows(NodeSelectorTerm::MATCH_FIELDS)
+        {
             term.invalid("only additions are allowed (no mutations or deletions)", findings);
         }
     }

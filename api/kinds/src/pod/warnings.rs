@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_types::core::{
-    Affinity, AppArmorProfile, AppArmorProfileType, Container, ContainerPort, EnvVar, EphemeralVolumeSource, HostAlias,
-    LocalObjectReference, NodeAffinity, NodeSelector, PersistentVolumeClaimTemplate, PodAffinity, PodAffinityTerm,
-    PodDNSConfig, PodSecurityContext, PodSpec, PodTemplateSpec, PreferredSchedulingTerm, ResourceRequirements,
-    TopologySpreadConstraint, Volume, WeightedPodAffinityTerm,
+    Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource, HostAlias, LocalObjectReference, NodeAffinity,
+    NodeSelector, PersistentVolumeClaimTemplate, Pod, PodAffinity, PodAffinityTerm, PodDNSConfig, PodSpec,
+    PodTemplateSpec, PreferredSchedulingTerm, ResourceRequirements, TopologySpreadConstraint, Volume,
+    WeightedPodAffinityTerm,
 };
 use api_types::meta::{LabelSelector, ObjectMeta};
-use api_types::{Field, ListOf, MapOf, View, typed};
+use api_types::{Field, ListOf, MapOf, View};
 
+use super::annotations::{self, SECCOMP_OF_CONTAINER, SECCOMP_OF_POD};
 use super::overlaps;
 use crate::findings::quoted;
 use crate::storage::claim;
@@ -28,9 +29,6 @@ const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
     ("security.alpha.kubernetes.io/sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
     ("security.alpha.kubernetes.io/unsafe-sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
 ];
-const SECCOMP_OF_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
-const SECCOMP_OF_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
-const APPARMOR_OF_CONTAINER: &str = "container.apparmor.security.beta.kubernetes.io/";
 const USE_SECCOMP_FIELD: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 
 /// Volume sources whose driver Kubernetes has removed, and what its warnings call them.
@@ -55,13 +53,32 @@ pub(super) fn pod(pod: &Value, old: Option<&Value>) -> Vec<String> {
     if old.is_none() {
         warnings.host_name(pod, "the Pod's hostname");
         // A pod has the metadata and the spec of a template.
-        template(Cursor::root(pod), &mut warnings);
+        common(Cursor::root(pod), &mut warnings);
+    }
+    warnings.done()
+}
+
+/// Warnings about a new pod as its client sent it: the API copies AppArmor annotations to their fields.
+pub(super) fn unprepared(pod: &Value) -> Vec<String> {
+    let (mut warnings, spec) = (Warnings::default(), Pod::of(pod).spec());
+    if spec.os().name() != "windows" {
+        annotations::warn_of_app_armor(
+            Cursor::top(pod, Pod::METADATA).field(ObjectMeta::ANNOTATIONS),
+            spec,
+            &mut warnings,
+        );
     }
     warnings.done()
 }
 
 /// Warnings about a template of pods.
 pub(crate) fn template(template: Cursor<'_, PodTemplateSpec>, warnings: &mut Warnings) {
+    common(template, warnings);
+    let metadata = template.field(PodTemplateSpec::METADATA);
+    annotations::warn_of_app_armor(metadata.field(ObjectMeta::ANNOTATIONS), template.spec(), warnings);
+}
+
+fn common(template: Cursor<'_, PodTemplateSpec>, warnings: &mut Warnings) {
     let (metadata, spec) = (template.field(PodTemplateSpec::METADATA), template.field(PodTemplateSpec::SPEC));
     let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
     nodes(spec, warnings);
@@ -85,7 +102,7 @@ pub(crate) fn template(template: Cursor<'_, PodTemplateSpec>, warnings: &mut War
         spec.field(PodSpec::EPHEMERAL_CONTAINERS).cast(),
     ];
     for container in lists.iter().flat_map(Cursor::items) {
-        profiles(&container, context, annotations, warnings);
+        seccomp(&container, annotations, warnings);
         let resources = container.field(Container::RESOURCES);
         warnings.fractions(resources.field(ResourceRequirements::LIMITS), BYTES);
         warnings.fractions(resources.field(ResourceRequirements::REQUESTS), BYTES);
@@ -155,38 +172,14 @@ fn repeated<T: View>(list: Cursor<'_, ListOf<T>>, field: Field<T, String>, warni
     }
 }
 
-/// Profiles that are named by annotations, without the fields that came in their place.
-fn profiles(
-    container: &Container,
-    of_pod: &PodSecurityContext,
-    annotations: Cursor<'_, MapOf<String>>,
-    warnings: &mut Warnings,
-) {
-    if annotations.is_empty() {
+/// A seccomp profile that is named by an annotation, without the field that came in its place.
+fn seccomp(container: &Container, annotations: Cursor<'_, MapOf<String>>, warnings: &mut Warnings) {
+    if annotations.is_empty() || container.security_context().seccomp_profile().is_present() {
         return;
     }
-    let context = container.security_context();
     let key = format!("{SECCOMP_OF_CONTAINER}{}", container.name());
-    if annotations.contains_key(&key) && !context.seccomp_profile().is_present() {
+    if annotations.contains_key(&key) {
         warnings.at(annotations.at.key(&key), USE_SECCOMP_FIELD);
-    }
-    let key = format!("{APPARMOR_OF_CONTAINER}{}", container.name());
-    if let Some(value) = annotations.read().get(&key)
-        && !context.app_armor_profile().is_present()
-        && apparmor_profile(value).as_ref() != Some(of_pod.app_armor_profile())
-    {
-        warnings.at(annotations.at.key(&key), "deprecated since v1.30; use the \"appArmorProfile\" field instead");
-    }
-}
-
-fn apparmor_profile(annotation: &str) -> Option<AppArmorProfile> {
-    match annotation {
-        "unconfined" => Some(typed!(AppArmorProfile { type: AppArmorProfileType::Unconfined })),
-        "runtime/default" => Some(typed!(AppArmorProfile { type: AppArmorProfileType::RuntimeDefault })),
-        other => {
-            let profile = other.strip_prefix("localhost/").filter(|profile| !profile.is_empty())?;
-            Some(typed!(AppArmorProfile { type: AppArmorProfileType::Localhost, localhost_profile: profile }))
-        }
     }
 }
 
@@ -275,6 +268,7 @@ mod tests {
     use api_json::json;
 
     use super::*;
+    use crate::pod::annotations::APPARMOR_OF_CONTAINER;
 
     const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -376,7 +370,7 @@ mod tests {
         });
         let at = "metadata.annotations";
         assert_eq!(
-            pod(&object, None),
+            [pod(&object, None), unprepared(&object)].concat(),
             [
                 format!(
                     "{at}[scheduler.alpha.kubernetes.io/critical-pod]: non-functional in v1.16+; use the \"priorityClassName\" field instead"
@@ -390,7 +384,7 @@ mod tests {
         );
         let profile = json!({"type": "Localhost", "localhostProfile": "x"});
         object["spec"]["securityContext"] = json!({"seccompProfile": {}, "appArmorProfile": profile});
-        assert_eq!(pod(&object, None).len(), 2);
+        assert_eq!((pod(&object, None).len(), unprepared(&object).len()), (2, 0));
         assert_eq!(pod(&object, Some(&object)), Vec::<String>::new());
     }
 

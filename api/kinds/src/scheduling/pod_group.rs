@@ -46,7 +46,7 @@ pub static POD_GROUP: Kind = Kind {
 };
 
 /// Findings about the spec of a group, or about its template in a Workload.
-pub(super) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     spec.field(Spec::PARENT_COMPOSITE_POD_GROUP_NAME).forbid("composite pod groups are not served", findings);
     if let Some(workload) = spec.find(Spec::WORKLOAD_REF) {
         workload.field(WorkloadReference::WORKLOAD_NAME).required_name(names::dns1123_subdomain, findings);

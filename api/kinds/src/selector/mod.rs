@@ -14,7 +14,7 @@ use api_types::{MapOf, View};
 
 pub use cluster_role::aggregated_rules;
 pub use field::{FieldTerm, parse_fields};
-pub(crate) use node::{validate_node_term, validate_nodes};
+pub(crate) use node::{validate_nodes, validate_preferred_term};
 pub(crate) use object::validate_label_selector;
 pub use object::{format, format_labels};
 

@@ -13,12 +13,23 @@ use crate::validation::Cursor;
 pub(crate) fn validate_nodes(selector: Cursor<'_, NodeSelector>, findings: &mut Findings) {
     let terms = selector.field(NodeSelector::NODE_SELECTOR_TERMS);
     terms.require("must have at least one node selector term", findings);
-    terms.items().for_each(|term| validate_node_term(term, findings));
+    terms.items().for_each(|term| validate_term(term, true, findings));
 }
 
-/// Findings about one of its terms, or about a preferred one.
-pub(crate) fn validate_node_term(term: Cursor<'_, NodeSelectorTerm>, findings: &mut Findings) {
-    term.field(NodeSelectorTerm::MATCH_EXPRESSIONS).items().for_each(|one| validate_requirement(one, findings));
+/// Findings about a preferred term. A value that no label can have only gets a warning there.
+pub(crate) fn validate_preferred_term(term: Cursor<'_, NodeSelectorTerm>, findings: &mut Findings) {
+    validate_term(term, false, findings);
+}
+
+fn validate_term(term: Cursor<'_, NodeSelectorTerm>, with_values: bool, findings: &mut Findings) {
+    for requirement in term.field(NodeSelectorTerm::MATCH_EXPRESSIONS).items() {
+        validate_requirement(requirement, findings);
+        if with_values {
+            validate_key_and_values(requirement.cast(), findings);
+        } else {
+            requirement.field(Requirement::KEY).name(names::qualified_name, findings);
+        }
+    }
     for requirement in term.field(NodeSelectorTerm::MATCH_FIELDS).items() {
         let (operator, values) = (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
         match operator.read() {
@@ -38,7 +49,7 @@ pub(crate) fn validate_node_term(term: Cursor<'_, NodeSelectorTerm>, findings: &
     }
 }
 
-/// As a requirement of a label selector, with two more operators.
+/// The operators of a label selector, and two more.
 fn validate_requirement(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
     let values = requirement.field(Requirement::VALUES);
     match requirement.operator() {
@@ -48,5 +59,4 @@ fn validate_requirement(requirement: Cursor<'_, Requirement>, findings: &mut Fin
         }
         _ => validate_operator(requirement.cast(), findings),
     }
-    validate_key_and_values(requirement.cast(), findings);
 }

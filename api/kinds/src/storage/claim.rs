@@ -2,22 +2,23 @@
 
 use api_json::Value;
 use api_types::core::{
-    PersistentVolumeClaim as Claim, PersistentVolumeClaimPhase as Phase, PersistentVolumeClaimSpec as Spec,
-    PersistentVolumeClaimStatus as Status, PersistentVolumeMode, TypedLocalObjectReference as Source,
+    ClaimResourceStatus, PersistentVolumeClaim as Claim, PersistentVolumeClaimPhase as Phase,
+    PersistentVolumeClaimSpec as Spec, PersistentVolumeClaimStatus as Status, PersistentVolumeMode,
+    TypedLocalObjectReference as Source, TypedObjectReference as Reference, VolumeHealthStatus,
     VolumeResourceRequirements as Resources,
 };
-use api_types::{View, typed};
+use api_types::{Enum, View, typed};
 
-use super::{STORAGE, access_modes, short_modes};
+use super::{STORAGE, access_modes, health, non_negative_size, short_modes};
 use crate::defaults::Defaults;
 use crate::equality::same;
-use crate::findings::Findings;
+use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, keep_all_but_status, keep_status, status, wide};
 use crate::path::Path;
 use crate::quantity::canonicalize_list;
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
-use crate::{Causes, Cell, Kind, Strategy, names, selector};
+use crate::{Causes, Cell, FeatureGates, Gate, Kind, Strategy, names, selector};
 
 /// PersistentVolumeClaim.
 pub static PERSISTENT_VOLUME_CLAIM: Kind = Kind {
@@ -29,17 +30,20 @@ pub static PERSISTENT_VOLUME_CLAIM: Kind = Kind {
     subresources: &[status("PersistentVolumeClaim")],
     strategy: Strategy {
         default: set_defaults,
+        drop_disabled,
         prepare_create: |object| {
             let claim = Claim::of_mut(object);
             claim.set_status(typed!(Status { phase: Phase::Pending }));
-            if let Some(spec) = claim.get_mut(Claim::SPEC) {
-                agree_on_source(spec);
-            }
+            agree_on_source(claim, Spec::absent());
         },
-        prepare_update: keep_status,
+        prepare_update: |new, old| {
+            keep_status(new, old);
+            agree_on_source(Claim::of_mut(new), Claim::of(old).spec());
+        },
         prepare_status: keep_all_but_status,
         validate: |claim| findings_at(claim, Claim::SPEC, validate_claim_spec),
         validate_update,
+        validate_status: |new, _| findings_at(new, Claim::STATUS, validate_status),
         warnings: |claim, _| {
             let mut warnings = Warnings::default();
             let replaced = "deprecated since v1.8; use \"storageClassName\" attribute instead";
@@ -100,21 +104,40 @@ pub(crate) fn default_claim_spec(spec: &mut Spec) {
     }
 }
 
+fn drop_disabled(new: &mut Value, old: Option<&Value>, gates: &FeatureGates) {
+    let (claim, old) = (Claim::of_mut(new), old.map_or(Claim::absent(), Claim::of));
+    let crosses_namespaces = !claim.spec().data_source_ref().namespace().is_empty();
+    if crosses_namespaces
+        && !gates.enabled(Gate::CrossNamespaceVolumeDataSource)
+        && !old.spec().has(Spec::DATA_SOURCE_REF)
+    {
+        claim.spec_mut().remove(Spec::DATA_SOURCE_REF);
+    }
+    if !gates.enabled(Gate::CSIVolumeHealth) && !old.status().has(Status::HEALTH_STATUS) {
+        claim.status_mut().remove(Status::HEALTH_STATUS);
+    }
+}
+
 /// The older name of the data source takes no more than it ever did; both names say the same.
-fn agree_on_source(spec: &mut Spec) {
+fn agree_on_source(claim: &mut Claim, old: &Spec) {
+    let Some(spec) = claim.get_mut(Claim::SPEC) else { return };
     let source = (spec.data_source().kind(), spec.data_source().api_group());
-    if !matches!(source, ("PersistentVolumeClaim", "") | ("VolumeSnapshot", "snapshot.storage.k8s.io")) {
+    let is_known = matches!(source, ("PersistentVolumeClaim", "") | ("VolumeSnapshot", "snapshot.storage.k8s.io"));
+    if !is_known && !spec.has(Spec::DATA_SOURCE_REF) && !old.has(Spec::DATA_SOURCE) && !old.has(Spec::DATA_SOURCE_REF) {
         spec.remove(Spec::DATA_SOURCE);
     }
-    if !spec.data_source_ref().namespace().is_empty() {
-        return;
+    if let Some(local) = spec.data_source().present().cloned() {
+        spec.set_default(Spec::DATA_SOURCE_REF.untyped(), local.into_json());
+    } else if spec.has(Spec::DATA_SOURCE_REF) && spec.data_source_ref().namespace().is_empty() {
+        let local = without_namespace(spec.data_source_ref());
+        spec.set_data_source(local);
     }
-    let names = (Spec::DATA_SOURCE.untyped(), Spec::DATA_SOURCE_REF.untyped());
-    for (from, to) in [names, (names.1, names.0)] {
-        if spec.has(from) {
-            spec.set_default(to, spec.get(from).clone());
-        }
-    }
+}
+
+fn without_namespace(reference: &Reference) -> Source {
+    let mut local = reference.clone();
+    local.remove(Reference::NAMESPACE);
+    Source::from_json(local.into_json())
 }
 
 /// Findings about a claim's spec.
@@ -134,12 +157,16 @@ pub(crate) fn validate_claim_spec(spec: Cursor<'_, Spec>, findings: &mut Finding
     let local = spec.find(Spec::DATA_SOURCE);
     let reference = spec.find(Spec::DATA_SOURCE_REF).map(|reference| reference.cast());
     local.into_iter().chain(reference).for_each(|one| source(one, findings));
+    spec.field(Spec::DATA_SOURCE_REF).field(Reference::NAMESPACE).optional_name(names::dns1123_label, findings);
     let Some(local) = local else { return };
-    if !spec.data_source_ref().namespace().is_empty() {
-        findings.invalid(spec.at, "dataSource", "may not be specified when dataSourceRef.namespace is specified");
-    } else if reference.is_some_and(|reference| !same(local.value, reference.value)) {
-        findings.invalid(spec.at, "dataSource", "must match dataSourceRef");
-    }
+    let message = if !spec.data_source_ref().namespace().is_empty() {
+        "may not be specified when dataSourceRef.namespace is specified"
+    } else if reference.is_some() && *local != without_namespace(spec.data_source_ref()) {
+        "must match dataSourceRef"
+    } else {
+        return;
+    };
+    findings.invalid(spec.at, local.at.to_string().as_str(), message);
 }
 
 fn source(source: Cursor<'_, Source>, findings: &mut Findings) {
@@ -156,7 +183,14 @@ fn source(source: Cursor<'_, Source>, findings: &mut Findings) {
 fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_at(new, Claim::SPEC, |spec, findings| {
         let (new, old) = (Claim::of(new), Claim::of(old));
-        if !same(without_allowed_changes(new, old).json(), old.spec().json()) {
+        let class = new.metadata().annotations().at(OLD_CLASS);
+        if !moves_class_to_field(new, old) && class != old.metadata().annotations().at(OLD_CLASS) {
+            findings.invalid(Path::root("metadata.annotations").field(OLD_CLASS), class, IMMUTABLE);
+        }
+        // An earlier release may have stored it with one of the two names of its source.
+        let mut before = old.clone();
+        agree_on_source(&mut before, old.spec());
+        if !same(without_allowed_changes(new, old).json(), before.spec().json()) {
             let message = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
             findings.forbidden(spec.at, message);
         }
@@ -167,7 +201,60 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             findings.forbidden(at, "field can not be less than status.capacity");
         }
         spec.shown_at(Path::OBJECT).immutable(Spec::VOLUME_MODE, old.spec(), findings);
+        let attributes = spec.field(Spec::VOLUME_ATTRIBUTES_CLASS_NAME);
+        if attributes.is_blank()
+            && attributes.value != old.spec().json_at(Spec::VOLUME_ATTRIBUTES_CLASS_NAME)
+            && old.status().has(Status::CURRENT_VOLUME_ATTRIBUTES_CLASS_NAME)
+        {
+            let to = if attributes.is_set() { "empty string" } else { "nil" };
+            let message =
+                format!("update to {to} is forbidden when status.currentVolumeAttributesClassName is not nil");
+            findings.forbidden(attributes.at, &message);
+        }
     })
+}
+
+/// Whether an update gives the field the class that the annotation named. The annotation may go then.
+fn moves_class_to_field(new: &Claim, old: &Claim) -> bool {
+    old.metadata().annotations().get(OLD_CLASS).is_some_and(|class| {
+        !old.spec().has(Spec::STORAGE_CLASS_NAME)
+            && new.spec().text(Spec::STORAGE_CLASS_NAME) == Some(class)
+            && new.metadata().annotations().get(OLD_CLASS).is_none_or(|kept| kept == class)
+    })
+}
+
+fn validate_status(status: Cursor<'_, Status>, findings: &mut Findings) {
+    for (_, size) in status.field(Status::CAPACITY).entries() {
+        non_negative_size(size, findings);
+    }
+    health::validate(status.field(Status::HEALTH_STATUS).field(VolumeHealthStatus::HEALTH_CONDITIONS), findings);
+    let resizes = status.field(Status::ALLOCATED_RESOURCE_STATUSES);
+    for (name, state) in resizes.iter() {
+        resource_key(name, resizes.at, findings);
+        if state.is_none() {
+            findings.unsupported(resizes.at, name, ClaimResourceStatus::NAMES);
+        }
+    }
+    let allocated = status.field(Status::ALLOCATED_RESOURCES);
+    for (name, size) in allocated.entries() {
+        if resource_key(name, allocated.at, findings) {
+            non_negative_size(size, findings);
+        }
+    }
+}
+
+/// A resource of a claim is `storage`, or is not Kubernetes' own. Returns whether that is so.
+fn resource_key(name: &str, at: Path<'_>, findings: &mut Findings) -> bool {
+    let messages = names::qualified_name(name);
+    if !messages.is_empty() {
+        findings.names(at, name, messages);
+        return false;
+    }
+    let is_valid = name == STORAGE || (name.contains('/') && !name.contains("kubernetes.io/"));
+    if !is_valid {
+        findings.unsupported(at, name, &[STORAGE]);
+    }
+    is_valid
 }
 
 /// The new spec, with the old values of the fields that may change.
@@ -176,7 +263,8 @@ fn without_allowed_changes(new: &Claim, old: &Claim) -> Spec {
     if before.volume_name().is_empty() {
         spec.copy_from(before, Spec::VOLUME_NAME);
     }
-    if !before.has(Spec::STORAGE_CLASS_NAME) && old.metadata().annotations().at(OLD_CLASS).is_empty() {
+    let annotated = old.metadata().annotations().get(OLD_CLASS);
+    if !before.has(Spec::STORAGE_CLASS_NAME) && annotated.is_none_or(|class| class == spec.storage_class_name()) {
         spec.copy_from(before, Spec::STORAGE_CLASS_NAME);
     }
     if new.status().phase() == Some(Phase::Bound) {

@@ -4,14 +4,16 @@ pub mod claim;
 pub mod csi_driver;
 pub mod csi_node;
 pub mod csi_storage_capacity;
+pub(crate) mod health;
+pub(crate) mod sources;
 pub mod storage_class;
 pub mod version_migration;
 pub mod volume;
 pub mod volume_attachment;
 pub mod volume_attributes_class;
 
-use api_types::ListOf;
 use api_types::core::PersistentVolumeAccessMode as AccessMode;
+use api_types::{Amount, ListOf};
 
 use crate::findings::Findings;
 use crate::validation::Cursor;
@@ -33,6 +35,15 @@ fn access_modes(modes: Cursor<'_, ListOf<AccessMode>>, why: &str, findings: &mut
     {
         findings.forbidden(modes.at, "may not use ReadWriteOncePod with other access modes");
     }
+}
+
+/// A size must not be negative. Returns whether that is so.
+fn non_negative_size(size: Cursor<'_, Amount>, findings: &mut Findings) -> bool {
+    let bytes = size.quantity().unwrap_or_default().value();
+    if bytes < 0 {
+        findings.invalid(size.at, bytes, "must be a valid resource quantity");
+    }
+    bytes >= 0
 }
 
 /// `RWO,RWX`

@@ -27,7 +27,7 @@ pub(crate) fn validate_condition(condition: Cursor<'_, Condition>, findings: &mu
     condition.field(Condition::MESSAGE).max_bytes(MESSAGE_BYTES_MAX, findings);
 }
 
-fn reason(reason: &str) -> Vec<String> {
+pub(crate) fn reason(reason: &str) -> Vec<String> {
     let is_valid = reason.starts_with(|c: char| c.is_ascii_alphabetic())
         && reason.chars().all(|c| c.is_ascii_alphanumeric() || "_,:".contains(c))
         && !reason.ends_with([',', ':']);

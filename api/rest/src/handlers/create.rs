@@ -237,7 +237,11 @@ async fn try_create(
     let request = Request::create(context, name);
     stage::DEFAULTS.run(|| {
         ty.default(&mut object);
-        (kind.strategy.drop_disabled)(&mut object, None, &api.config.gates);
+        // A controller copies a stored template. Without a field of it, a ReplicaSet would never match its Deployment.
+        if context.epoch.is_none() {
+            (kind.strategy.drop_disabled)(&mut object, None, &api.config.gates);
+            warnings.extend((kind.strategy.unprepared_warnings)(&object));
+        }
         (kind.strategy.prepare_create)(&mut object);
     });
     let causes = stage::VALIDATION.run(|| validate(api, context, &object, warnings));

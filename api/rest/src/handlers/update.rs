@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api_json::{Map, Value};
 use api_kinds::apiextensions::STORAGE_MIGRATOR;
 use api_kinds::registry::partial_update;
+use api_kinds::storage::volume;
 use api_kinds::{Causes, Kind, meta};
 use api_schema::apply::{Writer, has_same_managers, track_update_across};
 use api_schema::fill_zero_values;
@@ -153,6 +154,9 @@ async fn try_update(
         "" | "scale" => (strategy.prepare_update)(&mut new, &old),
         "status" => (strategy.prepare_status)(&mut new, &old),
         other => partial_update(other).iter().for_each(|rules| (rules.prepare)(&mut new, &old)),
+    }
+    if change.subresource == "status" && kind.is(&volume::PERSISTENT_VOLUME) {
+        volume::stamp_phase(&mut new, &old, api.now_us());
     }
     let schema = ty.schema().map_err(WriteError::OnSnapshot)?;
     // Before validation, which need not see the managedFields that clients send.

@@ -136,6 +136,11 @@ pub fn container_requests(spec: &PodSpec) -> Resources {
     peak(spec, |container| Resources::from(container.resources().requests()))
 }
 
+/// The limits of the containers of a spec at their peak. A container without a limit adds nothing.
+pub(super) fn container_limits(spec: &PodSpec) -> Resources {
+    peak(spec, |container| Resources::from(container.resources().limits()))
+}
+
 /// Whether an init container keeps running beside the other containers.
 pub fn is_sidecar(init_container: &Container) -> bool {
     init_container.restart_policy() == "Always"
@@ -224,7 +229,7 @@ fn peak(spec: &PodSpec, of_container: impl Fn(&Container) -> Resources) -> Resou
 }
 
 /// Whether a resource can be stated for the whole pod.
-fn is_pod_level(name: &str) -> bool {
+pub(super) fn is_pod_level(name: &str) -> bool {
     matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
 }
 

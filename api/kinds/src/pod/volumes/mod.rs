@@ -1,29 +1,29 @@
 //! Validation of a pod's volumes.
 
+pub(super) mod mounts;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_types::core::{
-    AWSElasticBlockStoreVolumeSource, AzureDiskVolumeSource, AzureFileVolumeSource, CSIVolumeSource,
-    CinderVolumeSource, ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource, Container,
+    CSIVolumeSource, ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource, Container,
     DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource,
-    FileKeySelector, FlexVolumeSource, GCEPersistentDiskVolumeSource, GitRepoVolumeSource, GlusterfsVolumeSource,
-    HostPathVolumeSource, ISCSIVolumeSource, ImageVolumeSource, KeyToPath, NFSVolumeSource,
-    PersistentVolumeClaimTemplate, PersistentVolumeClaimVolumeSource, PhotonPersistentDiskVolumeSource,
-    PodCertificateProjection, PodSpec, PortworxVolumeSource, ProjectedVolumeSource, QuobyteVolumeSource,
-    RBDVolumeSource, ScaleIOVolumeSource, SecretVolumeSource, ServiceAccountTokenProjection, StorageOSVolumeSource,
-    Volume, VolumeProjection, VsphereVirtualDiskVolumeSource,
+    FileKeySelector, GitRepoVolumeSource, ImageVolumeSource, KeyToPath, LocalObjectReference,
+    PersistentVolumeClaimTemplate, PersistentVolumeClaimVolumeSource, PodCertificateProjection, PodSpec,
+    ProjectedVolumeSource, SecretVolumeSource, ServiceAccountTokenProjection, Volume, VolumeProjection,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{Field, ListOf, MapOf, View};
 
 use super::env::{FILE_FIELDS, field_ref, resource_ref};
-use super::field_formats::{forbid_backsteps, relative_path};
-use crate::certificates::pod_request;
+use super::field_formats::{each_container, id};
+use crate::certificates::{pod_request, signer, trust_bundle};
 use crate::findings::Findings;
 use crate::names;
 use crate::path::{Path, by_name};
-use crate::validation::Cursor;
+use crate::storage::sources::{self, Source};
+use crate::validation::paths::relative_path;
+use crate::validation::{Cursor, driver_name};
 use crate::{meta, selector, storage};
 
 /// The sound volumes of a pod, by name.
@@ -31,53 +31,38 @@ pub(super) type Volumes<'a> = BTreeMap<&'a str, &'a Volume>;
 
 const KEY_TYPES: &[&str] = &["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
 
-/// A source of a volume, and its check.
-type Source = (Field<Volume, Value>, fn(Cursor<'_, Volume>, &mut Findings));
-
-/// Each row has the field of a source, the texts without which it means nothing, and a further check.
-macro_rules! sources {
-    ($($field:ident $(: $view:ident { $($required:ident),+ })? $(=> $check:ident)?;)*) => {
-        &[$((Volume::$field.untyped(), |volume, _findings| {
-            let _source = volume.field(Volume::$field);
-            $($(_source.field($view::$required).require("", _findings);)+)?
-            $($check(_source, _findings);)?
-        })),*]
-    };
-}
-
-/// Volume sources in the order in which Kubernetes looks at them.
-const SOURCES: &[Source] = sources! {
-    EMPTY_DIR => empty_dir;
-    HOST_PATH => host_path;
-    GIT_REPO: GitRepoVolumeSource { REPOSITORY };
-    GCE_PERSISTENT_DISK: GCEPersistentDiskVolumeSource { PD_NAME };
-    AWS_ELASTIC_BLOCK_STORE: AWSElasticBlockStoreVolumeSource { VOLUME_ID };
-    SECRET: SecretVolumeSource { SECRET_NAME } => secret;
-    NFS: NFSVolumeSource { SERVER, PATH } => nfs;
-    ISCSI: ISCSIVolumeSource { TARGET_PORTAL, IQN };
-    GLUSTERFS: GlusterfsVolumeSource { ENDPOINTS, PATH };
-    FLOCKER;
-    PERSISTENT_VOLUME_CLAIM: PersistentVolumeClaimVolumeSource { CLAIM_NAME };
-    RBD: RBDVolumeSource { IMAGE };
-    CINDER: CinderVolumeSource { VOLUME_ID };
-    CEPHFS;
-    QUOBYTE: QuobyteVolumeSource { REGISTRY, VOLUME };
-    DOWNWARD_API => downward_api;
-    FC;
-    FLEX_VOLUME: FlexVolumeSource { DRIVER };
-    CONFIG_MAP: ConfigMapVolumeSource { NAME } => config_map;
-    AZURE_FILE: AzureFileVolumeSource { SECRET_NAME, SHARE_NAME };
-    VSPHERE_VOLUME: VsphereVirtualDiskVolumeSource { VOLUME_PATH };
-    PHOTON_PERSISTENT_DISK: PhotonPersistentDiskVolumeSource { PD_ID };
-    PORTWORX_VOLUME: PortworxVolumeSource { VOLUME_ID };
-    AZURE_DISK: AzureDiskVolumeSource { DISK_NAME, DISK_URI };
-    STORAGEOS: StorageOSVolumeSource { VOLUME_NAME };
-    PROJECTED => projected;
-    SCALE_IO: ScaleIOVolumeSource { GATEWAY, SYSTEM, VOLUME_NAME };
-    CSI: CSIVolumeSource { DRIVER };
-    EPHEMERAL => ephemeral;
-    IMAGE: ImageVolumeSource { REFERENCE } => image;
-};
+const SOURCES: &[Source<Volume>] = sources::table!(Volume {
+    EMPTY_DIR => empty_dir,
+    HOST_PATH => sources::host_path,
+    GIT_REPO => git_repo,
+    GCE_PERSISTENT_DISK => sources::persistent_disk,
+    AWS_ELASTIC_BLOCK_STORE => sources::elastic_block_store,
+    SECRET => secret,
+    NFS => sources::nfs,
+    ISCSI => sources::iscsi,
+    GLUSTERFS => sources::glusterfs,
+    FLOCKER => sources::flocker,
+    PERSISTENT_VOLUME_CLAIM => claim,
+    RBD => sources::rbd,
+    CINDER => sources::cinder,
+    CEPHFS => sources::cephfs,
+    QUOBYTE => sources::quobyte,
+    DOWNWARD_API => downward_api,
+    FC => sources::fibre_channel,
+    FLEX_VOLUME => sources::flex,
+    CONFIG_MAP => config_map,
+    AZURE_FILE => sources::azure_file,
+    VSPHERE_VOLUME => sources::vsphere,
+    PHOTON_PERSISTENT_DISK => sources::photon,
+    PORTWORX_VOLUME => sources::portworx,
+    AZURE_DISK => sources::azure_disk,
+    STORAGEOS => sources::storage_os,
+    PROJECTED => projected,
+    SCALE_IO => sources::scale_io,
+    CSI => csi,
+    EPHEMERAL => ephemeral,
+    IMAGE => image,
+});
 
 /// Findings about the volumes of a spec; the sound ones. A pod's own name is in the names of claims made for it.
 pub(super) fn validate<'a>(
@@ -86,6 +71,8 @@ pub(super) fn validate<'a>(
     findings: &mut Findings,
 ) -> Volumes<'a> {
     let mut volumes = Volumes::new();
+    let ephemeral: BTreeSet<&str> =
+        list.iter().filter(|volume| volume.has(Volume::EPHEMERAL)).map(Volume::name).collect();
     for volume in list.items() {
         let name = volume.field(Volume::NAME);
         let mut found = Findings::default();
@@ -99,19 +86,23 @@ pub(super) fn validate<'a>(
         } else {
             findings.extend(found.done());
         }
+        let claim = volume.field(Volume::PERSISTENT_VOLUME_CLAIM);
+        let made_for = claim.claim_name().strip_prefix(pod_name).and_then(|rest| rest.strip_prefix('-'));
+        if !pod_name.is_empty() && made_for.is_some_and(|name| ephemeral.contains(name)) {
+            let message = "must not reference a PVC that gets created for an ephemeral volume";
+            claim.field(PersistentVolumeClaimVolumeSource::CLAIM_NAME).invalid(message, findings);
+        }
     }
     volumes
 }
 
 fn source(volume: Cursor<'_, Volume>, pod_name: &str, findings: &mut Findings) {
-    let mut given = SOURCES.iter().filter(|(field, _)| volume.has(*field));
-    let Some((first, check)) = given.next() else { return findings.required(volume.at, "must specify a volume type") };
-    check(volume, findings);
-    if first.name() == Volume::EPHEMERAL.name() {
-        claim_name(volume.field(Volume::NAME), pod_name, findings);
+    let name = volume.field(Volume::NAME);
+    if sources::validate_one(volume, SOURCES, None, findings) == Some(Volume::EPHEMERAL.name()) {
+        claim_name(name, pod_name, findings);
     }
-    for (other, _) in given {
-        findings.forbidden(volume.at.child(*other), "may not specify more than 1 volume type");
+    if let Some(fault) = sources::iscsi_interface_fault(volume.iscsi(), name.text()) {
+        findings.invalid(name.at, name.text(), fault);
     }
 }
 
@@ -124,31 +115,41 @@ fn empty_dir(source: Cursor<'_, EmptyDirVolumeSource>, findings: &mut Findings) 
     source.field(EmptyDirVolumeSource::MODE).within(0..=0o1777, message, findings);
 }
 
-fn host_path(source: Cursor<'_, HostPathVolumeSource>, findings: &mut Findings) {
-    let path = source.field(HostPathVolumeSource::PATH);
-    if path.require("", findings) {
-        forbid_backsteps(path, findings);
-        source.field(HostPathVolumeSource::TYPE).known(findings);
-    }
+fn git_repo(source: Cursor<'_, GitRepoVolumeSource>, findings: &mut Findings) {
+    source.field(GitRepoVolumeSource::REPOSITORY).require("", findings);
+    relative_path(source.field(GitRepoVolumeSource::DIRECTORY), findings);
 }
 
-fn nfs(source: Cursor<'_, NFSVolumeSource>, findings: &mut Findings) {
-    if !source.path().starts_with('/') {
-        findings.invalid(source.at.child(NFSVolumeSource::PATH), source.path(), "must be an absolute path");
+fn claim(source: Cursor<'_, PersistentVolumeClaimVolumeSource>, findings: &mut Findings) {
+    source.field(PersistentVolumeClaimVolumeSource::CLAIM_NAME).require("", findings);
+}
+
+fn csi(source: Cursor<'_, CSIVolumeSource>, findings: &mut Findings) {
+    driver_name(source.field(CSIVolumeSource::DRIVER), findings);
+    if let Some(secret) = source.find(CSIVolumeSource::NODE_PUBLISH_SECRET_REF)
+        && secret.field(LocalObjectReference::NAME).require("", findings)
+    {
+        // Kubernetes leaves the reference out of this path.
+        secret.shown_at(source.at).field(LocalObjectReference::NAME).name(names::dns1123_subdomain, findings);
     }
 }
 
 fn image(source: Cursor<'_, ImageVolumeSource>, findings: &mut Findings) {
+    source.field(ImageVolumeSource::REFERENCE).require("", findings);
     source.field(ImageVolumeSource::PULL_POLICY).required_known(findings);
 }
 
 fn secret(source: Cursor<'_, SecretVolumeSource>, findings: &mut Findings) {
+    source.field(SecretVolumeSource::SECRET_NAME).require("", findings);
     mode(source.field(SecretVolumeSource::DEFAULT_MODE), findings);
+    id(source.field(SecretVolumeSource::DEFAULT_USER), findings);
     keys_to_paths(source.field(SecretVolumeSource::ITEMS), findings);
 }
 
 fn config_map(source: Cursor<'_, ConfigMapVolumeSource>, findings: &mut Findings) {
+    source.field(ConfigMapVolumeSource::NAME).require("", findings);
     mode(source.field(ConfigMapVolumeSource::DEFAULT_MODE), findings);
+    id(source.field(ConfigMapVolumeSource::DEFAULT_USER), findings);
     keys_to_paths(source.field(ConfigMapVolumeSource::ITEMS), findings);
 }
 
@@ -157,6 +158,7 @@ fn keys_to_paths(items: Cursor<'_, ListOf<KeyToPath>>, findings: &mut Findings) 
         item.field(KeyToPath::KEY).require("", findings);
         local_path(item.field(KeyToPath::PATH), findings);
         mode(item.field(KeyToPath::MODE), findings);
+        id(item.field(KeyToPath::USER), findings);
     }
 }
 
@@ -166,6 +168,7 @@ fn mode(mode: Cursor<'_, i64>, findings: &mut Findings) {
 
 fn downward_api(source: Cursor<'_, DownwardAPIVolumeSource>, findings: &mut Findings) {
     mode(source.field(DownwardAPIVolumeSource::DEFAULT_MODE), findings);
+    id(source.field(DownwardAPIVolumeSource::DEFAULT_USER), findings);
     for file in source.items() {
         downward_file(file, source.at, findings);
     }
@@ -186,6 +189,7 @@ fn downward_file(file: &DownwardAPIVolumeFile, at: Path<'_>, findings: &mut Find
         (None, None) => findings.required(at, "one of fieldRef and resourceFieldRef is required"),
     }
     mode(file.field(DownwardAPIVolumeFile::MODE), findings);
+    id(file.field(DownwardAPIVolumeFile::USER), findings);
 }
 
 /// The path of a file in its volume. It is required.
@@ -199,6 +203,7 @@ fn local_path(path: Cursor<'_, String>, findings: &mut Findings) {
 
 fn projected(volume: Cursor<'_, ProjectedVolumeSource>, findings: &mut Findings) {
     mode(volume.field(ProjectedVolumeSource::DEFAULT_MODE), findings);
+    id(volume.field(ProjectedVolumeSource::DEFAULT_USER), findings);
     let sources = volume.field(ProjectedVolumeSource::SOURCES);
     let mut paths = BTreeSet::new();
     // A path that no other source of the volume has taken.
@@ -229,7 +234,7 @@ fn projected(volume: Cursor<'_, ProjectedVolumeSource>, findings: &mut Findings)
             token(projection, volume.at, findings);
         }
         if let Some(bundle) = source.find(VolumeProjection::CLUSTER_TRUST_BUNDLE) {
-            trust_bundle(bundle, findings);
+            bundle_projection(bundle, findings);
             take(view.cluster_trust_bundle().path(), bundle.path(), findings);
         }
         if let Some(certificate) = source.find(VolumeProjection::POD_CERTIFICATE) {
@@ -252,6 +257,7 @@ const CERTIFICATE_FILES: [Field<PodCertificateProjection, String>; 3] = [
 
 fn pod_certificate(projection: Cursor<'_, PodCertificateProjection>, findings: &mut Findings) {
     pod_request::validate_projection(projection, findings);
+    id(projection.field(PodCertificateProjection::USER), findings);
     findings.one_of(projection.at.child(PodCertificateProjection::KEY_TYPE), projection.key_type(), KEY_TYPES);
     let files = CERTIFICATE_FILES.map(|file| projection.field(file));
     if files.iter().all(Cursor::is_blank) {
@@ -268,25 +274,32 @@ fn token(token: Cursor<'_, ServiceAccountTokenProjection>, volume: Path<'_>, fin
     lifetime.within(600.., "may not specify a duration less than 10 minutes", findings);
     lifetime.within(..=1 << 32, "may not specify a duration larger than 2^32 seconds", findings);
     local_path(token.shown_at(volume).field(ServiceAccountTokenProjection::PATH), findings);
+    id(token.field(ServiceAccountTokenProjection::USER), findings);
 }
 
-fn trust_bundle(bundle: Cursor<'_, ClusterTrustBundleProjection>, findings: &mut Findings) {
+fn bundle_projection(bundle: Cursor<'_, ClusterTrustBundleProjection>, findings: &mut Findings) {
     let labels = bundle.field(ClusterTrustBundleProjection::LABEL_SELECTOR);
     match (bundle.find(ClusterTrustBundleProjection::NAME), bundle.find(ClusterTrustBundleProjection::SIGNER_NAME)) {
         (Some(_), Some(_)) => bundle.invalid("only one of name and signerName may be used", findings),
         (Some(name), None) => {
             name.require("must be a valid object name", findings);
+            let signer = name.text().rsplit_once(':').map(|(signer, _)| signer.replace(':', "/")).unwrap_or_default();
+            for fault in trust_bundle::name_faults(name.text(), &signer) {
+                name.invalid(&format!("not a valid clustertrustbundlename: {fault}"), findings);
+            }
             if labels.is_set() {
                 labels.invalid("labelSelector must be unset if name is specified", findings);
             }
         }
-        (None, Some(signer)) => {
-            signer.require("must be a valid signer name", findings);
+        (None, Some(name)) => {
+            name.require("must be a valid signer name", findings);
+            signer::validate_name(name, findings);
             selector::validate_label_selector(labels, findings);
         }
         (None, None) => findings.required(bundle.at, "either name or signerName must be specified"),
     }
     local_path(bundle.field(ClusterTrustBundleProjection::PATH), findings);
+    id(bundle.field(ClusterTrustBundleProjection::USER), findings);
 }
 
 fn ephemeral(source: Cursor<'_, EphemeralVolumeSource>, findings: &mut Findings) {
@@ -295,6 +308,14 @@ fn ephemeral(source: Cursor<'_, EphemeralVolumeSource>, findings: &mut Findings)
         let metadata = template.field(PersistentVolumeClaimTemplate::METADATA);
         meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
         meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
+        for (name, value) in MapOf::<Value>::of(metadata.value).iter() {
+            let is_allowed = [ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name);
+            if !is_allowed && !value.is_null() {
+                // Kubernetes derives the path from the name of its Go field.
+                let shown = if name == ObjectMeta::UID.name() { "uID" } else { name };
+                findings.forbidden(metadata.at.field(shown), "cannot be set");
+            }
+        }
         storage::claim::validate_claim_spec(template.field(PersistentVolumeClaimTemplate::SPEC), findings);
     }
 }
@@ -312,25 +333,20 @@ fn claim_name(volume_name: Cursor<'_, String>, pod_name: &str, findings: &mut Fi
 /// Volumes that hold files of variables must be empty directories (KEP-3721).
 pub(super) fn file_keys(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     let mut volumes = None;
-    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
-        for container in spec.field(list).items() {
-            for variable in container.field(Container::ENV).items() {
-                let from = variable.field(EnvVar::VALUE_FROM);
-                let reference = from.field(EnvVarSource::FILE_KEY_REF);
-                let name = reference.field(FileKeySelector::VOLUME_NAME);
-                if name.is_blank() {
-                    continue;
+    each_container(spec, &mut |container| {
+        for variable in container.field(Container::ENV).items() {
+            let from = variable.field(EnvVar::VALUE_FROM);
+            let Some(reference) = from.find(EnvVarSource::FILE_KEY_REF) else { continue };
+            let name = reference.field(FileKeySelector::VOLUME_NAME);
+            match volumes.get_or_insert_with(|| by_name(spec.volumes(), Volume::NAME)).get(name.text()) {
+                None => findings.not_found(name.at, name.text()),
+                Some(volume) if !volume.has(Volume::EMPTY_DIR) => {
+                    name.invalid("referenced volume must be of type emptyDir", findings);
                 }
-                match volumes.get_or_insert_with(|| by_name(spec.volumes(), Volume::NAME)).get(name.text()) {
-                    None => findings.not_found(name.at, name.text()),
-                    Some(volume) if !volume.has(Volume::EMPTY_DIR) => {
-                        name.invalid("referenced volume must be of type emptyDir", findings);
-                    }
-                    Some(_) => {}
-                }
+                Some(_) => {}
             }
         }
-    }
+    });
 }
 
 /// Tokens are made for a service account: a pod needs one to have them projected.

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use api_types::core::{Container, MountPropagationMode, Volume, VolumeDevice, VolumeMount};
 use api_types::{ListOf, View};
 
-use super::field_formats::{no_backsteps, relative_path};
-use super::volumes::Volumes;
+use super::Volumes;
 use crate::findings::Findings;
 use crate::validation::Cursor;
+use crate::validation::paths::{no_backsteps, relative_path};
 
 /// Findings about a container's `volumeMounts` and `volumeDevices`.
-pub(super) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, findings: &mut Findings) {
+pub(crate) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, findings: &mut Findings) {
     let (mounts, devices) = (container.field(Container::VOLUME_MOUNTS), container.field(Container::VOLUME_DEVICES));
     let device_names: BTreeSet<&str> = devices.iter().map(VolumeDevice::name).collect();
     let device_paths: BTreeSet<&str> = devices.iter().map(VolumeDevice::device_path).collect();
@@ -52,6 +52,13 @@ pub(super) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, 
             relative_path(expression, findings);
         }
         propagation(unindexed, &container, findings);
+        if let Some(options) = mount.find(VolumeMount::BIND_MOUNT_OPTIONS) {
+            options.items().for_each(|option| option.supported(&["nodev", "noexec", "nosuid"], findings));
+            options.unique(findings);
+            if volumes.get(name).is_some_and(|volume| volume.has(Volume::IMAGE)) {
+                options.invalid("bindMountOptions may not be used with image volumes", findings);
+            }
+        }
     }
     if !devices.is_empty() {
         validate_devices(devices, &mounts.iter().map(VolumeMount::name).collect(), &targets, volumes, findings);
@@ -68,12 +75,13 @@ fn propagation(mount: Cursor<'_, VolumeMount>, container: &Container, findings: 
     }
     let recursive = mount.field(VolumeMount::RECURSIVE_READ_ONLY);
     match recursive.text() {
-        "" | "Disabled" => {}
+        _ if !recursive.is_set() => {}
+        "Disabled" => {}
         "Enabled" | "IfPossible" => {
             if mount.read_only() != Some(true) {
                 recursive.forbid("may only be specified when readOnly is true", findings);
             }
-            if !propagation.is_blank() && propagation.read() != Some(MountPropagationMode::None) {
+            if propagation.is_set() && propagation.read() != Some(MountPropagationMode::None) {
                 recursive.forbid("may only be specified when mountPropagation is None or not specified", findings);
             }
         }
@@ -95,7 +103,7 @@ fn validate_devices(
         if name.is_empty() {
             findings.required(at_name, "");
         }
-        if !names.insert(name) {
+        if !names.insert(name) && !name.is_empty() {
             findings.invalid(at_name, name, "must be unique");
         }
         match volumes.get(name) {
@@ -109,7 +117,7 @@ fn validate_devices(
         if path.is_empty() {
             findings.required(at_path, "");
         }
-        if !paths.insert(path) {
+        if !paths.insert(path) && no_backsteps(path) {
             findings.invalid(at_path, path, "must be unique");
         }
         if !no_backsteps(path) {

@@ -1,21 +1,26 @@
 //! Validation of security contexts.
 
+pub(super) mod operating_system;
+
 use std::collections::BTreeSet;
 
-use api_types::ListOf;
-use api_types::View;
 use api_types::core::{
-    AppArmorProfile, AppArmorProfileType, PodSecurityContext, ProcMountType, SeccompProfile, SeccompProfileType,
-    SecurityContext, Sysctl,
+    AppArmorProfile, AppArmorProfileType, PodSecurityContext, PodSpec, ProcMountType, SeccompProfile,
+    SeccompProfileType, SecurityContext, Sysctl,
 };
+use api_types::{Field, ListOf, View};
 
-use super::field_formats::{id, relative_path};
+use super::field_formats::id;
 use crate::findings::Findings;
 use crate::names;
 use crate::validation::Cursor;
+use crate::validation::paths::relative_path;
 
 const SYSCTL_BYTES_MAX: usize = 253;
 const PROFILE_BYTES_MAX: usize = 4095;
+/// The sysctls below `kernel.` that belong to the IPC namespace.
+const IPC_SYSCTLS: &[&str] =
+    &["sem", "shm", "shmall", "shmmax", "shmmni", "shm_rmid_forced", "msg", "msgmax", "msgmnb", "msgmni"];
 const SYSCTL: &str = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
 /// Findings about the security context of a container.
@@ -28,6 +33,7 @@ pub(super) fn container(context: Cursor<'_, SecurityContext>, host_users: bool, 
         mount.invalid("`hostUsers` must be false to use `Unmasked`", findings);
     }
     seccomp(context.field(SecurityContext::SECCOMP_PROFILE), findings);
+    operating_system::windows_options(context.field(SecurityContext::WINDOWS_OPTIONS), findings);
     app_armor(context.field(SecurityContext::APP_ARMOR_PROFILE), findings);
     if context.allow_privilege_escalation() == Some(false) {
         if context.privileged() == Some(true) {
@@ -41,7 +47,8 @@ pub(super) fn container(context: Cursor<'_, SecurityContext>, host_users: bool, 
 }
 
 /// Findings about the security context of a pod.
-pub(super) fn pod(context: Cursor<'_, PodSecurityContext>, findings: &mut Findings) {
+pub(super) fn pod(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    let context = spec.field(PodSpec::SECURITY_CONTEXT);
     for field in [PodSecurityContext::FS_GROUP, PodSecurityContext::RUN_AS_USER, PodSecurityContext::RUN_AS_GROUP] {
         id(context.field(field), findings);
     }
@@ -50,11 +57,12 @@ pub(super) fn pod(context: Cursor<'_, PodSecurityContext>, findings: &mut Findin
             group.invalid(&message, findings);
         }
     }
-    sysctls(context.field(PodSecurityContext::SYSCTLS), findings);
+    sysctls(context.field(PodSecurityContext::SYSCTLS), &spec, findings);
     context.field(PodSecurityContext::FS_GROUP_CHANGE_POLICY).known(findings);
     context.field(PodSecurityContext::SUPPLEMENTAL_GROUPS_POLICY).known(findings);
     context.field(PodSecurityContext::SE_LINUX_CHANGE_POLICY).one_of(&["MountOption", "Recursive"], findings);
     seccomp(context.field(PodSecurityContext::SECCOMP_PROFILE), findings);
+    operating_system::windows_options(context.field(PodSecurityContext::WINDOWS_OPTIONS), findings);
     app_armor(context.field(PodSecurityContext::APP_ARMOR_PROFILE), findings);
 }
 
@@ -74,7 +82,7 @@ fn seccomp(profile: Cursor<'_, SeccompProfile>, findings: &mut Findings) {
     }
 }
 
-fn app_armor(profile: Cursor<'_, AppArmorProfile>, findings: &mut Findings) {
+pub(super) fn app_armor(profile: Cursor<'_, AppArmorProfile>, findings: &mut Findings) {
     if !profile.is_present() {
         return;
     }
@@ -82,8 +90,8 @@ fn app_armor(profile: Cursor<'_, AppArmorProfile>, findings: &mut Findings) {
     match kind.read() {
         Some(AppArmorProfileType::Localhost) => {
             match local.text().trim() {
-                "" => findings.required(local.at, "must be set when AppArmor type is Localhost"),
                 trimmed if trimmed != local.text() => local.invalid("must not be padded with whitespace", findings),
+                "" => findings.required(local.at, "must be set when AppArmor type is Localhost"),
                 _ => {}
             }
             local.max_bytes(PROFILE_BYTES_MAX, findings);
@@ -98,7 +106,7 @@ fn app_armor(profile: Cursor<'_, AppArmorProfile>, findings: &mut Findings) {
     }
 }
 
-fn sysctls(sysctls: Cursor<'_, ListOf<Sysctl>>, findings: &mut Findings) {
+fn sysctls(sysctls: Cursor<'_, ListOf<Sysctl>>, spec: &PodSpec, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
     for sysctl in sysctls.items() {
         let (name, at) = (sysctl.read().name(), sysctl.at.child(Sysctl::NAME));
@@ -109,7 +117,26 @@ fn sysctls(sysctls: Cursor<'_, ListOf<Sysctl>>, findings: &mut Findings) {
         } else if !seen.insert(name) {
             findings.duplicate(at, name);
         }
+        if let Some(shared) = shared_namespace(name, spec) {
+            findings.invalid(at, name, &format!("may not be specified when '{shared}' is true"));
+        }
     }
+}
+
+/// The field by which a pod shares the namespace of a sysctl with its host, which the sysctl would then change.
+fn shared_namespace(sysctl: &str, spec: &PodSpec) -> Option<Field<PodSpec, bool>> {
+    let sysctl = sysctl.replace('/', ".");
+    let of_ipc = |name: &str| IPC_SYSCTLS.contains(&name);
+    let field = if sysctl.starts_with("net.") {
+        PodSpec::HOST_NETWORK
+    } else if sysctl.starts_with("fs.mqueue.")
+        || sysctl.trim_end_matches('*').strip_prefix("kernel.").is_some_and(of_ipc)
+    {
+        PodSpec::HOST_IPC
+    } else {
+        return None;
+    };
+    (spec.get(field) == Some(true)).then_some(field)
 }
 
 fn is_sysctl(name: &str) -> bool {

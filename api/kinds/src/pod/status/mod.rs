@@ -1,0 +1,252 @@
+//! Updates of a pod's status: what they keep, and their validation (`ValidatePodStatusUpdate`).
+
+mod devices;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use api_json::Value;
+use api_types::core::{
+    Container, ContainerRestartRule, ContainerStatus, ContainerUser, HostIP, ImageVolumeStatus, LinuxContainerUser,
+    Pod, PodCondition, PodIP, PodPhase, PodSpec, PodStatus, PodVolumeHealth, RestartPolicy, Volume, VolumeMountStatus,
+};
+use api_types::meta::ObjectMeta;
+use api_types::{ListOf, View};
+
+use super::annotations;
+use super::field_formats::{STATUS_LISTS, all_containers, id};
+use crate::defaults::Defaults;
+use crate::findings::Findings;
+use crate::kind::keep_all_but_status;
+use crate::path::by_name;
+use crate::validation::{Cursor, findings_of};
+use crate::{Causes, names, storage};
+
+const NEGATIVE: &str = "must be a non-negative integer";
+/// Kubernetes' limit.
+const IMAGE_REF_BYTES_MAX: usize = 256;
+
+/// Keeps the spec and the owners, and those fields of the status that an older client would drop.
+pub(super) fn prepare(new: &mut Value, old: &Value) {
+    keep_all_but_status(new, old);
+    let (new, old) = (Pod::of_mut(new), Pod::of(old));
+    if let Some(metadata) = new.get_mut(Pod::METADATA) {
+        metadata.copy_from(old.metadata(), ObjectMeta::OWNER_REFERENCES);
+    }
+    let (status, before) = (new.status_mut(), old.status());
+    for field in [
+        PodStatus::QOS_CLASS.untyped(),
+        PodStatus::RESOURCE_CLAIM_STATUSES.untyped(),
+        PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS.untyped(),
+        PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES.untyped(),
+        PodStatus::OBSERVED_GENERATION.untyped(),
+    ] {
+        if !status.has(field) {
+            status.copy_from(before, field);
+        }
+    }
+    // Conditions of one type are paired in their order.
+    let mut generations: BTreeMap<&str, Vec<Option<i64>>> = BTreeMap::new();
+    for condition in before.conditions().iter().rev() {
+        generations.entry(condition.type_()).or_default().push(condition.observed_generation());
+    }
+    for condition in status.each_mut(PodStatus::CONDITIONS) {
+        if let Some(Some(generation)) = generations.get_mut(condition.type_()).and_then(Vec::pop) {
+            condition.default_number(PodCondition::OBSERVED_GENERATION, generation);
+        }
+    }
+}
+
+/// Findings about an update of a pod's status.
+pub(super) fn validate(new: &Value, old: &Value) -> Causes {
+    findings_of::<Pod>(new, |pod, findings| {
+        let (status, old) = (pod.field(Pod::STATUS), Pod::of(old));
+        let (spec, before) = (old.spec(), old.status());
+        let metadata = pod.field(Pod::METADATA);
+        if metadata.annotations() != old.metadata().annotations() {
+            annotations::validate_update(
+                metadata.field(ObjectMeta::ANNOTATIONS),
+                old.metadata().annotations(),
+                findings,
+            );
+            annotations::validate(metadata.field(ObjectMeta::ANNOTATIONS), spec, findings);
+        }
+        for condition in status.field(PodStatus::CONDITIONS).items() {
+            condition.field(PodCondition::OBSERVED_GENERATION).within(0.., NEGATIVE, findings);
+            let kind = condition.type_();
+            if !["PodScheduled", "Ready", "Initialized"].contains(&kind) {
+                findings.names(condition.at.field("Type"), kind, names::qualified_name(kind));
+            }
+        }
+        let nominated = status.field(PodStatus::NOMINATED_NODE_NAME);
+        if !nominated.is_blank() && nominated.text() != before.nominated_node_name() {
+            nominated.name(names::dns1123_subdomain, findings);
+            if !spec.node_name().is_empty() {
+                nominated.forbid("may not be set on pods that are already bound to a node", findings);
+            }
+        }
+        status.field(PodStatus::OBSERVED_GENERATION).within(0.., NEGATIVE, findings);
+        status.immutable(PodStatus::QOS_CLASS, before, findings);
+        let mut rules = all_containers(spec).flat_map(Container::restart_policy_rules);
+        if !rules.any(|rule| rule.action() == "RestartAllContainers") {
+            for (list, containers) in [
+                (PodStatus::CONTAINER_STATUSES, spec.containers()),
+                (PodStatus::INIT_CONTAINER_STATUSES, spec.init_containers()),
+            ] {
+                transitions(status.field(list), before.get(list), containers, spec.restart_policy(), findings);
+            }
+        }
+        // Ephemeral containers never restart.
+        let ephemeral = PodStatus::EPHEMERAL_CONTAINER_STATUSES;
+        transitions(status.field(ephemeral), before.get(ephemeral), ListOf::absent(), None, findings);
+        devices::validate(status, spec, findings);
+        volume_health(status.field(PodStatus::VOLUME_HEALTH), spec, findings);
+        let pod_ips = status.field(PodStatus::POD_IPS);
+        addresses(pod_ips, findings);
+        primary_address(pod_ips, status.pod_ip(), findings);
+        let host_ips = status.field(PodStatus::HOST_IPS);
+        if let Some(first) = host_ips.items().next().filter(|first| first.ip() != status.host_ip()) {
+            findings.invalid(first.at.child(HostIP::IP), first.ip(), "must be equal to `hostIP`");
+        }
+        addresses(host_ips.cast(), findings);
+        for list in STATUS_LISTS {
+            status.field(list).items().for_each(|container| user_and_mounts(container, spec, findings));
+        }
+    })
+}
+
+/// A container that ended stays ended, unless it is to be restarted.
+fn transitions(
+    new: Cursor<'_, ListOf<ContainerStatus>>,
+    old: &[ContainerStatus],
+    containers: &ListOf<Container>,
+    pod_policy: Option<RestartPolicy>,
+    findings: &mut Findings,
+) {
+    let (statuses, specs) = (by_name(&new, ContainerStatus::NAME), by_name(containers, Container::NAME));
+    for (index, before) in old.iter().enumerate() {
+        let Some(ended) = before.state().terminated().present() else { continue };
+        let is_revived = statuses.get(before.name()).is_some_and(|now| !now.state().terminated().is_present());
+        let restarts = |container: &&Container| may_restart(container, pod_policy, ended.exit_code().unwrap_or(0));
+        if is_revived && !specs.get(before.name()).is_some_and(restarts) {
+            let message = "may not be transitioned to non-terminated state";
+            findings.forbidden(new.at.index(index).child(ContainerStatus::STATE), message);
+        }
+    }
+}
+
+fn may_restart(container: &Container, pod_policy: Option<RestartPolicy>, exit_code: i64) -> bool {
+    let matches = |rule: &ContainerRestartRule| {
+        let is_listed = rule.exit_codes().values().iter().any(|code| code == Some(exit_code));
+        is_listed == (rule.exit_codes().operator() == "In")
+    };
+    container.restart_policy_rules().iter().any(matches)
+        || match RestartPolicy::parse(container.restart_policy()).or(pod_policy) {
+            Some(RestartPolicy::Always) => true,
+            Some(RestartPolicy::OnFailure) => exit_code != 0,
+            Some(RestartPolicy::Never) | None => false,
+        }
+}
+
+fn user_and_mounts(container: Cursor<'_, ContainerStatus>, spec: &PodSpec, findings: &mut Findings) {
+    let user = container.field(ContainerStatus::USER);
+    let linux = user.field(ContainerUser::LINUX);
+    if spec.os().name() == "windows" {
+        linux.forbid("cannot be set for a windows pod", findings);
+    } else {
+        let message = "must be between 0 and 4294967295, inclusive";
+        linux.field(LinuxContainerUser::UID).within(0..=i64::from(u32::MAX), message, findings);
+        id(linux.field(LinuxContainerUser::GID), findings);
+        linux.field(LinuxContainerUser::SUPPLEMENTAL_GROUPS).items().for_each(|group| id(group, findings));
+    }
+    for mount in container.field(ContainerStatus::VOLUME_MOUNTS).items() {
+        if let Some(image) = mount.volume_status().image().present() {
+            let at = mount.at.child(VolumeMountStatus::VOLUME_STATUS);
+            let image = Cursor::<ImageVolumeStatus>::new(image.json(), at.field("imageVolumeStatus"));
+            image.field(ImageVolumeStatus::IMAGE_REF).require("imageRef must not be empty", findings);
+            image.field(ImageVolumeStatus::IMAGE_REF).max_bytes(IMAGE_REF_BYTES_MAX, findings);
+        }
+    }
+}
+
+fn volume_health(list: Cursor<'_, ListOf<PodVolumeHealth>>, spec: &PodSpec, findings: &mut Findings) {
+    if list.is_empty() {
+        return;
+    }
+    let volumes = by_name(spec.volumes(), Volume::NAME);
+    list.unique_by(PodVolumeHealth::NAME, findings);
+    for volume in list.items() {
+        let name = volume.field(PodVolumeHealth::NAME);
+        if name.require("", findings) && !volumes.contains_key(name.text()) {
+            findings.not_found(name.at, name.text());
+        }
+        storage::health::validate(volume.field(PodVolumeHealth::HEALTH_CONDITIONS), findings);
+    }
+}
+
+/// Findings about `podIPs`, or `hostIPs`, which has the same fields.
+fn addresses(list: Cursor<'_, ListOf<PodIP>>, findings: &mut Findings) {
+    const ONE_EACH: &str = "may specify no more than one IP for each IP family";
+    for address in list.items() {
+        findings.names(address.at, address.ip(), names::legacy_ip_address(address.ip()));
+    }
+    if list.len() <= 1 {
+        return;
+    }
+    if let Some((index, ip)) = list.iter().map(PodIP::ip).enumerate().find(|(_, ip)| ip.parse::<IpAddr>().is_err()) {
+        findings.internal(list.at, &format!("failed to check for dual stack with error:invalid IP[{index}]: {ip}"));
+        return list.invalid(ONE_EACH, findings);
+    }
+    let families = |v6: bool| list.iter().filter(|address| address.ip().contains(':') == v6).count();
+    if families(true) > 1 || families(false) > 1 {
+        list.invalid(ONE_EACH, findings);
+    }
+}
+
+/// `podIP` is the first of `podIPs`.
+fn primary_address(list: Cursor<'_, ListOf<PodIP>>, pod_ip: &str, findings: &mut Findings) {
+    if pod_ip.is_empty() != list.is_empty() {
+        list.invalid("podIP and podIPs must either both be set or both be unset", findings);
+    } else if let Some(first) = list.items().next().filter(|first| first.ip() != pod_ip) {
+        findings.invalid(first.at.child(PodIP::IP), first.ip(), "must be equal to `podIP`");
+    }
+}
+
+/// Whether the pod is in a final phase.
+pub(super) fn has_ended(status: &PodStatus) -> bool {
+    matches!(status.phase(), Some(PodPhase::Failed | PodPhase::Succeeded))
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_container_that_ended_stays_ended() {
+        let check = |policy: &str, code: i64, expected: usize| {
+            let pod = |state: Value| {
+                json!({"spec": {"restartPolicy": policy, "containers": [{"name": "c"}]},
+                       "status": {"qosClass": "BestEffort", "containerStatuses": [{"name": "c", "state": state}]}})
+            };
+            let found = validate(&pod(json!({"running": {}})), &pod(json!({"terminated": {"exitCode": code}})));
+            assert_eq!(found.len(), expected, "{policy} {code}");
+        };
+        check("Always", 0, 0);
+        check("OnFailure", 1, 0);
+        check("OnFailure", 0, 1);
+        check("Never", 1, 1);
+    }
+
+    #[test]
+    fn addresses_agree_with_each_other() {
+        let check = |status: Value, expected: usize| {
+            assert_eq!(validate(&json!({"status": status}), &json!({"status": {}})).len(), expected, "{status}");
+        };
+        check(json!({"podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}]}), 0);
+        check(json!({"podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.2"}]}), 1);
+        check(json!({"podIP": "10.0.0.1"}), 1);
+        check(json!({"podIP": "x", "podIPs": [{"ip": "x"}]}), 1);
+    }
+}

@@ -1,0 +1,24 @@
+//! Checks of file paths.
+
+use super::Cursor;
+use crate::findings::Findings;
+
+/// A relative path that stays where it is.
+pub(crate) fn relative_path(path: Cursor<'_, String>, findings: &mut Findings) {
+    if path.text().starts_with('/') {
+        path.invalid("must be a relative path", findings);
+    }
+    forbid_backsteps(path, findings);
+}
+
+/// No segment of the path may go up.
+pub(crate) fn forbid_backsteps(path: Cursor<'_, String>, findings: &mut Findings) {
+    if !no_backsteps(path.text()) {
+        path.invalid("must not contain '..'", findings);
+    }
+}
+
+/// Whether no segment of a path goes up.
+pub(crate) fn no_backsteps(path: &str) -> bool {
+    path.split('/').all(|segment| segment != "..")
+}
