@@ -267,7 +267,7 @@ cmd_bench() { ## bench failover|crash|rolling|api|instructions|code-order|store|
   target/release/tests-bench "$@"
 }
 
-cmd_machines() { ## machines test|conformance|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
+cmd_machines() { ## machines test|conformance|compare|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
   case ${1:-} in test | conformance | up | bench) build ;; esac
   if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi

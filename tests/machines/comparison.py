@@ -17,7 +17,8 @@ id; pwd; umask; hostname; env | sort
 grep -E '^(Cap|NoNewPrivs|Seccomp:|Groups)' /proc/self/status; cat /proc/self/oom_score_adj
 grep -v '^#' /etc/hosts; cat /etc/resolv.conf; stat -c '%n %a %u:%g' /etc/hosts /etc/resolv.conf /dev/termination-log
 awk '{ for (i = 7; $i != "-"; i++); print "mount", $5, $6, $(i + 1) }' /proc/self/mountinfo | sort
-for top in /v /var/run/secrets; do [ -d $top ] && find $top | sort | xargs stat -c '%N %F %a %u:%g'; done
+for top in /v /var/run/secrets; do [ -d $top ] && find $top | xargs stat -c '%N %F %a %u:%g'; done |
+    sed -E 's/\.\.[0-9a-f_.]{16,}/..VERSION/' | sort
 cd /sys/fs/cgroup; grep -s . cpu/cpu.shares cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us memory/memory.limit_in_bytes \
     memory/memory.memsw.limit_in_bytes cpu.weight cpu.max memory.max memory.swap.max memory.oom.group
 """
@@ -83,7 +84,9 @@ def observed(nodes: Nodes, case: str, node: str) -> list[str]:
     text: str = nodes.get(f"pods/{case}-{node}/log") + json.dumps(found["status"], indent=1, sort_keys=True)
     for pattern, placeholder in [
         (rf"\b{node}\b", "NODE"), (re.escape(NODES[node]), "NODE-IP"), (r"10\.42\.\d+\.\d+", "POD-IP"), (r"\b[0-9a-f]{64}\b", "ID"),
-        (r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME"), (r"\.\.\d[\d_.]+", "..VERSION"), (r"kube-api-access-\w+", "TOKEN"),
+        (r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME"), (r"kube-api-access-\w+", "TOKEN"),
+        # The differences that docs/NODES.md names.
+        (r'"image": "[^"]*/', '"image": "'), (r"(?m)^(mount /v/downward \S+) .*", r"\1"), (r"(/v/downward directory) \d+", r"\1"),
     ]:
         text = re.sub(pattern, placeholder, text)
     return text.splitlines()

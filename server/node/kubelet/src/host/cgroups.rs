@@ -102,7 +102,7 @@ impl Cgroups {
 
     /// Makes a group, and writes its limits.
     pub fn apply(&self, group: &str, limits: &Limits) -> Result<()> {
-        let (begun, path) = (Instant::now(), self.path(group));
+        let (begun, path, limits) = (Instant::now(), self.path(group), &self.driver.rounded(limits));
         let is_new = !self.folder("memory", &path).is_dir();
         if self.driver == CgroupDriver::Systemd {
             let slice = files::name(Path::new(&path));

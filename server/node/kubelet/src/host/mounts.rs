@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
-use super::{files, program};
+use super::{files, machine, program};
 
 /// The mount points at and below a path, the deepest first.
 fn below(path: &Path) -> Result<Vec<PathBuf>> {
@@ -48,6 +48,14 @@ pub async fn mount(kind: &str, source: impl AsRef<OsStr>, target: &Path, options
     }
     let arguments = ["--no-canonicalize", "-t", kind, "-o", options, "--"];
     program::run(Command::new("mount").args(arguments).arg(source).arg(target)).await
+}
+
+/// Mounts a file system in memory. Its content stays out of swap where the kernel can do that: from Linux 6.4.
+pub async fn mount_tmpfs(target: &Path, options: &str) -> Result<()> {
+    if machine::swap().capacity > 0 && mount("tmpfs", "tmpfs", target, &format!("{options},noswap")).await.is_ok() {
+        return Ok(());
+    }
+    mount("tmpfs", "tmpfs", target, options).await
 }
 
 /// Unmounts everything at and below a path.

@@ -221,7 +221,7 @@ async fn empty_dir(pod: &Pod, volume: &VolumeSpec, path: &Path) -> Result<()> {
         "Memory" => {
             let size = size_limit(volume).into_iter().chain(Limits::of_pod(pod).memory_bytes).min();
             let size = size.map_or_else(|| "100%".to_owned(), |bytes| bytes.to_string());
-            mounts::mount("tmpfs", "tmpfs", path, &format!("mode=0777,size={size}")).await
+            mounts::mount_tmpfs(path, &format!("mode=1777,size={size}")).await
         }
         medium => {
             let named =

@@ -44,7 +44,7 @@ impl Writer {
             projection.credentials().map(|source| (source.clone(), Credential::default())).collect();
         files::make_folder(path, 0o777)?;
         if !credentials.is_empty() || references.iter().any(|reference| reference.kind == SourceKind::Secret) {
-            mounts::mount("tmpfs", "tmpfs", path, "mode=1777").await?;
+            mounts::mount_tmpfs(path, "mode=1777").await?;
         }
         let mut writer = Self {
             context: context.clone(),

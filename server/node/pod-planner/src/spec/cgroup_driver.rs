@@ -4,6 +4,9 @@ use std::str::FromStr;
 
 use super::limits::{CPU_PERIOD_US, CgroupVersion, Limits};
 
+/// systemd keeps a CPU quota in whole percent.
+const PERCENT_US: i64 = CPU_PERIOD_US / 100;
+
 /// Who makes cgroups. The agent and the runtime must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CgroupDriver {
@@ -20,6 +23,13 @@ impl CgroupDriver {
             Self::Cgroupfs => "cgroupfs",
             Self::Systemd => "systemd",
         }
+    }
+
+    /// Limits as it can keep them. With systemd the runtime rounds a container's quota up, and the pod's must not be less.
+    pub fn rounded(self, limits: &Limits) -> Limits {
+        let step_us = if self == Self::Systemd { PERCENT_US } else { 1 };
+        let cpu_quota_us = limits.cpu_quota_us.map(|quota_us| quota_us.saturating_add(step_us - 1) / step_us * step_us);
+        Limits { cpu_quota_us, ..limits.clone() }
     }
 
     /// The path of a cgroup with a name like `/kubepods/burstable`. The name of a slice repeats those of its parents.
@@ -43,8 +53,7 @@ impl FromStr for CgroupDriver {
 /// The arguments of `systemctl set-property`. Without them systemd would overwrite the cgroup's files at its next reload.
 pub fn slice_properties(limits: &Limits, version: CgroupVersion) -> Vec<String> {
     let bound = |limit: Option<i64>| limit.map_or_else(|| "infinity".to_owned(), |limit| limit.to_string());
-    let permille = limits.cpu_quota_us.map(|quota_us| quota_us / (CPU_PERIOD_US / 1000));
-    let quota = permille.map_or_else(String::new, |permille| format!("{}.{}%", permille / 10, permille % 10));
+    let quota = limits.cpu_quota_us.map_or_else(String::new, |quota_us| format!("{}%", quota_us / PERCENT_US));
     let (weight, memory) = match version {
         CgroupVersion::V1 => (format!("CPUShares={}", limits.cpu_shares), "MemoryLimit"),
         CgroupVersion::V2 => (format!("CPUWeight={}", limits.cpu_weight()), "MemoryMax"),
@@ -74,11 +83,11 @@ mod tests {
         let limited = Limits { tasks: Some(9), ..Limits::new(&amounts, &amounts) };
         let free = Limits::new(&Amounts::new(), &Amounts::new());
         for (limits, version, expected) in [
-            (&limited, CgroupVersion::V1, "CPUShares=1285 CPUQuota=125.5% MemoryLimit=4096 TasksMax=9"),
-            (&limited, CgroupVersion::V2, "CPUWeight=49 CPUQuota=125.5% MemoryMax=4096 TasksMax=9"),
+            (&limited, CgroupVersion::V1, "CPUShares=1285 CPUQuota=126% MemoryLimit=4096 TasksMax=9"),
+            (&limited, CgroupVersion::V2, "CPUWeight=49 CPUQuota=126% MemoryMax=4096 TasksMax=9"),
             (&free, CgroupVersion::V2, "CPUWeight=1 CPUQuota= MemoryMax=infinity TasksMax=infinity"),
         ] {
-            assert_eq!(slice_properties(limits, version).join(" "), expected);
+            assert_eq!(slice_properties(&CgroupDriver::Systemd.rounded(limits), version).join(" "), expected);
         }
     }
 }

@@ -115,11 +115,15 @@ impl Limits {
         }
     }
 
-    /// The limits of a container. Where it has none, those of `spec.resources` hold.
+    /// The limits of a container. Where it has none, those of `spec.resources` hold. Without a CPU request it weighs its limit.
     pub fn of_container(pod: &Pod, container: &ContainerSpec) -> Self {
         let mut limits = amounts(pod.spec().resources().limits());
         limits.extend(amounts(container.resources().limits()));
-        Self::new(&amounts(container.resources().requests()), &limits)
+        let mut requests = amounts(container.resources().requests());
+        if let Some(cpu) = limits.get("cpu") {
+            requests.entry("cpu".to_owned()).or_insert(*cpu);
+        }
+        Self::new(&requests, &limits)
     }
 
     /// The limits of a pod's cgroup. One container without a limit leaves the pod without it.
@@ -175,6 +179,14 @@ mod tests {
     use api_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_container_without_a_request_weighs_the_pods_limit() {
+        let pod = json!({"spec": {"resources": {"limits": {"cpu": "250m"}}}});
+        for (container, shares) in [(json!({}), 256), (json!({"resources": {"requests": {"cpu": "0"}}}), 2)] {
+            assert_eq!(Limits::of_container(Pod::of(&pod), ContainerSpec::of(&container)).cpu_shares, shares);
+        }
+    }
 
     #[test]
     fn a_pod_is_limited_to_the_peak_of_its_containers() {
