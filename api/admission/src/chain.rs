@@ -48,6 +48,13 @@ impl Chain {
         Self(ALL.iter().filter(|plugin| is_enabled(plugin)).chain(MANDATORY).collect())
     }
 
+    /// The same chain without a plugin.
+    #[must_use]
+    pub fn without(mut self, name: &str) -> Self {
+        self.0.retain(|plugin| plugin.name != name);
+        self
+    }
+
     /// Whether the plugin of this name is enabled.
     pub fn is_enabled(&self, name: &str) -> bool {
         // Callers ask for the last ones, which they carry out themselves.

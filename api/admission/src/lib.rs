@@ -11,6 +11,7 @@ mod pod;
 mod pod_security;
 pub mod quota;
 mod review;
+pub mod settings;
 #[cfg(test)]
 mod tests;
 

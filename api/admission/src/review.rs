@@ -4,6 +4,8 @@ use api_json::Value;
 use api_kinds::{Causes, Kind};
 use api_types::View;
 
+use crate::settings::PluginSettings;
+
 /// An admission plugin. It sees its own changes again after a webhook, or on a newer state, and must recognise them.
 #[derive(Debug)]
 pub(crate) struct Plugin {
@@ -20,6 +22,11 @@ impl Plugin {
     /// A default plugin that admits everything unchanged.
     pub(crate) const fn new(name: &'static str, kinds: &'static [&'static str]) -> Self {
         Self { name, kinds, is_default: true, mutate: |_, _| Ok(()), validate: |_, _| Ok(()) }
+    }
+
+    /// The same, off by default.
+    pub(crate) const fn optional(name: &'static str, kinds: &'static [&'static str]) -> Self {
+        Self { is_default: false, ..Self::new(name, kinds) }
     }
 }
 
@@ -74,10 +81,14 @@ pub struct Review<'a> {
     pub name: &'a str,
     /// The object as it is stored; null unless it is updated or deleted.
     pub old: &'a Value,
+    /// The name of the user that sends the request.
+    pub user: &'a str,
     /// The node that sends the request, if a node does.
     pub node: Option<&'a str>,
     /// For look-ups of other objects.
     pub cluster: &'a dyn Cluster,
+    /// What the admission configuration file says.
+    pub settings: &'a PluginSettings,
     /// What the plugins have added so far.
     pub outcome: Outcome,
 }
@@ -121,6 +132,8 @@ pub enum Refusal {
     NamespaceTerminating,
     /// 422
     Invalid(Causes),
+    /// 500 with this message alone, as kube-apiserver answers where a plugin returns a plain error.
+    Failed(String),
 }
 
 /// Returns [`Refusal::Forbidden`] with a formatted message unless the condition holds.

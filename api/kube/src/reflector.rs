@@ -97,7 +97,14 @@ impl Cursor {
         if self.version.is_none() {
             let list = self.client.get(&self.path).await?;
             self.version = version_of(&list);
-            let items = list["items"].as_array().map(|items| items.to_vec()).unwrap_or_default();
+            let mut items = list["items"].as_array().map(|items| items.to_vec()).unwrap_or_default();
+            // Items of built-in kinds do not say their type. With it, an object is the same in a list and in an event.
+            if let Some(kind) = list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")) {
+                for item in items.iter_mut().filter(|item| item.is_object() && item["kind"].is_null()) {
+                    item["kind"] = kind.into();
+                    item["apiVersion"] = list["apiVersion"].clone();
+                }
+            }
             let _ = self.sender.send(Change::Replaced(items)).await;
         }
         let (path, version) = (&self.path, self.version.as_deref().unwrap_or_default());

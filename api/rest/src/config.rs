@@ -9,6 +9,7 @@ use api_kinds::networking::cidr::IpNet;
 use raft_state::Keyring;
 
 use crate::access::AccessOptions;
+use crate::admission::settings::AdmissionSettings;
 use crate::dialer::{Dialer, NoNetwork};
 use crate::token::{Issuer, TokenKeys};
 
@@ -31,6 +32,8 @@ pub struct Config {
     pub runtime_config: RuntimeConfig,
     /// The admission plugins that are enabled.
     pub admission: api_admission::Chain,
+    /// What the admission configuration file says.
+    pub admission_settings: Arc<AdmissionSettings>,
     /// Whether every member can apply a command that writes several objects.
     pub all_know_atomic_writes: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Reaches webhooks, aggregated APIs, kubelets and pods.
@@ -61,6 +64,7 @@ impl Config {
             gates: FeatureGates::default(),
             runtime_config: RuntimeConfig::default(),
             admission: api_admission::Chain::default(),
+            admission_settings: Arc::default(),
             all_know_atomic_writes: Arc::new(|| true),
             dialer: Arc::new(NoNetwork),
             now_us: || {

@@ -1,6 +1,7 @@
 //! The port through which the API reaches other servers.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
@@ -36,6 +37,39 @@ pub struct Peer {
     pub is_claimed: bool,
     /// `None` for plain HTTP.
     pub tls: Option<Tls>,
+    /// The proxy that leads to it, from a kubeconfig's `proxy-url`.
+    pub proxy: Option<Arc<Proxy>>,
+}
+
+/// A proxy between a master and a peer.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Proxy {
+    /// What it speaks.
+    pub scheme: ProxyScheme,
+    /// A name, or an address without brackets.
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
+    /// User and password.
+    pub login: Option<(String, String)>,
+}
+
+/// The protocol of a proxy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ProxyScheme {
+    /// HTTP, with CONNECT for peers that speak TLS.
+    Http,
+    /// The same within TLS.
+    Https,
+    /// RFC 1928.
+    Socks5,
+}
+
+/// Leaves out the login.
+impl std::fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?} proxy {}:{}", self.scheme, self.host, self.port)
+    }
 }
 
 impl Peer {
@@ -113,6 +147,41 @@ impl std::fmt::Debug for ClientCertificate {
             Self::KubeletClient => "KubeletClient",
             Self::Pem { .. } => "Pem",
         })
+    }
+}
+
+/// What a master shows to a webhook: the user of a kubeconfig.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Credentials {
+    /// For TLS.
+    pub certificate: ClientCertificate,
+    /// The `Authorization` header.
+    pub authorization: Option<String>,
+}
+
+impl Credentials {
+    /// No certificate and no header.
+    pub const NONE: Self = Self { certificate: ClientCertificate::None, authorization: None };
+}
+
+/// Gives credentials that may change: those of a token file or of a credential plugin.
+pub trait CredentialSource: Send + Sync {
+    /// The credentials for the next request.
+    fn credentials(&self) -> BoxFuture<'_, Result<Credentials, DialError>>;
+
+    /// A server has answered them with 401.
+    fn refused(&self) {}
+}
+
+impl CredentialSource for Credentials {
+    fn credentials(&self) -> BoxFuture<'_, Result<Credentials, DialError>> {
+        Box::pin(std::future::ready(Ok(self.clone())))
+    }
+}
+
+impl std::fmt::Debug for dyn CredentialSource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("CredentialSource")
     }
 }
 

@@ -39,6 +39,7 @@ mod storage;
 mod subresources;
 pub mod token;
 
+pub use admission::settings::AdmissionSettings;
 pub use api::Api;
 pub use api_admission::Chain as AdmissionChain;
 pub use authentication::{identified, impersonated};

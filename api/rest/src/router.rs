@@ -4,8 +4,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use api_kinds::Kind;
+use api_kinds::{Gate, Kind};
+use api_schema::cbor;
 use axum::Router;
+use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
@@ -16,7 +18,7 @@ use crate::handlers::{review, watch_websocket};
 use crate::request::header::text;
 use crate::request::query::query_of;
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
-use crate::response::negotiation::{self, Encoding, ResponseFormat};
+use crate::response::negotiation::{self, Accept, Encoding, ResponseFormat};
 use crate::response::{accounted, compression, pretty, warning};
 use crate::status::RefusalWarnings;
 use crate::{Api, Identity, Status, aggregation, connect, custom, discovery, handlers, healthz, subresources};
@@ -47,11 +49,13 @@ async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
         return answer;
     }
     let accept = text(request.headers(), header::ACCEPT).to_owned();
+    let accept = Accept { header: &accept, serves_cbor: api.config.gates.enabled(Gate::CBORServingAndStorage) };
     let encoding =
-        ResponseFormat::of(&accept, &Query::default(), false).map_or(Encoding::Json, |format| format.encoding);
-    let compresses = compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
+        ResponseFormat::of(accept, &Query::default(), false).map_or(Encoding::Json, |format| format.encoding);
+    let compresses = api.config.gates.enabled(Gate::APIResponseCompression)
+        && compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
     let indents = pretty::is_wanted(&request, path);
-    let route = |identity, request| dispatch(api.clone(), identity, path, &accept, request);
+    let route = |identity, request| dispatch(api.clone(), identity, path, accept, request);
     let mut response = filters::apply(&api, path, request, route).await;
     if let Some(RefusalWarnings(warnings)) = response.extensions_mut().remove() {
         warning::write(response.headers_mut(), &warnings);
@@ -65,7 +69,7 @@ async fn dispatch(
     api: Arc<Api>,
     identity: Identity,
     path: &str,
-    accept: &str,
+    accept: Accept<'_>,
     request: Request,
 ) -> Result<Response, Status> {
     if let Some(remote) = aggregation::for_path(&api, path) {
@@ -74,6 +78,9 @@ async fn dispatch(
     if let Some(route) = connect::Route::parse(path).filter(|route| api.config.serves(route.kind)) {
         let context = context(&api, identity, route.kind, route.namespace, &Query::default(), "");
         return Box::pin(connect::serve(&api, &context, route, request)).await;
+    }
+    if !accept.serves_cbor {
+        refuse_cbor(&request)?;
     }
     let mut query = Query::parse(query_of(&request))?;
     query.is_confirmed = request.extensions().get::<Confirmed>().is_some();
@@ -141,6 +148,19 @@ async fn dispatch(
         _ => handlers::delete_collection::serve(&api, &context, &query, &RequestBody::read(request).await?).await,
     };
     warning::add_kind_warning(answer, &context)
+}
+
+/// Refuses a body in CBOR. client-go answers that by going back to JSON.
+fn refuse_cbor(request: &Request) -> Result<(), Status> {
+    let media_type = text(request.headers(), header::CONTENT_TYPE).split(';').next().unwrap_or_default().trim();
+    match media_type {
+        _ if request.body().is_end_stream() => Ok(()),
+        cbor::MEDIA_TYPE if request.method() != Method::PATCH => {
+            Err(Status::unsupported_media_type(&["application/json", "application/yaml", handlers::decode::PROTOBUF]))
+        }
+        cbor::APPLY_MEDIA_TYPE => Err(Status::unsupported_media_type(&handlers::patch::PATCHES)),
+        _ => Ok(()),
+    }
 }
 
 /// Refuses names that no object can have, and writes without a namespace: a script whose variable is empty means no object.

@@ -1,5 +1,5 @@
 //! Structural schemas of the API's types, and everything that works on them: decoding and pruning, patches, field ownership
-//! and server-side apply, OpenAPI documents, protobuf.
+//! and server-side apply, OpenAPI documents, protobuf, CBOR.
 //!
 //! Pure: no clocks, no I/O, a defined order everywhere. One engine serves built-in kinds (facts in
 //! `api/types/tables/definitions.txt`, made by xtask) and whatever else brings a [`Schema`]: a set of [`Definitions`] can be built from
@@ -15,6 +15,7 @@
 //! - Applying a configuration twice is applying it once, but for a struct that `{}` empties: that is null the first time.
 
 pub mod apply;
+pub mod cbor;
 mod check;
 mod decode;
 pub mod definitions;

@@ -15,6 +15,7 @@ use trireme_pki::tls;
 use trireme_process::config_errors::ConfigErrors;
 
 use crate::audit_file::{AuditFile, Rotation, StandardOutput};
+use crate::authorization::{self, ConfigFile};
 use crate::webhook_config;
 
 /// Who is let in, how many at once, and what is recorded of it.
@@ -59,15 +60,8 @@ pub struct AccessArgs {
     /// How long its answers are kept.
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = flag::duration)]
     authentication_token_webhook_cache_ttl: Duration,
-    /// The kubeconfig of a server that answers SubjectAccessReviews (v1) of what RBAC does not allow.
-    #[arg(long, value_name = "FILE")]
-    authorization_webhook_config_file: Option<PathBuf>,
-    /// How long its yes is kept.
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = flag::duration)]
-    authorization_webhook_cache_authorized_ttl: Duration,
-    /// How long its no is kept.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = flag::duration)]
-    authorization_webhook_cache_unauthorized_ttl: Duration,
+    #[command(flatten)]
+    authorization: authorization::Args,
     /// What is audited: a Policy of audit.k8s.io/v1.
     #[arg(long, value_name = "FILE")]
     audit_policy_file: Option<PathBuf>,
@@ -98,6 +92,8 @@ pub struct Access {
     pub options: AccessOptions,
     /// For its port.
     pub authorities: ClientAuthorities,
+    /// The file of `--authorization-config`, which is reloaded.
+    pub(super) authorization_file: Option<ConfigFile>,
 }
 
 impl AccessArgs {
@@ -107,18 +103,14 @@ impl AccessArgs {
     /// Names all that is wrong with them.
     pub fn read(&self) -> Result<Access> {
         let errors = &mut ConfigErrors::default();
-        let mut reviewer = |file, granted_ttl, refused_ttl| {
-            Some(ReviewWebhook { webhook: load(errors, file, webhook_config::read)?, granted_ttl, refused_ttl })
-        };
-        let token_ttl = self.authentication_token_webhook_cache_ttl;
+        let ttl = self.authentication_token_webhook_cache_ttl;
+        let (authorizers, authorization_file) = errors.collect(self.authorization.read()).unwrap_or_default();
         let options = AccessOptions {
-            token_webhook: reviewer(&self.authentication_token_webhook_config_file, token_ttl, token_ttl),
-            authorization_webhook: reviewer(
-                &self.authorization_webhook_config_file,
-                self.authorization_webhook_cache_authorized_ttl,
-                self.authorization_webhook_cache_unauthorized_ttl,
-            ),
-            anonymous: self.anonymous_auth,
+            token_webhook: load(errors, &self.authentication_token_webhook_config_file, webhook_config::read)
+                .map(|webhook| ReviewWebhook { webhook, granted_ttl: ttl, refused_ttl: ttl }),
+            authorizers,
+            // As in kube-apiserver: else everybody who reaches the port would be an administrator.
+            anonymous: self.anonymous_auth && !self.authorization.allows_everything(),
             static_tokens: load(errors, &self.token_auth_file, parsed).unwrap_or_default(),
             authentication: Arc::new(load(errors, &self.authentication_config, parsed).unwrap_or_default()),
             bootstrap_tokens: self.enable_bootstrap_token_auth,
@@ -137,7 +129,7 @@ impl AccessArgs {
             proxies: load(errors, &self.requestheader_client_ca_file, certificates),
             proxy_names: self.requestheader_allowed_names.clone(),
         };
-        std::mem::take(errors).into_result().map(|()| Access { options, authorities })
+        std::mem::take(errors).into_result().map(|()| Access { options, authorities, authorization_file })
     }
 
     fn audit(&self, errors: &mut ConfigErrors) -> Option<Audit> {

@@ -1,24 +1,57 @@
-//! The choice of admission plugins: flags named as kube-apiserver's.
+//! The choice of admission plugins, and their settings: flags named as kube-apiserver's.
 
-use anyhow::{Context, Result};
-use api_rest::AdmissionChain;
+use std::path::PathBuf;
+
+use anyhow::{Context, Error, Result};
+use api_kinds::{FeatureGates, Gate};
+use api_rest::{AdmissionChain, AdmissionSettings};
+
+use crate::webhook_config::FilesBeside;
+
+/// Plugins that do nothing without their gate.
+const GATED: [(&str, Gate); 2] = [
+    ("MutatingAdmissionPolicy", Gate::MutatingAdmissionPolicy),
+    ("PodTopologyLabels", Gate::PodTopologyLabelsAdmission),
+];
 
 /// Flags about admission. All masters of a cluster should have the same.
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "admission")]
 pub struct Args {
-    /// Admission plugins beside the default ones: AlwaysPullImages, DenyServiceExternalIPs, ExtendedResourceToleration.
+    /// Admission plugins beside the default ones, by kube-apiserver's names: AlwaysPullImages, EventRateLimit, PodNodeSelector …
     #[arg(long, value_name = "NAMES", env = "TRIREME_ENABLE_ADMISSION_PLUGINS", value_delimiter = ',')]
     enable_admission_plugins: Vec<String>,
     /// Default admission plugins to leave out, by kube-apiserver's names: ServiceAccount, ResourceQuota, PodSecurity …
     #[arg(long, value_name = "NAMES", env = "TRIREME_DISABLE_ADMISSION_PLUGINS", value_delimiter = ',')]
     disable_admission_plugins: Vec<String>,
+    /// The settings of plugins: an AdmissionConfiguration of apiserver.config.k8s.io/v1.
+    #[arg(long, value_name = "FILE")]
+    admission_control_config_file: Option<PathBuf>,
+}
+
+/// The admission plugins that are enabled, and their settings.
+#[derive(Default)]
+pub struct Admission {
+    pub(super) chain: AdmissionChain,
+    pub(super) settings: AdmissionSettings,
 }
 
 impl Args {
-    /// The chain that the flags describe.
-    pub fn chain(&self) -> Result<AdmissionChain> {
-        AdmissionChain::new(&self.enable_admission_plugins, &self.disable_admission_plugins)
-            .context("--enable-admission-plugins, --disable-admission-plugins")
+    /// What the flags and their file describe.
+    pub fn read(&self, gates: &FeatureGates) -> Result<Admission> {
+        let chain = AdmissionChain::new(&self.enable_admission_plugins, &self.disable_admission_plugins)
+            .context("--enable-admission-plugins, --disable-admission-plugins")?;
+        let chain =
+            GATED.iter().filter(|(_, gate)| !gates.enabled(*gate)).fold(chain, |chain, (name, _)| chain.without(name));
+        let settings = match &self.admission_control_config_file {
+            Some(path) => {
+                let files = FilesBeside(path.clone());
+                let read = || AdmissionSettings::read(&std::fs::read(path)?, &chain, &files).map_err(Error::msg);
+                read().with_context(|| path.display().to_string())?
+            }
+            None => AdmissionSettings::default(),
+        };
+        settings.check(&chain).map_err(Error::msg).context("--admission-control-config-file")?;
+        Ok(Admission { chain, settings })
     }
 }

@@ -7,7 +7,7 @@ use raft_node::{FEATURE_LEVEL, Limits, Scrub};
 use raft_state::store::Member;
 use trireme_join::FirstMember;
 
-use crate::{admission, token_issuer};
+use crate::{admission, features, token_issuer};
 
 /// `trireme server`
 #[derive(Debug, clap::Args)]
@@ -97,6 +97,8 @@ pub struct Args {
     pub(super) issuer: token_issuer::Args,
     #[command(flatten)]
     pub(super) admission: admission::Args,
+    #[command(flatten)]
+    pub(super) features: features::Args,
 }
 
 impl Args {

@@ -6,8 +6,10 @@ mod access;
 mod admission;
 mod args;
 mod audit_file;
+mod authorization;
 mod etcd_member;
 mod exit;
+mod features;
 mod identity;
 mod manager_metrics;
 mod manager_runtime;
@@ -46,8 +48,10 @@ use trireme_pki::{CertificateAuthority, reload, tls};
 use trireme_process::config_errors::ConfigErrors;
 use trireme_process::{shutdown, systemd};
 
+pub use self::admission::Admission;
 pub use self::args::Args;
 pub use self::exit::Removed;
+pub use self::features::Features;
 pub use self::network::Args as NetworkArgs;
 pub use self::router::Mode;
 
@@ -95,8 +99,10 @@ pub struct Options {
     pub tracing: Option<trireme_traces::TraceSampler>,
     /// The issuer of ServiceAccount tokens.
     pub issuer: Issuer,
-    /// The admission plugins that are enabled.
-    pub admission: api_rest::AdmissionChain,
+    /// The admission plugins that are enabled, and their settings.
+    pub admission: Admission,
+    /// Feature gates, and the kinds that are served.
+    pub features: Features,
 }
 
 /// Runs `trireme server`.
@@ -125,7 +131,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let scheduler = errors.collect(scheduler_config::read(args.scheduler_config.as_deref())).unwrap_or_default();
         let tracing = errors.collect(args.traces.begin(&args.name)).flatten();
         let issuer = errors.collect(args.issuer.issuer()).unwrap_or_default();
-        let admission = errors.collect(args.admission.chain()).unwrap_or_default();
+        let features = errors.collect(args.features.read()).unwrap_or_default();
+        let admission = errors.collect(args.admission.read(&features.gates)).unwrap_or_default();
         errors.into_result()?;
         let (Some(identity), Some(credentials), Some(authority), Some(keyring)) =
             (identity, credentials, authority, keyring)
@@ -188,6 +195,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             tracing,
             issuer,
             admission,
+            features,
         };
         start(options, shutdown::on_signal()?).await
     })
@@ -214,6 +222,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             tracing,
             issuer,
             admission,
+            features,
         } = options;
         std::fs::create_dir_all(&node.data_dir).with_context(|| format!("making {}", node.data_dir.display()))?;
         let (data_dir, name) = (node.data_dir.clone(), node.name.clone());
@@ -223,6 +232,9 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             started = Box::pin(readiness::open_store(node)) => started?,
             () = shutdown::requested(&mut stop) => return Ok(()),
         };
+        if let Some(file) = access.authorization_file {
+            tokio::spawn(file.follow(access.options.authorizers.clone()));
+        }
         let parts = router::Parts {
             name,
             data_dir: data_dir.clone(),
@@ -230,6 +242,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             keyring,
             issuer,
             admission,
+            features,
             authority,
             scheduler,
             network: &network,

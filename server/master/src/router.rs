@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Result;
+use api_rest::Api;
 use api_rest::access::AccessOptions;
 use api_rest::token::Issuer;
-use api_rest::{AdmissionChain, Api};
 use axum::Router;
 use raft_node::{Feature, Node};
 use raft_state::store::Store;
@@ -20,6 +20,8 @@ use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterCredentials;
 use trireme_pki::keyring::Keyring;
 
+use crate::admission::Admission;
+use crate::features::Features;
 use crate::manager_metrics::LocalManager;
 use crate::manager_runtime::TokioRuntime;
 use crate::request_signer::RequestSigner;
@@ -42,7 +44,8 @@ pub(super) struct Parts<'a> {
     pub(super) access: AccessOptions,
     pub(super) keyring: Arc<Keyring>,
     pub(super) issuer: Issuer,
-    pub(super) admission: AdmissionChain,
+    pub(super) admission: Admission,
+    pub(super) features: Features,
     pub(super) authority: Option<CertificateAuthority>,
     pub(super) scheduler: server_manager::SchedulerOptions,
     pub(super) network: &'a super::network::Args,
@@ -70,6 +73,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         keyring,
         issuer,
         admission,
+        features,
         authority,
         scheduler,
         network,
@@ -103,7 +107,10 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                 store.clone(),
                 api_rest::Config {
                     issuer,
-                    admission,
+                    admission: admission.chain,
+                    admission_settings: Arc::new(admission.settings),
+                    gates: features.gates,
+                    runtime_config: features.runtime_config,
                     all_know_atomic_writes,
                     access,
                     dialer: Arc::new(dialer.clone()),

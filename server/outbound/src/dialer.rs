@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use api_rest::outbound::{DialError, Dialer, Peer};
+use api_rest::outbound::{ClientCertificate, DialError, Dialer, Peer, Proxy, ProxyScheme, Tls, Trust};
 use axum::body::Body;
 use http::{Request, Response, StatusCode, header};
 use hyper::body::Incoming;
@@ -21,11 +21,11 @@ use trireme_net::tcp;
 use trireme_pki::credentials::MasterIdentity;
 use trireme_pki::keyring::Keyring;
 
-use crate::abrupt_close;
 use crate::front_proxy::FrontProxy;
 use crate::pool::{Connection, Pool};
 use crate::tls::Credentials;
 use crate::tunnel::{Stream, Tunnel};
+use crate::{abrupt_close, proxy};
 
 /// For connecting and shaking hands: client-go's limit for the handshake.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
@@ -54,6 +54,7 @@ impl NetworkDialer {
         if !request.headers().contains_key(header::HOST) {
             request.headers_mut().insert(header::HOST, peer.authority().try_into()?);
         }
+        proxy::address(&peer, &mut request)?;
         let client = request.extensions_mut().remove::<OnUpgrade>();
         let (connection, mut response) = self.round_trip(&peer, request).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -80,17 +81,38 @@ impl NetworkDialer {
     }
 
     async fn connect(&self, peer: &Peer) -> Result<Connection> {
-        let mut stream = self.open(peer).await.with_context(|| format!("dial tcp {}", peer.authority()))?;
+        let mut stream = match &peer.proxy {
+            Some(proxy) => self.open_through(proxy, peer).await.context("proxyconnect")?,
+            None => self.open(peer).await.with_context(|| format!("dial tcp {}", peer.authority()))?,
+        };
         if let Some(tls) = &peer.tls {
-            let connector = TlsConnector::from(Arc::new(self.credentials.client_config(tls)?));
-            let name = ServerName::try_from(tls.server_name.clone())?;
-            stream = abrupt_close::tolerate(connector.connect(name, stream).await.context("tls")?);
+            stream = self.secure(stream, tls).await?;
         }
         let (connection, driver) =
             http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
         // Its errors reach the reader of the answer.
         tokio::spawn(driver.with_upgrades());
         Ok(connection)
+    }
+
+    async fn secure(&self, stream: Box<dyn Stream>, tls: &Tls) -> Result<Box<dyn Stream>> {
+        let connector = TlsConnector::from(Arc::new(self.credentials.client_config(tls)?));
+        let name = ServerName::try_from(tls.server_name.clone())?;
+        Ok(abrupt_close::tolerate(connector.connect(name, stream).await.context("tls")?))
+    }
+
+    /// As in Go, a proxy that speaks TLS is verified with the authorities of the peer.
+    async fn open_through(&self, proxy: &Proxy, peer: &Peer) -> Result<Box<dyn Stream>> {
+        let first =
+            Peer { host: proxy.host.clone(), port: proxy.port, node: None, is_claimed: false, tls: None, proxy: None };
+        let mut stream = self.open(&first).await.with_context(|| format!("dial tcp {}", first.authority()))?;
+        if proxy.scheme == ProxyScheme::Https {
+            let own = peer.tls.as_ref().map(|tls| (tls.trust.clone(), tls.certificate.clone()));
+            let (trust, certificate) = own.unwrap_or((Trust::System, ClientCertificate::None));
+            stream = self.secure(stream, &Tls { server_name: first.host, trust, certificate }).await?;
+        }
+        proxy::handshake(&mut *stream, proxy, peer).await?;
+        Ok(stream)
     }
 
     async fn open(&self, peer: &Peer) -> io::Result<Box<dyn Stream>> {

@@ -1,13 +1,16 @@
-//! The signatures that servers may use: ring's, and those that Go verifies beside them (P-521, and ECDSA with SHA-512).
+//! The signatures that servers may use: ring's, and those that Go verifies beside them (P-521, ECDSA with SHA-512, RSA from 1024 bits).
 
 use std::sync::LazyLock;
 
+use api_rest::token::short_rsa::{self, Padding};
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::digest::{self, SHA256, SHA384, SHA512};
 use rustls::SignatureScheme;
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::alg_id::{ECDSA_P256, ECDSA_P384, ECDSA_P521, ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512};
+use rustls::pki_types::alg_id::{self, ECDSA_P256, ECDSA_P384, ECDSA_P521, ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512};
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm};
+use x509_parser::prelude::FromDer;
+use x509_parser::public_key::RSAPublicKey;
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
@@ -16,11 +19,54 @@ pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::ne
     let of_ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
     // TLS 1.3 takes the first algorithm of a scheme alone.
     let with_sha512 = (SignatureScheme::ECDSA_NISTP521_SHA512, &FURTHER[..3]);
+    let mapping = of_ring.mapping.iter().map(|(scheme, all)| (*scheme, with_short_keys(all)));
     WebPkiSupportedAlgorithms {
-        all: [of_ring.all, &FURTHER].concat().leak(),
-        mapping: [of_ring.mapping, &[with_sha512]].concat().leak(),
+        all: [with_short_keys(of_ring.all), &FURTHER].concat().leak(),
+        mapping: Vec::leak(mapping.chain([with_sha512]).collect()),
     }
 });
+
+/// The same algorithms, of which those of RSA take short keys too. webpki tries only the first algorithm that fits a key's type.
+fn with_short_keys(algorithms: &[Algorithm]) -> &'static [Algorithm] {
+    let schemes = [
+        (alg_id::RSA_PKCS1_SHA256, (Padding::Pkcs1, &SHA256)),
+        (alg_id::RSA_PKCS1_SHA384, (Padding::Pkcs1, &SHA384)),
+        (alg_id::RSA_PKCS1_SHA512, (Padding::Pkcs1, &SHA512)),
+        (alg_id::RSA_PSS_SHA256, (Padding::Pss, &SHA256)),
+        (alg_id::RSA_PSS_SHA384, (Padding::Pss, &SHA384)),
+        (alg_id::RSA_PSS_SHA512, (Padding::Pss, &SHA512)),
+    ];
+    let extended = |&of_ring: &Algorithm| -> Algorithm {
+        match schemes.iter().find(|(id, _)| *id == of_ring.signature_alg_id()) {
+            Some(&(_, scheme)) => Box::leak(Box::new(Rsa { of_ring, scheme })),
+            None => of_ring,
+        }
+    };
+    Vec::leak(algorithms.iter().map(extended).collect())
+}
+
+#[derive(Debug)]
+struct Rsa {
+    of_ring: Algorithm,
+    scheme: (Padding, &'static digest::Algorithm),
+}
+
+impl SignatureVerificationAlgorithm for Rsa {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        self.of_ring.verify_signature(key, message, signature).or_else(|refusal| {
+            let (_, key) = RSAPublicKey::from_der(key).map_err(|_| InvalidSignature)?;
+            short_rsa::verify((key.modulus, key.exponent), self.scheme, message, signature).then_some(()).ok_or(refusal)
+        })
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.of_ring.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.of_ring.signature_alg_id()
+    }
+}
 
 static FURTHER: [Algorithm; 5] = [
     &Ecdsa { curve: ECDSA_P521, id: ECDSA_SHA512, hash: &SHA512 },

@@ -76,7 +76,7 @@ fn dialer_to(authority: &CertificateAuthority, serving: &CertifiedKey) -> Networ
 
 fn peer(name: &str, trust: Trust, certificate: ClientCertificate) -> Peer {
     let tls = Some(Tls { server_name: name.to_owned(), trust, certificate });
-    Peer { host: "127.0.0.1".to_owned(), port: 0, node: Some("n1".to_owned()), is_claimed: true, tls }
+    Peer { host: "127.0.0.1".to_owned(), port: 0, node: Some("n1".to_owned()), is_claimed: true, tls, proxy: None }
 }
 
 async fn get(dialer: &NetworkDialer, peer: Peer) -> Result<String, DialError> {
@@ -120,7 +120,8 @@ async fn a_master_is_not_dialled_as_a_kubelet() {
 #[tokio::test]
 async fn a_claimed_address_leads_to_nothing_local() {
     let is_dialled = async |host: &str, is_claimed| {
-        let found = resolve(&Peer { host: host.to_owned(), port: 1, node: None, is_claimed, tls: None }).await;
+        let found =
+            resolve(&Peer { host: host.to_owned(), port: 1, node: None, is_claimed, tls: None, proxy: None }).await;
         found.inspect_err(|error| assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "{host}")).is_ok()
     };
     let loopback = ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1", "localhost", "127.1", "2130706433"];

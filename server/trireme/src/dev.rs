@@ -110,6 +110,7 @@ pub async fn run(args: Args) -> Result<()> {
         tracing: None,
         issuer: Default::default(),
         admission: Default::default(),
+        features: Default::default(),
     };
     let mut master = tokio::spawn(trireme_master::start(options, stop.clone()));
     let tls = tls::anonymous_client(&ca_pem)?;

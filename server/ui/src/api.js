@@ -69,7 +69,7 @@ export async function follow(path, query, told, signal, table = false) {
   const url = (more) => `${path}?${new URLSearchParams({ ...query, ...more })}`;
   while (!signal.aborted) {
     try {
-      const list = await get(url({ limit: "1000" }), accept, signal);
+      const list = await get(url({ limit: "1000", pretty: "false" }), accept, signal);
       told.trouble(null);
       told.list(list);
       let revision = list.metadata.resourceVersion;

@@ -101,7 +101,7 @@ export async function show(main, signal, [group, version, plural, namespace, nam
   follow(pathOf(resource, ns), { fieldSelector: `metadata.name=${name}` }, {
     list(all) {
       gone = all.items.length === 0;
-      if (!gone && all.items[0].metadata.resourceVersion !== object.metadata.resourceVersion) take(all.items[0]);
+      if (!gone && all.items[0].metadata.resourceVersion !== object.metadata.resourceVersion) take({ apiVersion: found.apiVersion, kind: found.kind, ...all.items[0] });
       else drawHead();
     },
     event(type, changed) { gone = type === "DELETED"; if (gone) drawHead(); else take(changed); },

@@ -7,6 +7,7 @@ mod deny_external_ips;
 mod device_admin_access;
 mod in_use_protection;
 mod limit_ranger;
+mod limited_resources;
 mod namespace_lifecycle;
 mod node_restriction;
 mod node_taint;
@@ -16,15 +17,20 @@ use crate::review::Plugin;
 
 /// The plugins that flags may name, in kube-apiserver's order.
 pub(crate) static ALL: &[Plugin] = &[
+    Plugin::optional("AlwaysAdmit", &[]),
     namespace_lifecycle::PLUGIN,
+    namespace_lifecycle::EXISTS,
+    pods::anti_affinity::PLUGIN,
     limit_ranger::PLUGIN,
     pods::service_account::PLUGIN,
     node_restriction::PLUGIN,
     node_taint::PLUGIN,
     pods::always_pull_images::PLUGIN,
     pods::security::PLUGIN,
+    pods::node_selector::PLUGIN,
     pods::priority::PLUGIN,
     pods::tolerations::DEFAULT_SECONDS,
+    pods::toleration_restriction::PLUGIN,
     pods::tolerations::EXTENDED_RESOURCES,
     default_class::STORAGE,
     in_use_protection::STORAGE,
@@ -41,11 +47,16 @@ pub(crate) static ALL: &[Plugin] = &[
     pods::resize::DECLARED_FEATURES,
     pods::resize::CAPACITY,
     // `api/rest` carries these out. Their rows switch them on and off.
+    Plugin::optional("NamespaceAutoProvision", &[]),
+    Plugin::optional("ImagePolicyWebhook", &[]),
+    Plugin::optional("EventRateLimit", &[]),
+    Plugin::optional("OwnerReferencesPermissionEnforcement", &[]),
+    Plugin::optional("AlwaysDeny", &[]),
     Plugin::new("MutatingAdmissionPolicy", &[]),
     Plugin::new("MutatingAdmissionWebhook", &[]),
     Plugin::new("ValidatingAdmissionPolicy", &[]),
     Plugin::new("ValidatingAdmissionWebhook", &[]),
-    Plugin::new("ResourceQuota", &[]),
+    limited_resources::RESOURCE_QUOTA_PLUGIN,
 ];
 
 /// Rules of a kind that need the user or other objects. No flag turns them off.

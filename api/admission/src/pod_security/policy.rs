@@ -1,5 +1,6 @@
 //! The policy of a namespace: the standards that its labels name.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use api_json::Value;
@@ -7,6 +8,7 @@ use api_kinds::{Cause, Causes, Reason};
 use api_types::core::{Namespace, Pod};
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
+const MODES: [&str; 3] = ["enforce", "audit", "warn"];
 
 /// From lenient to strict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,8 +100,36 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    pub(crate) fn of(namespace: &Namespace) -> Self {
-        let (mut policy, labels) = (Self::default(), namespace.metadata().labels());
+    /// The policy of namespaces without labels, from the admission configuration file.
+    pub(crate) fn of_defaults(defaults: &BTreeMap<String, String>) -> Result<Self, String> {
+        let mut policy = Self::default();
+        for (key, value) in defaults {
+            if !MODES.contains(&key.strip_suffix("-version").unwrap_or(key)) {
+                return Err(format!("defaults.{key}: unknown field"));
+            }
+            policy.set(key, value).map_err(|detail| format!("defaults.{key}: Invalid value: {value:?}: {detail}"))?;
+        }
+        Ok(policy)
+    }
+
+    /// The standards of the modes, in the order of their names.
+    pub(crate) fn standards(&self) -> [Standard; 3] {
+        [self.enforce, self.audit, self.warn]
+    }
+
+    /// The modes that a namespace's labels restrict: `enforce=baseline:latest, warn=restricted:v1.31`.
+    pub(crate) fn labelled(&self, namespace: &Namespace) -> String {
+        let has_label = |key: String| namespace.metadata().labels().contains_key(&key);
+        let modes = MODES.into_iter().zip(self.standards()).filter(|(mode, standard)| {
+            !standard.allows_all()
+                && (has_label(format!("{PREFIX}{mode}")) || has_label(format!("{PREFIX}{mode}-version")))
+        });
+        modes.map(|(mode, standard)| format!("{mode}={standard}")).collect::<Vec<_>>().join(", ")
+    }
+
+    /// `defaults` were checked when they were read.
+    pub(crate) fn of(namespace: &Namespace, defaults: &BTreeMap<String, String>) -> Self {
+        let (mut policy, labels) = (Self::of_defaults(defaults).unwrap_or_default(), namespace.metadata().labels());
         for (key, value) in labels.iter() {
             if let Some(Err(detail)) = key.strip_prefix(PREFIX).map(|mode| policy.set(mode, value)) {
                 let value = Value::from(value);
@@ -109,7 +139,10 @@ impl Policy {
         }
         policy.faults.sort_by(|a, b| a.field.cmp(&b.field));
         // Without a label of their own, warnings are about what is enforced.
-        if !labels.contains_key("pod-security.kubernetes.io/warn") {
+        if !labels.contains_key("pod-security.kubernetes.io/warn")
+            && labels.get("pod-security.kubernetes.io/enforce") == Some(policy.enforce.level.name())
+            && policy.enforce.level > policy.warn.level
+        {
             policy.warn.level = policy.enforce.level;
             if !labels.contains_key("pod-security.kubernetes.io/warn-version") {
                 policy.warn.minor = policy.enforce.minor;

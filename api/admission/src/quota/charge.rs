@@ -70,7 +70,7 @@ pub fn charge(quota: &Value, write: &Write<'_>, now_us: i64) -> Result<Option<Re
     Ok((!requested.is_empty()).then_some(total))
 }
 
-fn increase(before: &Resources, after: &Resources) -> Resources {
+pub(super) fn increase(before: &Resources, after: &Resources) -> Resources {
     let differences = after.iter().map(|(name, amount)| (name, amount.minus(before.get(name).unwrap_or_default())));
     differences.filter(|(_, difference)| difference.sign().is_gt()).collect()
 }

@@ -2,12 +2,14 @@
 //! by these same functions.
 
 mod charge;
+mod coverage;
 mod pod_usage;
 mod scopes;
 mod usage;
 
 pub use api_kinds::pod::requests::Resources;
 pub use charge::{Write, charge};
+pub(crate) use coverage::check_coverage;
 pub use pod_usage::abandoned_at_us;
 pub use usage::{counts, depends_on_content, usage};
 

@@ -11,17 +11,30 @@ use api_types::core::{
 
 /// Whether an object is within all scopes of a quota.
 pub(super) fn contain(quota: &ResourceQuota, kind: &Kind, object: &Value) -> bool {
+    of(quota).all(|(scope, expression)| contains(scope, expression, kind, object))
+}
+
+/// The scopes of a quota, each with the expression that narrows it.
+pub(super) fn of(quota: &ResourceQuota) -> impl Iterator<Item = (Option<ResourceQuotaScope>, &Expression)> {
     let plain = quota.spec().scopes().iter().map(|scope| (scope, Expression::absent()));
     let expressions = quota.spec().scope_selector().match_expressions().iter();
-    plain.chain(expressions.map(|expression| (expression.scope_name(), expression))).all(|(scope, expression)| {
-        match (kind.builtin_name(), scope) {
-            ("Pod", Some(scope)) => contains_pod(scope, expression, Pod::of(object)),
-            ("PersistentVolumeClaim", Some(ResourceQuotaScope::VolumeAttributesClass)) => {
-                selects(expression, &attributes_classes(PersistentVolumeClaim::of(object)))
-            }
-            _ => false,
+    plain.chain(expressions.map(|expression| (expression.scope_name(), expression)))
+}
+
+/// Whether an object is within one scope.
+pub(super) fn contains(
+    scope: Option<ResourceQuotaScope>,
+    expression: &Expression,
+    kind: &Kind,
+    object: &Value,
+) -> bool {
+    match (kind.builtin_name(), scope) {
+        ("Pod", Some(scope)) => contains_pod(scope, expression, Pod::of(object)),
+        ("PersistentVolumeClaim", Some(ResourceQuotaScope::VolumeAttributesClass)) => {
+            selects(expression, &attributes_classes(PersistentVolumeClaim::of(object)))
         }
-    })
+        _ => false,
+    }
 }
 
 pub(super) fn is_terminating(pod: &Pod) -> bool {

@@ -46,17 +46,22 @@ pub fn usage(quota: &Value, hard: &Resources, kind: &Kind, object: &Value, now_u
         return Resources::default();
     }
     let one = Quantity::from_value(1);
-    let own = match kind.builtin_name() {
-        "Pod" => pod_usage::of(Pod::of(object), now_us),
-        "Service" => of_service(Service::of(object).spec()),
-        "PersistentVolumeClaim" => of_volume_claim(PersistentVolumeClaim::of(object)),
-        "ResourceClaim" => of_device_claim(ResourceClaim::of(object)),
-        _ => Resources::from_iter([(kind.plural, one)]),
-    };
+    let own = of_object(kind, object, now_us);
     let limited = hard.iter().filter(|(name, _)| counts(kind, name));
     limited
         .filter_map(|(name, _)| Some((name, if name.starts_with("count/") { one } else { own.get(name)? })))
         .collect()
+}
+
+/// All that an object uses, but for its `count/…`.
+pub(super) fn of_object(kind: &Kind, object: &Value, now_us: i64) -> Resources {
+    match kind.builtin_name() {
+        "Pod" => pod_usage::of(Pod::of(object), now_us),
+        "Service" => of_service(Service::of(object).spec()),
+        "PersistentVolumeClaim" => of_volume_claim(PersistentVolumeClaim::of(object)),
+        "ResourceClaim" => of_device_claim(ResourceClaim::of(object)),
+        _ => Resources::from_iter([(kind.plural, Quantity::from_value(1))]),
+    }
 }
 
 fn of_service(spec: &ServiceSpec) -> Resources {

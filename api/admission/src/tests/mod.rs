@@ -1,6 +1,7 @@
 //! Tables of requests, and what the chain makes of them.
 
 mod nodes;
+mod optional;
 mod plugins;
 mod pod_security;
 mod quota;
@@ -9,6 +10,7 @@ use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::registry::KINDS;
 
+use crate::settings::PluginSettings;
 use crate::{Chain, ChainError, Cluster, Operation, Outcome, Refusal, Review};
 
 /// A cluster with the namespace `ns`. Objects are named `plural/name`, requests `plural/name[/subresource]`.
@@ -16,6 +18,7 @@ use crate::{Chain, ChainError, Cluster, Operation, Outcome, Refusal, Review};
 struct Scene {
     objects: Vec<(String, Value)>,
     chain: Chain,
+    settings: PluginSettings,
     node: Option<&'static str>,
 }
 
@@ -54,8 +57,19 @@ impl Scene {
         let old = self.get(kind, "", name).filter(|_| !matches!(subresource, "token" | "eviction" | "binding"));
         let operation = if old.is_some() { Operation::Update } else { Operation::Create };
         let (old, node, outcome) = (&old.unwrap_or_default(), self.node, Outcome::default());
-        let mut review =
-            Review { kind, operation, subresource, namespace: "ns", name, old, node, cluster: self, outcome };
+        let mut review = Review {
+            kind,
+            operation,
+            subresource,
+            namespace: "ns",
+            name,
+            old,
+            user: "jane",
+            node,
+            cluster: self,
+            settings: &self.settings,
+            outcome,
+        };
         object["metadata"]["name"] = name.into();
         self.chain.mutate(&mut review, &mut object)?;
         let once = object.clone();
@@ -75,7 +89,9 @@ impl Scene {
     fn expect(&self, path: &str, object: Value, expected: &str) {
         let message = match self.send(path, object) {
             Ok((_, mut outcome)) => outcome.permissions.pop().map(|permission| permission.refusal).unwrap_or_default(),
-            Err(Refusal::Forbidden(message) | Refusal::ForbiddenWithCause(_, message)) => message,
+            Err(Refusal::Forbidden(message) | Refusal::ForbiddenWithCause(_, message) | Refusal::Failed(message)) => {
+                message
+            }
             Err(other) => format!("{other:?}"),
         };
         assert!(

@@ -37,6 +37,11 @@ const EFFECTIVE: &[Gate] = &[
     Gate::GenericWorkload,
     Gate::PodCertificateRequest,
     Gate::StorageVersionMigrator,
+    // Admission and encodings.
+    Gate::APIResponseCompression,
+    Gate::CBORServingAndStorage,
+    Gate::MutatingAdmissionPolicy,
+    Gate::PodTopologyLabelsAdmission,
     // Fields.
 ];
 

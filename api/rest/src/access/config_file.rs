@@ -11,16 +11,26 @@ pub(crate) fn parse<T: DeserializeOwned>(
     (group, kind): (&str, &str),
     validate: impl FnOnce(&T) -> Result<(), String>,
 ) -> Result<T, String> {
-    let mut file = api_schema::parse::yaml(bytes).map_err(|error| error.to_string())?.value;
-    if text(&file, "kind") != kind || text(&file, "apiVersion").split('/').next() != Some(group) {
-        return Err(format!("expected apiVersion {group}/v1 and kind {kind}"));
+    read(bytes, |file| of_kind(file, &[(group, kind)]).and_then(|read| validate(&read).map(|()| read)))
+}
+
+/// Hands the document of a file to `build`, and puts the line in front of a fault that begins with the path of a field.
+pub(crate) fn read<T>(bytes: &[u8], build: impl FnOnce(Value) -> Result<T, String>) -> Result<T, String> {
+    let file = api_schema::parse::yaml(bytes).map_err(|error| error.to_string())?.value;
+    build(file).map_err(|fault| with_line(bytes, &fault))
+}
+
+/// The settings in a document of one of these API groups and kinds. Without any, the document needs no kind.
+pub(crate) fn of_kind<T: DeserializeOwned>(mut document: Value, kinds: &[(&str, &str)]) -> Result<T, String> {
+    let named = (text(&document, "apiVersion").split('/').next().unwrap_or_default(), text(&document, "kind"));
+    if let Some((group, kind)) = kinds.first().filter(|_| !kinds.contains(&named)) {
+        return Err(format!("kind: expected {kind} of the API group {group}"));
     }
     for field in ["apiVersion", "kind", "metadata"] {
-        remove(&mut file, field);
+        remove(&mut document, field);
     }
-    drop_empty_strings(&mut file);
-    let read = api_json::from_settings(&file).and_then(|read| validate(&read).map(|()| read));
-    read.map_err(|fault| with_line(bytes, &fault))
+    drop_empty_strings(&mut document);
+    api_json::from_settings(&document)
 }
 
 /// In Go an empty string is a field that is not set, and templates write many. Only `prefix` tells the two apart.

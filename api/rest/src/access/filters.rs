@@ -116,7 +116,7 @@ impl Filters<'_> {
         if let Some(record) = &mut self.record {
             request = Box::pin(record.read_request(request)).await?;
         }
-        if self.attributes.verb != "watch" || authorization::is_always_allowed(&identity, self.attributes) {
+        if self.attributes.verb != "watch" || authorization::is_always_allowed(self.api, &identity, self.attributes) {
             return route(identity, request).await;
         }
         let (path, query) = (self.path.to_owned(), query_of(&request).to_owned());

@@ -4,12 +4,14 @@ pub(crate) mod config_file;
 mod cross_site;
 pub(crate) mod defaults;
 pub(crate) mod filters;
+pub(crate) mod kubeconfig;
 mod options;
 pub(crate) mod ttl_cache;
 pub(crate) mod webhook;
 
 pub use cross_site::refuse_cross_site;
-pub use options::{AccessOptions, Audit, AuditLog, RequestHeaders, ReviewWebhook, Webhook};
+pub use kubeconfig::{ConfigFiles, ReviewWebhook, Webhook, WebhookUsers};
+pub use options::{AccessOptions, Audit, AuditLog, RequestHeaders};
 
 pub use crate::audit::annotations::annotate;
 pub use crate::audit::grpc_call::AuditedCall;
@@ -17,3 +19,6 @@ pub use crate::audit::policy::AuditPolicy;
 pub use crate::authentication::front_proxy::FrontProxy;
 pub use crate::authentication::oidc::configuration::AuthenticationConfiguration;
 pub use crate::authentication::static_tokens::StaticTokens;
+pub use crate::authorization::abac::AbacPolicy;
+pub use crate::authorization::authorizers::{Authorizer, Authorizers, WebhookAuthorizer};
+pub use crate::authorization::configuration::read_authorizers;

@@ -1,14 +1,14 @@
 //! The options of access control, named after kube-apiserver's flags.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::HeaderName;
 
+use super::kubeconfig::{ReviewWebhook, Webhook};
 use crate::audit::policy::AuditPolicy;
 use crate::authentication::oidc::configuration::AuthenticationConfiguration;
 use crate::authentication::static_tokens::StaticTokens;
-use crate::dialer::{ClientCertificate, Trust};
+use crate::authorization::authorizers::Authorizers;
 
 /// Who is let in, how many at once, and what is recorded of it.
 #[derive(Clone)]
@@ -25,8 +25,8 @@ pub struct AccessOptions {
     pub request_headers: RequestHeaders,
     /// Is asked about tokens that no other authenticator knows.
     pub token_webhook: Option<ReviewWebhook>,
-    /// Is asked about requests that neither the Node authorizer nor RBAC allows.
-    pub authorization_webhook: Option<ReviewWebhook>,
+    /// Who decides about requests, in their order.
+    pub authorizers: Authorizers,
     /// Without it nothing is audited.
     pub audit: Option<Audit>,
     /// The concurrent requests that priority levels share; 0 turns flow control off.
@@ -50,7 +50,7 @@ impl Default for AccessOptions {
             authentication: Arc::default(),
             request_headers: RequestHeaders::default(),
             token_webhook: None,
-            authorization_webhook: None,
+            authorizers: Authorizers::default(),
             audit: None,
             seats: Self::SEATS.iter().sum(),
             stores_defaults: false,
@@ -69,32 +69,6 @@ pub struct RequestHeaders {
     pub group: Vec<HeaderName>,
     /// What follows one of these in a header's name is a key of `extra`.
     pub extra_prefixes: Vec<HeaderName>,
-}
-
-/// A server that a kubeconfig names.
-#[derive(Clone)]
-pub struct Webhook {
-    /// Where requests are posted.
-    pub url: String,
-    /// Who must have signed its certificate.
-    pub trust: Trust,
-    /// The name in its certificate, if that is not its host.
-    pub server_name: Option<String>,
-    /// What this master shows.
-    pub certificate: ClientCertificate,
-    /// This master's `Authorization` header.
-    pub authorization: Option<String>,
-}
-
-/// A webhook that answers reviews, and how long its answers are kept.
-#[derive(Clone)]
-pub struct ReviewWebhook {
-    /// The server.
-    pub webhook: Webhook,
-    /// For a yes.
-    pub granted_ttl: Duration,
-    /// For a no.
-    pub refused_ttl: Duration,
 }
 
 /// What is audited, and where the events go.

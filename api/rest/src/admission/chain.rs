@@ -40,10 +40,10 @@ async fn run(
     phase: &mut Phase<'_>,
     warnings: &mut Vec<String>,
 ) -> Result<(), Status> {
-    let (mut verdict, mut outcome) = run_on(api.store.snapshot(), request, phase);
+    let (mut verdict, mut outcome) = run_on(api, api.store.snapshot(), request, phase);
     if verdict.is_err() {
         // The snapshot may be old, and miss a namespace that was just created on another member.
-        (verdict, outcome) = run_on(current_snapshot(api, request).await?, request, phase);
+        (verdict, outcome) = run_on(api, current_snapshot(api, request).await?, request, phase);
     }
     outcome.annotations.iter().for_each(|(key, value)| audit::annotate(key, value));
     verdict.map_err(|refusal| request.refused(refusal))?;
@@ -56,7 +56,12 @@ async fn run(
     Ok(())
 }
 
-fn run_on(snapshot: Snapshot, request: &Request<'_>, phase: &mut Phase<'_>) -> (Result<(), Refusal>, Outcome) {
+fn run_on(
+    api: &Api,
+    snapshot: Snapshot,
+    request: &Request<'_>,
+    phase: &mut Phase<'_>,
+) -> (Result<(), Refusal>, Outcome) {
     let Request { context, operation, subresource, name, old, .. } = *request;
     let mut review = Review {
         kind: context.kind,
@@ -65,8 +70,10 @@ fn run_on(snapshot: Snapshot, request: &Request<'_>, phase: &mut Phase<'_>) -> (
         namespace: &context.namespace,
         name,
         old: old.unwrap_or_default(),
+        user: &context.identity.user,
         node: context.identity.node(),
         cluster: &StoredObjects(snapshot),
+        settings: &api.config.admission_settings.plugins,
         outcome: Outcome::default(),
     };
     (phase(&mut review), review.outcome)

@@ -5,9 +5,13 @@
 
 mod chain;
 mod dynamic;
+mod event_rate_limit;
+mod image_policy;
+mod owner_references;
 mod quota;
 mod request;
 mod server_fields;
+pub(crate) mod settings;
 
 pub(crate) use api_admission::Operation;
 pub(crate) use dynamic::{expression_warnings, may_mutate, validate_expressions};
@@ -17,6 +21,7 @@ pub(crate) use request::Request;
 use api_json::Value;
 
 use crate::authorization::escalation;
+use crate::request::Context;
 use crate::{Api, Status};
 
 /// The mutating phase. Returns warnings.
@@ -37,6 +42,17 @@ pub(crate) async fn mutate_new(
     }
     chain::mutate(api, request, object, &mut warnings).await?;
     dynamic::mutate(api, request, object, managers, &mut warnings).await?;
+    if api.config.admission.is_enabled("AlwaysDeny") && !request.context.trusted {
+        return Err(Status::forbidden(
+            request.context.kind,
+            request.name,
+            "admission control is denying all modifications",
+        ));
+    }
+    // After all mutations, so that it sees the final images; before validation, for it may annotate the pod.
+    if let Some(policy) = &api.config.admission_settings.image_policy {
+        Box::pin(image_policy::review(api, policy, request, object)).await?;
+    }
     server_fields::set(api, request, object);
     Ok(warnings)
 }
@@ -51,8 +67,19 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
         escalation::check(api, request.context, object, request.old).await?;
     }
     chain::validate(api, request, object, &mut warnings).await?;
+    let Context { kind, identity, dry_run, .. } = request.context;
+    if matches!(request.operation, Operation::Create | Operation::Update) {
+        if let Some(limits) = api.config.admission_settings.event_limits.as_ref().filter(|_| !*dry_run) {
+            limits
+                .admit(kind, &identity.user, object, api.now_us())
+                .map_err(|why| Status::too_many_requests(&format!("Too many requests: {why}"), None))?;
+        }
+        if !identity.is_administrator() && api.config.admission.is_enabled("OwnerReferencesPermissionEnforcement") {
+            Box::pin(owner_references::check(api, request, object)).await?;
+        }
+    }
     dynamic::validate(api, request, object, &mut warnings).await?;
-    if request.context.dry_run {
+    if *dry_run {
         quota::check(api, request, object)?;
     }
     Ok(warnings)

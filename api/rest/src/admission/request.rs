@@ -54,6 +54,7 @@ impl<'a> Request<'a> {
             Refusal::NotFound(kind, name) => Status::not_found(kind, &name),
             Refusal::NamespaceTerminating => Status::namespace_terminating(kind, name, &self.context.namespace),
             Refusal::Invalid(causes) => Status::invalid(kind, name, &causes),
+            Refusal::Failed(why) => Status::unknown(why),
         }
     }
 }

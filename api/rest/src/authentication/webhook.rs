@@ -18,9 +18,11 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
         kind: "TokenReview",
         spec: { token: check.token, audiences: wanted },
     });
-    let verdict = (TokenReview::STATUS, TokenReviewStatus::AUTHENTICATED);
-    let status =
-        webhook::review(check.api, asked, &review, verdict, check.barrier.deadline).await.map_err(|error| {
+    let (asked, verdict) = ((asked, &check.api.authentication.reviews), TokenReviewStatus::AUTHENTICATED.name());
+    let status = webhook::review(check.api, asked, review.json(), verdict, check.barrier.deadline)
+        .await
+        .map(TokenReviewStatus::from_json)
+        .map_err(|error| {
             tracing::warn!(%error, "the token webhook failed");
             TokenError::Refused(format!("the token webhook failed: {error}"))
         })?;

@@ -62,15 +62,26 @@ impl Decision {
         Self { allowed: true, denied: false, reason: reason.into() }
     }
 
+    pub(super) fn deny(reason: impl Into<String>) -> Self {
+        Self { allowed: false, denied: true, reason: reason.into() }
+    }
+
+    /// Whether no further authorizer is asked.
+    pub(super) fn is_final(&self) -> bool {
+        self.allowed || self.denied
+    }
+
     pub(super) fn no_opinion(reason: impl Into<String>) -> Self {
         Self { allowed: false, denied: false, reason: reason.into() }
     }
 
-    /// The decision of the next authorizer, with the reasons of both when that has no opinion either.
-    pub(super) fn followed_by(self, next: Self) -> Self {
-        if next.allowed || next.denied || self.reason.is_empty() {
-            return next;
+    /// The decision of the next authorizer. When that has no opinion either, the reasons gather, each behind its name.
+    pub(super) fn followed_by(self, name: &str, next: Self) -> Self {
+        match (self.reason.as_str(), next.reason.as_str()) {
+            _ if next.is_final() => next,
+            (_, "") => self,
+            ("", reason) => Self::no_opinion(format!("{name}: {reason}")),
+            (earlier, reason) => Self::no_opinion(format!("{earlier}\n{name}: {reason}")),
         }
-        if next.reason.is_empty() { self } else { Self::no_opinion(format!("{}\n{}", self.reason, next.reason)) }
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use super::attributes::{Attributes, Decision};
+use super::authorizers::Authorizer;
 use super::node::authorizer as node;
 use super::rbac::authorizer::Rbac;
 use super::read_barrier::{Freshness, ReadBarrier};
@@ -11,8 +12,14 @@ use crate::request::Context;
 use crate::{Api, Identity, Status};
 
 /// Whether it is allowed whatever is stored: such a request needs no index and no read barrier.
-pub(crate) fn is_always_allowed(identity: &Identity, attributes: Attributes<'_>) -> bool {
-    identity.is_administrator() || identity.node().is_some_and(|name| node::always_allows(name, attributes))
+pub(crate) fn is_always_allowed(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> bool {
+    let allows = |authorizer: &Authorizer| match authorizer {
+        Authorizer::Node => identity.node().is_some_and(|name| node::always_allows(name, attributes)),
+        other => matches!(other, Authorizer::AlwaysAllow),
+    };
+    // Only a webhook can deny what a later authorizer allows.
+    let cannot_deny = |authorizer: &&Authorizer| !matches!(authorizer, Authorizer::Webhook(_));
+    identity.is_administrator() || api.config.access.authorizers.current().iter().take_while(cannot_deny).any(allows)
 }
 
 /// Calls a function with RBAC at this member's latest state.
@@ -20,14 +27,33 @@ pub(crate) fn with_policy<T>(api: &Api, read: impl FnOnce(Rbac<'_>) -> T) -> T {
     read(Rbac::new(&api.authorization.policy.read(&api.store.snapshot())))
 }
 
+/// The decision of one authorizer by this member's state. A webhook is not asked, and has no opinion.
+fn decide_locally(api: &Api, authorizer: &Authorizer, identity: &Identity, attributes: Attributes<'_>) -> Decision {
+    match authorizer {
+        Authorizer::AlwaysAllow => Decision::allow(""),
+        Authorizer::AlwaysDeny => Decision::no_opinion("Everything is forbidden."),
+        Authorizer::Node => {
+            let of_node = |name| node::decide(&api.authorization.graph, &api.store.snapshot(), name, attributes);
+            identity.node().map(of_node).unwrap_or_default()
+        }
+        Authorizer::Rbac => with_policy(api, |rbac| rbac.decide(identity, attributes)),
+        Authorizer::Abac(policy) => policy.decide(identity, attributes),
+        Authorizer::Webhook(_) => Decision::default(),
+    }
+}
+
 /// Decides by this member's state, without asking a webhook.
 pub(crate) fn decide(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> Decision {
     if identity.is_administrator() {
         return Decision::allow("");
     }
-    let of_node = |name| node::decide(&api.authorization.graph, &api.store.snapshot(), name, attributes);
-    let first = identity.node().map(of_node).unwrap_or_default();
-    if first.allowed { first } else { first.followed_by(with_policy(api, |rbac| rbac.decide(identity, attributes))) }
+    api.config.access.authorizers.current().iter().fold(Decision::default(), |so_far, authorizer| {
+        if so_far.is_final() {
+            so_far
+        } else {
+            so_far.followed_by(authorizer.name(), decide_locally(api, authorizer, identity, attributes))
+        }
+    })
 }
 
 /// Whether [`decide`] allows it.
@@ -42,11 +68,21 @@ pub(crate) async fn authorize(
     attributes: Attributes<'_>,
     deadline: Instant,
 ) -> Decision {
-    let decision = decide(api, identity, attributes);
-    let Some(asked) = api.config.access.authorization_webhook.as_ref().filter(|_| !decision.allowed) else {
-        return decision;
-    };
-    decision.followed_by(Box::pin(webhook::decide(api, asked, identity, attributes, deadline)).await)
+    if identity.is_administrator() {
+        return Decision::allow("");
+    }
+    let (chain, mut decision) = (api.config.access.authorizers.current(), Decision::default());
+    for authorizer in chain.iter() {
+        let next = match authorizer {
+            Authorizer::Webhook(asked) => Box::pin(webhook::decide(api, asked, identity, attributes, deadline)).await,
+            local => decide_locally(api, local, identity, attributes),
+        };
+        decision = decision.followed_by(authorizer.name(), next);
+        if decision.is_final() {
+            break;
+        }
+    }
+    decision
 }
 
 /// Decides by a state that is as current as the request's barrier demands.
@@ -56,7 +92,7 @@ pub(crate) async fn authorize_request(
     attributes: Attributes<'_>,
     barrier: &mut ReadBarrier,
 ) -> Result<Decision, Status> {
-    if is_always_allowed(identity, attributes) {
+    if is_always_allowed(api, identity, attributes) {
         return Ok(Decision::allow(""));
     }
     barrier.before_allowing(api).await.map_err(|error| Status::from_read_error(&error, None))?;

@@ -1,8 +1,12 @@
-//! Authorization: whether a user may do something. Administrators, the Node authorizer, RBAC, and a webhook, in this order.
+//! Authorization: whether a user may do something. Administrators may; about all others a chain of authorizers decides.
 
+pub(crate) mod abac;
 pub(crate) mod attributes;
+pub(crate) mod authorizers;
 pub(crate) mod chain;
+pub(crate) mod configuration;
 pub(crate) mod escalation;
+mod match_condition;
 pub(crate) mod node;
 pub(crate) mod rbac;
 pub(crate) mod read_barrier;

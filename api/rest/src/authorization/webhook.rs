@@ -8,34 +8,78 @@ use api_types::authorization::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec, SubjectAccessReviewStatus,
 };
 use api_types::meta::{FieldSelectorRequirement, LabelSelectorRequirement};
-use api_types::{View, fill, typed};
+use api_types::{Field, View, fill, typed};
 
 use super::attributes::{Attributes, Decision};
-use crate::access::{ReviewWebhook, webhook};
+use super::authorizers::WebhookAuthorizer;
+use super::match_condition::MatchCondition;
+use crate::access::webhook;
 use crate::{Api, Identity};
 
-/// A webhook that fails has no opinion, so the request is refused.
+/// What `v1beta1` calls the field `groups`.
+const BETA_GROUPS: &str = "group";
+
 pub(super) async fn decide(
     api: &Api,
-    asked: &ReviewWebhook,
+    authorizer: &WebhookAuthorizer,
     identity: &Identity,
     attributes: Attributes<'_>,
     deadline: Instant,
 ) -> Decision {
-    let spec = spec(identity, attributes);
-    let review =
-        typed!(SubjectAccessReview { api_version: "authorization.k8s.io/v1", kind: "SubjectAccessReview", spec });
-    let verdict = (SubjectAccessReview::STATUS, SubjectAccessReviewStatus::ALLOWED);
-    match webhook::review(api, asked, &review, verdict, deadline).await {
-        Ok(status) => {
-            let denied = status.denied() == Some(true);
-            Decision { allowed: status.allowed() == Some(true) && !denied, denied, reason: status.reason().to_owned() }
-        }
-        Err(error) => {
-            tracing::warn!(%error, "the authorization webhook failed");
-            Decision::no_opinion("the authorization webhook failed")
+    ask(api, authorizer, spec(identity, attributes), deadline).await.unwrap_or_else(|error| {
+        tracing::warn!(error, "the authorization webhook failed");
+        let reason = "the authorization webhook failed";
+        if authorizer.denies_on_failure { Decision::deny(reason) } else { Decision::no_opinion(reason) }
+    })
+}
+
+async fn ask(
+    api: &Api,
+    authorizer: &WebhookAuthorizer,
+    mut spec: SubjectAccessReviewSpec,
+    deadline: Instant,
+) -> Result<Decision, String> {
+    let WebhookAuthorizer { asked, is_beta, conditions, answers, .. } = authorizer;
+    if !conditions.is_empty() && !MatchCondition::all_hold(conditions, with_empty_fields(spec.clone()).json())? {
+        return Ok(Decision::default());
+    }
+    if *is_beta && let Some(fields) = spec.json_mut().as_object_mut() {
+        let groups = fields.remove(SubjectAccessReviewSpec::GROUPS.name()).unwrap_or_default();
+        fields.insert(BETA_GROUPS, groups);
+    }
+    let api_version = if *is_beta { "authorization.k8s.io/v1beta1" } else { "authorization.k8s.io/v1" };
+    let review = typed!(SubjectAccessReview { api_version, kind: "SubjectAccessReview", spec });
+    let verdict = SubjectAccessReviewStatus::ALLOWED.name();
+    let status = webhook::review(api, (asked, answers), review.json(), verdict, deadline).await;
+    let status = SubjectAccessReviewStatus::from_json(status.map_err(|error| error.to_string())?);
+    let denied = status.denied() == Some(true);
+    Ok(Decision { allowed: status.allowed() == Some(true) && !denied, denied, reason: status.reason().to_owned() })
+}
+
+/// A spec as match conditions see it: what is not set is empty, and not missing.
+fn with_empty_fields(mut spec: SubjectAccessReviewSpec) -> SubjectAccessReviewSpec {
+    spec.set_default(SubjectAccessReviewSpec::UID, "");
+    spec.extra_mut();
+    spec.groups_mut();
+    if spec.has(SubjectAccessReviewSpec::RESOURCE_ATTRIBUTES) {
+        let resource = spec.resource_attributes_mut();
+        for (field, _) in resource_fields(Attributes::default()) {
+            resource.set_default(field, "");
         }
     }
+    spec
+}
+
+fn resource_fields(a: Attributes<'_>) -> [(Field<ResourceAttributes, String>, &str); 7] {
+    [
+        (ResourceAttributes::NAMESPACE, a.namespace),
+        (ResourceAttributes::VERB, a.verb),
+        (ResourceAttributes::GROUP, a.group),
+        (ResourceAttributes::VERSION, a.version),
+        (ResourceAttributes::RESOURCE, a.plural),
+        (ResourceAttributes::SUBRESOURCE, a.subresource),
+        (ResourceAttributes::NAME, a.name),
+    ]
 }
 
 fn spec(identity: &Identity, a: Attributes<'_>) -> SubjectAccessReviewSpec {
@@ -49,15 +93,7 @@ fn spec(identity: &Identity, a: Attributes<'_>) -> SubjectAccessReviewSpec {
         return spec;
     }
     let resource = spec.resource_attributes_mut();
-    for (field, value) in [
-        (ResourceAttributes::NAMESPACE, a.namespace),
-        (ResourceAttributes::VERB, a.verb),
-        (ResourceAttributes::GROUP, a.group),
-        (ResourceAttributes::VERSION, a.version),
-        (ResourceAttributes::RESOURCE, a.plural),
-        (ResourceAttributes::SUBRESOURCE, a.subresource),
-        (ResourceAttributes::NAME, a.name),
-    ] {
+    for (field, value) in resource_fields(a) {
         if !value.is_empty() {
             resource.set(field, value);
         }

@@ -33,7 +33,7 @@ pub(crate) fn of_node(node: &Value) -> Result<Peer, Status> {
     let tls =
         Tls { server_name: host.to_owned(), trust: Trust::Unverified, certificate: ClientCertificate::KubeletClient };
     let port = port_number(&status["daemonEndpoints"]["kubeletEndpoint"]["Port"]).unwrap_or(DEFAULT_PORT);
-    Ok(Peer { host: host.to_owned(), port, node: Some(name.to_owned()), is_claimed: true, tls: Some(tls) })
+    Ok(Peer { host: host.to_owned(), port, node: Some(name.to_owned()), is_claimed: true, tls: Some(tls), proxy: None })
 }
 
 fn is_simulated(node: &Value) -> bool {

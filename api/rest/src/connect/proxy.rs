@@ -93,6 +93,7 @@ fn of_pod(pod: &Value, port: Option<u16>, default_port: u16) -> Peer {
     };
     let node = pod["spec"]["nodeName"].as_str().map(str::to_owned);
     Peer {
+        proxy: None,
         host: text(&pod["status"], "podIP").to_owned(),
         port: port.or_else(declared).unwrap_or(default_port),
         node,

@@ -6,6 +6,7 @@ use api_kinds::path::{Path, has, items, text};
 use api_kinds::selector;
 use raft_state::RevocationKind;
 
+use crate::authorization::authorizers::Authorizer;
 use crate::authorization::rbac::rule::Rule;
 use crate::authorization::read_barrier::ReadBarrier;
 use crate::authorization::{self, Attributes, Decision};
@@ -60,12 +61,23 @@ pub(super) fn rules(api: &Api, identity: &Identity, spec: &Value) -> Result<Valu
     if namespace.is_empty() {
         return Err(Status::bad_request("no namespace on request"));
     }
-    let (rules, missing) = authorization::with_policy(api, |rbac| rbac.rules_of(identity, namespace));
+    let (mut rules, mut missing, mut unlisted) = (Vec::<Rule>::new(), None, None);
+    for authorizer in api.config.access.authorizers.current().iter() {
+        match authorizer {
+            Authorizer::AlwaysAllow => rules.extend(Rule::everything()),
+            Authorizer::Rbac => {
+                let own;
+                (own, missing) = authorization::with_policy(api, |rbac| rbac.rules_of(identity, namespace));
+                rules.extend(own);
+            }
+            Authorizer::AlwaysDeny => {}
+            Authorizer::Node if identity.node().is_none() => {}
+            other => unlisted = unlisted.or(Some(other.mode().to_lowercase())),
+        }
+    }
     let listed = |about_resources| -> Value {
         rules.iter().filter(|rule| rule.is_about_resources() == about_resources).map(Rule::to_json).collect()
     };
-    let unlisted =
-        identity.node().map(|_| "node").or(api.config.access.authorization_webhook.as_ref().map(|_| "webhook"));
     let mut status =
         json!({"resourceRules": listed(true), "nonResourceRules": listed(false), "incomplete": unlisted.is_some()});
     if let Some(error) =

@@ -6,6 +6,7 @@ use http::StatusCode;
 
 use crate::request::Context;
 use crate::response::json as respond;
+use crate::response::list::item;
 use crate::response::table::{Form, TablePrinter};
 use crate::{Api, Status};
 
@@ -20,7 +21,9 @@ pub(crate) fn serve(api: &Api, context: &Context, name: &str, form: Form) -> Res
             let printer = TablePrinter::of(context);
             printer.table(options, all.map(|one| printer.row(options, one, now_us)).into(), json!({}), true)
         }
-        ("", _) => json!({"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": all}),
+        ("", _) => {
+            json!({"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": all.map(|one| item(kind, one))})
+        }
         _ => {
             let one =
                 all.iter().find(|one| one["metadata"]["name"] == name).ok_or_else(|| Status::not_found(kind, name))?;

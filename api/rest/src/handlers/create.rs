@@ -4,10 +4,12 @@ use std::mem::take;
 use std::pin::pin;
 
 use api_json::Value;
+use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::{Causes, meta};
 use api_schema::apply::{Writer, apply, managers_of_new};
 use api_schema::{FieldValidation, fill_zero_values};
 use axum::response::Response;
+use futures::future::BoxFuture;
 use http::StatusCode;
 use raft_state::{Expect, Refusal};
 
@@ -19,7 +21,7 @@ use crate::response::table::Form;
 use crate::response::{json, warning};
 use crate::storage::codec;
 use crate::storage::write::{WriteError, Written, metadata};
-use crate::{Api, Status, custom, service_allocator};
+use crate::{Api, Identity, Status, StatusReason, custom, service_allocator};
 
 /// How many generated names are tried, as in kube-apiserver.
 const NAMES_MAX: usize = 8;
@@ -64,6 +66,9 @@ async fn create(api: &Api, context: &Context, mut object: Value, ownership: Owne
     let mut context = context.clone();
     resolve_namespace(&mut context, &mut object)?;
     let context = &context;
+    if kind.namespaced() && !context.dry_run && api.config.admission.is_enabled("NamespaceAutoProvision") {
+        provision_namespace(api, context).await?;
+    }
     let mut warnings = Vec::new();
     let Some(base) = generated_base(&object).map(str::to_owned) else {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
@@ -86,6 +91,25 @@ async fn create(api: &Api, context: &Context, mut object: Value, ownership: Owne
             Ok(written) => return Ok(written),
         }
     }
+}
+
+/// NamespaceAutoProvision: creates the namespace of a request if it is missing, in the server's name.
+fn provision_namespace<'a>(api: &'a Api, context: &'a Context) -> BoxFuture<'a, Result<(), Status>> {
+    Box::pin(async move {
+        if api.store.snapshot().get(NAMESPACE.key("", &context.namespace).as_bytes()).is_some() {
+            return Ok(());
+        }
+        let (identity, manager) = (Identity::component("namespace-auto-provision"), "kube-apiserver".to_owned());
+        let own = Context { kind: &NAMESPACE, namespace: String::new(), identity, manager, ..context.clone() };
+        let namespace =
+            api_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": context.namespace}});
+        match run(api, &own, namespace).await {
+            Err(refusal) if refusal.reason != StatusReason::AlreadyExists => {
+                Err(Status::forbidden(context.kind, "", &refusal.message))
+            }
+            _ => Ok(()),
+        }
+    })
 }
 
 /// The prefix for the generated name of an object; `None` when it has a name or no `generateName`.

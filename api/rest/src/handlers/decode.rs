@@ -2,7 +2,7 @@
 
 use api_json::{Map, Value};
 use api_kinds::Kind;
-use api_schema::{FieldValidation, Schema, check, no_object, parse, protobuf, unrecognized};
+use api_schema::{FieldValidation, Schema, cbor, check, no_object, parse, protobuf, unrecognized};
 
 use crate::request::{Context, ObjectType, RequestBody, allowance};
 use crate::{Status, redaction};
@@ -10,7 +10,7 @@ use crate::{Status, redaction};
 /// The media type of objects in protobuf.
 pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 
-/// Parses a body as JSON, YAML or protobuf, whatever kind it is of.
+/// Parses a body as JSON, YAML, protobuf or CBOR, whatever kind it is of.
 pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
     let parsed = match incoming.content_type.as_str() {
         "" | "application/json" => parse::json(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string())),
@@ -18,6 +18,7 @@ pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
             parse::yaml(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string()))
         }
         PROTOBUF => from_protobuf(incoming, None),
+        cbor::MEDIA_TYPE | cbor::APPLY_MEDIA_TYPE => cbor::parse(&incoming.bytes).map_err(Status::bad_request),
         _ => Err(Status::unsupported_media_type(&["application/json", "application/yaml", PROTOBUF])),
     }?;
     allowance::hold(&parsed.value)?;
@@ -65,6 +66,9 @@ pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parse
     let mut parsed = match incoming.content_type.as_str() {
         "" | "application/json" => parse::json(&incoming.bytes).map_err(malformed)?,
         "application/yaml" | "text/yaml" => parse::yaml(&incoming.bytes).map_err(malformed)?,
+        cbor::MEDIA_TYPE => {
+            cbor::parse(&incoming.bytes).map_err(|why| Status::bad_request(redaction::quote(kind, why)))?
+        }
         _ if kind.is_custom() => return Err(Status::unsupported_media_type(&["application/json", "application/yaml"])),
         PROTOBUF => from_protobuf(incoming, Some(schema(kind)?))?,
         _ if kind.sealed => {

@@ -8,6 +8,7 @@ use super::delete::{self, DeleteOptions};
 use super::list;
 use crate::request::{Context, Query, RequestBody};
 use crate::response::json as respond;
+use crate::response::list::item;
 use crate::storage::codec;
 use crate::storage::selection_predicate::{SelectionPredicate, address};
 use crate::{Api, Status, StatusReason};
@@ -48,6 +49,11 @@ pub(crate) async fn serve(
     let kind = context.kind;
     let head = json!({"kind": kind.list_kind(), "apiVersion": kind.api_version(), "metadata": {"resourceVersion": page.revision.to_string()}});
     let mut body = head;
-    body["items"] = page.entries.iter().filter_map(|entry| codec::decode(kind, entry).ok()).collect();
+    body["items"] = page
+        .entries
+        .iter()
+        .filter_map(|entry| codec::decode(kind, entry).ok())
+        .map(|object| item(kind, object))
+        .collect();
     Ok(respond(StatusCode::OK, body.to_string(), &delete::warnings(kind, &options)))
 }

@@ -6,7 +6,7 @@ use api_kinds::{Cause, Kind, Reason};
 use api_schema::apply::{ApplyError, Converter, Writer, apply_across, typed};
 use api_schema::go::text_of;
 use api_schema::patch::{PatchError, json as json_patch, merge, strategic};
-use api_schema::{FieldValidation, Schema, parse, report_strays, set_twice};
+use api_schema::{FieldValidation, Schema, cbor, parse, report_strays, set_twice};
 use axum::response::Response;
 use http::StatusCode;
 use raft_state::Refusal;
@@ -22,7 +22,7 @@ use crate::storage::write::{WriteError, Written, metadata};
 use crate::{Api, Status, StatusReason, redaction};
 
 /// Media types of patches.
-const PATCHES: [&str; 4] = [
+pub(crate) const PATCHES: [&str; 4] = [
     "application/json-patch+json",
     "application/merge-patch+json",
     "application/strategic-merge-patch+json",
@@ -122,6 +122,9 @@ pub(crate) fn read(
     if query.force {
         return Err(invalid_option(Reason::Forbidden, "force", "Forbidden: may not be specified for non-apply patch"));
     }
+    if incoming.content_type == cbor::MEDIA_TYPE {
+        return Err(Status::unsupported_media_type(&PATCHES));
+    }
     let parsed = parse::json(&incoming.bytes)
         .map_err(|why| Status::bad_request(format!("error decoding patch: {}", redaction::syntax(ty.kind, why))))?;
     allowance::hold(&parsed.value)?;
@@ -164,8 +167,11 @@ fn read_configuration(
         let why = "Required value: is required for apply patch";
         return Err(invalid_option(Reason::Required, "fieldManager", why));
     }
-    let parsed = parse::yaml(&incoming.bytes)
-        .map_err(|why| Status::bad_request(format!("error encoding patch: {}", redaction::syntax(ty.kind, why))))?;
+    let parsed = match incoming.content_type.as_str() {
+        cbor::APPLY_MEDIA_TYPE => cbor::parse(&incoming.bytes).map_err(|why| redaction::quote(ty.kind, why)),
+        _ => parse::yaml(&incoming.bytes).map_err(|why| redaction::syntax(ty.kind, why).to_string()),
+    };
+    let parsed = parsed.map_err(|why| Status::bad_request(format!("error encoding patch: {why}")))?;
     let config = parsed.value;
     allowance::hold(&config)?;
     let (api_version, named) = (config["apiVersion"].as_str(), config["kind"].as_str());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api_json::{Value, json};
 use api_kinds::Kind;
-use api_schema::protobuf;
+use api_schema::{cbor, protobuf};
 use axum::body::Body;
 use axum::response::Response;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -187,16 +187,18 @@ async fn start_position(
 fn media_type(encoding: Encoding) -> &'static str {
     match encoding {
         Encoding::Protobuf => "application/vnd.kubernetes.protobuf;stream=watch",
+        Encoding::Cbor => "application/cbor-seq",
         _ => "application/json",
     }
 }
 
 /// An event about an object that is not stored.
 fn framed(encoding: Encoding, event: &str, object: &Value) -> Bytes {
-    if encoding == Encoding::Protobuf {
-        return protobuf::watch_frame(event, &protobuf::encode(object).unwrap_or_default()).into();
+    match encoding {
+        Encoding::Protobuf => protobuf::watch_frame(event, &protobuf::encode(object).unwrap_or_default()).into(),
+        Encoding::Cbor => cbor::encode(&json!({"type": event, "object": object})).into(),
+        _ => line(event, object.to_string().as_bytes()),
     }
-    line(event, object.to_string().as_bytes())
 }
 
 /// An event as a line of JSON.
@@ -337,6 +339,9 @@ impl Watcher {
         self.open_watch.count_event();
         match (self.format.form, self.format.encoding) {
             (Form::Plain, Encoding::Protobuf) => protobuf::watch_frame(event, &enveloped(self.kind, entry)).into(),
+            (Form::Plain, Encoding::Cbor) => {
+                framed(Encoding::Cbor, event, &decode(self.kind, entry).unwrap_or_default())
+            }
             (Form::Plain, _) => line(event, &json_of(self.kind, entry)),
             (form, encoding) => {
                 let value = decode(self.kind, entry).unwrap_or_default();

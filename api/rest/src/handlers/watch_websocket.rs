@@ -87,11 +87,9 @@ async fn run(mut socket: WebSocket, start: WatchStart, encoding: Encoding, mut h
 
 /// An event as a message. In protobuf the length prefix of a stream is dropped: messages have their own length.
 fn message(event: Bytes, encoding: Encoding) -> Message {
-    if encoding == Encoding::Protobuf {
-        return Message::Binary(event.slice(4..));
-    }
-    match axum::extract::ws::Utf8Bytes::try_from(event) {
-        Ok(text) => Message::Text(text),
-        Err(_) => Message::Close(None),
+    match encoding {
+        Encoding::Protobuf => Message::Binary(event.slice(4..)),
+        Encoding::Cbor => Message::Binary(event),
+        _ => axum::extract::ws::Utf8Bytes::try_from(event).map_or(Message::Close(None), Message::Text),
     }
 }

@@ -1,6 +1,7 @@
 //! Endpoints: servers that users name by a URL or a Service (`WebhookClientConfig` in Kubernetes).
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::Value;
@@ -13,7 +14,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 
 use super::service_resolver::{self, ServicePort};
 use crate::Api;
-use crate::dialer::{ClientCertificate, DialError, Peer, Tls, Trust};
+use crate::dialer::{ClientCertificate, CredentialSource, Credentials, DialError, Peer, Proxy, Tls, Trust};
 
 /// The longest answer that is read into memory. The largest honest ones are converted lists and OpenAPI documents.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -34,7 +35,9 @@ pub struct Endpoint {
     server_name: Option<String>,
     trust: Trust,
     certificate: ClientCertificate,
-    authorization: Option<HeaderValue>,
+    /// In place of the certificate.
+    credentials: Option<Arc<dyn CredentialSource>>,
+    proxy: Option<Arc<Proxy>>,
 }
 
 #[derive(Clone, Debug)]
@@ -51,7 +54,17 @@ impl Endpoint {
     fn new(location: Location, port: u16, path: &str) -> Self {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         let (trust, certificate) = (Trust::System, ClientCertificate::None);
-        Self { location, port, path, is_tls: true, server_name: None, trust, certificate, authorization: None }
+        Self {
+            location,
+            port,
+            path,
+            is_tls: true,
+            server_name: None,
+            trust,
+            certificate,
+            credentials: None,
+            proxy: None,
+        }
     }
 
     /// The endpoint of an `http` or `https` URL, verified with the system's authorities.
@@ -128,14 +141,21 @@ impl Endpoint {
         Self { certificate, ..self }
     }
 
-    /// Sends an `Authorization` header. A value that no header can hold is left out, and the server refuses the request.
+    /// Shows the credentials of a kubeconfig's user.
     #[must_use]
-    pub fn with_authorization(mut self, value: &str) -> Self {
-        self.authorization = HeaderValue::try_from(value).ok();
-        if let Some(authorization) = &mut self.authorization {
-            authorization.set_sensitive(true);
-        }
-        self
+    pub(crate) fn with_credentials(self, source: Arc<dyn CredentialSource>) -> Self {
+        Self { credentials: Some(source), ..self }
+    }
+
+    /// Connects through a proxy.
+    #[must_use]
+    pub(crate) fn with_proxy(self, proxy: Option<Arc<Proxy>>) -> Self {
+        Self { proxy, ..self }
+    }
+
+    /// `host:port`, by which a kubeconfig names the user for this server.
+    pub(crate) fn authority(&self) -> String {
+        format!("{}:{}", self.host(), self.port)
     }
 
     /// Adds `name=value`, percent-encoded already, to the query.
@@ -205,22 +225,36 @@ impl Endpoint {
         let host = self.host();
         let server_name = host.trim_matches(['[', ']']).to_owned();
         let mut peer = match &self.location {
-            Location::Host(_) => {
-                Peer { host: server_name.clone(), port: self.port, node: None, is_claimed: false, tls: None }
-            }
+            Location::Host(_) => Peer {
+                host: server_name.clone(),
+                port: self.port,
+                node: None,
+                is_claimed: false,
+                tls: None,
+                proxy: self.proxy.clone(),
+            },
             Location::Service { namespace, name } => {
                 service_resolver::resolve(api, namespace, name, ServicePort::Number(self.port), &|_| true)?
             }
         };
         let server_name = self.server_name.clone().unwrap_or(server_name);
-        peer.tls =
-            self.is_tls.then(|| Tls { server_name, trust: self.trust.clone(), certificate: self.certificate.clone() });
+        let Credentials { certificate, authorization } = match &self.credentials {
+            Some(source) => source.credentials().await?,
+            None => Credentials { certificate: self.certificate.clone(), authorization: None },
+        };
+        peer.tls = self.is_tls.then(|| Tls { server_name, trust: self.trust.clone(), certificate });
         let authority = if self.is_tls && self.port == 443 { host } else { format!("{host}:{}", self.port) };
         request.headers_mut().insert(header::HOST, HeaderValue::try_from(authority).map_err(http::Error::from)?);
-        if let Some(authorization) = &self.authorization {
-            request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
+        if let Some(authorization) = authorization {
+            let mut authorization = HeaderValue::try_from(authorization).map_err(http::Error::from)?;
+            authorization.set_sensitive(true);
+            request.headers_mut().insert(header::AUTHORIZATION, authorization);
         }
-        api.config.dialer.send(peer, request).await
+        let response = api.config.dialer.send(peer, request).await?;
+        if let Some(source) = self.credentials.as_ref().filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+            source.refused();
+        }
+        Ok(response)
     }
 
     fn host(&self) -> String {

@@ -7,6 +7,9 @@ mod endpoint;
 pub(crate) mod forward;
 pub(crate) mod service_resolver;
 
-pub use crate::dialer::{ClientCertificate, DialError, Dialer, InProcess, NoNetwork, Peer, Tls, Trust};
+pub use crate::dialer::{
+    ClientCertificate, CredentialSource, Credentials, DialError, Dialer, InProcess, NoNetwork, Peer, Proxy,
+    ProxyScheme, Tls, Trust,
+};
 pub use endpoint::Endpoint;
 pub(crate) use endpoint::read_limited;

@@ -37,7 +37,7 @@ pub(crate) fn resolve(
         .ok_or_else(|| DialError::NoEndpoints(name.to_owned()))?;
     let host = endpoint["addresses"][0].as_str().unwrap_or_default().to_owned();
     let (node, is_claimed) = (endpoint["nodeName"].as_str().map(str::to_owned), endpoint["isExternalName"] != true);
-    Ok(Peer { host, port, node, is_claimed, tls: None })
+    Ok(Peer { host, port, node, is_claimed, tls: None, proxy: None })
 }
 
 /// All ready endpoints, each with its port.

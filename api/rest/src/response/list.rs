@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use api_json::{Value, json};
-use api_schema::protobuf;
+use api_kinds::Kind;
+use api_schema::{cbor, protobuf};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
@@ -35,6 +36,8 @@ struct Chunks {
     entries: std::vec::IntoIter<Arc<Entry>>,
     encode: EncodeItem,
     encoding: Encoding,
+    /// How the JSON of an item begins, up to its `metadata`, where that is left out.
+    type_fields: Option<String>,
 }
 
 /// The response with a list of objects.
@@ -48,9 +51,13 @@ pub(crate) async fn respond(
     let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, now_us));
     let (head, encoding) = match format.encoding {
         Encoding::Protobuf => (protobuf_head(&empty, &entries, &encode).await, Encoding::Protobuf),
+        Encoding::Cbor => (cbor::list_head(&empty, entries.len()), Encoding::Cbor),
         _ => (empty.to_string().trim_end_matches("]}").into(), Encoding::Json),
     };
-    let mut chunks = Chunks { head: Some(head), entries: entries.into_iter(), encode, encoding };
+    let kind = context.kind;
+    let type_fields = (format.form == Form::Plain && !kind.is_custom())
+        .then(|| format!(r#"{{"kind":"{}","apiVersion":"{}","#, kind.kind, kind.api_version()));
+    let mut chunks = Chunks { head: Some(head), entries: entries.into_iter(), encode, encoding, type_fields };
     let first = chunks.next().unwrap_or_default();
     if chunks.entries.len() == 0 {
         return typed(StatusCode::OK, encoding.media_type(), first, &[]);
@@ -65,6 +72,14 @@ pub(crate) async fn respond(
     response
 }
 
+/// An object as an item of its list. As in kube-apiserver, only custom objects say their `kind` and `apiVersion` there.
+pub(crate) fn item(kind: &Kind, mut object: Value) -> Value {
+    if let Some(fields) = object.as_object_mut().filter(|_| !kind.is_custom()) {
+        fields.retain(|name, _| !matches!(name.as_str(), "kind" | "apiVersion"));
+    }
+    object
+}
+
 /// The list without objects, whose place is its last field.
 fn empty_list(context: &Context, form: Form, metadata: Value) -> Value {
     let (kind, api_version) = match form {
@@ -77,14 +92,23 @@ fn empty_list(context: &Context, form: Form, metadata: Value) -> Value {
 
 fn item_encoder(context: &Context, format: ResponseFormat, now_us: i64) -> EncodeItem {
     let (kind, printer) = (context.kind, TablePrinter::of(context));
+    let serialize = move |value: Value| -> Bytes {
+        let mut out = Vec::new();
+        match format.encoding {
+            Encoding::Cbor => cbor::write(&value, &mut out),
+            _ => value.write_to(&mut out),
+        }
+        out.into()
+    };
     Box::new(move |entry| match (format.form, format.encoding) {
         (Form::Plain, Encoding::Protobuf) => cached_forms::message(kind, entry),
+        (Form::Plain, Encoding::Cbor) => serialize(item(kind, codec::decode(kind, entry).unwrap_or_default())),
         (Form::Plain, _) => cached_forms::json(kind, entry),
         (Form::Table(options), _) => {
-            printer.row(options, codec::decode(kind, entry).unwrap_or_default(), now_us).to_string().into()
+            serialize(printer.row(options, codec::decode(kind, entry).unwrap_or_default(), now_us))
         }
         (_, Encoding::Protobuf) => protobuf::partial_message(&metadata_only(&cached_forms::json(kind, entry))).into(),
-        _ => partial(metadata_only(&cached_forms::json(kind, entry))).to_string().into(),
+        _ => serialize(partial(metadata_only(&cached_forms::json(kind, entry)))),
     })
 }
 
@@ -131,8 +155,15 @@ impl Iterator for Chunks {
         for item in items {
             if self.encoding == Encoding::Protobuf {
                 chunk.extend(protobuf::list_item(item.len()));
-            } else if !std::mem::take(&mut is_first) {
-                chunk.push(b',');
+            } else if self.encoding == Encoding::Json {
+                if !std::mem::take(&mut is_first) {
+                    chunk.push(b',');
+                }
+                if let Some(rest) = self.type_fields.as_ref().and_then(|fields| item.strip_prefix(fields.as_bytes())) {
+                    chunk.push(b'{');
+                    chunk.extend_from_slice(rest);
+                    continue;
+                }
             }
             chunk.extend_from_slice(&item);
         }

@@ -2,6 +2,7 @@
 
 use api_json::Value;
 use api_kinds::Kind;
+use api_schema::cbor;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, header};
@@ -21,10 +22,19 @@ pub(crate) enum Encoding {
     Yaml,
     /// `application/vnd.kubernetes.protobuf`
     Protobuf,
+    /// `application/cbor`
+    Cbor,
 }
 
 /// Encodings in the order in which a wildcard selects them.
-const ENCODINGS: [Encoding; 3] = [Encoding::Json, Encoding::Yaml, Encoding::Protobuf];
+const ENCODINGS: [Encoding; 4] = [Encoding::Json, Encoding::Yaml, Encoding::Protobuf, Encoding::Cbor];
+
+/// An Accept header, and whether the gate of CBOR is on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Accept<'a> {
+    pub(crate) header: &'a str,
+    pub(crate) serves_cbor: bool,
+}
 
 /// The form and encoding that a client accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +57,7 @@ impl Encoding {
             Self::Json => "application/json",
             Self::Yaml => "application/yaml",
             Self::Protobuf => "application/vnd.kubernetes.protobuf",
+            Self::Cbor => cbor::MEDIA_TYPE,
         }
     }
 
@@ -58,33 +69,39 @@ impl Encoding {
 impl ResponseFormat {
     /// Reads an Accept header as Kubernetes does: clauses by quality, then those without wildcards first; of the first
     /// clause that can be served the first encoding.
-    pub(crate) fn of(accept: &str, query: &Query, watches: bool) -> Result<Self, Status> {
+    pub(crate) fn of(accept: Accept<'_>, query: &Query, watches: bool) -> Result<Self, Status> {
         Self::best(accept, query, watches, |_| true)
     }
 
     /// As [`ResponseFormat::of`], for the objects of a kind. Of custom ones only the metadata has a form in protobuf.
-    pub(crate) fn of_kind(kind: &Kind, accept: &str, query: &Query, watches: bool) -> Result<Self, Status> {
+    pub(crate) fn of_kind(kind: &Kind, accept: Accept<'_>, query: &Query, watches: bool) -> Result<Self, Status> {
         Self::best(accept, query, watches, |format| {
             !kind.is_custom() || format != Self { form: Form::Plain, encoding: Encoding::Protobuf }
         })
     }
 
     /// Refuses a client that accepts a review only as a Table or as metadata.
-    pub(crate) fn check_plain(accept: &str) -> Result<(), Status> {
+    pub(crate) fn check_plain(accept: Accept<'_>) -> Result<(), Status> {
         Self::best(accept, &Query::default(), false, |format| format.form == Form::Plain).map(drop)
     }
 
-    fn best(accept: &str, query: &Query, watches: bool, is_served: impl Fn(Self) -> bool) -> Result<Self, Status> {
-        if accept.trim().is_empty() {
+    fn best(
+        accept: Accept<'_>,
+        query: &Query,
+        watches: bool,
+        is_served: impl Fn(Self) -> bool,
+    ) -> Result<Self, Status> {
+        if accept.header.trim().is_empty() {
             return Ok(Self { form: Form::Plain, encoding: Encoding::Json });
         }
-        let found = clauses(accept).into_iter().find_map(|clause| {
+        let found = clauses(accept.header).into_iter().find_map(|clause| {
             let (main, sub) = clause.media;
             let encoding = ENCODINGS.into_iter().find(|encoding| {
                 let named = main == "application" && (sub == encoding.subtype() || sub == "*");
                 (named || (main, sub) == ("*", "*"))
                     && form(&clause, *encoding, query).is_some_and(|form| is_served(Self { form, encoding: *encoding }))
                     && (!watches || *encoding != Encoding::Yaml)
+                    && (accept.serves_cbor || *encoding != Encoding::Cbor)
             })?;
             Some(Self { form: form(&clause, encoding, query)?, encoding })
         });
@@ -157,6 +174,11 @@ pub(crate) async fn encode(encoding: Encoding, response: Response) -> Response {
             let object: Option<Value> = api_json::from_slice(&body).ok();
             object.and_then(|object| api_schema::protobuf::encode(&object)).map(bytes::Bytes::from)
         }
+        // Documents without a kind, such as `/version`, are read as JSON by every client.
+        Encoding::Cbor => {
+            let object = api_json::from_slice::<Value>(&body).ok().filter(|object| object["kind"].is_string());
+            object.map(|object| cbor::encode(&object).into())
+        }
         _ => Some(body.clone()),
     };
     if bytes.is_some() {
@@ -173,8 +195,9 @@ mod tests {
     #[test]
     fn the_best_clause_that_is_served_is_taken() {
         let check = |accept: &str, expected: Option<(Form, Encoding)>| {
-            let found =
-                ResponseFormat::of(accept, &Query::default(), false).ok().map(|format| (format.form, format.encoding));
+            let found = ResponseFormat::of(Accept { header: accept, serves_cbor: false }, &Query::default(), false)
+                .ok()
+                .map(|format| (format.form, format.encoding));
             assert_eq!(found, expected, "{accept}");
         };
         let table = Form::Table(TableOptions { api_version: "meta.k8s.io/v1", include: IncludeObject::Metadata });
@@ -202,7 +225,8 @@ mod tests {
         check("application/*", Some((Form::Plain, Encoding::Json)));
         check("*/*", Some((Form::Plain, Encoding::Json)));
         assert!(
-            ResponseFormat::of("application/yaml", &Query::default(), true).is_err(),
+            ResponseFormat::of(Accept { header: "application/yaml", serves_cbor: false }, &Query::default(), true)
+                .is_err(),
             "there are no streams of YAML"
         );
     }

@@ -1,4 +1,4 @@
-//! Indented JSON, for `?pretty=true`. It is indented while it streams.
+//! Indented JSON, for curl, browsers and `?pretty=true`. It is indented while it streams.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -13,19 +13,18 @@ use crate::request::query::query_of;
 /// Deeper levels are indented no further: an answer must not grow with the square of an object's depth.
 const DEPTH_MAX: usize = 32;
 
-/// Whether the objects that answer a request are to be indented.
-///
-/// kube-apiserver indents everything for curl. Scripts for Trireme match objects in their compact form, so only
-/// SubjectAccessReviews are, of which scripts for Kubernetes match `"allowed": true`.
+/// The beginnings of the user agents whose answers people read, as kube-apiserver knows them.
+const INTERACTIVE_AGENTS: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
+
+/// Whether the answer to a request is to be indented: objects and discovery are, streams and OpenAPI never.
 pub(crate) fn is_wanted(request: &Request, path: &str) -> bool {
-    let is_asked = match parameter(query_of(request), "pretty") {
-        Some(value) => value == "1" || value.eq_ignore_ascii_case("true"),
-        None => path.ends_with("/subjectaccessreviews") && text(request.headers(), USER_AGENT).starts_with("curl"),
+    let is_asked = match parameter(query_of(request), "pretty").filter(|value| !value.is_empty()) {
+        Some(value) => ["1", "t", "T", "true", "TRUE", "True"].contains(&&*value),
+        None => INTERACTIVE_AGENTS.iter().any(|agent| text(request.headers(), USER_AGENT).starts_with(agent)),
     };
-    is_asked && {
-        let info = RequestInfo::new(request.method(), path, query_of(request));
-        info.attributes().is_resource() && !info.attributes().is_long_running()
-    }
+    is_asked
+        && matches!(path.split('/').nth(1), Some("" | "api" | "apis" | "version"))
+        && !RequestInfo::new(request.method(), path, query_of(request)).attributes().is_long_running()
 }
 
 /// Indents a response, if it is plain JSON.

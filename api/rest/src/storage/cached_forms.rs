@@ -86,6 +86,17 @@ fn build(kind: &Kind, entry: &Entry) -> VersionForms {
     })
 }
 
+/// Lists cut `kind` and `apiVersion` off the front of an object's JSON, where the stored bytes have them.
+fn with_type_first(kind: &Kind, object: &Value) -> Value {
+    let mut fields = Map::new();
+    fields.insert("kind", kind.kind.into());
+    fields.insert("apiVersion", kind.api_version().into());
+    for (name, value) in object.as_object().into_iter().flatten() {
+        fields.insert(name.clone(), value.clone());
+    }
+    Value::Object(fields)
+}
+
 fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
     let boxed = |text: &str| text.to_owned().into_boxed_str();
     let listed = |labels: &Map| {
@@ -107,7 +118,7 @@ fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
     };
     let labels = object["metadata"]["labels"].as_object().map(listed).unwrap_or_default();
     let fields = kind.selectable.iter().map(|(_, read)| read(&object).into_boxed_str()).collect();
-    let json = kind.stored_as.map(|_| object.to_string().into());
+    let json = kind.stored_as.map(|_| with_type_first(kind, &object).to_string().into());
     VersionForms { labels, fields, json, protobuf: OnceLock::new() }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod claims;
 mod issuer;
 pub(crate) mod jwt;
 mod keys;
+pub mod short_rsa;
 
 pub use issuer::Issuer;
 pub use keys::{Algorithm, PublicKey, TokenKeys};

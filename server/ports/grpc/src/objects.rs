@@ -64,8 +64,15 @@ impl v1::objects_server::Objects for Service {
             .with("limit", &if list.limit == 0 { PAGE } else { list.limit }.to_string())
             .with("continue", &list.continue_token);
         let body = read(call.send(&self.api, Method::GET, &target).await?).await?;
-        let List { metadata, items } = parse(&body)?;
-        let items = items.iter().map(|item| object(body.slice_ref(item.get().as_bytes()))).collect::<Result<_, _>>()?;
+        let List { kind, api_version, metadata, items } = parse(&body)?;
+        // An object says its type here, which REST leaves to the list for built-in kinds.
+        let type_fields =
+            format!(r#"{{"kind":{},"apiVersion":{},"#, json!(kind.strip_suffix("List")), json!(api_version));
+        let typed = |item: &[u8]| match item.strip_prefix(b"{").filter(|rest| rest.starts_with(br#""metadata":"#)) {
+            Some(rest) => Bytes::from([type_fields.as_bytes(), rest].concat()),
+            None => body.slice_ref(item),
+        };
+        let items = items.iter().map(|item| object(typed(item.get().as_bytes()))).collect::<Result<_, _>>()?;
         Ok(Response::new(v1::ObjectList {
             items,
             resource_version: metadata.resource_version,
@@ -155,7 +162,12 @@ struct Metadata {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct List<'a> {
+    #[serde(default)]
+    kind: String,
+    #[serde(default)]
+    api_version: String,
     metadata: Metadata,
     #[serde(borrow)]
     items: Vec<&'a RawValue>,

@@ -1,8 +1,9 @@
 //! Observability: metrics, dashboard and alerts, and `/trireme/cluster` at any member.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -50,6 +51,20 @@ fn expressions() -> Vec<String> {
     all
 }
 
+/// Prometheus' parser in Go must take the whole page. The exit code 3 is advice about names, of a page that was parsed.
+fn check_with_promtool(page: &str) {
+    if tests_skip::lacks(&["promtool"]) {
+        return;
+    }
+    let mut command = Command::new("promtool");
+    let mut running =
+        command.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("promtool");
+    // promtool stops to read at an error, which its output tells.
+    drop(running.stdin.take().expect("a pipe").write_all(page.as_bytes()));
+    let output = running.wait_with_output().expect("promtool ends");
+    assert!(matches!(output.status.code(), Some(0 | 3)), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_and_alerts_use_existing_metrics() {
     let cluster = Cluster::up(3, 2).expect("a cluster");
@@ -71,7 +86,9 @@ async fn dashboard_and_alerts_use_existing_metrics() {
     }
     let mut names = BTreeSet::new();
     for master in 0..3 {
-        names.extend(metric_names(&text(&cluster.client(master).await.expect("a connection"), "/metrics").await));
+        let page = text(&cluster.client(master).await.expect("a connection"), "/metrics").await;
+        check_with_promtool(&page);
+        names.extend(metric_names(&page));
     }
     for port in [1, 2] {
         let mut address = cluster.front();

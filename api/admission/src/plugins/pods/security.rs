@@ -14,6 +14,7 @@ use api_types::core::{Namespace, Pod, PodTemplate, ReplicationController};
 use crate::pod;
 use crate::pod_security::{Policy, Standard, describe, violations};
 use crate::review::{Plugin, Refusal, Review};
+use crate::settings::PodSecurity;
 
 #[rustfmt::skip]
 const KINDS: &[&str] = &[
@@ -51,7 +52,18 @@ fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
 
 /// Checks a pod, or a template of pods, which has the same `metadata` and `spec`.
 fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
-    let policy = Policy::of(review.get(&NAMESPACE, review.namespace).as_ref().unwrap_or(Namespace::absent()));
+    let PodSecurity { defaults, exemptions } = &review.settings.pod_security;
+    let exempt = [
+        ("namespace", &exemptions.namespaces, review.namespace),
+        ("user", &exemptions.usernames, review.user),
+        ("runtimeClass", &exemptions.runtime_classes, pod.spec().runtime_class_name()),
+    ];
+    if let Some((reason, ..)) = exempt.into_iter().find(|(_, names, name)| is_listed(names, name)) {
+        review.outcome.annotations.push(("pod-security.kubernetes.io/exempt", reason.to_owned()));
+        return Ok(());
+    }
+    let namespace = review.get(&NAMESPACE, review.namespace);
+    let policy = Policy::of(namespace.as_ref().unwrap_or(Namespace::absent()), defaults);
     let outcome = &mut review.outcome;
     if let Some(faults) = describe(policy.audit, pod) {
         outcome.annotations.push(("pod-security.kubernetes.io/audit-violations", format!("would violate {faults}")));
@@ -69,12 +81,26 @@ fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     Ok(())
 }
 
+fn is_listed(names: &[String], name: &str) -> bool {
+    !name.is_empty() && names.iter().any(|listed| listed == name)
+}
+
 fn check_namespace(review: &mut Review<'_>, namespace: &Namespace) -> Result<(), Refusal> {
-    let (new, old) = (Policy::of(namespace), Policy::of(Namespace::of(review.old)));
+    let PodSecurity { defaults, exemptions } = &review.settings.pod_security;
+    let (new, old) = (Policy::of(namespace, defaults), Policy::of(Namespace::of(review.old), defaults));
     if !new.faults.is_empty() && new.faults != old.faults {
         return Err(Refusal::Invalid(new.faults));
     }
-    if new.enforce.may_refuse_more_than(old.enforce) {
+    let is_stricter = new.enforce.may_refuse_more_than(old.enforce);
+    if is_listed(&exemptions.namespaces, review.name) {
+        let (name, ignored) = (review.name, new.labelled(namespace));
+        let is_default = new.standards() == Policy::of(Namespace::absent(), defaults).standards();
+        if (is_stricter || review.creates()) && !ignored.is_empty() && !is_default {
+            let warning =
+                format!("namespace {name:?} is exempt from Pod Security, and the policy ({ignored}) will be ignored");
+            review.outcome.warnings.push(warning);
+        }
+    } else if is_stricter {
         warn_of_existing_pods(review, new.enforce);
     }
     Ok(())
@@ -89,7 +115,8 @@ fn warn_of_existing_pods(review: &mut Review<'_>, standard: Standard) {
         ));
     }
     let mut by_reasons = BTreeMap::<String, Vec<&str>>::new();
-    for pod in pods.iter().map(Pod::of) {
+    let exempt = &review.settings.pod_security.exemptions.runtime_classes;
+    for pod in pods.iter().map(Pod::of).filter(|pod| !is_listed(exempt, pod.spec().runtime_class_name())) {
         let reasons: Vec<&str> = violations(standard, pod).map(|(reason, _)| reason).collect();
         if !reasons.is_empty() {
             by_reasons.entry(reasons.join(", ")).or_default().push(pod.metadata().name());

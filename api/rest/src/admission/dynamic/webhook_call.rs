@@ -133,6 +133,11 @@ async fn decide(webhook: &Webhook, review: &Review<'_>) -> Result<Value, Status>
 async fn exchange(webhook: &Webhook, review: &Review<'_>) -> Result<AdmissionResponse, String> {
     let Attempt { api, request, phase, .. } = *review.attempt;
     let endpoint = webhook.endpoint.as_ref().map_err(|error| format!("could not get REST client: {error}"))?;
+    let settings = &api.config.admission_settings;
+    let users = if phase == Phase::Mutating { &settings.mutating_users } else { &settings.validating_users };
+    let with_user = users.as_ref().and_then(|users| users.for_server(&endpoint.authority()));
+    let with_user = with_user.map(|user| endpoint.clone().with_credentials(user.clone()));
+    let endpoint = with_user.as_ref().unwrap_or(endpoint);
     let uid = api.config.uid();
     let sent = SentReview {
         kind: KIND,

@@ -7,10 +7,13 @@ use api_json::Value;
 use api_kinds::path::text;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use p521::ecdsa::signature::Verifier;
+use ring::digest::{SHA256, SHA384, SHA512};
 use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
 use tokio::time::Instant;
 
 use crate::token::jwt::Unverified;
+use crate::token::short_rsa::{self, Padding};
 
 /// Between two fetches: forged tokens must not become a flood of requests to the issuer.
 const FETCH_PAUSE: Duration = Duration::from_secs(10);
@@ -66,22 +69,50 @@ fn verify(key: &Value, token: &Unverified<'_>) -> Option<()> {
     let (message, signature) = (token.message.as_bytes(), &token.signature);
     let bytes = |field| URL_SAFE_NO_PAD.decode(text(key, field).trim_end_matches('=')).ok();
     let number = |field| Some(bytes(field)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
-    let rsa = |algorithm| {
-        RsaPublicKeyComponents { n: number("n")?, e: number("e")? }.verify(algorithm, message, signature).ok()
+    let rsa = |algorithm, scheme| {
+        let (n, e) = (number("n")?, number("e")?);
+        let is_signed = RsaPublicKeyComponents { n: &n, e: &e }.verify(algorithm, message, signature).is_ok();
+        (is_signed || short_rsa::verify((&n, &e), scheme, message, signature)).then_some(())
     };
     // The first byte says that both coordinates follow.
-    let ecdsa = |algorithm| {
-        UnparsedPublicKey::new(algorithm, [vec![4], bytes("x")?, bytes("y")?].concat()).verify(message, signature).ok()
-    };
+    let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
+    let ecdsa = |algorithm| UnparsedPublicKey::new(algorithm, point()?).verify(message, signature).ok();
     match (text(key, "kty"), text(&token.header, "alg")) {
-        ("RSA", "RS256") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA256),
-        ("RSA", "RS384") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA384),
-        ("RSA", "RS512") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA512),
-        ("RSA", "PS256") => rsa(&algorithms::RSA_PSS_2048_8192_SHA256),
-        ("RSA", "PS384") => rsa(&algorithms::RSA_PSS_2048_8192_SHA384),
-        ("RSA", "PS512") => rsa(&algorithms::RSA_PSS_2048_8192_SHA512),
+        ("RSA", "RS256") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA256, (Padding::Pkcs1, &SHA256)),
+        ("RSA", "RS384") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA384, (Padding::Pkcs1, &SHA384)),
+        ("RSA", "RS512") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA512, (Padding::Pkcs1, &SHA512)),
+        ("RSA", "PS256") => rsa(&algorithms::RSA_PSS_2048_8192_SHA256, (Padding::Pss, &SHA256)),
+        ("RSA", "PS384") => rsa(&algorithms::RSA_PSS_2048_8192_SHA384, (Padding::Pss, &SHA384)),
+        ("RSA", "PS512") => rsa(&algorithms::RSA_PSS_2048_8192_SHA512, (Padding::Pss, &SHA512)),
         ("EC", "ES256") => ecdsa(&algorithms::ECDSA_P256_SHA256_FIXED),
         ("EC", "ES384") => ecdsa(&algorithms::ECDSA_P384_SHA384_FIXED),
+        ("EC", "ES512") => {
+            let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(&point()?).ok()?;
+            key.verify(message, &p521::ecdsa::Signature::from_slice(signature).ok()?).ok()
+        }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_rsa_keys_and_p521_verify_their_own_tokens_only() {
+        let (mut key, mut checked) = (Value::Null, 0);
+        for line in include_str!("tokens.txt").lines().skip(1) {
+            if line.starts_with('{') {
+                key = api_json::from_str(line).unwrap();
+                continue;
+            }
+            let mut token = Unverified::parse(line).unwrap();
+            assert_eq!(verify(&key, &token).is_some(), token.claims["accepted"] == true, "{}", token.header);
+            assert_eq!(verify(&key, &Unverified { message: "other", ..Unverified::parse(line).unwrap() }), None);
+            token.signature[9] ^= 1;
+            assert_eq!(verify(&key, &token), None);
+            checked += 1;
+        }
+        assert_eq!(checked, 9);
     }
 }

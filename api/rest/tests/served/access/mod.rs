@@ -1,7 +1,9 @@
 //! Access control: authentication, authorization, audit and flow control.
 
+mod admission_settings;
 mod audit;
 mod authentication;
+mod authorizers;
 mod flow_control;
 mod node;
 mod oidc;
@@ -9,8 +11,11 @@ mod rbac;
 mod secrets;
 mod webhooks;
 
+use std::sync::Arc;
+
 use api_json::{Value, json};
-use api_rest::access::AccessOptions;
+use api_rest::access::{AccessOptions, ConfigFiles, Webhook, WebhookUsers};
+use api_rest::outbound::Credentials;
 
 use crate::server::{Answer, Server};
 
@@ -63,8 +68,30 @@ impl Server {
     }
 }
 
-fn webhook() -> api_rest::access::Webhook {
-    use api_rest::outbound::{ClientCertificate, Trust};
-    let (url, certificate) = ("https://webhook.test".to_owned(), ClientCertificate::None);
-    api_rest::access::Webhook { url, trust: Trust::System, server_name: None, certificate, authorization: None }
+fn webhook() -> Webhook {
+    Webhook::new("https://webhook.test")
+}
+
+/// The files beside a configuration: `/name` is the kubeconfig of `https://name`, whose one user has the token `name`.
+struct Files;
+
+impl ConfigFiles for Files {
+    fn read(&self, path: &str) -> Result<Vec<u8>, String> {
+        let limits = "apiVersion: eventratelimit.admission.k8s.io/v1alpha1\nkind: Configuration\nlimits:\n- type: Namespace\n  qps: 1";
+        match path.strip_prefix("burst-") {
+            Some(burst) => Ok(format!("{limits}\n  burst: {burst}").into_bytes()),
+            None => Err("no such file".to_owned()),
+        }
+    }
+
+    fn webhook(&self, kubeconfig: &str) -> Result<Webhook, String> {
+        Ok(Webhook::new(&format!("https:/{kubeconfig}")))
+    }
+
+    fn users(&self, kubeconfig: &str) -> Result<WebhookUsers, String> {
+        let user = Credentials { authorization: Some(format!("Bearer {}", &kubeconfig[1..])), ..Credentials::NONE };
+        let mut users = WebhookUsers::default();
+        users.by_name.insert("*.test".to_owned(), Arc::new(user));
+        Ok(users)
+    }
 }

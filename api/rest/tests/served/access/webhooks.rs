@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
-use api_rest::access::{AccessOptions, Audit, ReviewWebhook};
+use api_rest::access::{AccessOptions, Audit, Authorizer, Authorizers, ReviewWebhook, WebhookAuthorizer};
 use api_rest::outbound::InProcess;
 use axum::{Json, Router};
 use parking_lot::Mutex;
@@ -56,7 +56,11 @@ async fn the_authorization_webhook_decides_what_rbac_leaves() {
         Some("secrets") => json!({"status": {"allowed": true, "denied": true}}),
         _ => json!("no review"),
     };
-    let (server, posted) = with_webhook(answer, |access, webhook| access.authorization_webhook = Some(webhook)).await;
+    let place = |access: &mut AccessOptions, webhook: ReviewWebhook| {
+        let webhook = Authorizer::Webhook(Arc::new(WebhookAuthorizer::new(webhook, false)));
+        access.authorizers = Authorizers::new(vec![Authorizer::Node, Authorizer::Rbac, webhook]);
+    };
+    let (server, posted) = with_webhook(answer, place).await;
     for (rest, expected) in [("", 200), ("/pods?labelSelector=a%3Db", 200), ("/secrets", 403), ("/nodes", 403)] {
         assert_eq!(server.code("jane", &format!("/api/v1{rest}")).await, expected, "{rest}");
     }

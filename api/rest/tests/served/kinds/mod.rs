@@ -1,8 +1,10 @@
 //! What single kinds and their subresources do.
 
+mod encodings;
 mod ephemeral;
 mod events;
 mod evictions;
+mod features;
 mod quotas;
 mod services;
 mod statuses;

@@ -94,8 +94,13 @@ async fn waiting_writes_share_a_charge_and_keep_their_own_answers() {
         drop(gate);
         let answers = writes.await;
         assert_eq!(answers.iter().map(|answer| answer.code.as_u16()).collect::<Vec<_>>(), codes);
-        let created: Value = answers.iter().filter(|answer| answer.code == 201).map(|answer| answer.json()).collect();
-        assert_eq!(server.get(SECRETS).await.ok()["items"], created);
+        let created =
+            answers.iter().filter(|answer| answer.code == 201).map(|answer| answer.json()["metadata"].clone());
+        let listed = server.get(SECRETS).await.ok();
+        assert!(
+            listed["items"].as_array().unwrap().iter().map(|item| item["metadata"].clone()).eq(created),
+            "{listed}"
+        );
         assert_eq!(follower.snapshot().revision() - before, revisions, "{names:?}");
         assert_eq!(used(&server).await, json!([(revisions - 2).to_string()]));
     }

@@ -40,7 +40,10 @@ async fn both_versions_show_the_same_objects() {
     for (version, path) in [("autoscaling/v1", V1), ("autoscaling/v2", V2)] {
         let list = server.get(path).await.ok();
         assert_eq!((&list["apiVersion"], list["items"].as_array().unwrap().len()), (&json!(version), 2));
-        assert!(list["items"].as_array().unwrap().iter().all(|item| item["apiVersion"] == version), "{list}");
+        assert!(
+            list["items"].as_array().unwrap().iter().all(|item| item["apiVersion"].is_null() && item["kind"].is_null()),
+            "{list}"
+        );
         let table = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
         let table = server.send(Method::GET, path, &table, "").await.ok();
         assert_eq!(table["rows"][0]["cells"][2], "cpu: <unknown>/50%");

@@ -1,0 +1,161 @@
+//! The settings of plugins, as the admission configuration file has them. Faults begin with the path of their field.
+
+use std::collections::BTreeMap;
+
+use api_json::Value;
+use api_kinds::names;
+use api_types::View;
+use api_types::core::{ScopedResourceSelectorRequirement, Toleration};
+use serde::Deserialize;
+
+use crate::pod_security::Policy;
+
+/// The settings of the plugins that are functions of a request.
+#[derive(Debug, Default)]
+pub struct PluginSettings {
+    /// PodSecurity
+    pub pod_security: PodSecurity,
+    /// PodNodeSelector
+    pub node_selectors: NodeSelectors,
+    /// PodTolerationRestriction
+    pub tolerations: Tolerations,
+    /// ResourceQuota
+    pub quota: Quota,
+}
+
+/// `PodSecurityConfiguration`
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct PodSecurity {
+    /// By the names of a namespace's labels: `enforce`, `warn-version`.
+    pub(crate) defaults: BTreeMap<String, String>,
+    pub(crate) exemptions: Exemptions,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Exemptions {
+    pub(crate) usernames: Vec<String>,
+    pub(crate) namespaces: Vec<String>,
+    pub(crate) runtime_classes: Vec<String>,
+}
+
+impl PodSecurity {
+    /// The first mistake.
+    pub fn check(&self) -> Result<(), String> {
+        Policy::of_defaults(&self.defaults)?;
+        check_names("exemptions.namespaces", &self.exemptions.namespaces, names::dns1123_label)?;
+        check_names("exemptions.runtimeClasses", &self.exemptions.runtime_classes, names::dns1123_subdomain)
+    }
+}
+
+fn check_names(field: &str, names: &[String], rule: names::NameRule) -> Result<(), String> {
+    names.iter().enumerate().try_for_each(|(index, name)| match rule(name).first() {
+        Some(fault) => Err(format!("{field}[{index}]: Invalid value: {name:?}: {fault}")),
+        None => Ok(()),
+    })
+}
+
+/// The settings of PodNodeSelector.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct NodeSelectors {
+    /// `clusterDefaultNodeSelector`, and by a namespace's name the labels that its pods may select.
+    #[serde(rename = "podNodeSelectorPluginConfig")]
+    pub(crate) by_name: BTreeMap<String, String>,
+}
+
+impl NodeSelectors {
+    /// The first mistake.
+    pub fn check(&self) -> Result<(), String> {
+        self.by_name.iter().try_for_each(|(name, selector)| {
+            parse_labels(selector).map(drop).map_err(|fault| format!("podNodeSelectorPluginConfig.{name}: {fault}"))
+        })
+    }
+}
+
+/// The labels of `a=b,c=d`.
+pub(crate) fn parse_labels(selector: &str) -> Result<BTreeMap<&str, &str>, String> {
+    let pairs = selector.split(',').filter(|_| !selector.is_empty()).map(|pair| {
+        let (key, value) = pair.split_once('=').ok_or_else(|| format!("invalid selector: [{pair}]"))?;
+        let (key, value) = (key.trim(), value.trim());
+        match names::qualified_name(key).into_iter().chain(names::label_value(value)).next() {
+            Some(fault) => Err(format!("invalid selector: [{pair}]: {fault}")),
+            None => Ok((key, value)),
+        }
+    });
+    pairs.collect()
+}
+
+/// The settings of PodTolerationRestriction, for namespaces without annotations.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Tolerations {
+    pub(crate) default: Vec<Value>,
+    pub(crate) whitelist: Vec<Value>,
+}
+
+impl Tolerations {
+    /// The first mistake.
+    pub fn check(&self) -> Result<(), String> {
+        for (field, list) in [("default", &self.default), ("whitelist", &self.whitelist)] {
+            for (index, item) in list.iter().enumerate() {
+                let toleration = Toleration::of(item);
+                let fault =
+                    match item.as_object().map(|fields| fields.keys().find(|name| !is_field_of_toleration(name))) {
+                        None => ": must be a toleration".to_owned(),
+                        Some(Some(name)) => format!(".{name}: unknown field"),
+                        _ if toleration.has(Toleration::OPERATOR) && toleration.operator().is_none() => {
+                            ".operator: must be Equal or Exists".to_owned()
+                        }
+                        _ if toleration.has(Toleration::EFFECT) && toleration.effect().is_none() => {
+                            ".effect: must be NoSchedule, PreferNoSchedule or NoExecute".to_owned()
+                        }
+                        _ => continue,
+                    };
+                return Err(format!("{field}[{index}]{fault}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_field_of_toleration(name: &str) -> bool {
+    matches!(name, "key" | "operator" | "value" | "effect" | "tolerationSeconds")
+}
+
+/// `ResourceQuotaConfiguration`
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Quota {
+    pub(crate) limited_resources: Vec<LimitedResource>,
+}
+
+/// What may be used only where a quota covers it.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct LimitedResource {
+    #[serde(default)]
+    pub(crate) api_group: String,
+    pub(crate) resource: String,
+    /// Parts of the names that quotas give to resources.
+    #[serde(default)]
+    pub(crate) match_contains: Vec<String>,
+    #[serde(default)]
+    pub(crate) match_scopes: Vec<Value>,
+}
+
+impl Quota {
+    /// The first mistake.
+    pub fn check(&self) -> Result<(), String> {
+        for (index, limited) in self.limited_resources.iter().enumerate() {
+            let is_unknown = |scope: &Value| ScopedResourceSelectorRequirement::of(scope).scope_name().is_none();
+            if let Some(at) = limited.match_scopes.iter().position(is_unknown) {
+                return Err(format!(
+                    "limitedResources[{index}].matchScopes[{at}].scopeName: must be a scope of quotas"
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,165 @@
+//! The flags that choose the authorizers, named as kube-apiserver's.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, bail, ensure};
+use api_duration::flag;
+use api_rest::access::{AbacPolicy, Authorizer, Authorizers, ReviewWebhook, WebhookAuthorizer, read_authorizers};
+
+use crate::webhook_config::{self, FilesBeside};
+
+/// How often the file of `--authorization-config` is read, as the files of certificates are.
+const RELOAD_EVERY: Duration = Duration::from_secs(2);
+
+/// Who decides about requests.
+#[derive(Debug, clap::Args)]
+#[group(id = "authorization")]
+pub(super) struct Args {
+    /// Authorizers in their order: AlwaysAllow, AlwaysDeny, ABAC, Webhook, RBAC, Node. [default: Node,RBAC, and Webhook if it has a file]
+    #[arg(long, value_name = "MODES", env = "TRIREME_AUTHORIZATION_MODE", value_delimiter = ',')]
+    authorization_mode: Vec<String>,
+    /// In place of --authorization-mode: an AuthorizationConfiguration of apiserver.config.k8s.io/v1. It is reloaded.
+    #[arg(long, value_name = "FILE")]
+    authorization_config: Option<PathBuf>,
+    /// The policy of ABAC: one object of JSON a line.
+    #[arg(long, value_name = "FILE")]
+    authorization_policy_file: Option<PathBuf>,
+    /// The kubeconfig of a server that answers SubjectAccessReviews.
+    #[arg(long, value_name = "FILE")]
+    authorization_webhook_config_file: Option<PathBuf>,
+    /// The version of its reviews.
+    #[arg(long, value_name = "VERSION", default_value = "v1", value_parser = ["v1", "v1beta1"])]
+    authorization_webhook_version: String,
+    /// How long its yes is kept.
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = flag::duration)]
+    authorization_webhook_cache_authorized_ttl: Duration,
+    /// How long its no is kept.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = flag::duration)]
+    authorization_webhook_cache_unauthorized_ttl: Duration,
+}
+
+/// The file of `--authorization-config`.
+pub(super) struct ConfigFile {
+    path: PathBuf,
+    policy: Option<Arc<AbacPolicy>>,
+}
+
+impl Args {
+    /// Whether `--authorization-mode` names AlwaysAllow.
+    pub(super) fn allows_everything(&self) -> bool {
+        self.authorization_mode.iter().any(|mode| mode == "AlwaysAllow")
+    }
+
+    /// The authorizers, and the file that they are reloaded from.
+    pub(super) fn read(&self) -> Result<(Authorizers, Option<ConfigFile>)> {
+        let policy = self.authorization_policy_file.as_deref();
+        let policy = policy.map(|path| read_policy(path).with_context(|| path.display().to_string())).transpose()?;
+        let file = self.authorization_config.clone().map(|path| ConfigFile { path, policy: policy.clone() });
+        let chain = match &file {
+            Some(_) if !self.authorization_mode.is_empty() || self.authorization_webhook_config_file.is_some() => {
+                bail!("--authorization-config excludes --authorization-mode and --authorization-webhook-config-file")
+            }
+            Some(file) => file.read()?,
+            None => self.of_modes(policy.as_ref()).context("--authorization-mode")?,
+        };
+        let has_abac = chain.iter().any(|authorizer| matches!(authorizer, Authorizer::Abac(_)));
+        ensure!(policy.is_none() || has_abac, "--authorization-policy-file needs the authorizer ABAC");
+        Ok((Authorizers::new(chain), file))
+    }
+
+    fn of_modes(&self, policy: Option<&Arc<AbacPolicy>>) -> Result<Vec<Authorizer>> {
+        let kubeconfig = self.authorization_webhook_config_file.as_deref();
+        let mut modes: Vec<&str> = self.authorization_mode.iter().map(String::as_str).collect();
+        if modes.is_empty() {
+            modes.extend(["Node", "RBAC"].into_iter().chain(kubeconfig.map(|_| "Webhook")));
+        }
+        ensure!(
+            modes.contains(&"Webhook") == kubeconfig.is_some(),
+            "Webhook and --authorization-webhook-config-file go together"
+        );
+        let build = |(index, mode): (usize, &&str)| match kubeconfig {
+            _ if modes[..index].contains(mode) => bail!("{mode} is named twice"),
+            Some(path) if *mode == "Webhook" => self.webhook(path),
+            _ => Authorizer::of_mode(mode, policy).map_err(Error::msg),
+        };
+        modes.iter().enumerate().map(build).collect()
+    }
+
+    fn webhook(&self, kubeconfig: &Path) -> Result<Authorizer> {
+        let asked = ReviewWebhook {
+            webhook: webhook_config::read(kubeconfig).with_context(|| kubeconfig.display().to_string())?,
+            granted_ttl: self.authorization_webhook_cache_authorized_ttl,
+            refused_ttl: self.authorization_webhook_cache_unauthorized_ttl,
+        };
+        Ok(Authorizer::Webhook(Arc::new(WebhookAuthorizer::new(
+            asked,
+            self.authorization_webhook_version == "v1beta1",
+        ))))
+    }
+}
+
+impl ConfigFile {
+    fn read(&self) -> Result<Vec<Authorizer>> {
+        let file = std::fs::read(&self.path).map_err(Error::from);
+        file.and_then(|file| self.parse(&file)).with_context(|| self.path.display().to_string())
+    }
+
+    fn parse(&self, file: &[u8]) -> Result<Vec<Authorizer>> {
+        read_authorizers(file, self.policy.as_ref(), &FilesBeside(self.path.clone())).map_err(Error::msg)
+    }
+
+    /// Replaces the authorizers whenever the file changes, for ever. A file with a mistake leaves them as they are, and is tried
+    /// again: a kubeconfig that it names may still be on its way.
+    pub(super) async fn follow(self, authorizers: Authorizers) {
+        let (mut in_force, mut last_error) = (None::<Vec<u8>>, String::new());
+        loop {
+            let mut reload = || -> Result<()> {
+                let file = std::fs::read(&self.path)?;
+                if in_force.as_ref() != Some(&file) {
+                    authorizers.replace(self.parse(&file)?).map_err(Error::msg)?;
+                    tracing::info!(file = %self.path.display(), "the authorization configuration is in force");
+                    in_force = Some(file);
+                }
+                Ok(())
+            };
+            let error = reload().err().map(|error| format!("{error:#}")).unwrap_or_default();
+            if !error.is_empty() && error != last_error {
+                tracing::warn!(file = %self.path.display(), error, "the authorization configuration is not reloaded");
+            }
+            last_error = error;
+            tokio::time::sleep(RELOAD_EVERY).await;
+        }
+    }
+}
+
+fn read_policy(path: &Path) -> Result<Arc<AbacPolicy>> {
+    let file = std::fs::read(path)?;
+    api_schema::yaml::decode(&file).map_err(Error::msg)?.parse().map(Arc::new).map_err(Error::msg)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn flags_that_do_not_fit_together_are_refused() {
+        for (flags, expected) in [
+            ("--authorization-mode=RBAC,Node,AlwaysDeny", ""),
+            ("--authorization-mode=rbac", "\"rbac\" is none of AlwaysAllow"),
+            ("--authorization-mode=RBAC,RBAC", "RBAC is named twice"),
+            ("--authorization-mode=ABAC", "ABAC needs --authorization-policy-file"),
+            ("--authorization-mode=Webhook", "go together"),
+            ("--authorization-mode=RBAC --authorization-webhook-config-file=k", "go together"),
+            ("--authorization-mode=RBAC --authorization-config=c", "excludes"),
+        ] {
+            let command = Args::augment_args(clap::Command::new("server").no_binary_name(true));
+            let args = Args::from_arg_matches(&command.get_matches_from(flags.split(' '))).unwrap();
+            let found = args.read().err().map(|error| format!("{error:#}")).unwrap_or_default();
+            assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{flags}: {found}");
+        }
+    }
+}
