@@ -29,6 +29,7 @@ use crate::host::pod_dirs::PodDirs;
 use crate::logs;
 use crate::pod_table::PodTable;
 use crate::registry::{Providers, PullRecords};
+use crate::resources::store::Store;
 
 /// Held across a call to a CSI driver.
 type VolumeLock = tokio::sync::Mutex<()>;
@@ -59,6 +60,8 @@ pub struct NodeState {
     pub shutting_down: bool,
     /// The CSI volumes that must not be detached.
     pub volumes_in_use: BTreeSet<String>,
+    /// Capacity and allocatable of the resources of device plugins.
+    pub devices: BTreeMap<String, (usize, usize)>,
 }
 
 pub struct Context {
@@ -76,6 +79,8 @@ pub struct Context {
     pub services: Services,
     pub pods: PodTable,
     pub allocations: Mutex<Allocations>,
+    /// Devices, claims and exclusive CPUs.
+    pub resources: Store,
     /// The Node as the API has it; before it is registered, as the agent will register it.
     pub node: watch::Sender<Node>,
     pub node_state: watch::Sender<NodeState>,
@@ -110,6 +115,7 @@ impl Context {
             services: Services::new(&client, tasks),
             pods: PodTable::default(),
             allocations: Mutex::default(),
+            resources: Store::new(&flags.root_dir),
             node: watch::Sender::default(),
             node_state: watch::Sender::default(),
             csi_drivers: Mutex::default(),

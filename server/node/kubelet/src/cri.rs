@@ -46,6 +46,7 @@ impl ContainerStats {
 /// What only some versions of containerd do.
 #[derive(Clone, Copy)]
 pub enum Feature {
+    CdiDevices,
     RecursiveReadOnly,
     StrictGroups,
     UserNamespaces,
@@ -61,6 +62,7 @@ impl Feature {
             Self::RecursiveReadOnly | Self::StrictGroups | Self::UserNamespaces => (2, 0),
             Self::ImageVolumes => (2, 1),
             Self::ImageSubPaths => (2, 2),
+            Self::CdiDevices => (1, 7),
             Self::StopSignals => (2, 3),
         }
     }
@@ -150,6 +152,21 @@ impl Runtime {
             status.status.unwrap_or_default().conditions.into_iter().filter(|condition| !condition.status);
         let found = failing.find(|condition| matches!(condition.r#type.as_str(), "RuntimeReady" | "NetworkReady"));
         Ok(found.map(|condition| format!("{}=false: {}", condition.r#type, condition.message)))
+    }
+
+    /// The runtime handlers by name. The one without a name is the default.
+    pub async fn handlers(&self) -> Result<Vec<Handler>> {
+        let is_listed = self.has(Feature::RecursiveReadOnly);
+        let mut status: Status = self.call("Status", StatusRequest { verbose: !is_listed }).await?;
+        // containerd 1 shows them only in its configuration.
+        if let Some(config) = status.info.get("config").filter(|_| !is_listed) {
+            let config: api_json::Value = api_json::from_slice(config.as_bytes())?;
+            let names =
+                config["containerd"]["runtimes"].as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+            status.handlers = names.chain([""]).map(|name| Handler { name: name.to_owned(), features: None }).collect();
+        }
+        status.handlers.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(status.handlers)
     }
 
     /// The sandboxes of a pod, or of all.

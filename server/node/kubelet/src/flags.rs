@@ -15,6 +15,8 @@ use server_pod_planner::policy::pressure::{Monitor, Settings, Signal, Threshold}
 use server_pod_planner::spec::cgroup_driver::CgroupDriver;
 use server_pod_planner::spec::swap::SwapBehavior;
 
+use crate::resources::flags::ResourceFlags;
+
 /// Sockets and state of the agent's own containerd. Short, as paths of sockets must be, and empty after a boot.
 pub const RUN_DIR: &str = "/run/trireme";
 
@@ -25,7 +27,7 @@ const STANDARD_CNI_DIRS: [&str; 2] = ["/etc/cni/net.d", "/opt/cni/bin"];
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "kubelet")]
 pub struct Flags {
-    /// Folder of volumes, images and plugins' sockets. CSI drivers expect the default.
+    /// Folder of volumes, images and plugins' sockets. CSI drivers and device plugins expect the default.
     #[arg(long, default_value = "/var/lib/kubelet", value_parser = absolute)]
     pub root_dir: PathBuf,
     /// Folder of containers' logs. The folder `containers` beside it has a link to each, for log collectors.
@@ -122,6 +124,8 @@ pub struct Flags {
     /// How long pods get to end when the machine shuts down: 30s, or seconds.
     #[arg(long, default_value_t = 30, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     pub shutdown_grace_seconds: u32,
+    #[command(flatten)]
+    pub(crate) resources: ResourceFlags,
     /// Labels of a new node: key=value.
     #[arg(long, value_delimiter = ',', value_parser = pair)]
     pub node_labels: Vec<(String, String)>,
@@ -208,11 +212,20 @@ impl Flags {
         self.root_dir.join("plugins_registry")
     }
 
+    pub(crate) fn device_plugins_dir(&self) -> PathBuf {
+        self.root_dir.join("device-plugins")
+    }
+
+    pub(crate) fn pod_resources_dir(&self) -> PathBuf {
+        self.root_dir.join("pod-resources")
+    }
+
     /// Makes the folders, closed to other users: they hold Secrets and world-writable volumes.
     pub(crate) fn make_folders(&self) -> Result<()> {
-        let plugins = self.root_dir.join("plugins");
+        let of_plugins =
+            [self.registry_dir(), self.root_dir.join("plugins"), self.device_plugins_dir(), self.pod_resources_dir()];
         for folder in
-            [self.pods_dir(), self.local_volumes_dir(), self.registry_dir(), plugins, self.pod_logs_dir.clone()]
+            [self.pods_dir(), self.local_volumes_dir(), self.pod_logs_dir.clone()].into_iter().chain(of_plugins)
         {
             DirBuilder::new()
                 .recursive(true)

@@ -1,18 +1,25 @@
-//! Unary gRPC calls for CRI, CSI and probes.
+//! gRPC: calls to the runtime, to plugins and for probes, and a server for plugins.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use hyper_util::rt::TokioIo;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use panic_boundary::{Part, contain_future};
 use prost::Message;
-use tokio::net::UnixStream;
+use server_wire::rewrite::authority::AuthorityRewriter;
+use tokio::net::{UnixListener, UnixStream};
 use tonic::transport::{Channel, Endpoint};
 
 /// How long a call may take: the kubelet's default.
 pub const CALL_LIMIT: Duration = Duration::from_secs(120);
 /// The largest answer, as the kubelet's: lists of containers can be long.
 const ANSWER_MAX_BYTES: usize = 16 << 20;
+/// After a failed accept: the process is out of files, and others must close some.
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// A server's refusal, or the failure to reach it.
 #[derive(Debug)]
@@ -64,12 +71,89 @@ impl Connection {
         Ok(A::decode(answer.map_err(|_| unavailable(format!("no answer to {method}")))??)?)
     }
 
-    async fn exchange(&self, method: &str, request: Vec<u8>) -> Result<bytes::Bytes> {
-        let mut client = tonic::client::Grpc::new(self.0.clone()).max_decoding_message_size(ANSWER_MAX_BYTES);
-        client.ready().await.map_err(|error| unavailable(format!("cannot connect: {error}")))?;
-        let path = format!("/{method}").try_into()?;
+    async fn exchange(&self, method: &str, request: Vec<u8>) -> Result<Bytes> {
+        let (mut client, path) = (self.client().await?, format!("/{method}").try_into()?);
         Ok(client.unary(tonic::Request::new(request), path, Encoded).await.map_err(CallError)?.into_inner())
     }
+
+    /// A call with an empty request, which the server answers for as long as it likes.
+    pub async fn stream(&self, method: &str) -> Result<Answers> {
+        let (mut client, path) = (self.client().await?, format!("/{method}").try_into()?);
+        let answers = Box::pin(client.server_streaming(tonic::Request::new(Vec::new()), path, Encoded)).await;
+        Ok(Answers(answers.map_err(CallError)?.into_inner()))
+    }
+
+    async fn client(&self) -> Result<tonic::client::Grpc<Channel>> {
+        let mut client = tonic::client::Grpc::new(self.0.clone()).max_decoding_message_size(ANSWER_MAX_BYTES);
+        client.ready().await.map_err(|error| unavailable(format!("cannot connect: {error}")))?;
+        Ok(client)
+    }
+}
+
+/// The answers of [`Connection::stream`].
+pub struct Answers(tonic::Streaming<Bytes>);
+
+impl Answers {
+    pub async fn next<A: Message + Default>(&mut self) -> Result<Option<A>> {
+        Ok(self.0.message().await.map_err(CallError)?.map(A::decode).transpose()?)
+    }
+}
+
+/// Opens a connection that makes no call. The result ends with it, and so tells without polling that the server has gone.
+pub async fn hold_open(socket: &Path) -> Result<BoxFuture<'static, ()>> {
+    let stream = TokioIo::new(UnixStream::connect(socket).await?);
+    let handshake = hyper::client::conn::http2::handshake::<_, _, tonic::body::Body>(TokioExecutor::new(), stream);
+    let (sender, connection) = Box::pin(handshake).await?;
+    Ok(Box::pin(async move {
+        let _ = connection.await;
+        drop(sender);
+    }))
+}
+
+/// Gives the encoded answer to an encoded request for a method, such as `/package.Service/Call`.
+pub type Handler = Arc<dyn Fn(String, Bytes) -> BoxFuture<'static, Result<Vec<u8>>> + Send + Sync>;
+
+/// Refuses a call of a method that a server does not have.
+pub fn require_method(method: &str, known: &[&str]) -> Result<(), tonic::Status> {
+    if known.contains(&method) { Ok(()) } else { Err(tonic::Status::unimplemented(format!("unknown method {method}"))) }
+}
+
+/// Serves unary calls at a new Unix socket. Without one the node runs on: a long `--root-dir` makes too long a path.
+pub async fn serve(socket: &Path, handler: Handler) {
+    let _ = std::fs::remove_file(socket);
+    let listener = match UnixListener::bind(socket) {
+        Ok(listener) => listener,
+        Err(error) => return tracing::warn!(%error, "cannot listen on {}", socket.display()),
+    };
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_RETRY).await;
+            continue;
+        };
+        let handler = handler.clone();
+        let service = hyper::service::service_fn(move |request| answer(handler.clone(), request));
+        let stream = TokioIo::new(AuthorityRewriter::new(stream, &[]));
+        tokio::spawn(hyper::server::conn::http2::Builder::new(TokioExecutor::new()).serve_connection(stream, service));
+    }
+}
+
+fn answer(
+    handler: Handler,
+    request: http::Request<hyper::body::Incoming>,
+) -> BoxFuture<'static, Result<http::Response<tonic::body::Body>, std::convert::Infallible>> {
+    let method = request.uri().path().to_owned();
+    let service = tower::service_fn(move |request: tonic::Request<Bytes>| {
+        let work = contain_future(Part::Request, handler(method.clone(), request.into_inner()));
+        let answer: BoxFuture<'static, _> = Box::pin(async move {
+            let outcome = work.await.map_err(|panic| tonic::Status::internal(panic.to_string()))?;
+            let refusal = |error: anyhow::Error| {
+                error.downcast().unwrap_or_else(|error| tonic::Status::unknown(format!("{error:#}")))
+            };
+            outcome.map(tonic::Response::new).map_err(refusal)
+        });
+        answer
+    });
+    Box::pin(async move { Ok(tonic::server::Grpc::new(Encoded).unary(service, request).await) })
 }
 
 /// A codec of encoded messages: with it tonic's client is compiled once, not for each pair of messages.
@@ -77,7 +161,7 @@ struct Encoded;
 
 impl tonic::codec::Codec for Encoded {
     type Encode = Vec<u8>;
-    type Decode = bytes::Bytes;
+    type Decode = Bytes;
     type Encoder = Self;
     type Decoder = Self;
 
@@ -101,7 +185,7 @@ impl tonic::codec::Encoder for Encoded {
 }
 
 impl tonic::codec::Decoder for Encoded {
-    type Item = bytes::Bytes;
+    type Item = Bytes;
     type Error = tonic::Status;
 
     fn decode(&mut self, buffer: &mut tonic::codec::DecodeBuf<'_>) -> Result<Option<Self::Item>, Self::Error> {

@@ -18,6 +18,7 @@ mod node;
 mod pod_table;
 mod pods;
 mod registry;
+mod resources;
 mod server;
 mod stats;
 mod summary;

@@ -10,6 +10,7 @@
 
 pub mod node;
 pub mod policy;
+pub mod resources;
 pub mod spec;
 pub mod sync;
 pub mod usage;

@@ -1,10 +1,12 @@
-//! The `:authority` rewrite: HTTP/2 requests that carry a URL there, not host and port.
+//! The `:authority` rewrite: HTTP/2 requests that carry a URL or the path of a socket there, not host and port.
 //!
 //! etcd's client library before 3.5 dials one member (for its status, hash, snapshot, or to hand leadership over) by the
 //! endpoint as it was written down, and sends that as `:authority`: `https://10.0.0.1:2379`. Servers in Go do not look at it;
 //! hyper refuses the request as malformed (RFC 9113, 8.3.1). So the three characters behind the scheme are overwritten
 //! before hyper sees them, by others that are as many and as long when compressed: the tables of header compression stay
 //! the same on both sides.
+//!
+//! gRPC's clients send the path of a Unix socket, as it is or percent-encoded. Each `/` and `%` becomes `-` in the same way.
 //!
 //! Only the first request of a connection is looked at, unless that one had to be rewritten.
 
@@ -30,6 +32,9 @@ const MARK_BITS: (u64, usize) = (0b1011100_011000_011000, 19);
 const PUT_BITS: u64 = 0b1111011_010110_010110;
 const HTTP_BITS: (u64, usize) = (0b100111_01001_01001_101011, 22);
 const HTTPS_BITS: (u64, usize) = (0b100111_01001_01001_101011_01000, 27);
+/// `/` and `%` as compressed characters, and `-`.
+const PATH_CODES: [u8; 2] = [0b011000, 0b010101];
+const DASH_CODE: u8 = 0b010110;
 
 /// A connection whose `:authority` headers hyper can read.
 pub struct AuthorityRewriter<S> {
@@ -117,11 +122,44 @@ fn rewrite(block: &mut [u8], flags: u8) -> Option<()> {
     loop {
         let field = hpack::field(block, at)?;
         at = field.place.end;
-        if field.index == AUTHORITY {
+        if field.index == AUTHORITY || block.get(field.name.place)? == b":authority" {
             let value = block.get_mut(field.value.place)?;
-            return if field.value.is_compressed { rewrite_compressed(value) } else { rewrite_plain(value) };
+            return if field.value.is_compressed {
+                rewrite_compressed(value).or_else(|| rewrite_compressed_path(value))
+            } else {
+                rewrite_plain(value).or_else(|| rewrite_plain_path(value))
+            };
         }
     }
+}
+
+fn rewrite_plain_path(value: &mut [u8]) -> Option<()> {
+    value.iter_mut().filter(|byte| matches!(byte, b'/' | b'%')).fold(None, |_, byte| {
+        *byte = b'-';
+        Some(())
+    })
+}
+
+/// Walks from code to code: the first bits of each tell its length. Those of more than 8 bits are not in paths.
+fn rewrite_compressed_path(value: &mut [u8]) -> Option<()> {
+    let (mut at, mut outcome) = (0, None);
+    while let Some(first) = value.get(at / 8) {
+        let (pair, shift) = (u16::from_be_bytes([*first, value.get(at / 8 + 1).copied().unwrap_or(0xff)]), at % 8);
+        let [next, _] = (pair << shift).to_be_bytes();
+        if PATH_CODES.contains(&(next >> 2)) {
+            let rewritten = pair ^ (u16::from((next >> 2) ^ DASH_CODE) << (10 - shift));
+            value[at / 8..].iter_mut().zip(rewritten.to_be_bytes()).for_each(|(byte, new)| *byte = new);
+            outcome = Some(());
+        }
+        at += match next {
+            ..0x50 => 5,
+            0x50..0xb8 => 6,
+            0xb8..0xf8 => 7,
+            0xf8..0xfe => 8,
+            0xfe.. => break,
+        };
+    }
+    outcome
 }
 
 fn rewrite_plain(value: &mut [u8]) -> Option<()> {
@@ -254,6 +292,33 @@ mod tests {
         let compressed = |mark: u64| [&[0x86][..], &bits(mark).to_be_bytes()[2..]].concat();
         let (sent, expected) = (request(&compressed(MARK_BITS.0)), request(&compressed(PUT_BITS)));
         check("compressed", &[begin.clone(), sent], &[begin, expected]).await;
+    }
+
+    #[tokio::test]
+    async fn the_path_of_a_socket_is_rewritten() {
+        // `/a/k%2F`, and the padding.
+        let compressed = |slash: u64, percent: u64| {
+            let codes = [
+                (slash, 6),
+                (0b00011, 5),
+                (slash, 6),
+                (0b1110101, 7),
+                (percent, 6),
+                (0b00010, 5),
+                (0b1100001, 7),
+                (63, 6),
+            ];
+            let bits = codes.iter().fold(0_u64, |bits, (code, length)| bits << length | code);
+            request(&[&[0x86][..], &bits.to_be_bytes()[2..]].concat())
+        };
+        let named = |path: &[u8]| frame(HEADERS, 4, &[&[0x40, 10][..], b":authority", &[5], path].concat());
+        for (sent, expected) in [
+            (compressed(0b011000, 0b010101), compressed(0b010110, 0b010110)),
+            (request(b"\x04/a/b"), request(b"\x04-a-b")),
+            (named(b"a%2Fb"), named(b"a-2Fb")),
+        ] {
+            check("a path", &[PREFACE.to_vec(), sent], &[PREFACE.to_vec(), expected]).await;
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! It outlives the agent, because it copies the containers' output into their logs. The next agent adopts it.
 
+mod extensions;
 mod pause;
 
 use std::collections::HashMap;
@@ -51,14 +52,30 @@ impl Containerd {
         Ok(())
     }
 
-    /// Starts or adopts it, waits until it answers, and imports the images.
+    /// Starts or adopts it, waits until it answers, and imports the images. One with other settings is restarted, which
+    /// containers survive.
     pub async fn start(&self) -> Result<()> {
+        self.check_owner().await?;
+        self.configure().await?;
+        self.launch().await
+    }
+
+    /// Writes the configuration, and stops a containerd that runs with another.
+    async fn configure(&self) -> Result<()> {
+        let drop_ins = self.flags.root_dir.join("containerd.conf.d");
+        let config = extensions::extended(&self.config(), &extensions::search_path(), &drop_ins)?;
+        if machine::read(config_path()).parse::<toml::Table>().ok().as_ref() != Some(&config) {
+            self.stop().await?;
+            files::make_folder(Path::new(RUN_DIR), 0o711)?;
+            files::replace(&config_path(), config.to_string())?;
+        }
+        Ok(())
+    }
+
+    async fn launch(&self) -> Result<()> {
         let (config, log) = (config_path(), self.flags.root_dir.join("containerd.log"));
         let mut child = None;
-        self.check_owner().await?;
         if self.pid().await.is_none() {
-            files::make_folder(Path::new(RUN_DIR), 0o711)?;
-            fs::write(&config, self.config())?;
             let output =
                 fs::File::options().create(true).append(true).open(&log).with_context(|| files::shown(&log))?;
             let mut command = Command::new("containerd");
@@ -92,7 +109,12 @@ impl Containerd {
             sleep(SUPERVISION_PERIOD).await;
             if self.pid().await.is_some() {
                 self.import_new_archives().await;
-            } else if let Err(error) = self.start().await {
+                continue;
+            }
+            if let Err(error) = self.configure().await {
+                tracing::error!("containerd keeps its last configuration: {error:#}");
+            }
+            if let Err(error) = self.launch().await {
                 tracing::error!("{error:#}");
             } else {
                 tracing::warn!("containerd had ended, and was started again");
@@ -100,7 +122,7 @@ impl Containerd {
         }
     }
 
-    pub async fn stop(self) -> Result<()> {
+    pub async fn stop(&self) -> Result<()> {
         let Some(pid) = self.pid().await else { return Ok(()) };
         kill_process(pid, Signal::TERM)?;
         let gone = async {
@@ -158,6 +180,7 @@ disable = true
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "{pause}"
 restrict_oom_score_adj = {restrict}
+enable_cdi = true
 [plugins."io.containerd.grpc.v1.cri".cni]
 conf_dir = {conf_dir:?}
 bin_dir = {bin_dir:?}

@@ -3,9 +3,11 @@
 pub mod cgroups;
 pub mod clock;
 pub mod files;
+pub mod folder_watch;
 pub mod machine;
 pub mod mounts;
 pub mod pod_dirs;
 pub mod preflight;
 pub mod program;
 pub mod slices;
+pub mod topology;

@@ -4,6 +4,7 @@ use api_json::{Value, json};
 use api_types::View;
 use api_types::quantity::Quantity;
 use server_pod_planner::policy::pressure::Threshold;
+use server_pod_planner::resources::cpus;
 
 use crate::context::Context;
 use crate::host::files::shown;
@@ -14,6 +15,8 @@ pub fn document(context: &Context) -> Value {
     let thresholds = |all: &[Threshold]| map(all.iter().map(|it| (it.signal.name(), it.amount.to_string())));
     let periods = flags.eviction_soft_grace_period.iter().map(|(signal, time)| (signal.name(), format!("{time:?}")));
     let taints: Vec<_> = flags.register_with_taints.iter().map(|taint| taint.json().clone()).collect();
+    let managers = &flags.resources;
+    let options = managers.cpu_manager_policy_options.iter().map(|(name, is_on)| (&**name, is_on.to_string()));
     let fields = [
         ("apiVersion", json!("kubelet.config.k8s.io/v1beta1")),
         ("kind", json!("KubeletConfiguration")),
@@ -40,6 +43,11 @@ pub fn document(context: &Context) -> Value {
         ("podPidsLimit", json!(flags.pod_max_pids)),
         ("systemReserved", amounts(&flags.system_reserved)),
         ("kubeReserved", amounts(&flags.kube_reserved)),
+        ("reservedSystemCPUs", json!(managers.reserved_cpus.as_ref().map(cpus::format).unwrap_or_default())),
+        ("cpuManagerPolicy", json!(managers.cpu_manager_policy)),
+        ("cpuManagerPolicyOptions", map(options)),
+        ("topologyManagerPolicy", json!(managers.topology_manager_policy.name())),
+        ("topologyManagerScope", json!(managers.topology_manager_scope)),
         ("evictionHard", thresholds(&flags.eviction_hard)),
         ("evictionSoft", thresholds(&flags.eviction_soft)),
         ("evictionSoftGracePeriod", map(periods)),

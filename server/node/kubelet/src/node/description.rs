@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
-use api_types::core::{ContainerImage, Node, NodeCondition, NodeStatus, Taint, TaintEffect};
+use api_types::core::{ContainerImage, Node, NodeCondition, NodeRuntimeHandler, NodeStatus, Taint, TaintEffect};
 use api_types::quantity::Quantity;
 use api_types::{Amount, ConditionStatus, MapOf, View, fill, typed};
 
 use crate::context::Context;
-use crate::cri::Image;
+use crate::cri::{Handler, Image};
 use crate::host::{files, machine};
 
 /// The largest images that a Node lists, as by the kubelet.
@@ -72,6 +72,16 @@ pub async fn status(context: &Context, stored: &NodeStatus) -> NodeStatus {
     let pressures = PRESSURES.map(|(kind, reasons)| condition(kind, state.pressure.contains(kind), reasons));
     status.conditions_mut().extend(pressures.into_iter().chain([ready]));
     status.set_volumes_in_use(state.volumes_in_use);
+    if let Ok(handlers) = context.runtime.handlers().await {
+        let entry = |Handler { name, features }| {
+            let features = features.unwrap_or_default();
+            typed!(NodeRuntimeHandler {
+                name,
+                features: { recursive_read_only_mounts: features.recursive_read_only_mounts, user_namespaces: features.user_namespaces },
+            })
+        };
+        status.runtime_handlers_mut().extend(handlers.into_iter().map(entry));
+    }
     if let Ok(mut images) = context.runtime.images().await {
         images.sort_by_key(|image| (Reverse(image.size), image.id.clone()));
         let entry = |image: Image| {
@@ -133,6 +143,10 @@ fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Am
     for name in stored.capacity().keys().chain(stored.allocatable().keys()).filter(|name| name.contains('/')) {
         allocatable.insert(name, stored.capacity().get(name));
     }
+    for (name, (all, healthy)) in &context.node_state.borrow().devices {
+        capacity.insert(name, all.to_string());
+        allocatable.insert(name, healthy.to_string());
+    }
     (capacity, allocatable)
 }
 
@@ -140,5 +154,6 @@ fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Am
 pub fn reserved(context: &Context, resource: &str) -> i64 {
     let amounts =
         context.flags.system_reserved.iter().chain(&context.flags.kube_reserved).filter(|(name, _)| name == resource);
-    amounts.map(|(_, amount)| if resource == "cpu" { amount.milli() } else { amount.value() }).sum()
+    let sum = amounts.map(|(_, amount)| if resource == "cpu" { amount.milli() } else { amount.value() }).sum();
+    context.flags.resources.reserved_milli().filter(|_| resource == "cpu").unwrap_or(sum)
 }

@@ -16,10 +16,12 @@ use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::host::cgroups::BEST_EFFORT;
+use crate::resources;
 use crate::volumes::csi;
 
 /// Limits all pods together to what is not reserved, and starts the node's tasks.
 pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
+    resources::start(context, description::reserved(context, "cpu"), tasks)?;
     let node = description::node(context);
     let shares = Limits::new(&amounts(node.status().allocatable()), &Amounts::new());
     let memory_bytes =
@@ -35,6 +37,5 @@ pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     let monitor = context.flags.pressure_monitor()?;
     tasks.spawn(restarting(Part::Pod, sleep, move || eviction::run(measured.clone(), monitor.clone())));
     tasks.spawn(restarting(Part::Pod, sleep, move || housekeeping::run(swept.clone())));
-    tasks.spawn(csi::registration::run(context.clone()));
     Ok(())
 }

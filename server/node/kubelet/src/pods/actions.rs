@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::host::clock::seconds;
 use crate::host::files;
 use crate::pod_table::PodHandle;
+use crate::resources::{self, dra};
 use crate::volumes::{self, Volumes};
 
 /// The least time between a container's stop signal and SIGKILL, as with the kubelet.
@@ -113,6 +114,9 @@ impl Executor {
                 return Ok(volumes.transpose().map_err(failed("FailedMount"))?.map_or(Done::Plain, Done::Mounted));
             }
             Action::RunSandbox { attempt } => {
+                let prepared = Box::pin(dra::prepare(&self.context, &self.pod)).await;
+                let prepared = prepared.context("Failed to prepare dynamic resources");
+                prepared.map_err(failed("FailedPrepareDynamicResources"))?;
                 self.run_sandbox(attempt).await.map_err(failed("FailedCreatePodSandBox"))?
             }
             Action::Start { name, attempt, backoff_us } => Box::pin(self.start(&name, attempt, backoff_us)).await?,
@@ -265,7 +269,10 @@ impl Executor {
     async fn release(&self) -> Result<Done> {
         let (context, uid) = (&self.context, uid(&self.pod));
         self.stop_sandboxes().await?;
-        volumes::tear_down(context, &self.pod).await?;
+        resources::release(context, uid);
+        // Neither waits for a driver of the other.
+        let unprepared = Box::pin(dra::unprepare(context, uid)).await;
+        volumes::tear_down(context, &self.pod).await.and(unprepared)?;
         // Its logs and writable layers may be what has filled the disk.
         if self.observed.kill.as_ref().is_some_and(|kill| kill.reason == "Evicted") {
             for instance in self.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {

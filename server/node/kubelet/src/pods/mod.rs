@@ -1,6 +1,7 @@
 //! The pods of the node: the dispatcher gives each a worker, and tells it of changes in the API or in a manifest.
 
 mod actions;
+mod admission;
 mod config;
 mod handlers;
 mod images;
@@ -143,7 +144,9 @@ impl Dispatcher {
         let mut workers = self.replace(from_files, true);
         if self.listed {
             let folders = files::list(&self.context.flags.pods_dir());
-            let on_disk = folders.iter().map(|folder| typed!(Pod { metadata: { uid: files::name(folder) } }));
+            let holders = self.context.resources.ledger().holders();
+            let uids = folders.iter().map(|folder| files::name(folder)).chain(holders.iter().map(String::as_str));
+            let on_disk = uids.map(|uid| typed!(Pod { metadata: { uid } }));
             let found: BTreeMap<_, _> =
                 on_disk.chain(self.in_runtime.borrow().clone()).map(|pod| (uid(&pod).to_owned(), pod)).collect();
             for (_, orphan) in found.into_iter().filter(|(uid, _)| self.context.pods.get(uid).is_none()) {

@@ -2,31 +2,32 @@
 //!
 //! A panic fails one round or one action. The pod's containers and probes go on, and the next round observes everything again.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anyhow::Result;
 use api_types::View;
-use api_types::core::{Node, Pod, PodPhase, PodStatus};
+use api_types::core::{Pod, PodPhase, PodStatus};
 use api_types::meta::ObjectMeta;
 use panic_boundary::{Backoff, EVENT_REASON, Part, contain, contain_future, restarting};
 use server_pod_planner::spec::limits::{Amounts, Limits};
-use server_pod_planner::sync::{self, Action, Failure, Kill, Observed, Target, report, resize};
+use server_pod_planner::sync::{self, Action, Failure, Kill, Observed, State, Target, report, resize};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::actions::{Done, Executor, Failed, Warning, record_backoffs};
 use super::prober::Probers;
-use super::{observe, status_writer};
+use super::{admission, observe, status_writer};
 use crate::cluster::{pod_path, uid};
 use crate::context::Context;
 use crate::counters::{POD_STARTS, POD_WORK};
 use crate::host::cgroups::{BURSTABLE, Cgroups};
 use crate::host::clock::{now_us, sleep_until};
 use crate::host::{files, mounts};
-use crate::logs;
 use crate::pod_table::{PodHandle, Report};
 use crate::volumes::Volumes;
+use crate::{cri, logs};
 
 /// Between attempts while the runtime does not answer or a resize waits for room.
 const RETRY_US: i64 = 1_000_000;
@@ -40,6 +41,8 @@ pub struct Worker {
     status: PodStatus,
     volumes: Arc<Volumes>,
     probers: Probers,
+    /// With the static CPU policy: the CPUs that each running instance was last given, by id.
+    cpusets: BTreeMap<String, String>,
     tasks: JoinSet<(Target, Result<Done, Failed>)>,
     /// What the pod's cgroup was last given.
     limits: Option<Limits>,
@@ -64,7 +67,7 @@ impl Worker {
         });
         let pod = granted.unwrap_or(desired);
         context.pods.insert(uid(&pod), handle.clone());
-        let (volumes, probers, tasks) = Default::default();
+        let (volumes, probers, cpusets, tasks) = Default::default();
         let pending_since = (!status.start_time().is_present()).then(Instant::now);
         Self {
             context,
@@ -74,6 +77,7 @@ impl Worker {
             status,
             volumes,
             probers,
+            cpusets,
             tasks,
             limits: None,
             pending_since,
@@ -137,7 +141,23 @@ impl Worker {
         if self.observed.released && self.handle.is_removed() {
             return Box::pin(self.erase()).await.map(ControlFlow::Break);
         }
+        Box::pin(self.apply_cpusets()).await?;
         Ok(ControlFlow::Continue(again_at_us))
+    }
+
+    /// Moves running containers to their CPUs: the shared ones change with each pod that has exclusive ones.
+    async fn apply_cpusets(&mut self) -> Result<()> {
+        let running: Vec<_> = self.observed.instances.iter().filter(|it| it.state == State::Running).collect();
+        self.cpusets.retain(|id, _| running.iter().any(|instance| instance.id == *id));
+        for instance in running {
+            let Some((cpus, _)) = self.context.resources.ledger().cpuset(uid(&self.pod), &instance.name) else { break };
+            if self.cpusets.get(&instance.id) != Some(&cpus) {
+                let resources = cri::Resources { cpuset_cpus: cpus.clone(), ..cri::Resources::default() };
+                self.context.runtime.resize_container(&instance.id, resources).await?;
+                self.cpusets.insert(instance.id.clone(), cpus);
+            }
+        }
+        Ok(())
     }
 
     /// Takes a new pod or rejects it, after earlier pods of the same name have ended.
@@ -154,13 +174,7 @@ impl Worker {
         if context.node_state.borrow().shutting_down {
             return self.handle.end(Kill::new("NodeShutdown", "Pod was rejected: the node is shutting down."));
         }
-        let admit =
-            |node: &Node| context.allocations.lock().admit(&self.pod, node, &context.flags.allowed_unsafe_sysctls);
-        let Err(rejection) = admit(&context.node()) else { return };
-        // The scheduler may have seen a newer Node than the watch has brought.
-        if let Err(rejection) =
-            context.client.get(&context.node_path()).await.map_or(Err(rejection), |node| admit(Node::of(&node)))
-        {
+        if let Err(rejection) = admission::admit(context, &self.pod).await {
             self.handle.end(rejection);
         }
     }
@@ -201,14 +215,12 @@ impl Worker {
     fn accept(&mut self, mut pod: Pod) {
         let (context, was_pending) = (&self.context, self.resize_pending.take());
         if resize::is_requested(&self.pod, &pod) && !sync::is_ending(&pod, &self.observed) {
-            let outcome = context.allocations.lock().resize(&pod, &context.node(), now_us());
-            if let Err(shortage) = outcome {
-                let state = if shortage.infeasible { "Infeasible" } else { "Deferred" };
+            if let Err((state, why)) = admission::resize(context, &self.pod, &pod) {
                 if was_pending.is_none_or(|(before, _)| before != state) {
-                    let message = resize::event_message(state, &pod, &shortage.message);
+                    let message = resize::event_message(state, &pod, &why);
                     context.events.warning(&pod, &format!("Resize{state}"), &message);
                 }
-                self.resize_pending = Some((state, shortage.message));
+                self.resize_pending = Some((state, why));
                 pod = resize::undone(&pod, &self.pod);
             } else {
                 context.events.normal(&pod, "ResizeStarted", &resize::event_message("started", &pod, ""));
@@ -246,6 +258,9 @@ impl Worker {
     /// Writes the pod's cgroup. It grows before its containers do, and shrinks after them.
     fn apply_limits(&mut self) -> Result<()> {
         let mut limits = Limits::of_pod(&self.pod);
+        if self.context.resources.ledger().has_cpus(uid(&self.pod)) {
+            limits.cpu_quota_us = None;
+        }
         if resize::in_progress(&self.pod, &self.observed).is_some() {
             limits = limits.widened(&Limits::of_pod(&resize::in_force(&self.pod, &self.status)));
         }
@@ -323,7 +338,8 @@ impl Worker {
             resize_pending: self.resize_pending.as_ref(),
             now_us,
         };
-        let status = report::status(&self.pod, &self.observed, context);
+        let mut status = report::status(&self.pod, &self.observed, context);
+        self.context.resources.ledger().add_health(&self.pod, &mut status);
         record_backoffs(&self.context, &self.pod, &self.status, &status);
         if let Some(since) =
             self.pending_since.take_if(|_| matches!(status.phase(), Some(PodPhase::Running | PodPhase::Succeeded)))

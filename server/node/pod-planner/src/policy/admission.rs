@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use api_types::ConditionStatus;
 use api_types::core::{ContainerPort, Node, Pod, PodQOSClass, PodSpec};
 
+use super::preemption;
 use crate::spec::containers;
 use crate::spec::limits::{Amounts, add, amounts, is_critical, pod_requests, qos_class};
 use crate::sync::Kill;
@@ -27,10 +28,10 @@ const SAFE_SYSCTLS: &[&str] = &[
 ];
 
 /// The resources and host ports that the node has promised, by pod UID.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Allocations(BTreeMap<String, Allocation>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Allocation {
     requests: Amounts,
     host_ports: Vec<ContainerPort>,
@@ -51,6 +52,7 @@ struct Turn {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortage {
     resource: String,
+    lacking: i64,
     /// Whether the pod would not fit on the empty node either.
     pub infeasible: bool,
     /// For people.
@@ -105,7 +107,7 @@ impl Allocations {
         let mut outcome = self.check(uid, &wanted.requests, node);
         if outcome.is_ok() && grows && self.0.iter().any(goes_first) {
             let message = "The resize of another pod goes first".to_owned();
-            outcome = Err(Shortage { resource: String::new(), infeasible: false, message });
+            outcome = Err(Shortage { resource: String::new(), lacking: 0, infeasible: false, message });
         }
         match (&outcome, self.0.get_mut(uid)) {
             (Ok(()), _) => self.insert(pod),
@@ -133,23 +135,55 @@ impl Allocations {
     }
 
     fn check(&self, uid: &str, requests: &Amounts, node: &Node) -> Result<(), Shortage> {
+        self.shortages(uid, requests, node).into_iter().next().map_or(Ok(()), Err)
+    }
+
+    fn shortages(&self, uid: &str, requests: &Amounts, node: &Node) -> Vec<Shortage> {
         let allocatable = amounts(node.status().allocatable());
         let mut in_use = Amounts::new();
         self.0.iter().filter(|(other, _)| *other != uid).for_each(|(_, other)| add(&mut in_use, &other.requests));
-        for (resource, requested) in requests.clone() {
+        let shortage = |(resource, requested): (String, i64)| {
             // An extended resource that the node does not list is managed elsewhere.
-            let Some(capacity) = allocatable.get(&resource).copied().or((!resource.contains('/')).then_some(0)) else {
-                continue;
-            };
+            let capacity = allocatable.get(&resource).copied().or((!resource.contains('/')).then_some(0))?;
             let used = in_use.get(&resource).copied().unwrap_or(0);
-            if requested > capacity.saturating_sub(used).max(0) {
+            let free = capacity.saturating_sub(used);
+            (requested > free.max(0)).then(|| {
                 let message = format!(
                     "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}"
                 );
-                return Err(Shortage { resource, infeasible: requested > capacity, message });
-            }
-        }
-        Ok(())
+                Shortage { resource, lacking: requested.saturating_sub(free), infeasible: requested > capacity, message }
+            })
+        };
+        requests.clone().into_iter().filter_map(shortage).collect()
+    }
+
+    /// As [`Allocations::admit`], but a critical pod takes the room of others. Returns those of `pods` that must end for it.
+    ///
+    /// # Errors
+    /// Why the pod is rejected.
+    pub fn admit_preempting<'a>(
+        &mut self,
+        pod: &Pod,
+        node: &Node,
+        unsafe_sysctls: &[String],
+        pods: &'a [Pod],
+    ) -> Result<Vec<&'a Pod>, Kill> {
+        let shortages = self.shortages(pod.metadata().uid(), &Allocation::of(pod).requests, node);
+        let lacking = shortages.into_iter().filter(|_| is_critical(pod)).map(|it| (it.resource, it.lacking)).collect();
+        let admitted = pods.iter().filter(|other| self.0.contains_key(other.metadata().uid())).collect();
+        let victims = preemption::victims(pod, admitted, &lacking).map_err(|unmet| {
+            let unmet: String = unmet.iter().map(|(name, amount)| format!("(res: {name}, q: {amount}), ")).collect();
+            let message = format!(
+                "Unexpected error while attempting to recover from admission failure: preemption: error finding a set of \
+                 pods to preempt: no set of running pods found to reclaim resources: [{unmet}]"
+            );
+            Kill::rejection("UnexpectedAdmissionError", message)
+        })?;
+        let mut after = self.clone();
+        victims.iter().for_each(|victim| after.remove(victim.metadata().uid()));
+        after.admit(pod, node, unsafe_sysctls)?;
+        *self = after;
+        Ok(victims)
     }
 
     /// Takes a new pod. `unsafe_sysctls` are names, or prefixes with `*`, that the node allows beside the safe ones.
@@ -157,7 +191,7 @@ impl Allocations {
     /// # Errors
     /// Why the pod is rejected.
     pub fn admit(&mut self, pod: &Pod, node: &Node, unsafe_sysctls: &[String]) -> Result<(), Kill> {
-        let reject = |reason: &str, message: &str| Err(Kill::new(reason, format!("Pod was rejected: {message}")));
+        let reject = |reason: &str, message: &str| Err(Kill::rejection(reason, message));
         let spec = pod.spec();
         if !matches!(spec.os().name(), "" | "linux") {
             return reject("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
@@ -273,6 +307,45 @@ mod tests {
                 expected,
                 "{pod}"
             );
+        }
+    }
+
+    #[test]
+    fn a_critical_pod_preempts_few_pods_of_the_lowest_class() {
+        const CRITICAL: i64 = 2_000_000_000;
+        let pod = |uid: &str, priority: i64, cpu: &str, is_guaranteed: bool| {
+            let amounts = if cpu.is_empty() { json!({}) } else { json!({"cpu": cpu, "memory": "1Mi"}) };
+            let resources = json!({"requests": amounts, "limits": (is_guaranteed.then_some(&amounts))});
+            let spec = json!({"priority": priority, "containers": [{"resources": resources}]});
+            Pod::from_json(json!({"metadata": {"uid": uid}, "spec": spec}))
+        };
+        let running = [
+            pod("idle", 0, "", false),
+            pod("large", 0, "2", false),
+            pod("small", 0, "1", false),
+            pod("guaranteed", 0, "3", true),
+            pod("critical", CRITICAL, "4", true),
+        ];
+        for (priority, cpu, pods_max, expected) in [
+            (0, "1", "9", "OutOfcpu"),
+            (CRITICAL, "", "9", ""),
+            (CRITICAL, "", "5", "idle"),
+            (CRITICAL, "1", "5", "small"),
+            (CRITICAL, "2", "9", "large"),
+            (CRITICAL, "3", "9", "large small"),
+            (CRITICAL, "4", "9", "guaranteed small"),
+            (CRITICAL, "7", "9", "UnexpectedAdmissionError"),
+            (CRITICAL + 1000, "7", "9", "critical large small"),
+        ] {
+            let node =
+                Node::from_json(json!({"status": {"allocatable": {"cpu": "10", "memory": "1Gi", "pods": pods_max}}}));
+            let mut allocations = Allocations::default();
+            running.iter().for_each(|pod| allocations.insert(pod));
+            let shown = match allocations.admit_preempting(&pod("new", priority, cpu, false), &node, &[], &running) {
+                Ok(victims) => victims.iter().map(|pod| pod.metadata().uid()).collect::<Vec<_>>().join(" "),
+                Err(kill) => kill.reason,
+            };
+            assert_eq!(shown, expected, "{cpu} CPUs at priority {priority}");
         }
     }
 }

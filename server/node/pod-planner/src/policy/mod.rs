@@ -3,4 +3,5 @@
 pub mod admission;
 pub mod eviction;
 pub mod image_access;
+mod preemption;
 pub mod pressure;

@@ -90,6 +90,16 @@ impl Kill {
         Self { reason: reason.into(), message: message.into(), grace_max_s: None, disruption: false }
     }
 
+    /// The failure of a pod that the node does not take.
+    pub fn rejection(reason: impl Into<String>, message: impl std::fmt::Display) -> Self {
+        Self::new(reason, format!("Pod was rejected: {message}"))
+    }
+
+    /// The failure of a pod that makes room for a critical one.
+    pub fn preemption() -> Self {
+        Self { disruption: true, ..Self::new("Preempting", "Preempted in order to admit critical pod") }
+    }
+
     /// The failure of a pod that has reached its `activeDeadlineSeconds`.
     pub fn deadline_exceeded() -> Self {
         Self::new("DeadlineExceeded", "Pod was active on the node longer than the specified deadline")

@@ -20,6 +20,7 @@ use crate::cri::{
 };
 use crate::host::files;
 use crate::host::pod_dirs::PodDirs;
+use crate::resources;
 use crate::volumes::{Volumes, subpath};
 
 /// Annotations in which the runtime keeps what the next agent must know of an instance.
@@ -50,7 +51,9 @@ impl NewInstance<'_> {
     /// Prepares the instance's files, and returns the request that creates it.
     pub async fn request(&self) -> Result<CreateContainerRequest> {
         let Self { context, pod, container: Container { name, spec, .. }, attempt, .. } = *self;
-        let (dirs, env) = (context.dirs(pod), self.environment().await?);
+        let (dirs, own_env) = (context.dirs(pod), self.environment().await?);
+        let mut edits = Box::pin(resources::edits(context, pod, self.container)).await?;
+        let env: Environment = edits.envs.drain().chain(own_env).collect();
         redaction::check_environment(&env).map_err(Error::msg)?;
         fs::create_dir_all(dirs.instance(name, attempt))?;
         files::replace(&dirs.resources(name, attempt), spec.resources().json().to_string())?;
@@ -71,7 +74,7 @@ impl NewInstance<'_> {
         if pod.spec().security_context().supplemental_groups_policy() == Some(SupplementalGroupsPolicy::Strict) {
             context.runtime.require(Feature::StrictGroups, "supplementalGroupsPolicy: Strict")?;
         }
-        let config = ContainerConfig {
+        let mut config = ContainerConfig {
             metadata: Some(ContainerMetadata { name: name.to_owned(), attempt }),
             image: Some(self.images.root.id.as_str().into()),
             command: expanded(spec.command())?,
@@ -95,7 +98,9 @@ impl NewInstance<'_> {
                 security: Some(security),
             }),
             stop_signal: self.stop_signal()?.into(),
+            cdi_devices: Vec::new(),
         };
+        self.add_devices(&mut config, edits)?;
         let sandbox_config = Some(sandbox(context, pod, self.sandbox.attempt)?);
         Ok(CreateContainerRequest { sandbox_id: self.sandbox.id.clone(), config: Some(config), sandbox_config })
     }

@@ -70,7 +70,7 @@ pub fn container_resources(context: &Context, pod: &Pod, container: &ContainerSp
             (Some(context.flags.swap_behavior.limit(pod, container, memory_bytes, machine::swap().capacity)), None)
         }
     };
-    Resources {
+    let mut resources = Resources {
         unified: oom_group
             .into_iter()
             .chain(swap.map(|bytes| ("memory.swap.max".to_owned(), bytes.to_string())))
@@ -78,7 +78,13 @@ pub fn container_resources(context: &Context, pod: &Pod, container: &ContainerSp
         memory_swap_limit_in_bytes: with_swap.unwrap_or(0),
         oom_score_adj: oom_score_adj(pod, container, memory_bytes),
         ..resources(limits)
+    };
+    if let Some((cpus, is_exclusive)) = context.resources.ledger().cpuset(pod.metadata().uid(), container.name()) {
+        resources.cpuset_cpus = cpus;
+        // The CPUs are its limit. A quota would only throttle it now and then.
+        resources.cpu_quota = if is_exclusive { -1 } else { resources.cpu_quota };
     }
+    resources
 }
 
 fn resources(limits: Limits) -> Resources {
@@ -90,6 +96,7 @@ fn resources(limits: Limits) -> Resources {
         memory_swap_limit_in_bytes: 0,
         oom_score_adj: 0,
         unified: HashMap::new(),
+        cpuset_cpus: String::new(),
         hugepage_limits: limits
             .huge_pages
             .into_iter()

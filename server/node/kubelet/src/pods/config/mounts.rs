@@ -12,8 +12,9 @@ use server_pod_planner::spec::projection::Projection;
 use server_pod_planner::spec::volumes;
 
 use super::NewInstance;
-use crate::cri::{Device, Feature, Mount, Propagation};
+use crate::cri::{ContainerConfig, Device, Feature, Mount, Propagation};
 use crate::host::files::{self, shown};
+use crate::resources::Edits;
 use crate::volumes::{Volume, image, subpath};
 
 const HOSTS: &str = "/etc/hosts";
@@ -125,6 +126,29 @@ impl NewInstance<'_> {
             Ok(Device { container_path: device.device_path().to_owned(), host_path: shown(&volume.path), permissions })
         };
         self.container.spec.volume_devices().iter().map(device).collect()
+    }
+
+    /// Adds what device plugins and DRA drivers give the container. What the pod says itself comes later, and counts.
+    pub(super) fn add_devices(&self, config: &mut ContainerConfig, edits: Edits) -> Result<()> {
+        if !edits.cdi_devices.is_empty() {
+            self.context.runtime.require(Feature::CdiDevices, "a CDI device")?;
+        }
+        config.cdi_devices = edits.cdi_devices.iter().map(|device| device.name.as_str().into()).collect();
+        config.annotations = edits.annotations.into_iter().chain(config.annotations.drain()).collect();
+        let mounts = edits.mounts.into_iter().map(|it| Mount {
+            container_path: it.container_path,
+            host_path: it.host_path,
+            readonly: it.read_only,
+            ..Mount::default()
+        });
+        config.mounts.splice(..0, mounts);
+        let devices = edits.devices.into_iter().map(|it| Device {
+            container_path: it.container_path,
+            host_path: it.host_path,
+            permissions: it.permissions,
+        });
+        config.devices.splice(..0, devices);
+        Ok(())
     }
 
     fn volume(&self, name: &str) -> Result<&Volume> {

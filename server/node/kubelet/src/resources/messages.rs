@@ -1,0 +1,3 @@
+//! The messages of `proto/plugins.proto`.
+
+include!(concat!(env!("OUT_DIR"), "/plugins.rs"));
