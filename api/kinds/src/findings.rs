@@ -93,6 +93,12 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
+/// Whether these findings reach a limit, so that further ones may have been dropped.
+pub(crate) fn is_truncated(causes: &[Cause]) -> bool {
+    let bytes: usize = causes.iter().map(|cause| cause.field.len() + cause.message.len()).sum();
+    causes.len() >= CAUSES_MAX || bytes >= BYTES_MAX
+}
+
 impl Findings {
     /// What was found.
     pub fn done(self) -> Causes {

@@ -6,6 +6,7 @@
 //! may rely on field types, not on the presence of fields. What Kubernetes' types make of an object on its way in and out
 //! beyond defaults (canonical quantities) happens in [`Strategy::default`]; what they make equal says [`equality`].
 
+pub mod access_review;
 pub mod admission_registration;
 pub mod api_registration;
 pub mod apiextensions;
@@ -45,3 +46,4 @@ pub use api_types::{quantity, time};
 pub use cause::{Cause, Causes, Reason};
 pub use features::{FeatureGates, Gate};
 pub use kind::{Cell, Column, Conversion, Kind, Scope, Strategy, Subresource};
+pub use validation::ratchet;

@@ -16,6 +16,38 @@ const ANNOTATIONS_BYTES_MAX: usize = 256 * 1024;
 const MANAGER_BYTES_MAX: usize = 128;
 const SUBRESOURCE_BYTES_MAX: usize = 256;
 
+/// The groups in which Kubernetes takes finalizers without a domain.
+const GROUPS_WITH_ANY_FINALIZER: [&str; 6] = [
+    "admissionregistration.k8s.io",
+    "apiextensions.k8s.io",
+    "apiregistration.k8s.io",
+    "coordination.k8s.io",
+    "node.k8s.io",
+    "policy",
+];
+
+/// Removes owner references that equal an earlier one. Returns a warning if there were any.
+pub fn deduplicate_owners(object: &mut Value, is_after_admission: bool) -> Option<String> {
+    let metadata = PartialObjectMetadata::of_mut(object).get_mut(PartialObjectMetadata::METADATA)?;
+    let owners = metadata.get_mut(ObjectMeta::OWNER_REFERENCES).filter(|owners| owners.len() > 1)?;
+    let (mut seen, mut duplicates) = (BTreeSet::new(), Vec::new());
+    owners.retain(|owner| {
+        let texts = [owner.uid(), owner.api_version(), owner.kind(), owner.name()].map(str::to_owned);
+        let is_first = seen.insert((texts, owner.controller(), owner.block_owner_deletion()));
+        if !is_first {
+            duplicates.push(owner.uid().to_owned());
+        }
+        is_first
+    });
+    let when = if is_after_admission { " after mutating admission happens" } else { "" };
+    (!duplicates.is_empty()).then(|| {
+        format!(
+            ".metadata.ownerReferences contains duplicate entries{when}; API server dedups owner references in 1.20+, and may reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: {}",
+            duplicates.join(", ")
+        )
+    })
+}
+
 /// Findings about the metadata of an object, its name already generated. The name is judged by the kind's rule.
 pub fn validate(kind: &Kind, object: &Value) -> Causes {
     findings_of::<PartialObjectMetadata>(object, |object, findings| {
@@ -117,7 +149,8 @@ fn owners(owners: Cursor<'_, ListOf<OwnerReference>>, findings: &mut Findings) {
 }
 
 fn finalizers(kind: &Kind, all: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
-    let takes_any_name = kind.is_custom() || kind.group == "apiextensions.k8s.io";
+    let is_core_event = kind.group.is_empty() && kind.kind == "Event";
+    let takes_any_name = kind.is_custom() || is_core_event || GROUPS_WITH_ANY_FINALIZER.contains(&kind.group);
     for finalizer in all.items() {
         finalizer.shown_at(all.at).name(names::qualified_name, findings);
         if !takes_any_name && !is_standard_finalizer(finalizer.text()) {

@@ -171,6 +171,19 @@ pub fn wildcard_subdomain(name: &str) -> Vec<String> {
     )
 }
 
+/// A domain of at least two labels, with or without the dot of the root.
+pub fn fully_qualified_domain(name: &str) -> Vec<String> {
+    let name = name.strip_suffix('.').unwrap_or(name);
+    let messages = dns1123_subdomain(name);
+    if !messages.is_empty() {
+        return vec![messages.join(",")];
+    }
+    if !name.contains('.') {
+        return vec!["should be a domain with at least two segments separated by dots".to_owned()];
+    }
+    name.split('.').flat_map(dns1123_label).take(1).collect()
+}
+
 /// The name of an HTTP header.
 pub fn http_header(name: &str) -> Vec<String> {
     if !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
@@ -256,6 +269,11 @@ fn network(text: &str) -> Result<String, &'static str> {
 const NOT_AN_IP: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
 const NOT_A_CIDR: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
+/// Whether some program takes a text for an IP address.
+pub fn is_ip(text: &str) -> bool {
+    text.parse::<IpAddr>().is_ok() || sloppy_ip(text)
+}
+
 /// An IPv4 address but for leading zeros.
 fn sloppy_ip(text: &str) -> bool {
     let parts: Vec<&str> = text.split('.').collect();
@@ -311,7 +329,7 @@ fn wordlike(name: &str) -> bool {
 pub fn c_identifier(name: &str) -> Vec<String> {
     let is_valid =
         name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    let message = "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric characters or '_'";
+    let message = "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric characters or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName', regex used for validation is '[A-Za-z_][A-Za-z0-9_]*')";
     if is_valid { Vec::new() } else { vec![message.to_owned()] }
 }
 

@@ -8,8 +8,8 @@ use api_types::{IntOrString, View};
 
 use crate::apps::{at_most_all, number_or_percent};
 use crate::kind::{age, column, integer, status};
-use crate::validation::findings_at;
-use crate::{Causes, Cell, Kind, Strategy, selector};
+use crate::validation::{conditions, findings_at};
+use crate::{Causes, Cell, Kind, Strategy, names, selector};
 
 /// PodDisruptionBudget.
 pub static POD_DISRUPTION_BUDGET: Kind = Kind {
@@ -26,12 +26,16 @@ pub static POD_DISRUPTION_BUDGET: Kind = Kind {
         validate_status: |new, _| {
             let counts =
                 [Status::DISRUPTIONS_ALLOWED, Status::CURRENT_HEALTHY, Status::DESIRED_HEALTHY, Status::EXPECTED_PODS];
-            findings_at(new, Budget::STATUS, |status, findings| status.non_negatives(&counts, findings))
+            findings_at(new, Budget::STATUS, |status, findings| {
+                conditions::validate(status.field(Status::CONDITIONS), findings);
+                status.non_negatives(&counts, findings);
+            })
         },
         ..Strategy::SPEC_AND_STATUS
     },
     columns: &[column("Min Available"), column("Max Unavailable"), integer("Allowed Disruptions"), column("Age")],
     cells,
+    name_rule: names::path_segment,
     ..Kind::BASE
 };
 

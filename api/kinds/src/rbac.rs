@@ -1,4 +1,4 @@
-//! Roles and their bindings (rbac.authorization.k8s.io/v1): stored and validated, not read by authorization.
+//! Roles and their bindings (rbac.authorization.k8s.io/v1).
 
 use api_json::Value;
 use api_types::rbac::{AggregationRule, ClusterRole, PolicyRule, Role, RoleBinding, RoleRef, Subject};
@@ -118,7 +118,14 @@ fn cluster_role(object: &Value) -> Causes {
         if let Some(aggregation) = role.find(ClusterRole::AGGREGATION_RULE) {
             let selectors = aggregation.field(AggregationRule::CLUSTER_ROLE_SELECTORS);
             selectors.require("at least one clusterRoleSelector required if aggregationRule is non-nil", findings);
-            selectors.items().for_each(|one| selector::validate_label_selector(one, findings));
+            for one in selectors.items() {
+                let mut own = Findings::default();
+                selector::validate_label_selector(one, &mut own);
+                if !own.is_empty() {
+                    findings.extend(own.done());
+                    findings.invalid(one.at, &Value::Null, "invalid label selector.");
+                }
+            }
         }
     })
 }
@@ -126,9 +133,7 @@ fn cluster_role(object: &Value) -> Causes {
 /// Here and below, a ClusterRoleBinding is read as a RoleBinding: they have the same fields.
 fn binding_defaults(object: &mut Value) {
     let binding = RoleBinding::of_mut(object);
-    if let Some(role) = binding.get_mut(RoleBinding::ROLE_REF) {
-        role.default_text(RoleRef::API_GROUP, GROUP);
-    }
+    binding.role_ref_mut().default_text(RoleRef::API_GROUP, GROUP);
     for subject in binding.each_mut(RoleBinding::SUBJECTS) {
         if matches!(subject.kind(), "User" | "Group") {
             subject.default_text(Subject::API_GROUP, GROUP);

@@ -7,9 +7,10 @@ use api_types::core::{ResourceRequirements, Toleration};
 use api_types::node::{Overhead, RuntimeClass, Scheduling};
 use api_types::{View, typed};
 
+use crate::defaults::canonicalize;
 use crate::kind::{age, column};
-use crate::quantity::canonicalize_list;
 use crate::validation::{Cursor, findings_of, immutable_fields};
+use crate::warnings::replaced_label;
 use crate::{Causes, Kind, Scope, Strategy, meta, names, pod};
 
 /// RuntimeClass.
@@ -24,11 +25,15 @@ pub static RUNTIME_CLASS: Kind = Kind {
         default: |class| {
             let overhead = RuntimeClass::of_mut(class).get_mut(RuntimeClass::OVERHEAD);
             if let Some(fixed) = overhead.and_then(|overhead| overhead.get_mut(Overhead::POD_FIXED)) {
-                canonicalize_list(fixed.json_mut());
+                fixed.values_mut().map(Some).for_each(canonicalize);
             }
         },
         validate,
         validate_update: |new, old| immutable_fields(new, old, &[RuntimeClass::HANDLER]),
+        warnings: |class, _| {
+            let messages = RuntimeClass::of(class).scheduling().node_selector().keys().filter_map(replaced_label);
+            messages.map(|message| format!("scheduling.nodeSelector: {message}")).collect()
+        },
         unconditional_update: false,
         create_on_update: true,
         ..Strategy::PLAIN

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use api_json::Value;
 use api_types::core::{NodeSelectorRequirement, NodeSelectorTerm};
-use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::meta::{LabelSelector, ObjectMeta, PartialObjectMetadata};
 use api_types::{Amount, MapOf, View};
 use std::fmt::Display;
 use std::net::Ipv4Addr;
@@ -105,6 +105,15 @@ impl Warnings {
         }
     }
 
+    /// Labels of nodes that a label selector names, and that were replaced.
+    pub(crate) fn node_label_selector(&mut self, selector: Cursor<'_, LabelSelector>) {
+        self.node_selector_term(selector.cast(), false);
+        let labels = selector.field(LabelSelector::MATCH_LABELS);
+        for (key, message) in labels.keys().filter_map(|key| Some((key, replaced_label(key)?))) {
+            self.at(labels.at.field(key), message);
+        }
+    }
+
     /// Amounts of bytes that are no whole number.
     pub(crate) fn fractions(&mut self, resources: Cursor<'_, MapOf<Amount>>, names: &[&str]) {
         for field in names.iter().map(|name| resources.key(name)) {
@@ -154,7 +163,7 @@ impl Warnings {
 
 /// An address, and whether all programs read it as the same one: zeros before IPv4 numbers are octal to some, and IPv4 in IPv6
 /// is either to others.
-fn read_ip(value: &str) -> Option<(IpAddr, bool)> {
+pub(crate) fn read_ip(value: &str) -> Option<(IpAddr, bool)> {
     match value.parse::<IpAddr>() {
         Ok(IpAddr::V6(v6)) => Some(v6.to_ipv4_mapped().map_or((v6.into(), true), |v4| (v4.into(), false))),
         Ok(address) => Some((address, true)),

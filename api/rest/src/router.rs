@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use api_kinds::pod::POD;
 use api_kinds::{Gate, Kind};
 use api_schema::cbor;
 use axum::Router;
@@ -99,6 +100,21 @@ async fn dispatch(
         ResponseFormat::check_plain(accept)?;
         let body = RequestBody::read(request).await?;
         return review::answer(&api, &identity, &resource, &body).await;
+    }
+    if subresources::is_bindings(&resource) {
+        ResponseFormat::check_plain(accept)?;
+        write_options::check("create", &query)?;
+        let context =
+            context(&api, identity, &POD, resource.namespace, &query, text(request.headers(), header::USER_AGENT));
+        let method = request.method().clone();
+        return Box::pin(subresources::serve_binding(
+            &api,
+            &context,
+            &method,
+            None,
+            &RequestBody::read(request).await?,
+        ))
+        .await;
     }
     let Some((kind, custom)) = custom::resolve(&api, &resource).await? else {
         return if discovery::is_builtin_group(&api.config, resource.group) {

@@ -185,7 +185,7 @@ fn set_version(autoscaler: &mut Autoscaler, api_version: &str) {
 }
 
 /// Takes out the annotations that stand for fields.
-fn take_annotations(autoscaler: &mut Autoscaler) -> MapOf<String> {
+pub(super) fn take_annotations(autoscaler: &mut Autoscaler) -> MapOf<String> {
     let Some(metadata) = autoscaler.get_mut(Autoscaler::METADATA) else { return MapOf::default() };
     let Some(all) = metadata.get_mut(ObjectMeta::ANNOTATIONS) else { return MapOf::default() };
     let taken: Map = ANNOTATIONS.iter().filter_map(|name| Some(((*name).to_owned(), all.remove(name)?))).collect();

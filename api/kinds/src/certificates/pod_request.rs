@@ -109,7 +109,12 @@ fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     let range = lifetimes_s(spec.signer_name());
     let message = format!("must be in the range [{}, {}]", range.start(), range.end());
     spec.field(Spec::MAX_EXPIRATION_SECONDS).within(range, &message, findings);
-    validate_stub(spec.field(Spec::STUB_PKCS10_REQUEST), findings);
+    let stub = spec.field(Spec::STUB_PKCS10_REQUEST);
+    if stub.is_blank() {
+        let message = "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set";
+        return findings.invalid(spec.at, Shown::Omitted, message);
+    }
+    validate_stub(stub, findings);
 }
 
 fn validate_stub(stub: Cursor<'_, String>, findings: &mut Findings) {

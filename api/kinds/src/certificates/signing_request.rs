@@ -154,9 +154,12 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
         }
         let certificate = status.field(Status::CERTIFICATE);
         match Request::of(old).status().certificate() {
-            before if before == certificate.text() => {}
-            "" => validate_certificate(certificate, findings),
+            before if before == certificate.text() => return,
+            "" => {}
             _ => findings.forbidden(certificate.at, "updates may not modify existing certificate content"),
+        }
+        if !certificate.is_blank() {
+            validate_certificate(certificate, findings);
         }
     })
 }

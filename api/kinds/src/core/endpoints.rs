@@ -10,7 +10,7 @@ use crate::kind::{age, column};
 use crate::path::Path;
 use crate::pod::check_port_number;
 use crate::validation::{Cursor, findings_of};
-use crate::warnings::Warnings;
+use crate::warnings::{Warnings, read_ip};
 use crate::{Causes, Kind, Strategy, names};
 
 /// Endpoints.
@@ -92,7 +92,7 @@ pub(super) fn port_name(name: Cursor<'_, String>, ports: usize, findings: &mut F
 }
 
 /// Findings about the protocols of a port.
-pub(crate) fn protocols(transport: Cursor<'_, Protocol>, application: Cursor<'_, String>, findings: &mut Findings) {
+pub(super) fn protocols(transport: Cursor<'_, Protocol>, application: Cursor<'_, String>, findings: &mut Findings) {
     transport.required_known(findings);
     if application.is_set() {
         application.name(names::qualified_name, findings);
@@ -101,7 +101,7 @@ pub(crate) fn protocols(transport: Cursor<'_, Protocol>, application: Cursor<'_,
 
 /// Findings about an address that traffic is to be sent to.
 pub(crate) fn endpoint_ip(ip: &str, at: Path<'_>, findings: &mut Findings) {
-    let Ok(address) = ip.parse::<std::net::IpAddr>() else {
+    let Some((address, _)) = read_ip(ip) else {
         return findings.invalid(at, ip, "must be a valid IP address");
     };
     if address.is_unspecified() {

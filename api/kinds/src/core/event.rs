@@ -7,6 +7,7 @@ use api_types::{Field, Null, Time, View};
 
 use crate::findings::Findings;
 use crate::kind::{Conversion, column, wide};
+use crate::path::Path;
 use crate::time;
 use crate::validation::{Cursor, findings_of};
 use crate::{Causes, Cell, Kind, Strategy, names};
@@ -46,6 +47,7 @@ pub static EVENT: Kind = Kind {
         ("source", |event| component(Event::of(event)).to_owned()),
         ("type", |event| Event::of(event).type_().to_owned()),
     ],
+    name_rule: names::path_segment,
     ..Kind::BASE
 };
 
@@ -55,15 +57,14 @@ pub static EVENTS_K8S_IO_EVENT: Kind = Kind {
     schema: "io.k8s.api.events.v1.Event",
     strategy: Strategy {
         default: new_form_defaults,
-        validate: validate_new_form,
+        validate: |event| {
+            findings_of(&core_form(event), |event, findings| validate_fields(event, NEW_CONTROLLER, findings))
+        },
+        validate_create: validate_new_form,
         validate_update: validate_new_form_update,
         ..EVENT.strategy
     },
-    cells: |event, now_us| {
-        let mut event = event.clone();
-        to_core(&mut event);
-        cells(&event, now_us)
-    },
+    cells: |event, now_us| cells(&core_form(event), now_us),
     selectable: &[
         ("regarding.kind", |event| NewEvent::of(event).regarding().kind().to_owned()),
         ("regarding.namespace", |event| NewEvent::of(event).regarding().namespace().to_owned()),
@@ -76,6 +77,7 @@ pub static EVENTS_K8S_IO_EVENT: Kind = Kind {
         ("reportingController", |event| NewEvent::of(event).reporting_controller().to_owned()),
         ("type", |event| NewEvent::of(event).type_().to_owned()),
     ],
+    name_rule: names::dns1123_subdomain,
     stored_as: Some(Conversion { storage: &EVENT, to_storage: to_core, from_storage: from_core }),
     ..EVENT
 };
@@ -92,6 +94,9 @@ const RENAMED: &[Renamed<Event, NewEvent>] = &[
     (Event::LAST_TIMESTAMP.untyped(), NewEvent::DEPRECATED_LAST_TIMESTAMP.untyped()),
     (Event::COUNT.untyped(), NewEvent::DEPRECATED_COUNT.untyped()),
 ];
+
+/// The one field that findings name as the events.k8s.io form does.
+const NEW_CONTROLLER: &str = NewEvent::REPORTING_CONTROLLER.name();
 
 /// How long one part of an event may be, in bytes.
 const PART_BYTES_MAX: usize = 128;
@@ -122,6 +127,12 @@ fn to_core(event: &mut Value) {
     rename(event, "v1", RENAMED.iter().map(|(core, new)| (*new, *core)));
 }
 
+fn core_form(event: &Value) -> Value {
+    let mut event = event.clone();
+    to_core(&mut event);
+    event
+}
+
 /// From the core form to the events.k8s.io form.
 fn from_core(event: &mut Value) {
     rename(event, "events.k8s.io/v1", RENAMED.iter().copied());
@@ -144,10 +155,11 @@ fn rename<Source: View, Target: View>(
 }
 
 fn validate(event: &Value) -> Causes {
-    findings_of(event, validate_core_form)
+    findings_of(event, |event, findings| validate_fields(event, Event::REPORTING_COMPONENT.name(), findings))
 }
 
-fn validate_core_form(event: Cursor<'_, Event>, findings: &mut Findings) {
+/// `controller` is what the form of the request calls the reporting component.
+fn validate_fields(event: Cursor<'_, Event>, controller: &str, findings: &mut Findings) {
     let (namespace, is_legacy) = (event.metadata().namespace(), !event.event_time().is_present());
     let involved = event.field(Event::INVOLVED_OBJECT);
     let regarding = involved.field(ObjectReference::NAMESPACE);
@@ -163,7 +175,7 @@ fn validate_core_form(event: Cursor<'_, Event>, findings: &mut Findings) {
     if is_legacy {
         return;
     }
-    let controller = event.field(Event::REPORTING_COMPONENT);
+    let controller = event.field(Event::REPORTING_COMPONENT).shown_at(Path::root(controller));
     controller.require("", findings);
     controller.name(names::qualified_name, findings);
     for part in [Event::REPORTING_INSTANCE, Event::ACTION, Event::REASON].map(|part| event.field(part)) {
@@ -179,32 +191,45 @@ fn max_bytes(part: Cursor<'_, String>, max: usize, findings: &mut Findings) {
     }
 }
 
-/// The newer form is judged as what it is stored as, and more strictly.
+/// A new event of the newer form has none of the fields that the form has replaced.
 fn validate_new_form(event: &Value) -> Causes {
-    let mut core = event.clone();
-    to_core(&mut core);
-    findings_of::<Event>(&core, |event, findings| {
-        validate_core_form(event, findings);
-        if let Some(series) = event.find(Event::SERIES) {
-            if series.count().unwrap_or(0) < 2 {
-                findings.invalid(series.at.child(EventSeries::COUNT), "", "should be at least 2");
-            }
-            series.field(EventSeries::LAST_OBSERVED_TIME).require("", findings);
-        }
+    findings_of::<Event>(&core_form(event), |event, findings| {
+        validate_series(event, findings);
         event.field(Event::EVENT_TIME).require("", findings);
         let kind = event.type_();
         if !["Normal", "Warning"].contains(&kind) {
             findings.invalid(event.at.child(Event::TYPE), "", &format!("has invalid value: {kind}"));
         }
+        for (name, is_set) in [
+            (Event::FIRST_TIMESTAMP.name(), event.first_timestamp().is_present()),
+            (Event::LAST_TIMESTAMP.name(), event.last_timestamp().is_present()),
+            (Event::COUNT.name(), event.count().unwrap_or(0) != 0),
+            (Event::SOURCE.name(), !event.source().component().is_empty() || !event.source().host().is_empty()),
+        ] {
+            if is_set {
+                findings.invalid(Path::root(name), "", "needs to be unset");
+            }
+        }
     })
+}
+
+fn validate_series(event: Cursor<'_, Event>, findings: &mut Findings) {
+    if let Some(series) = event.find(Event::SERIES) {
+        if series.count().unwrap_or(0) < 2 {
+            findings.invalid(series.at.child(EventSeries::COUNT), "", "should be at least 2");
+        }
+        series.field(EventSeries::LAST_OBSERVED_TIME).require("", findings);
+    }
 }
 
 /// Of an event, only its series goes on.
 fn validate_new_form_update(new: &Value, old: &Value) -> Causes {
-    let mut forms = [new.clone(), old.clone()];
-    forms.iter_mut().for_each(to_core);
+    let forms = [new, old].map(core_form);
     findings_of::<Event>(&forms[0], |new, findings| {
         let old = Event::of(&forms[1]);
+        if new.series() != old.series() {
+            validate_series(new, findings);
+        }
         for field in [
             Event::INVOLVED_OBJECT.untyped(),
             Event::REASON.untyped(),
@@ -220,8 +245,7 @@ fn validate_new_form_update(new: &Value, old: &Value) -> Causes {
         ] {
             new.immutable(field, old, findings);
         }
-        // The one finding that has the newer form's name.
-        let (component, at) = (Event::REPORTING_COMPONENT, new.at.child(NewEvent::REPORTING_CONTROLLER));
+        let (component, at) = (Event::REPORTING_COMPONENT, Path::root(NEW_CONTROLLER));
         findings.immutable(at, new.json_at(component), old.json_at(component));
         new.immutable(Event::REPORTING_INSTANCE, old, findings);
     })

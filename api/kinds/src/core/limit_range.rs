@@ -9,7 +9,7 @@ use api_types::{Amount, Field, MapOf, View};
 use crate::defaults::Defaults;
 use crate::defaults::{canonicalize_list, default_amounts};
 use crate::findings::Findings;
-use crate::pod::resource_name;
+use crate::pod::{container_resource, may_overcommit, resource_name};
 use crate::quantity::Quantity;
 use crate::storage::STORAGE;
 use crate::validation::{Cursor, findings_of};
@@ -64,17 +64,15 @@ fn validate(object: &Value) -> Causes {
         let mut seen = BTreeSet::new();
         for limit in limits.items() {
             let (kind, at) = (limit.read().type_(), limit.at.child(LimitRangeItem::TYPE));
-            findings.names(at, kind, names::qualified_name(kind));
-            if !kind.contains('/') && !["Pod", "Container", "PersistentVolumeClaim"].contains(&kind) {
-                findings.invalid(at, kind, "must be a standard limit type or fully qualified");
-            }
+            findings.names(at, kind, type_name(kind));
             if !seen.insert(kind) {
                 findings.duplicate(at, kind);
             }
-            for list in LISTS {
-                limit.field(list).entries().for_each(|(name, amount)| resource_name(name, amount.at, findings));
+            let check_name = if matches!(kind, "Pod" | "Container") { container_resource } else { resource_name };
+            for list in LISTS.into_iter().filter(|list| is_allowed(&limit, *list)) {
+                limit.field(list).entries().for_each(|(name, amount)| check_name(name, amount.at, findings));
             }
-            for list in [DEFAULT, REQUEST].into_iter().filter(|list| kind == "Pod" && !limit.get(*list).is_empty()) {
+            for list in LISTS.into_iter().filter(|list| !is_allowed(&limit, *list) && !limit.get(*list).is_empty()) {
                 findings.forbidden(limit.at.child(list), "may not be specified when `type` is 'Pod'");
             }
             if kind == "PersistentVolumeClaim" && ![MIN, MAX].iter().any(|list| limit.get(*list).contains_key(STORAGE))
@@ -87,11 +85,24 @@ fn validate(object: &Value) -> Causes {
     })
 }
 
+fn type_name(name: &str) -> Vec<String> {
+    let mut messages = names::qualified_name(name);
+    if messages.is_empty() && !name.contains('/') && !["Pod", "Container", "PersistentVolumeClaim"].contains(&name) {
+        messages.push("must be a standard limit type or fully qualified".to_owned());
+    }
+    messages
+}
+
+/// A pod as a whole has no defaults.
+fn is_allowed(limit: &LimitRangeItem, list: Amounts) -> bool {
+    limit.type_() != "Pod" || ![DEFAULT.name(), REQUEST.name()].contains(&list.name())
+}
+
 /// No amount may contradict another.
 fn order(limit: Cursor<'_, LimitRangeItem>, findings: &mut Findings) {
     let known: BTreeSet<&str> = LISTS.iter().flat_map(|list| limit.get(*list).keys()).collect();
     for name in known {
-        let amount = |list: Amounts| limit.get(list).at(name);
+        let amount = |list: Amounts| if is_allowed(&limit, list) { limit.get(list).at(name) } else { Amount::absent() };
         // The smaller and the larger amount, then the path and the value of the finding. Of a default, Kubernetes shows the bound
         // that it breaks.
         for (small, large, at, shown, message) in [
@@ -111,7 +122,26 @@ fn order(limit: Cursor<'_, LimitRangeItem>, findings: &mut Findings) {
         if let Some(ratio) = amount(RATIO).quantity().filter(|ratio| *ratio < Quantity::from_value(1)) {
             limit.field(RATIO).key(name).invalid(&format!("ratio {ratio} is less than 1"), findings);
         }
+        if let [Some(ratio), Some(min), Some(max)] = [RATIO, MIN, MAX].map(|list| amount(list).quantity()) {
+            let widest = approximate(max) / approximate(min);
+            if approximate(ratio) > widest {
+                let message = format!("ratio {ratio} is greater than max/min = {widest:.6}");
+                limit.field(RATIO).key(name).invalid(&message, findings);
+            }
+        }
+        if let [Some(default), Some(request)] = [DEFAULT, REQUEST].map(|list| amount(list).quantity())
+            && default != request
+            && !may_overcommit(name)
+        {
+            let message = format!("default value {default} must equal to defaultRequest value {request} in {name}");
+            limit.field(REQUEST).key(name).invalid(&message, findings);
+        }
     }
+}
+
+/// To a thousandth, unless the amount is too large for that.
+fn approximate(amount: Quantity) -> f64 {
+    if amount.value() < i64::MAX / 1000 { amount.milli() as f64 / 1000.0 } else { amount.value() as f64 }
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@ use api_types::core::{Namespace, NamespacePhase, NamespaceSpec, NamespaceStatus}
 use api_types::{View, typed};
 
 use crate::defaults::Defaults;
+use crate::findings::Findings;
 use crate::kind::{Subresource, age, column, keep_all_but_status, keep_status, status};
 use crate::meta::{NO_STANDARD_FINALIZER, is_standard_finalizer};
 use crate::path::Path;
-use crate::validation::findings_of;
+use crate::validation::{Cursor, findings_at, findings_of};
 use crate::{Causes, Kind, Scope, Strategy, names};
 
 /// The namespaces of every cluster, created at its start and again when they are deleted.
@@ -75,16 +76,24 @@ fn name_label(namespace: &mut Namespace) {
 }
 
 fn validate(object: &Value) -> Causes {
-    findings_of::<Namespace>(object, |namespace, findings| {
-        let spec = namespace.field(Namespace::SPEC);
+    findings_at(object, Namespace::SPEC, |spec, findings| {
         let finalizers = spec.field(NamespaceSpec::FINALIZERS);
-        for finalizer in finalizers.iter() {
-            findings.names(finalizers.at, finalizer, names::qualified_name(finalizer));
-            if !is_standard_finalizer(finalizer) {
-                findings.invalid(finalizers.at, finalizer, NO_STANDARD_FINALIZER);
-            }
-        }
+        finalizers.items().for_each(|one| finalizer(one.shown_at(finalizers.at), findings));
     })
+}
+
+/// Findings about an update through `/finalize`.
+pub fn validate_finalize(new: &Value, _old: &Value) -> Causes {
+    findings_at(new, Namespace::SPEC, |spec, findings| {
+        spec.field(NamespaceSpec::FINALIZERS).items().for_each(|one| finalizer(one, findings));
+    })
+}
+
+fn finalizer(name: Cursor<'_, String>, findings: &mut Findings) {
+    name.name(names::qualified_name, findings);
+    if !is_standard_finalizer(name.text()) {
+        name.invalid(NO_STANDARD_FINALIZER, findings);
+    }
 }
 
 fn validate_status(new: &Value, _old: &Value) -> Causes {

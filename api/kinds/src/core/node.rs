@@ -1,16 +1,21 @@
 //! Node.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::core::{Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, Taint};
+use api_types::meta::ObjectMeta;
 use api_types::{Amount, ConditionStatus, Field, ListOf, MapOf, View};
+use ipnet::IpNet;
 
 use crate::defaults::canonicalize_list;
-use crate::findings::{Findings, NEGATIVE};
+use crate::features::Gate;
+use crate::findings::{Findings, quoted};
 use crate::kind::{Subresource, age, column, keep_all_but_status, keep_status, status, wide};
 use crate::path::Path;
-use crate::pod::TAINT_EFFECTS;
+use crate::pod::{TAINT_EFFECTS, check_quantity};
+use crate::strategy::{GatedField, drop_gated, drop_unused};
 use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Scope, Strategy, names};
@@ -37,7 +42,14 @@ pub static NODE: Kind = Kind {
         // The status of a new node counts: kubelets register with it.
         prepare_update: keep_status,
         prepare_status: keep_all_but_status,
+        drop_disabled: |new, old, gates| {
+            // Dynamic configuration of kubelets was removed.
+            drop_unused(new, old, &[Node::SPEC.name(), NodeSpec::CONFIG_SOURCE.name()]);
+            drop_unused(new, old, &[Node::STATUS.name(), NodeStatus::CONFIG.name()]);
+            drop_gated(new, old, gates, GATED);
+        },
         validate,
+        validate_create,
         validate_update,
         validate_status: |new, old| {
             let mut causes = validate(new);
@@ -62,6 +74,16 @@ pub static NODE: Kind = Kind {
     selectable: &[("spec.unschedulable", |node| (Node::of(node).spec().unschedulable() == Some(true)).to_string())],
     ..Kind::BASE
 };
+
+const GATED: &[GatedField] = &[(
+    Gate::InPlacePodVerticalScalingSchedulerPreemption,
+    &[Node::SPEC.name(), NodeSpec::POD_PREEMPTION_POLICY.name()],
+)];
+/// Taints in JSON, from before there was a field for them.
+const TAINTS_ANNOTATION: &str = "scheduler.alpha.kubernetes.io/taints";
+/// Pods that the node would rather not get, in JSON.
+const AVOID_ANNOTATION: &str = "scheduler.alpha.kubernetes.io/preferAvoidPods";
+const FEATURE_NAME_BYTES_MAX: usize = 253;
 
 const RESOURCES: [Field<NodeStatus, MapOf<Amount>>; 2] = [NodeStatus::CAPACITY, NodeStatus::ALLOCATABLE];
 
@@ -106,19 +128,74 @@ fn validate(node: &Value) -> Causes {
         // Kubernetes, too, says `metadata.taints` here.
         taints(spec.field(NodeSpec::TAINTS).shown_at(Path::root("metadata.taints")), findings);
         for list in RESOURCES.map(|list| status.field(list)) {
-            for (name, amount) in list.iter() {
-                if amount.quantity().is_some_and(|amount| amount.sign().is_lt()) {
-                    findings.invalid(list.at.field(name), amount.json(), NEGATIVE);
-                }
+            for (name, amount) in list.entries() {
+                check_quantity(name, amount.shown_at(list.at.field(name)), findings);
             }
         }
+        annotations(node.field(Node::METADATA).field(ObjectMeta::ANNOTATIONS), findings);
+        declared_features(status.field(NodeStatus::DECLARED_FEATURES), findings);
         let networks = spec.field(NodeSpec::POD_CIDRS);
         networks.items().for_each(|network| network.name(names::legacy_cidr, findings));
         let families = |v6: bool| networks.iter().filter(|network| network.contains(':') == v6).count();
-        if families(true) > 1 || families(false) > 1 {
+        let unreadable =
+            networks.iter().find(|network| network.parse::<IpNet>().is_err()).filter(|_| networks.len() > 1);
+        if let Some(network) = unreadable {
+            let message =
+                format!("invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR address: {network}");
+            findings.internal(networks.at, &message);
+        }
+        if families(true) > 1 || families(false) > 1 || unreadable.is_some() {
             networks.invalid("may specify no more than one CIDR for each IP family", findings);
         }
     })
+}
+
+/// Kubernetes checks the swap of a node when the node is created, and not in its status.
+fn validate_create(node: &Value) -> Causes {
+    findings_of::<Node>(node, |node, findings| {
+        if let Some(capacity) = node.status().node_info().swap().capacity().filter(|capacity| *capacity <= 0) {
+            findings.invalid(Path::root("metadata.nodeSwapStatus.capacity"), capacity, "must be greater than zero");
+        }
+    })
+}
+
+fn annotations(all: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
+    for (key, is_list) in [(TAINTS_ANNOTATION, true), (AVOID_ANNOTATION, false)] {
+        match api_json::from_str::<Value>(all.at(key)) {
+            _ if all.at(key).is_empty() => {}
+            Ok(list @ (Value::Array(_) | Value::Null)) if is_list => {
+                taints(Cursor::new(&list, all.at.field(key)), findings)
+            }
+            Ok(Value::Object(_) | Value::Null) if !is_list => {}
+            _ if is_list => findings.invalid(all.at, key, "must be a JSON list of taints"),
+            _ => findings.invalid(all.at.field("AvoidPods"), key, "must be a JSON object"),
+        }
+    }
+}
+
+fn declared_features(features: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
+    features.items().for_each(|feature| feature.name(feature_name, findings));
+    for (before, feature) in features.iter().zip(features.items().skip(1)) {
+        match before.cmp(feature.text()) {
+            Ordering::Less => {}
+            Ordering::Equal => findings.duplicate(feature.at, before),
+            Ordering::Greater => feature.invalid("list must be sorted alphabetically", findings),
+        }
+    }
+}
+
+fn feature_name(name: &str) -> Vec<String> {
+    let is_word = |word: &str| {
+        word.starts_with(|c: char| c.is_ascii_alphabetic()) && word.bytes().all(|b| b.is_ascii_alphanumeric())
+    };
+    let fault = if name.len() > FEATURE_NAME_BYTES_MAX {
+        "must be no more than 253 characters"
+    } else if name.starts_with(|c: char| c.is_ascii_uppercase()) && name.split('/').all(is_word) {
+        return Vec::new();
+    } else {
+        "must start with an UpperCamelCase segment, with subsequent segments separated by '/' (e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric characters and slashes"
+    };
+    vec![format!("invalid feature name {}: {fault}", quoted(name))]
 }
 
 fn taints(taints: Cursor<'_, ListOf<Taint>>, findings: &mut Findings) {
@@ -149,6 +226,9 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
         if !old.pod_cidrs().is_empty() && spec.pod_cidrs() != old.pod_cidrs() {
             let message = "node updates may not change podCIDR except from \"\" to valid";
             findings.forbidden(spec.at.child(NodeSpec::POD_CIDRS), message);
+        }
+        if spec.external_id() != old.external_id() {
+            findings.forbidden(spec.at.child(NodeSpec::EXTERNAL_ID), "may not be updated");
         }
         let (id, before) = (spec.provider_id(), old.provider_id());
         if !before.is_empty() && id != before {

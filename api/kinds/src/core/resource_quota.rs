@@ -108,26 +108,38 @@ fn narrows(scope: ResourceQuotaScope, resource: &str) -> bool {
 fn validate(spec: Cursor<'_, ResourceQuotaSpec>, findings: &mut Findings) {
     amounts(spec.field(ResourceQuotaSpec::HARD), findings);
     let scopes = spec.field(ResourceQuotaSpec::SCOPES);
-    for _ in scopes.iter().filter(Option::is_none) {
+    if scopes.iter().any(|scope| scope.is_none()) {
         scopes.invalid("unsupported scope", findings);
     }
-    for scope in scopes.iter().flatten() {
-        for _ in spec.hard().keys().filter(|name| is_quota_resource(name) && !narrows(scope, name)) {
-            scopes.invalid("unsupported scope applied to resource", findings);
-        }
-    }
-    for pair in [
-        [ResourceQuotaScope::BestEffort, ResourceQuotaScope::NotBestEffort],
-        [ResourceQuotaScope::Terminating, ResourceQuotaScope::NotTerminating],
-    ] {
-        if pair.iter().all(|scope| scopes.iter().any(|given| given == Some(*scope))) {
-            scopes.invalid("conflicting scopes", findings);
-        }
-    }
+    scope_set(&scopes.iter().flatten().collect::<Vec<_>>(), spec.hard(), scopes.cast(), findings);
     let selector = spec.field(ResourceQuotaSpec::SCOPE_SELECTOR);
     let requirements = selector.field(ScopeSelector::MATCH_EXPRESSIONS);
     for requirement in requirements.items() {
         scope_requirement(requirement.shown_at(requirements.at), findings);
+    }
+    let selected: Vec<_> = requirements.iter().filter_map(ScopedResourceSelectorRequirement::scope_name).collect();
+    scope_set(&selected, spec.hard(), selector.shown_at(requirements.at).cast(), findings);
+}
+
+/// Scopes must fit the resources and each other.
+fn scope_set(scopes: &[ResourceQuotaScope], hard: &MapOf<Amount>, shown: Cursor<'_, Value>, findings: &mut Findings) {
+    use ResourceQuotaScope::*;
+
+    let is_unfit =
+        |scope: &ResourceQuotaScope| hard.keys().any(|name| is_quota_resource(name) && !narrows(*scope, name));
+    let mut distinct = Vec::new();
+    for scope in scopes {
+        if !distinct.contains(scope) {
+            distinct.push(*scope);
+        }
+    }
+    if distinct.iter().any(is_unfit) {
+        shown.invalid("unsupported scope applied to resource", findings);
+    }
+    for pair in [[BestEffort, NotBestEffort], [Terminating, NotTerminating]] {
+        if pair.iter().all(|scope| distinct.contains(scope)) {
+            shown.invalid("conflicting scopes", findings);
+        }
     }
 }
 
@@ -138,6 +150,14 @@ fn scope_requirement(requirement: Cursor<'_, ScopedResourceSelectorRequirement>,
     }
     let operator = requirement.field(ScopedResourceSelectorRequirement::OPERATOR);
     let values = requirement.field(ScopedResourceSelectorRequirement::VALUES);
+    let has_values = matches!(
+        scope.read(),
+        None | Some(ResourceQuotaScope::PriorityClass | ResourceQuotaScope::VolumeAttributesClass)
+    );
+    if !has_values && operator.read() != Some(ScopeSelectorOperator::Exists) {
+        let message = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
+        findings.invalid(operator.at, operator.text(), message);
+    }
     match operator.read() {
         Some(ScopeSelectorOperator::In | ScopeSelectorOperator::NotIn) => {
             values
@@ -155,11 +175,8 @@ fn scope_requirement(requirement: Cursor<'_, ScopedResourceSelectorRequirement>,
 
 /// The scopes stay, in any order.
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    fn sorted(quota: &Value) -> Vec<&str> {
-        let mut scopes: Vec<&str> =
-            ListOf::<String>::of(ResourceQuota::of(quota).spec().scopes().json()).iter().collect();
-        scopes.sort_unstable();
-        scopes
+    fn sorted(quota: &Value) -> BTreeSet<&str> {
+        ListOf::<String>::of(ResourceQuota::of(quota).spec().scopes().json()).iter().collect()
     }
     findings_of::<ResourceQuota>(new, |quota, findings| {
         if sorted(new) != sorted(old) {

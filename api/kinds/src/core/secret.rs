@@ -5,8 +5,10 @@ use api_types::core::Secret;
 use api_types::meta::ObjectMeta;
 use api_types::{MapOf, View};
 
+use crate::certificates::{key_pair, x509};
 use crate::defaults::Defaults;
-use crate::validation::findings_of;
+use crate::findings::Findings;
+use crate::validation::{Cursor, findings_of};
 use crate::{Causes, Kind, Strategy};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -28,6 +30,7 @@ pub static SECRET: Kind = Kind {
         },
         validate,
         validate_update,
+        warnings: |secret, _| warnings(Secret::of(secret)),
         ..Strategy::PLAIN
     },
     columns: &[column("Type"), column("Data"), column("Age")],
@@ -44,9 +47,10 @@ pub static SECRET: Kind = Kind {
 const REQUIRED: &[(&str, &[&str])] = &[
     ("kubernetes.io/dockercfg", &[".dockercfg"]),
     ("kubernetes.io/dockerconfigjson", &[".dockerconfigjson"]),
-    ("kubernetes.io/ssh-auth", &["ssh-privatekey"]),
-    ("kubernetes.io/tls", &["tls.crt", "tls.key"]),
+    (TLS, &TLS_KEYS),
 ];
+const TLS: &str = "kubernetes.io/tls";
+const TLS_KEYS: [&str; 2] = ["tls.crt", "tls.key"];
 
 /// `stringData` is write-only: it goes into `data`.
 fn fold(secret: &mut Secret) {
@@ -64,9 +68,16 @@ fn validate(object: &Value) -> Causes {
             findings.too_long(data.at, DATA_BYTES_MAX);
         }
         for (_, keys) in REQUIRED.iter().filter(|(name, _)| *name == kind) {
-            for key in keys.iter().filter(|key| !data.contains_key(key)) {
-                findings.required(data.at.key(key), "");
+            for key in *keys {
+                if !data.contains_key(key) {
+                    findings.required(data.at.key(key), "");
+                } else if kind != TLS {
+                    json_object(data.key(key), findings);
+                }
             }
+        }
+        if kind == "kubernetes.io/ssh-auth" {
+            data.key("ssh-privatekey").require("", findings);
         }
         let credentials = ["username", "password"];
         if kind == "kubernetes.io/basic-auth" && !credentials.iter().any(|key| data.contains_key(key)) {
@@ -78,6 +89,24 @@ fn validate(object: &Value) -> Causes {
             secret.field(Secret::METADATA).field(ObjectMeta::ANNOTATIONS).key(ACCOUNT).require("", findings);
         }
     })
+}
+
+/// The finding shows nothing of the content, not even the character that is wrong.
+fn json_object(entry: Cursor<'_, String>, findings: &mut Findings) {
+    let message = match api_json::from_slice::<Value>(&x509::bytes(entry.value)) {
+        Ok(Value::Object(_) | Value::Null) => return,
+        _ if entry.is_blank() => "unexpected end of JSON input",
+        _ => "must be a JSON object",
+    };
+    findings.invalid(entry.at, "<secret contents redacted>", message);
+}
+
+fn warnings(secret: &Secret) -> Vec<String> {
+    if secret.type_() != TLS {
+        return Vec::new();
+    }
+    let [certificate, key] = TLS_KEYS.map(|key| STANDARD.decode(secret.data().at(key)).unwrap_or_default());
+    key_pair::fault(&certificate, &key).into_iter().collect()
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {

@@ -1,9 +1,11 @@
 //! ServiceAccount.
 
+use api_json::Value;
 use api_types::View;
-use api_types::core::ServiceAccount;
+use api_types::core::{ObjectReference, ServiceAccount};
 
 use crate::Subresource;
+use crate::defaults::Defaults;
 use crate::validation::Cursor;
 use crate::warnings::Warnings;
 use crate::{Kind, Strategy};
@@ -24,6 +26,8 @@ pub static SERVICE_ACCOUNT: Kind = Kind {
         verbs: &["create"],
     }],
     strategy: Strategy {
+        prepare_create: keep_names_of_secrets,
+        prepare_update: |new, _| keep_names_of_secrets(new),
         warnings: |account, old| {
             let mut warnings = Warnings::default();
             if old.is_none_or(|old| !ServiceAccount::of(old).metadata().annotations().contains_key(MOUNTABLE)) {
@@ -40,3 +44,11 @@ pub static SERVICE_ACCOUNT: Kind = Kind {
     returns_deleted: true,
     ..Kind::BASE
 };
+
+/// An account's Secrets are in its own namespace, so a reference is a name and nothing else.
+fn keep_names_of_secrets(account: &mut Value) {
+    for secret in ServiceAccount::of_mut(account).each_mut(ServiceAccount::SECRETS) {
+        let sent = std::mem::take(secret);
+        secret.copy_from(&sent, ObjectReference::NAME);
+    }
+}

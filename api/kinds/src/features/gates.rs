@@ -42,6 +42,13 @@ const EFFECTIVE: &[Gate] = &[
     Gate::CBORServingAndStorage,
     Gate::MutatingAdmissionPolicy,
     Gate::PodTopologyLabelsAdmission,
+    // Fields of nodes and devices.
+    Gate::DRADerivedAttributes,
+    Gate::DRADeviceCompatibilityGroups,
+    Gate::DRAListTypeAttributes,
+    Gate::DRAOptionalNodeOperations,
+    Gate::DRAPartitionableDevicesType,
+    Gate::InPlacePodVerticalScalingSchedulerPreemption,
     // Fields.
 ];
 

@@ -76,7 +76,7 @@ fn validate(schema: &Value) -> Causes {
             precedence.invalid("only the schema named 'exempt' may have matchingPrecedence 1", findings);
         }
         if let Some(method) = spec.find(Spec::DISTINGUISHER_METHOD) {
-            method.field(FlowDistinguisherMethod::TYPE).required_one_of(&["ByNamespace", "ByUser"], findings);
+            method.field(FlowDistinguisherMethod::TYPE).supported(&["ByNamespace", "ByUser"], findings);
         }
         let reference = spec.field(Spec::PRIORITY_LEVEL_CONFIGURATION);
         let level = reference.field(LevelReference::NAME);
@@ -103,7 +103,9 @@ fn validate_rule(rule: Cursor<'_, Rule>, findings: &mut Findings) {
         let urls = rule.field(NonResourcePolicyRule::NON_RESOURCE_URLS);
         urls.require("nonResourceURLs must contain at least one value", findings);
         urls.lone_wildcard("non-resource URLs", findings);
-        urls.items().for_each(|url| url.name(url_path, findings));
+        if !urls.contains("*") {
+            urls.items().for_each(|url| url.name(url_path, findings));
+        }
     }
 }
 
@@ -119,7 +121,7 @@ fn validate_subject(subject: Cursor<'_, Subject>, findings: &mut Findings) {
             field.cast::<UserSubject>().field(UserSubject::NAME).require("", findings);
         }
     }
-    if let Some(account) = subject.find(Subject::SERVICE_ACCOUNT) {
+    if let Some(account) = subject.find(Subject::SERVICE_ACCOUNT).filter(|_| subject.kind() == "ServiceAccount") {
         if account.name() != "*" {
             account.field(ServiceAccountSubject::NAME).optional_name(names::dns1123_subdomain, findings);
         }
@@ -149,7 +151,10 @@ fn validate_resource_rule(rule: Cursor<'_, ResourcePolicyRule>, findings: &mut F
         namespaces.require("resource rules that are not cluster scoped must supply at least one namespace", findings);
     }
     namespaces.lone_wildcard("namespaces", findings);
-    for namespace in namespaces.items().filter(|namespace| namespace.text() != "*") {
+    if namespaces.contains("*") {
+        return;
+    }
+    for namespace in namespaces.items() {
         for message in names::dns1123_label(namespace.text()) {
             namespace
                 .invalid(&format!("each member of this list must be '*' or a DNS-1123 label; {message}"), findings);
@@ -159,7 +164,6 @@ fn validate_resource_rule(rule: Cursor<'_, ResourcePolicyRule>, findings: &mut F
 
 fn url_path(path: &str) -> Vec<String> {
     let fault = match path {
-        "*" => return Vec::new(),
         "" => "must not be empty",
         _ if !path.starts_with('/') => "must start with slash",
         _ if path.contains(' ') => "must not contain white-space",

@@ -87,6 +87,9 @@ fn validate(level: &Value) -> Causes {
             }
             _ => kind.required_one_of(&["Exempt", "Limited"], findings),
         }
+        if name == "exempt" && (kind.text() != "Exempt" || limited.is_set()) {
+            spec.invalid("spec of 'exempt' except the 'spec.exempt' field must equal the fixed value", findings);
+        }
         if name == "catch-all" && !same(spec.value, &catch_all_spec()) {
             spec.invalid("spec of 'catch-all' must equal the fixed value", findings);
         }
@@ -121,6 +124,9 @@ fn validate_queuing(queuing: Cursor<'_, Queuing>, findings: &mut Findings) {
     }
     queues.within(..=QUEUES_MAX, &format!("must not be greater than {QUEUES_MAX}"), findings);
     let (deck_size, hand_size) = (queues.integer(), hand.integer());
+    if hand_size <= 0 {
+        return;
+    }
     if hand_size > deck_size {
         hand.invalid(&format!("should not be greater than queues ({deck_size})"), findings);
     } else if (deck_size as f64).log2() * hand_size as f64 > HASH_BITS {

@@ -7,7 +7,7 @@ use api_types::core::Protocol;
 use api_types::discovery::{AddressType, Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone};
 use api_types::{Field, ListOf, View};
 
-use crate::core::endpoints::{endpoint_ip, protocols, shorten};
+use crate::core::endpoints::{endpoint_ip, shorten};
 use crate::defaults::Defaults;
 use crate::equality::same;
 use crate::findings::Findings;
@@ -15,7 +15,7 @@ use crate::kind::{age, column, set_generation};
 use crate::names::NameRule;
 use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
-use crate::{Causes, Cell, Kind, Strategy, meta, names};
+use crate::{Causes, Cell, Kind, Strategy, names};
 
 /// EndpointSlice.
 pub static ENDPOINT_SLICE: Kind = Kind {
@@ -32,15 +32,12 @@ pub static ENDPOINT_SLICE: Kind = Kind {
             }
             for port in slice.each_mut(EndpointSlice::PORTS) {
                 port.set_default(EndpointPort::NAME, "");
-                port.default_text(EndpointPort::PROTOCOL, Protocol::Tcp);
+                port.set_default(EndpointPort::PROTOCOL, Protocol::Tcp);
             }
         },
         prepare_create: |object| {
             set_generation(object, 1);
-            // The first version's topology; `zone` and `nodeName` came in its place.
-            for endpoint in EndpointSlice::of_mut(object).each_mut(EndpointSlice::ENDPOINTS) {
-                endpoint.remove(Endpoint::DEPRECATED_TOPOLOGY);
-            }
+            drop_topology(object);
         },
         prepare_update: |new, old| {
             let (slice, old) = (EndpointSlice::of(new), EndpointSlice::of(old));
@@ -52,6 +49,7 @@ pub static ENDPOINT_SLICE: Kind = Kind {
             let changed = parts.into_iter().any(|name| !same(slice.get(name), old.get(name)))
                 || !same(slice.metadata().labels().json(), old.metadata().labels().json());
             set_generation(new, old.metadata().generation().unwrap_or(0) + i64::from(changed));
+            drop_topology(new);
         },
         validate,
         validate_update: |new, old| {
@@ -66,6 +64,13 @@ pub static ENDPOINT_SLICE: Kind = Kind {
     cells,
     ..Kind::BASE
 };
+
+/// The first version's topology; `zone` and `nodeName` came in its place.
+fn drop_topology(slice: &mut Value) {
+    for endpoint in EndpointSlice::of_mut(slice).each_mut(EndpointSlice::ENDPOINTS) {
+        endpoint.remove(Endpoint::DEPRECATED_TOPOLOGY);
+    }
+}
 
 /// Who writes addresses as they should be.
 const OWN_WRITERS: &[&str] = &["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
@@ -115,7 +120,10 @@ fn ports(ports: Cursor<'_, ListOf<EndpointPort>>, findings: &mut Findings) {
         if !seen.insert(port.read().name()) {
             findings.duplicate(name.at, name.text());
         }
-        protocols(port.field(EndpointPort::PROTOCOL), port.field(EndpointPort::APP_PROTOCOL), findings);
+        port.field(EndpointPort::PROTOCOL).known(findings);
+        if let Some(application) = port.find(EndpointPort::APP_PROTOCOL) {
+            application.name(names::qualified_name, findings);
+        }
     }
 }
 
@@ -125,10 +133,13 @@ fn validate_endpoint(endpoint: Cursor<'_, Endpoint>, kind: Option<AddressType>, 
     addresses.max_items(ADDRESSES_MAX, findings);
     for item in addresses.items() {
         let (Some(kind), address) = (kind, item.text()) else { break };
+        if kind == AddressType::Fqdn && !item.require("", findings) {
+            continue;
+        }
         let messages = match kind {
             AddressType::IPv4 => names::legacy_ip_address(address),
             AddressType::IPv6 => names::ip_address(address),
-            AddressType::Fqdn => names::dns1123_subdomain(address.strip_suffix('.').unwrap_or(address)),
+            AddressType::Fqdn => names::fully_qualified_domain(address),
         };
         if messages.is_empty() && kind != AddressType::Fqdn {
             if address.contains(':') != (kind == AddressType::IPv6) {
@@ -144,7 +155,6 @@ fn validate_endpoint(endpoint: Cursor<'_, Endpoint>, kind: Option<AddressType>, 
     if let Some(host) = endpoint.find(Endpoint::HOSTNAME) {
         host.name(names::dns1123_label, findings);
     }
-    meta::validate_labels(endpoint.field(Endpoint::DEPRECATED_TOPOLOGY), findings);
     let all = endpoint.field(Endpoint::HINTS);
     hints(all.field(EndpointHints::FOR_ZONES), ForZone::NAME, names::label_value, findings);
     hints(all.field(EndpointHints::FOR_NODES), ForNode::NAME, names::dns1123_subdomain, findings);

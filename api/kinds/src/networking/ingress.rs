@@ -2,8 +2,9 @@
 
 use api_json::Value;
 use api_types::networking::{
-    HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressRule, IngressServiceBackend, IngressSpec,
-    IngressStatus, IngressTLS, PathType, ServiceBackendPort,
+    HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressLoadBalancerIngress as Point,
+    IngressLoadBalancerStatus, IngressRule, IngressServiceBackend, IngressSpec, IngressStatus, IngressTLS, PathType,
+    ServiceBackendPort,
 };
 use api_types::{View, typed};
 
@@ -11,7 +12,7 @@ use super::typed_reference;
 use crate::findings::Findings;
 use crate::kind::{age, column, set_generation, status};
 use crate::path::Path;
-use crate::validation::{Cursor, findings_at};
+use crate::validation::{Cursor, findings_at, findings_of};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Strategy, names};
 
@@ -30,6 +31,8 @@ pub static INGRESS: Kind = Kind {
             Ingress::of_mut(object).set_status(typed!(IngressStatus { load_balancer: {} }));
         },
         validate,
+        validate_create,
+        validate_status,
         warnings: |ingress, old| {
             let mut warnings = Warnings::default();
             let ingress = Ingress::of(ingress);
@@ -67,13 +70,38 @@ fn validate(object: &Value) -> Causes {
     })
 }
 
+/// An existing Ingress may change one of its two classes before the other.
+fn validate_create(object: &Value) -> Causes {
+    findings_of::<Ingress>(object, |ingress, findings| {
+        let classes =
+            ingress.metadata().annotations().get(CLASS).zip(ingress.spec().text(IngressSpec::INGRESS_CLASS_NAME));
+        if let Some((annotated, _)) = classes.filter(|(annotated, named)| annotated != named) {
+            let message = "must match `ingressClassName` when both are specified";
+            findings.invalid(Path::root("annotations").field(CLASS), annotated, message);
+        }
+    })
+}
+
+fn validate_status(new: &Value, _old: &Value) -> Causes {
+    findings_at(new, Ingress::STATUS, |status, findings| {
+        for point in status.field(IngressStatus::LOAD_BALANCER).field(IngressLoadBalancerStatus::INGRESS).items() {
+            point.field(Point::IP).optional_name(names::legacy_ip_address, findings);
+            let host = point.field(Point::HOSTNAME);
+            host.optional_name(names::dns1123_subdomain, findings);
+            if names::is_ip(host.text()) {
+                host.invalid("must be a DNS name, not an IP address", findings);
+            }
+        }
+    })
+}
+
 fn host_rule(host: &str) -> Vec<String> {
     if host.contains('*') { names::wildcard_subdomain(host) } else { names::dns1123_subdomain(host) }
 }
 
 fn rule(rule: Cursor<'_, IngressRule>, findings: &mut Findings) {
     let host = rule.field(IngressRule::HOST);
-    if host.text().parse::<std::net::IpAddr>().is_ok() {
+    if names::is_ip(host.text()) {
         host.invalid("must be a DNS name, not an IP address", findings);
     }
     host.optional_name(host_rule, findings);

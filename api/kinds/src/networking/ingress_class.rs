@@ -56,6 +56,10 @@ fn validate(object: &Value) -> Causes {
             _ if controller.is_blank() => findings.required(controller.at, ""),
             Some((host, path)) if !host.is_empty() && !path.is_empty() => {
                 findings.names(controller.at, host, names::dns1123_subdomain(host));
+                if !path.chars().all(|c| c.is_ascii_alphanumeric() || "/-._~%!$&'()*+,;=:".contains(c)) {
+                    let message = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
+                    findings.invalid(controller.at, path, message);
+                }
             }
             _ => controller.invalid("must be a domain-prefixed path (such as \"acme.io/foo\")", findings),
         }
@@ -67,6 +71,7 @@ fn validate(object: &Value) -> Causes {
             "Namespace" if !namespace.is_set() => {
                 findings.required(namespace.at, "`parameters.scope` is set to 'Namespace'")
             }
+            "Namespace" => namespace.name(names::dns1123_label, findings),
             "Cluster" => namespace.forbid("`parameters.scope` is set to 'Cluster'", findings),
             _ => {}
         }

@@ -5,7 +5,7 @@ use api_json::Value;
 use api_types::View;
 use api_types::networking::{IPAddress, IPAddressSpec, ParentReference};
 
-use crate::kind::{age, column};
+use crate::kind::column;
 use crate::validation::findings_at;
 use crate::{Causes, Kind, Scope, Strategy, names};
 
@@ -27,8 +27,8 @@ pub static IP_ADDRESS: Kind = Kind {
         },
         ..Strategy::PLAIN
     },
-    columns: &[column("ParentRef"), column("Age")],
-    cells: |object, now_us| vec![parent(IPAddress::of(object).spec().parent_ref()).into(), age(object, now_us)],
+    columns: &[column("ParentRef")],
+    cells: |object, _| vec![parent(IPAddress::of(object).spec().parent_ref()).into()],
     selectable: &[("spec.parentRef.name", |o| IPAddress::of(o).spec().parent_ref().name().to_owned())],
     name_rule: names::ip_address,
     ..Kind::BASE

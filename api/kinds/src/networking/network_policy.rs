@@ -1,4 +1,4 @@
-//! NetworkPolicy (networking.k8s.io/v1): stored and validated, not enforced.
+//! NetworkPolicy (networking.k8s.io/v1).
 
 use api_json::Value;
 use api_types::core::Protocol;
@@ -7,6 +7,7 @@ use api_types::networking::{
     NetworkPolicyPeer as Peer, NetworkPolicyPort as Port, NetworkPolicySpec as Spec, PolicyType,
 };
 use api_types::{ListOf, View};
+use ipnet::IpNet;
 
 use crate::defaults::Defaults;
 use crate::findings::Findings;
@@ -62,7 +63,7 @@ fn each_rule(spec: Cursor<'_, Spec>, mut visit: impl FnMut(Cursor<'_, ListOf<Por
 
 fn set_defaults(object: &mut Value) {
     let Some(spec) = NetworkPolicy::of_mut(object).get_mut(NetworkPolicy::SPEC) else { return };
-    let default_protocol = |port: &mut Port| port.default_text(Port::PROTOCOL, Protocol::Tcp);
+    let default_protocol = |port: &mut Port| port.set_default(Port::PROTOCOL, Protocol::Tcp);
     spec.each_mut(Spec::INGRESS).flat_map(|rule| rule.each_mut(IngressRule::PORTS)).for_each(default_protocol);
     spec.each_mut(Spec::EGRESS).flat_map(|rule| rule.each_mut(EgressRule::PORTS)).for_each(default_protocol);
     if spec.policy_types().is_empty() {
@@ -128,31 +129,15 @@ fn ip_block(block: Cursor<'_, IPBlock>, findings: &mut Findings) {
     if !network.require("", findings) {
         return;
     }
-    let messages = names::legacy_cidr(network.text());
-    let sound = messages.is_empty();
-    findings.names(network.at, network.text(), messages);
+    network.name(names::legacy_cidr, findings);
+    let Ok(outer) = network.text().parse::<IpNet>() else { return };
     for except in block.field(IPBlock::EXCEPT).items() {
-        let messages = names::legacy_cidr(except.text());
-        if sound && messages.is_empty() && !is_within(except.text(), network.text()) {
+        except.name(names::legacy_cidr, findings);
+        let Ok(inner) = except.text().parse::<IpNet>() else { continue };
+        if inner.prefix_len() <= outer.prefix_len() || !outer.contains(&inner) {
             except.invalid("must be a strict subset of `cidr`", findings);
         }
-        findings.names(except.at, except.text(), messages);
     }
-}
-
-/// Whether a network lies within another, and is smaller.
-fn is_within(inner: &str, outer: &str) -> bool {
-    let parse = |network: &str| {
-        let (address, bits) = network.split_once('/')?;
-        let bits: u32 = bits.parse().ok()?;
-        match address.parse().ok()? {
-            std::net::IpAddr::V4(v4) => Some((u128::from(u32::from(v4)) << 96, bits, true)),
-            std::net::IpAddr::V6(v6) => Some((u128::from(v6), bits, false)),
-        }
-    };
-    let (Some((a, a_bits, a_v4)), Some((b, b_bits, b_v4))) = (parse(inner), parse(outer)) else { return false };
-    let mask = u128::MAX.checked_shl(128 - b_bits).unwrap_or(0);
-    a_v4 == b_v4 && a_bits > b_bits && a & mask == b & mask
 }
 
 #[cfg(test)]

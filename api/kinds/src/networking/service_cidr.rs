@@ -4,8 +4,10 @@ use api_json::Value;
 use api_types::View;
 use api_types::networking::{ServiceCIDR, ServiceCIDRSpec, ServiceCIDRStatus};
 
+use super::cidr::{Family, IpNet, parse_all};
 use crate::findings::IMMUTABLE;
-use crate::kind::{age, column, keep_all_but_status, keep_status, status};
+use crate::kind::{age, column, keep_status, status};
+use crate::strategy::take_status_alone;
 use crate::validation::findings_at;
 use crate::{Causes, Kind, Scope, Strategy, names};
 
@@ -21,8 +23,8 @@ pub static SERVICE_CIDR: Kind = Kind {
     strategy: Strategy {
         prepare_create: |object| ServiceCIDR::of_mut(object).set_status(ServiceCIDRStatus::default()),
         prepare_update: keep_status,
-        prepare_status: keep_all_but_status,
-        validate,
+        prepare_status: take_status_alone,
+        validate_create: validate,
         validate_update,
         ..Strategy::PLAIN
     },
@@ -39,7 +41,9 @@ fn validate(object: &Value) -> Causes {
         }
         ranges.require("at least one CIDR required", findings);
         ranges.items().for_each(|range| range.name(names::cidr, findings));
-        if ranges.len() == 2 && ranges.iter().filter(|range| range.contains(':')).count() != 1 {
+        if let [first, second] = parse_all::<IpNet>(&ranges)[..]
+            && Family::of(first.addr()) == Family::of(second.addr())
+        {
             let message = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
             ranges.invalid(message, findings);
         }
@@ -50,11 +54,14 @@ fn validate(object: &Value) -> Causes {
 fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_at(new, ServiceCIDR::SPEC, |spec, findings| {
         let (after, before) = (spec.field(ServiceCIDRSpec::CIDRS), ServiceCIDR::of(old).spec().cidrs());
-        if after.len() < before.len() || (after.len() > before.len() && before.len() != 1) {
+        if after.len() < before.len() || after.len() > before.len().max(2) {
             return after.invalid(IMMUTABLE, findings);
         }
         for (range, _) in after.items().zip(before).filter(|(range, before)| range.text() != *before) {
             range.invalid(IMMUTABLE, findings);
+        }
+        if after.len() > before.len() {
+            findings.extend(validate(new));
         }
     })
 }

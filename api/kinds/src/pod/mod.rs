@@ -34,6 +34,7 @@ pub(crate) use defaults::pod_spec as default_spec;
 pub(crate) use field_formats::{port_number as check_port_number, port_number_or_name as check_port};
 pub use qos::class as qos_class;
 pub use resources::is_extended as is_extended_resource;
+pub(crate) use resources::{container_resource, may_overcommit};
 pub(crate) use resources::{
     is_standard as is_standard_resource, quantity as check_quantity, resource_name, validate as check_resources,
 };

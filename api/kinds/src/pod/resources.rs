@@ -199,7 +199,8 @@ pub(crate) fn is_standard(name: &str) -> bool {
     STANDARD.contains(&name) || name.starts_with("hugepages-") || name.starts_with("requests.hugepages-")
 }
 
-fn container_resource(name: &str, at: Path<'_>, findings: &mut Findings) {
+/// Findings about the name of a resource that a container can ask for.
+pub(crate) fn container_resource(name: &str, at: Path<'_>, findings: &mut Findings) {
     resource_name(name, at, findings);
     if !name.contains('/') {
         if !matches!(name, "cpu" | "memory" | "ephemeral-storage") && !is_huge_page(name) {
@@ -224,7 +225,7 @@ pub(crate) fn quantity(name: &str, amount: Cursor<'_, Amount>, findings: &mut Fi
 }
 
 /// Whether requests of a resource may stay below its limit.
-fn may_overcommit(name: &str) -> bool {
+pub(crate) fn may_overcommit(name: &str) -> bool {
     is_native(name) && !is_huge_page(name)
 }
 

@@ -1,7 +1,7 @@
 //! Validation of the request policy of a capacity that several claims share (KEP-5075).
 
 use api_types::resource::{CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, DeviceCapacity};
-use api_types::{Amount, ListOf};
+use api_types::{Amount, ListOf, View};
 
 use crate::findings::Findings;
 use crate::quantity::Quantity;
@@ -61,11 +61,19 @@ fn validate_range(range: Cursor<'_, Range>, default: Cursor<'_, Amount>, total: 
         range.field(name).invalid(&format!("{name} is larger than capacity value: {total}"), findings);
     }
     let (min, max) = (amount(range.field(Range::MIN)), range.find(Range::MAX));
+    // Kubernetes names the default as if it were a field of the range.
+    let default = default.shown_at(range.at.child(Policy::DEFAULT));
     if amount(default) < min {
         default.invalid(&format!("default is less than min: {min}"), findings);
     }
-    if let Some(max) = max.map(amount).filter(|max| amount(default) > *max) {
-        default.invalid(&format!("default is more than max: {max}"), findings);
+    if let Some(bound) = max {
+        let max = amount(bound);
+        if min > max {
+            findings.invalid(bound.at, range.json_at(Range::MIN), &format!("min is larger than max: {max}"));
+        }
+        if amount(default) > max {
+            default.invalid(&format!("default is more than max: {max}"), findings);
+        }
     }
     let Some(step) = range.find(Range::STEP) else { return };
     let size = amount(step);
@@ -75,7 +83,10 @@ fn validate_range(range: Cursor<'_, Range>, default: Cursor<'_, Amount>, total: 
     if min.plus(size) > total {
         step.invalid(&format!("one step {} is larger than capacity value: {total}", min.plus(size)), findings);
     }
-    for bound in [default].into_iter().chain(max).filter(|bound| amount(*bound).minus(min).milli() % size.milli() != 0)
+    for bound in [default]
+        .into_iter()
+        .chain(max)
+        .filter(|bound| (i128::from(amount(*bound).milli()) - i128::from(min.milli())) % i128::from(size.milli()) != 0)
     {
         findings.invalid(
             step.at,

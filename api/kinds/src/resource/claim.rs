@@ -11,14 +11,26 @@ use api_types::{MapOf, View};
 
 use super::fields::{self, ITEMS_MAX};
 use super::{BASE, claim_status};
-use crate::defaults::Defaults;
+use crate::defaults::{Defaults, canonicalize};
+use crate::features::Gate;
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::quantity::canonicalize_list;
+use crate::strategy::{GatedField, drop_gated};
 use crate::validation::{Cursor, findings_at, immutable_fields};
 use crate::{Cell, Kind, Strategy, meta, names, strategy};
 
 const ALTERNATIVES_MAX: usize = 8;
+/// The spec of a template has the first two where a claim has them.
+const GATED: &[GatedField] = &[
+    (Gate::DRADerivedAttributes, &derived_attributes(DeviceRequest::EXACTLY.name())),
+    (Gate::DRADerivedAttributes, &derived_attributes(DeviceRequest::FIRST_AVAILABLE.name())),
+    (Gate::DRAOptionalNodeOperations, claim_status::SKIP_NODE_OPERATIONS),
+];
+
+const fn derived_attributes(request: &'static str) -> [&'static str; 5] {
+    let (devices, requests) = (ResourceClaimSpec::DEVICES.name(), DeviceClaim::REQUESTS.name());
+    [ResourceClaim::SPEC.name(), devices, requests, request, Exact::DERIVED_ATTRIBUTES.name()]
+}
 
 /// ResourceClaim.
 pub static RESOURCE_CLAIM: Kind = Kind {
@@ -33,6 +45,8 @@ pub static RESOURCE_CLAIM: Kind = Kind {
             default_spec(claim.spec_mut());
             claim_status::set_defaults(claim);
         },
+        drop_disabled: |new, old, gates| drop_gated(new, old, gates, GATED),
+        prepare_status: claim_status::prepare,
         validate_create: |claim| findings_at(claim, ResourceClaim::SPEC, validate_spec),
         validate_update: |new, old| immutable_fields(new, old, &[ResourceClaim::SPEC]),
         validate_status: claim_status::validate,
@@ -51,7 +65,11 @@ pub static RESOURCE_CLAIM_TEMPLATE: Kind = Kind {
     schema: "io.k8s.api.resource.v1.ResourceClaimTemplate",
     strategy: Strategy {
         default: |template| default_spec(Template::of_mut(template).spec_mut().spec_mut()),
-        validate_create: |template| findings_at(template, Template::SPEC, validate_template),
+        drop_disabled: |new, old, gates| {
+            let old = old.map(|old| Template::of(old).spec().json());
+            drop_gated(Template::of_mut(new).spec_mut().json_mut(), old, gates, GATED);
+        },
+        validate: |template| findings_at(template, Template::SPEC, validate_template),
         validate_update: |new, old| immutable_fields(new, old, &[Template::SPEC]),
         ..Strategy::PLAIN
     },
@@ -76,7 +94,7 @@ fn default_exact_request(request: &mut Exact) {
     request.each_mut(Exact::TOLERATIONS).for_each(fields::default_toleration);
     if let Some(amounts) = request.get_mut(Exact::CAPACITY).and_then(|all| all.get_mut(CapacityRequirements::REQUESTS))
     {
-        canonicalize_list(amounts.json_mut());
+        amounts.values_mut().map(Some).for_each(canonicalize);
     }
 }
 
@@ -85,8 +103,15 @@ fn validate_template(template: Cursor<'_, TemplateSpec>, findings: &mut Findings
     meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
     meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
     for (name, field) in metadata.cast::<MapOf<Value>>().entries() {
-        if ![ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name) && !field.is_blank() {
-            findings.forbidden(metadata.at.field(name), "cannot be set");
+        if ![ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name)
+            && !field.is_blank()
+            && field.value.as_i64() != Some(0)
+        {
+            // Kubernetes makes the name from that of the Go field.
+            findings.forbidden(
+                metadata.at.field(if name == ObjectMeta::UID.name() { "uID" } else { name }),
+                "cannot be set",
+            );
         }
     }
     validate_spec(template.field(TemplateSpec::SPEC), findings);
@@ -95,18 +120,22 @@ fn validate_template(template: Cursor<'_, TemplateSpec>, findings: &mut Findings
 fn validate_spec(spec: Cursor<'_, ResourceClaimSpec>, findings: &mut Findings) {
     let devices = spec.field(ResourceClaimSpec::DEVICES);
     let requests = devices.field(DeviceClaim::REQUESTS);
-    requests.each(ITEMS_MAX, findings, &validate_request);
-    requests.unique_by(DeviceRequest::NAME, findings);
+    requests.each_distinct(ITEMS_MAX, DeviceRequest::NAME, findings, &validate_request);
     devices.field(DeviceClaim::CONSTRAINTS).each(ITEMS_MAX, findings, &|constraint, findings| {
         fields::request_references(constraint.field(DeviceConstraint::REQUESTS), &devices, findings);
-        let matching = constraint.find(DeviceConstraint::MATCH_ATTRIBUTE);
-        let Some(attribute) = matching.or(constraint.find(DeviceConstraint::DISTINCT_ATTRIBUTE)) else {
-            let message = r#"exactly one of "matchAttribute" or "distinctAttribute" is required"#;
-            return findings.required(constraint.at, message);
-        };
-        attribute.name(fields::attribute_name, findings);
-        if !attribute.text().contains('/') {
-            attribute.invalid("a fully qualified name must be a domain and a name separated by a slash", findings);
+        let attributes = [DeviceConstraint::MATCH_ATTRIBUTE, DeviceConstraint::DISTINCT_ATTRIBUTE]
+            .map(|name| constraint.field(name));
+        if !attributes.iter().any(Cursor::is_set) {
+            let message =
+                r#"exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set"#;
+            findings.required(constraint.at, message);
+        }
+        for attribute in attributes.into_iter().filter(Cursor::is_set) {
+            if attribute.text().contains('/') {
+                fields::attribute_name(attribute.text(), attribute.at, findings);
+            } else {
+                attribute.invalid("a fully qualified name must be a domain and a name separated by a slash", findings);
+            }
         }
     });
     devices.field(DeviceClaim::CONFIG).each(ITEMS_MAX, findings, &|config, findings| {
@@ -125,11 +154,10 @@ fn validate_request(request: Cursor<'_, DeviceRequest>, findings: &mut Findings)
         (true, true) => findings.invalid(request.at, &Value::Null, &format!("{message}, but multiple fields are set")),
         (true, false) => validate_exact_request(exactly, findings),
         (false, true) => {
-            alternatives.each(ALTERNATIVES_MAX, findings, &|alternative, findings| {
+            alternatives.each_distinct(ALTERNATIVES_MAX, DeviceSubRequest::NAME, findings, &|alternative, findings| {
                 alternative.field(DeviceSubRequest::NAME).name(names::dns1123_label, findings);
                 validate_exact_request(alternative.cast(), findings);
             });
-            alternatives.unique_by(DeviceSubRequest::NAME, findings);
         }
     }
 }

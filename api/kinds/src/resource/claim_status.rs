@@ -1,20 +1,20 @@
 //! The status of a ResourceClaim: its allocation, its consumers, and what drivers report about its devices.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use api_json::Value;
-use api_types::meta::Condition;
 use api_types::resource::{
     AllocatedDeviceStatus as Report, AllocationResult, DeviceAllocationConfiguration as Configuration,
     DeviceAllocationResult, DeviceClaim, DeviceRequestAllocationResult as Allocated, NetworkDeviceData, ResourceClaim,
     ResourceClaimConsumerReference as Consumer, ResourceClaimStatus as Status,
 };
 use api_types::{ListOf, View};
+use ipnet::IpNet;
 
 use super::fields::{self, ITEMS_MAX};
 use crate::defaults::Defaults;
 use crate::findings::Findings;
+use crate::strategy::take_status_alone;
 use crate::validation::{Cursor, conditions, driver_name, findings_at};
 use crate::{Causes, names, selector};
 
@@ -29,6 +29,29 @@ pub(super) fn set_defaults(claim: &mut ResourceClaim) {
     let Some(devices) = allocation.and_then(|allocation| allocation.get_mut(AllocationResult::DEVICES)) else { return };
     for result in devices.each_mut(DeviceAllocationResult::RESULTS) {
         result.each_mut(Allocated::TOLERATIONS).for_each(fields::default_toleration);
+    }
+}
+
+/// The names that lead to a gated field.
+pub(super) const SKIP_NODE_OPERATIONS: &[&str] = &[
+    ResourceClaim::STATUS.name(),
+    Status::ALLOCATION.name(),
+    AllocationResult::DEVICES.name(),
+    DeviceAllocationResult::RESULTS.name(),
+    Allocated::SKIP_NODE_OPERATIONS.name(),
+];
+
+/// The reports about devices go with their allocation, for the scheduler that deallocates may not know them.
+pub(super) fn prepare(new: &mut Value, old: &Value) {
+    take_status_alone(new, old);
+    let Some(status) = ResourceClaim::of_mut(new).get_mut(ResourceClaim::STATUS) else { return };
+    let (before, after) =
+        (allocated_ids(ResourceClaim::of(old).status().allocation()), allocated_ids(status.allocation()));
+    if let Some(reports) = status.get_mut(Status::DEVICES) {
+        reports.retain(|report| !before.contains(&report_id(report)) || after.contains(&report_id(report)));
+    }
+    if status.devices().is_empty() {
+        status.remove(Status::DEVICES);
     }
 }
 
@@ -51,12 +74,11 @@ fn validate_consumers(
     old: &Status,
     findings: &mut Findings,
 ) {
-    consumers.each(CONSUMERS_MAX, findings, &|consumer, findings| {
+    consumers.each_distinct(CONSUMERS_MAX, Consumer::UID, findings, &|consumer, findings| {
         for name in [Consumer::RESOURCE, Consumer::NAME, Consumer::UID] {
             consumer.field(name).require("", findings);
         }
     });
-    consumers.unique_by(Consumer::UID, findings);
     let is_new = |consumer: &Consumer| !old.reserved_for().as_slice().contains(consumer);
     if !consumers.is_empty() && !claim.status().has(Status::ALLOCATION) {
         consumers.forbid("may not be specified when `allocated` is not set", findings);
@@ -80,7 +102,9 @@ fn validate_allocation(allocation: Cursor<'_, AllocationResult>, requested: &Dev
             findings,
         );
         fields::tolerations(result.field(Allocated::TOLERATIONS), findings);
-        result.field(Allocated::SHARE_ID).optional_name(uuid, findings);
+        if let Some(share) = result.find(Allocated::SHARE_ID) {
+            share.name(uuid, findings);
+        }
     });
     // Those of the class, and those of the claim.
     devices.field(DeviceAllocationResult::CONFIG).each(2 * ITEMS_MAX, findings, &|config, findings| {
@@ -98,26 +122,43 @@ fn device_id(parts: [&str; 4]) -> String {
     parts.join("/").trim_end_matches('/').to_owned()
 }
 
+fn allocated_ids(allocation: &AllocationResult) -> BTreeSet<String> {
+    let id = |result: &Allocated| device_id([result.driver(), result.pool(), result.device(), result.share_id()]);
+    allocation.devices().results().iter().map(id).collect()
+}
+
+fn report_id(report: &Report) -> String {
+    device_id([report.driver(), report.pool(), report.device(), report.share_id()])
+}
+
 fn validate_reports(reports: Cursor<'_, ListOf<Report>>, allocation: &AllocationResult, findings: &mut Findings) {
-    let id_of = |result: &Allocated| device_id([result.driver(), result.pool(), result.device(), result.share_id()]);
-    let allocated: BTreeSet<String> = allocation.devices().results().iter().map(id_of).collect();
+    let allocated = allocated_ids(allocation);
     let mut seen = BTreeSet::new();
     for report in reports.items() {
-        let id = device_id([report.driver(), report.pool(), report.device(), report.share_id()]);
+        driver_name(report.field(Report::DRIVER), findings);
+        fields::pool_name(report.field(Report::POOL), findings);
+        report.field(Report::DEVICE).name(names::dns1123_label, findings);
+        if let Some(share) = report.find(Report::SHARE_ID) {
+            share.name(uuid, findings);
+        }
+        let id = report_id(&report);
         if !allocated.contains(&id) {
             findings.invalid(report.at, id.as_str(), "must be an allocated device in the claim");
-        } else if let Some(id) = seen.replace(id) {
+        }
+        if let Some(id) = seen.replace(id) {
             findings.duplicate(report.at, id.as_str());
         }
-        report.field(Report::CONDITIONS).each(CONDITIONS_MAX, findings, &conditions::validate_condition);
-        report.field(Report::CONDITIONS).unique_field(Condition::TYPE, findings);
+        report.field(Report::CONDITIONS).max_items(CONDITIONS_MAX, findings);
+        conditions::validate(report.field(Report::CONDITIONS), findings);
         fields::driver_data(report.field(Report::DATA), findings);
         let network = report.field(Report::NETWORK_DATA);
         network.field(NetworkDeviceData::INTERFACE_NAME).max_bytes(INTERFACE_NAME_BYTES_MAX, findings);
         network.field(NetworkDeviceData::HARDWARE_ADDRESS).max_bytes(HARDWARE_ADDRESS_BYTES_MAX, findings);
         let addresses = network.field(NetworkDeviceData::IPS);
         addresses.each(ADDRESSES_MAX, findings, &|address, findings| address.name(interface_address, findings));
-        addresses.unique(findings);
+        if addresses.len() <= ADDRESSES_MAX {
+            addresses.unique(findings);
+        }
     }
 }
 
@@ -129,8 +170,9 @@ fn uuid(text: &str) -> Vec<String> {
 }
 
 fn interface_address(text: &str) -> Vec<String> {
-    match text.split_once('/').map(|(address, bits)| (address.parse(), bits.parse::<u8>())) {
-        Some((Ok(IpAddr::V4(_)), Ok(..=32)) | (Ok(IpAddr::V6(_)), Ok(..=128))) => Vec::new(),
+    match text.parse::<IpNet>().map(|address| address.to_string()) {
+        Ok(canonical) if canonical == text => Vec::new(),
+        Ok(canonical) => vec![format!("must be in canonical form ({canonical:?})")],
         _ => vec!["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned()],
     }
 }

@@ -24,11 +24,10 @@ pub(super) fn validate(device: Cursor<'_, Device>, selects_nodes: bool, findings
     validate_properties(device, findings);
     device.field(Device::TAINTS).each(TAINTS_MAX, findings, &fields::taint);
     let consumptions = device.field(Device::CONSUMES_COUNTERS);
-    consumptions.each(CONSUMPTIONS_MAX, findings, &|consumption, findings| {
+    consumptions.each_distinct(CONSUMPTIONS_MAX, Consumption::COUNTER_SET, findings, &|consumption, findings| {
         consumption.field(Consumption::COUNTER_SET).required_name(names::dns1123_label, findings);
         validate_counters(consumption.field(Consumption::COUNTERS), findings);
     });
-    consumptions.unique_by(Consumption::COUNTER_SET, findings);
     if selects_nodes {
         validate_nodes(device, &NODE_FIELDS, findings);
     } else if NODE_FIELDS.iter().any(|name| device.has(*name)) {
@@ -38,16 +37,19 @@ pub(super) fn validate(device: Cursor<'_, Device>, selects_nodes: bool, findings
     fields::binding_conditions(device, Device::BINDING_CONDITIONS, Device::BINDING_FAILURE_CONDITIONS, findings);
 }
 
-/// A slice or a device names its nodes in exactly one of these fields.
+/// A slice or a device names its nodes in exactly one of these fields. A slice has one more, and its selector only one term.
 pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>], findings: &mut Findings) {
     let common = owner.cast::<Device>();
     if let Some(name) = common.find(Device::NODE_NAME) {
-        name.name(names::dns1123_subdomain, findings);
+        if name.is_blank() {
+            name.invalid("must be either unset or set to a non-empty string", findings);
+        }
+        name.optional_name(names::dns1123_subdomain, findings);
     }
     if let Some(nodes) = common.find(Device::NODE_SELECTOR) {
         selector::validate_nodes(nodes, findings);
         let terms = nodes.field(NodeSelector::NODE_SELECTOR_TERMS);
-        if terms.len() > 1 {
+        if terms.len() != 1 && choices.len() > NODE_FIELDS.len() {
             terms.invalid("must have exactly one node selector term", findings);
         }
     }
@@ -55,6 +57,7 @@ pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>
     for name in choices {
         match owner.find(*name) {
             Some(field) if *field.value == false => field.invalid("must be either unset or set to true", findings),
+            Some(field) if field.is_blank() => {}
             Some(_) => given.push(name.name()),
             None => {}
         }
@@ -86,7 +89,7 @@ fn validate_properties(device: Cursor<'_, Device>, findings: &mut Findings) {
         return findings.invalid(device.at, total as i64, &message);
     }
     for (name, attribute) in attributes.entries() {
-        findings.names(attributes.at, name, fields::attribute_name(name));
+        fields::attribute_name(name, attributes.at, findings);
         if attribute.cast::<MapOf<Value>>().entries().filter(|(_, value)| value.is_set()).count() != 1 {
             attribute.invalid("exactly one value must be specified", findings);
         }
@@ -99,7 +102,7 @@ fn validate_properties(device: Cursor<'_, Device>, findings: &mut Findings) {
         }
     }
     for (name, amount) in capacities.entries() {
-        findings.names(capacities.at, name, fields::attribute_name(name));
+        fields::attribute_name(name, capacities.at, findings);
         if device.allow_multiple_allocations() == Some(true) {
             capacity::validate_policy(amount, findings);
         } else {

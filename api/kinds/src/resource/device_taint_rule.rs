@@ -1,7 +1,6 @@
 //! DeviceTaintRule: a taint on all devices that a selector matches.
 
 use api_json::Value;
-use api_types::meta::Condition;
 use api_types::resource::{
     DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec as Spec, DeviceTaintRuleStatus, DeviceTaintSelector,
 };
@@ -29,8 +28,8 @@ pub static DEVICE_TAINT_RULE: Kind = Kind {
         validate_status: |new, _| {
             findings_at(new, DeviceTaintRule::STATUS, |status, findings| {
                 let list = status.field(DeviceTaintRuleStatus::CONDITIONS);
-                list.each(CONDITIONS_MAX, findings, &conditions::validate_condition);
-                list.unique_field(Condition::TYPE, findings);
+                list.max_items(CONDITIONS_MAX, findings);
+                conditions::validate(list, findings);
             })
         },
         unconditional_update: false,

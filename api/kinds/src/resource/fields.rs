@@ -10,6 +10,7 @@ use api_types::{Field, ListOf, View};
 use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::names;
+use crate::path::Path;
 use crate::validation::{Cursor, driver_name};
 
 /// Items of most lists: requests, selectors, constraints, configurations, results.
@@ -22,23 +23,33 @@ const TOLERATIONS_MAX: usize = 16;
 const BINDING_CONDITIONS_MAX: usize = 4;
 
 pub(super) fn pool_name(name: Cursor<'_, String>, findings: &mut Findings) {
-    if name.text().len() > POOL_NAME_BYTES_MAX {
-        return findings.too_long(name.at, POOL_NAME_BYTES_MAX);
+    name.max_bytes(POOL_NAME_BYTES_MAX, findings);
+    if name.require("", findings) {
+        for part in name.text().split('/') {
+            findings.names(name.at, part, names::dns1123_subdomain(part));
+        }
     }
-    name.required_name(|name| name.split('/').flat_map(names::dns1123_subdomain).collect(), findings);
 }
 
 /// The name of an attribute or a capacity: an identifier, with or without a domain.
-pub(super) fn attribute_name(name: &str) -> Vec<String> {
-    let (mut messages, identifier) = match name.split_once('/') {
-        Some((domain, identifier)) => (names::dns1123_subdomain(&domain.to_lowercase()), identifier),
-        None => (Vec::new(), name),
+pub(super) fn attribute_name(name: &str, at: Path<'_>, findings: &mut Findings) {
+    let identifier = match name.split_once('/') {
+        None => name,
+        Some((domain, identifier)) => {
+            match domain {
+                "" => findings.invalid(at, "", "the domain must not be empty"),
+                _ => driver_name(Cursor::new(&domain.into(), at), findings),
+            }
+            if identifier.is_empty() {
+                return findings.invalid(at, "", "the name must not be empty");
+            }
+            identifier
+        }
     };
     if identifier.len() > IDENTIFIER_BYTES_MAX {
-        messages.push(format!("may not be more than {IDENTIFIER_BYTES_MAX} bytes"));
+        findings.too_long(at, IDENTIFIER_BYTES_MAX);
     }
-    messages.extend(names::c_identifier(identifier));
-    messages
+    findings.names(at, identifier, names::c_identifier(identifier));
 }
 
 pub(super) fn selectors(list: Cursor<'_, ListOf<DeviceSelector>>, findings: &mut Findings) {
@@ -55,7 +66,9 @@ pub(super) fn selectors(list: Cursor<'_, ListOf<DeviceSelector>>, findings: &mut
 pub(super) fn configuration(opaque: Cursor<'_, Opaque>, findings: &mut Findings) {
     if opaque.require("", findings) {
         driver_name(opaque.field(Opaque::DRIVER), findings);
-        opaque.field(Opaque::PARAMETERS).require("", findings);
+        if !opaque.has(Opaque::PARAMETERS) {
+            findings.required(opaque.at.child(Opaque::PARAMETERS), "");
+        }
         driver_data(opaque.field(Opaque::PARAMETERS), findings);
     }
 }
@@ -73,6 +86,9 @@ pub(super) fn driver_data(data: Cursor<'_, Value>, findings: &mut Findings) {
 pub(super) fn request_reference(name: Cursor<'_, String>, devices: &DeviceClaim, findings: &mut Findings) {
     let (parent, child) =
         name.text().split_once('/').map_or((name.text(), None), |(parent, child)| (parent, Some(child)));
+    for part in [parent].into_iter().chain(child).filter(|_| !child.is_some_and(|child| child.contains('/'))) {
+        findings.names(name.at, part, names::dns1123_label(part));
+    }
     let has_child = |request: &DeviceRequest| {
         child.is_none_or(|child| {
             request.first_available().iter().any(|sub| sub.text(DeviceSubRequest::NAME) == Some(child))
@@ -88,7 +104,9 @@ pub(super) fn request_reference(name: Cursor<'_, String>, devices: &DeviceClaim,
 
 pub(super) fn request_references(list: Cursor<'_, ListOf<String>>, devices: &DeviceClaim, findings: &mut Findings) {
     list.each(ITEMS_MAX, findings, &|name, findings| request_reference(name, devices, findings));
-    list.unique(findings);
+    if list.len() <= ITEMS_MAX {
+        list.unique(findings);
+    }
 }
 
 pub(super) fn taint(taint: Cursor<'_, DeviceTaint>, findings: &mut Findings) {
@@ -106,11 +124,17 @@ pub(super) fn tolerations(list: Cursor<'_, ListOf<DeviceToleration>>, findings: 
         toleration.field(DeviceToleration::KEY).optional_name(names::qualified_name, findings);
         toleration.field(DeviceToleration::OPERATOR).required_known(findings);
         let value = toleration.field(DeviceToleration::VALUE);
-        if toleration.operator() == Some(DeviceTolerationOperator::Exists) && !value.is_blank() {
-            value.invalid("must be empty for operator `Exists`", findings);
+        match toleration.operator() {
+            Some(DeviceTolerationOperator::Exists) if !value.is_blank() => {
+                value.invalid("must be empty for operator `Exists`", findings);
+            }
+            Some(DeviceTolerationOperator::Equal) => value.name(names::label_value, findings),
+            _ => {}
         }
-        value.optional_name(names::label_value, findings);
-        toleration.field(DeviceToleration::EFFECT).known(findings);
+        let effect = toleration.field(DeviceToleration::EFFECT);
+        if !effect.is_blank() {
+            effect.known(findings);
+        }
     });
 }
 

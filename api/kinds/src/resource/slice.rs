@@ -1,13 +1,19 @@
 //! ResourceSlice: a part of a pool of devices, as its driver publishes it.
 
 use api_json::Value;
-use api_types::resource::{CounterSet, Device, ResourcePool, ResourceSlice, ResourceSliceSpec as Spec};
-use api_types::{Time, View};
+use api_types::resource::{
+    CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, Counter, CounterSet, Device, DeviceAttribute,
+    DeviceCapacity, DeviceCounterConsumption as Consumption, ResourcePool, ResourceSlice, ResourceSliceSpec as Spec,
+};
+use api_types::{MapOf, Time, View};
 
 use super::{BASE, device, fields};
-use crate::defaults::Defaults;
+use crate::defaults::{Defaults, canonicalize};
+use crate::features::Gate;
 use crate::findings::Findings;
 use crate::kind::{age, column};
+use crate::quantity::Quantity;
+use crate::strategy::{ANY_KEY, GatedField, drop_gated};
 use crate::validation::{Cursor, driver_name, findings_at};
 use crate::{Kind, Scope, Strategy, names, strategy};
 
@@ -15,6 +21,26 @@ const DEVICES_MAX: usize = 128;
 /// For a slice with taints or counters.
 const LARGE_DEVICES_MAX: usize = 64;
 const COUNTER_SETS_MAX: usize = 8;
+
+const SPEC: &str = ResourceSlice::SPEC.name();
+const DEVICES: &str = Spec::DEVICES.name();
+const GATED: &[GatedField] = &[
+    (Gate::DRAPartitionableDevicesType, &[SPEC, Spec::PARTITION_TYPE_ATTRIBUTE.name()]),
+    (Gate::DRAOptionalNodeOperations, &[SPEC, Spec::SKIP_NODE_OPERATIONS.name()]),
+    (Gate::DRANodeAllocatableResources, &[SPEC, DEVICES, Device::NODE_ALLOCATABLE_RESOURCES.name()]),
+    (
+        Gate::DRADeviceCompatibilityGroups,
+        &[SPEC, DEVICES, Device::CONSUMES_COUNTERS.name(), Consumption::COMPATIBILITY_GROUPS.name()],
+    ),
+    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::BOOLS.name())),
+    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::INTS.name())),
+    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::STRINGS.name())),
+    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::VERSIONS.name())),
+];
+
+const fn attribute(field: &'static str) -> [&'static str; 5] {
+    [SPEC, DEVICES, Device::ATTRIBUTES.name(), ANY_KEY, field]
+}
 
 /// ResourceSlice.
 pub static RESOURCE_SLICE: Kind = Kind {
@@ -24,6 +50,14 @@ pub static RESOURCE_SLICE: Kind = Kind {
     scope: Scope::Cluster,
     schema: "io.k8s.api.resource.v1.ResourceSlice",
     strategy: Strategy {
+        default: |slice| set_defaults(ResourceSlice::of_mut(slice).spec_mut()),
+        drop_disabled: |new, old, gates| drop_gated(new, old, gates, GATED),
+        warnings: |slice, _| {
+            let driver = ResourceSlice::of(slice).spec().driver();
+            let message =
+                || format!("spec.driver: driver names should be lowercase; {driver:?} contains uppercase characters");
+            driver.contains(char::is_uppercase).then(message).into_iter().collect()
+        },
         validate: |slice| findings_at(slice, ResourceSlice::SPEC, validate),
         validate_update: |new, old| {
             findings_at(new, ResourceSlice::SPEC, |spec, findings| {
@@ -47,6 +81,30 @@ pub static RESOURCE_SLICE: Kind = Kind {
     ],
     ..BASE
 };
+
+/// Rewrites every amount as Kubernetes writes it back.
+fn set_defaults(spec: &mut Spec) {
+    let counters = |all: Option<&mut MapOf<Counter>>| {
+        all.into_iter().flat_map(MapOf::values_mut).for_each(|counter| {
+            counter.set_default(Counter::VALUE, Quantity::default());
+            canonicalize(counter.get_mut(Counter::VALUE));
+        });
+    };
+    spec.each_mut(Spec::SHARED_COUNTERS).for_each(|set| counters(set.get_mut(CounterSet::COUNTERS)));
+    for device in spec.each_mut(Spec::DEVICES) {
+        device.each_mut(Device::CONSUMES_COUNTERS).for_each(|used| counters(used.get_mut(Consumption::COUNTERS)));
+        for capacity in device.get_mut(Device::CAPACITY).into_iter().flat_map(MapOf::values_mut) {
+            capacity.set_default(DeviceCapacity::VALUE, Quantity::default());
+            canonicalize(capacity.get_mut(DeviceCapacity::VALUE));
+            let Some(policy) = capacity.get_mut(DeviceCapacity::REQUEST_POLICY) else { continue };
+            canonicalize(policy.get_mut(Policy::DEFAULT));
+            policy.each_mut(Policy::VALID_VALUES).map(Some).for_each(canonicalize);
+            if let Some(range) = policy.get_mut(Policy::VALID_RANGE) {
+                [Range::MIN, Range::MAX, Range::STEP].into_iter().for_each(|name| canonicalize(range.get_mut(name)));
+            }
+        }
+    }
+}
 
 /// Dates the taints that have no time.
 pub fn set_time_added(slice: &mut Value, now_us: i64) {
@@ -74,17 +132,16 @@ fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     ];
     device::validate_nodes(spec, &choices, findings);
     let (devices, counter_sets) = (spec.field(Spec::DEVICES), spec.field(Spec::SHARED_COUNTERS));
-    if !devices.is_empty() && !counter_sets.is_empty() {
+    if devices.is_set() && counter_sets.is_set() {
         findings.invalid(spec.at, "", "only one of `sharedCounters` or `devices` is allowed");
     }
     let is_large = |device: &Device| !device.taints().is_empty() || !device.consumes_counters().is_empty();
     let max = if devices.iter().any(is_large) { LARGE_DEVICES_MAX } else { DEVICES_MAX };
     let selects_nodes = spec.per_device_node_selection() == Some(true);
-    devices.each(max, findings, &|item, findings| device::validate(item, selects_nodes, findings));
-    devices.unique_by(Device::NAME, findings);
-    counter_sets.each(COUNTER_SETS_MAX, findings, &|set, findings| {
+    devices
+        .each_distinct(max, Device::NAME, findings, &|item, findings| device::validate(item, selects_nodes, findings));
+    counter_sets.each_distinct(COUNTER_SETS_MAX, CounterSet::NAME, findings, &|set, findings| {
         set.field(CounterSet::NAME).required_name(names::dns1123_label, findings);
         device::validate_counters(set.field(CounterSet::COUNTERS), findings);
     });
-    counter_sets.unique_by(CounterSet::NAME, findings);
 }

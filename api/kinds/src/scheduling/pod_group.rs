@@ -64,13 +64,12 @@ pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
         topology.field(TopologyConstraint::KEY).required_name(names::qualified_name, findings);
     });
     let claims = spec.field(Spec::RESOURCE_CLAIMS);
-    claims.each(CLAIMS_MAX, findings, &|claim, findings| {
+    claims.each_distinct(CLAIMS_MAX, Claim::NAME, findings, &|claim, findings| {
         let sources = [Claim::RESOURCE_CLAIM_NAME, Claim::RESOURCE_CLAIM_TEMPLATE_NAME];
         claim.field(Claim::NAME).required_name(names::dns1123_label, findings);
         claim.union(&sources.map(Field::untyped), findings);
         sources.iter().for_each(|source| claim.field(*source).optional_name(names::dns1123_subdomain, findings));
     });
-    claims.unique_by(Claim::NAME, findings);
     if let Some(mode) = spec.find(Spec::DISRUPTION_MODE) {
         mode.union(&[DisruptionMode::SINGLE.untyped(), DisruptionMode::ALL.untyped()], findings);
     }

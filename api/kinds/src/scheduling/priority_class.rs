@@ -44,7 +44,7 @@ pub static PRIORITY_CLASS: Kind = Kind {
             class.set_default(PriorityClass::VALUE, 0);
         },
         prepare_create: |object| set_generation(object, 1),
-        validate,
+        validate_create: validate,
         validate_update: |new, old| {
             findings_of::<PriorityClass>(new, |class, findings| {
                 let old = PriorityClass::of(old);
@@ -96,7 +96,7 @@ fn validate(object: &Value) -> Causes {
         let message = format!("maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}");
         findings.forbidden(class.at.child(PriorityClass::VALUE), &message);
     }
-    class.field(PriorityClass::PREEMPTION_POLICY).supported(&["PreemptLowerPriority", "Never"], &mut findings);
+    class.field(PriorityClass::PREEMPTION_POLICY).required_one_of(&["PreemptLowerPriority", "Never"], &mut findings);
     findings.done()
 }
 

@@ -39,11 +39,14 @@ fn validate(spec: Cursor<'_, WorkloadSpec>, findings: &mut Findings) {
     }
     let templates = spec.field(WorkloadSpec::POD_GROUP_TEMPLATES);
     templates.require("", findings);
-    templates.each(TEMPLATES_MAX, findings, &|template, findings| {
+    templates.each_distinct(TEMPLATES_MAX, PodGroupTemplate::NAME, findings, &|template, findings| {
         template.field(PodGroupTemplate::NAME).required_name(names::dns1123_label, findings);
         pod_group::validate_spec(template.cast(), findings);
     });
-    templates.unique_by(PodGroupTemplate::NAME, findings);
+    let priority = |template: &'_ PodGroupTemplate| (template.priority_class_name().to_owned(), template.priority());
+    if templates.windows(2).any(|pair| priority(&pair[0]) != priority(&pair[1])) {
+        findings.invalid(spec.at, &Value::Null, "detected multiple priority configurations");
+    }
     spec.field(WorkloadSpec::COMPOSITE_POD_GROUP_TEMPLATES).forbid("composite pod groups are not served", findings);
 }
 

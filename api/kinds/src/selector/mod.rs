@@ -15,8 +15,8 @@ use api_types::{MapOf, View};
 pub use cluster_role::aggregated_rules;
 pub use field::{FieldTerm, parse_fields};
 pub(crate) use node::{validate_nodes, validate_preferred_term};
-pub(crate) use object::validate_label_selector;
 pub use object::{format, format_labels};
+pub(crate) use object::{validate_key_and_values, validate_label_selector, validate_operator};
 
 /// One requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,7 +18,7 @@ pub(crate) fn validate_label_selector(selector: Cursor<'_, LabelSelector>, findi
 }
 
 /// Findings about the operator of a requirement, and the number of its values.
-pub(super) fn validate_operator(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
+pub(crate) fn validate_operator(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
     let (operator, values) = (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
     match operator.text() {
         "In" | "NotIn" if values.is_empty() => {
@@ -32,7 +32,7 @@ pub(super) fn validate_operator(requirement: Cursor<'_, Requirement>, findings: 
     }
 }
 
-pub(super) fn validate_key_and_values(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
+pub(crate) fn validate_key_and_values(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
     requirement.field(Requirement::KEY).name(names::qualified_name, findings);
     requirement.field(Requirement::VALUES).items().for_each(|value| value.name(names::label_value, findings));
 }

@@ -22,10 +22,13 @@ pub static CSI_DRIVER: Kind = Kind {
         validate: |driver| findings_at(driver, CSIDriver::SPEC, validate),
         validate_update: |new, old| {
             findings_at(new, CSIDriver::SPEC, |spec, findings| {
-                spec.immutable(Spec::ATTACH_REQUIRED, CSIDriver::of(old).spec(), findings);
-                spec.immutable(Spec::VOLUME_LIFECYCLE_MODES, CSIDriver::of(old).spec(), findings);
+                let (old, attach) = (CSIDriver::of(old).spec(), Spec::ATTACH_REQUIRED);
+                // Kubernetes misspells the field.
+                findings.immutable(spec.at.field("attachedRequired"), spec.json_at(attach), old.json_at(attach));
+                spec.immutable(Spec::VOLUME_LIFECYCLE_MODES, old, findings);
             })
         },
+        warnings,
         unconditional_update: false,
         ..Strategy::PLAIN
     },
@@ -76,6 +79,14 @@ fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     if let Some(field) = spec.find(Spec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS).filter(|_| tokens.is_empty()) {
         field.invalid("serviceAccountTokenInSecrets is set but no tokenRequests are specified", findings);
     }
+}
+
+fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    let spec = CSIDriver::of(new).spec();
+    let is_news = old.is_none_or(|old| CSIDriver::of(old).spec().token_requests() != spec.token_requests());
+    let message = "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent possible logging of tokens in volume attributes";
+    let applies = is_news && !spec.token_requests().is_empty() && !spec.has(Spec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS);
+    applies.then(|| message.to_owned()).into_iter().collect()
 }
 
 fn cells(driver: &Value, now_us: i64) -> Vec<Cell> {

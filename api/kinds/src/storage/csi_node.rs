@@ -1,20 +1,25 @@
 //! CSINode (storage.k8s.io/v1): the CSI drivers of a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_types::View;
-use api_types::storage::{CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources};
+use api_types::storage::{CSINode, CSINodeDriver, CSINodeSpec, CSINodeStatus, VolumeNodeResources};
 
 use super::CSI_BASE;
 use crate::equality::same;
+use crate::features::Gate;
 use crate::findings::{Findings, IMMUTABLE};
-use crate::kind::{age, column, drop_status, integer, keep_status};
+use crate::kind::{age, column, drop_status, integer, keep_status, status};
+use crate::strategy::{GatedField, drop_gated, take_status_alone};
 use crate::validation::{Cursor, driver_name, findings_at};
 use crate::{Causes, Kind, Strategy, names};
 
 /// The limit of the CSI specification.
 const NODE_ID_BYTES_MAX: usize = 256;
+
+const GATED: &[GatedField] =
+    &[(Gate::CSIVolumeHealth, &[CSINode::STATUS.name(), CSINodeStatus::STORAGE_HEALTH.name()])];
 
 /// CSINode.
 pub static CSI_NODE: Kind = Kind {
@@ -22,9 +27,12 @@ pub static CSI_NODE: Kind = Kind {
     plural: "csinodes",
     singular: "csinode",
     schema: "io.k8s.api.storage.v1.CSINode",
+    subresources: &[status("CSINode")],
     strategy: Strategy {
         prepare_create: drop_status,
         prepare_update: keep_status,
+        prepare_status: take_status_alone,
+        drop_disabled: |new, old, gates| drop_gated(new, old, gates, GATED),
         validate: |node| findings_at(node, CSINode::SPEC, validate),
         validate_update,
         unconditional_update: false,
@@ -45,8 +53,15 @@ fn validate(spec: Cursor<'_, CSINodeSpec>, findings: &mut Findings) {
         }
         driver.field(CSINodeDriver::ALLOCATABLE).field(VolumeNodeResources::COUNT).non_negative(findings);
         let keys = driver.field(CSINodeDriver::TOPOLOGY_KEYS);
-        keys.items().for_each(|key| key.required_name(names::qualified_name, findings));
-        keys.unique(findings);
+        let mut seen = BTreeSet::new();
+        // Kubernetes names the driver, not the key.
+        for key in keys.items().map(|key| key.shown_at(driver.at)) {
+            key.require("", findings);
+            key.name(names::qualified_name, findings);
+            if !seen.insert(key.text()) {
+                findings.duplicate(key.at, key.text());
+            }
+        }
     }
     drivers.unique_field(CSINodeDriver::NAME, findings);
 }

@@ -7,7 +7,8 @@ use api_types::storage::CSIStorageCapacity as Capacity;
 use crate::findings::NEGATIVE;
 use crate::kind::column;
 use crate::quantity::{Quantity, canonicalize};
-use crate::validation::{findings_of, immutable_fields};
+use crate::validation::{Cursor, findings_of, immutable_fields};
+use crate::warnings::Warnings;
 use crate::{Causes, Kind, Strategy, names, selector};
 
 /// CSIStorageCapacity.
@@ -28,6 +29,11 @@ pub static CSI_STORAGE_CAPACITY: Kind = Kind {
         validate,
         validate_update: |new, old| {
             immutable_fields(new, old, &[Capacity::NODE_TOPOLOGY.untyped(), Capacity::STORAGE_CLASS_NAME.untyped()])
+        },
+        warnings: |capacity, _| {
+            let mut warnings = Warnings::default();
+            warnings.node_label_selector(Cursor::top(capacity, Capacity::NODE_TOPOLOGY));
+            warnings.done()
         },
         unconditional_update: false,
         ..Strategy::PLAIN

@@ -1,9 +1,11 @@
 //! StorageClass (storage.k8s.io/v1).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api_json::Value;
 use api_types::core::{PersistentVolumeReclaimPolicy, TopologySelectorLabelRequirement, TopologySelectorTerm};
 use api_types::storage::{StorageClass, VolumeBindingMode};
-use api_types::{MapOf, View};
+use api_types::{ListOf, MapOf, View};
 
 use crate::findings::Findings;
 use crate::kind::{age, column};
@@ -92,13 +94,36 @@ fn validate(object: &Value) -> Causes {
             class.field(StorageClass::PARAMETERS),
             findings,
         );
-        class.field(StorageClass::RECLAIM_POLICY).supported(&["Delete", "Retain"], findings);
+        let policy = class.field(StorageClass::RECLAIM_POLICY);
+        if !policy.is_blank() {
+            policy.supported(&["Delete", "Retain"], findings);
+        }
+        topologies(class.field(StorageClass::ALLOWED_TOPOLOGIES), findings);
         let mode = class.field(StorageClass::VOLUME_BINDING_MODE);
         if !mode.is_set() {
             findings.required(mode.at, "");
         }
         mode.known(findings);
     })
+}
+
+fn topologies(terms: Cursor<'_, ListOf<TopologySelectorTerm>>, findings: &mut Findings) {
+    // Kubernetes takes a term without expressions for a duplicate, even if it is the first.
+    let mut seen = BTreeSet::from([BTreeMap::new()]);
+    for term in terms.items() {
+        let expressions = term.field(TopologySelectorTerm::MATCH_LABEL_EXPRESSIONS);
+        for expression in expressions.items() {
+            let values = expression.field(TopologySelectorLabelRequirement::VALUES);
+            values.require("", findings);
+            values.unique(findings);
+            expression.field(TopologySelectorLabelRequirement::KEY).name(names::qualified_name, findings);
+        }
+        expressions.unique_field(TopologySelectorLabelRequirement::KEY, findings);
+        let all = term.read().match_label_expressions().iter();
+        if !seen.insert(all.map(|one| (one.key(), one.values().iter().collect::<BTreeSet<_>>())).collect()) {
+            findings.duplicate(expressions.at, "");
+        }
+    }
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {

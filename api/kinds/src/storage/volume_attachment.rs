@@ -45,8 +45,13 @@ fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     match (source.find(Source::PERSISTENT_VOLUME_NAME), source.find(Source::INLINE_VOLUME_SPEC)) {
         (None, None) => findings.required(source.at, message),
         (Some(_), Some(_)) => findings.forbidden(source.at, message),
-        (Some(name), None) => name.required_name(names::dns1123_subdomain, findings),
+        (Some(name), None) => {
+            name.require("must specify non empty persistentVolumeName", findings);
+        }
         (None, Some(inline)) => validate_inline(inline, findings),
+    }
+    if let Some(name) = source.find(Source::PERSISTENT_VOLUME_NAME) {
+        name.name(names::dns1123_subdomain, findings);
     }
     spec.field(Spec::NODE_NAME).name(names::dns1123_subdomain, findings);
 }

@@ -13,11 +13,11 @@ const MESSAGE_BYTES_MAX: usize = 32 * 1024;
 
 /// Findings about a list of conditions.
 pub(crate) fn validate(conditions: Cursor<'_, ListOf<Condition>>, findings: &mut Findings) {
-    conditions.unique_field(Condition::TYPE, findings);
+    conditions.unique_by(Condition::TYPE, findings);
     conditions.items().for_each(|condition| validate_condition(condition, findings));
 }
 
-pub(crate) fn validate_condition(condition: Cursor<'_, Condition>, findings: &mut Findings) {
+fn validate_condition(condition: Cursor<'_, Condition>, findings: &mut Findings) {
     condition.field(Condition::TYPE).required_name(names::qualified_name, findings);
     condition.field(Condition::STATUS).required_known(findings);
     condition.field(Condition::OBSERVED_GENERATION).non_negative(findings);
@@ -31,6 +31,6 @@ pub(crate) fn reason(reason: &str) -> Vec<String> {
     let is_valid = reason.starts_with(|c: char| c.is_ascii_alphabetic())
         && reason.chars().all(|c| c.is_ascii_alphanumeric() || "_,:".contains(c))
         && !reason.ends_with([',', ':']);
-    let message = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_'";
+    let message = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName',  or 'ReasonA,ReasonB',  or 'ReasonA:ReasonB', regex used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
     if is_valid { Vec::new() } else { vec![message.to_owned()] }
 }

@@ -239,6 +239,20 @@ impl<T> Cursor<'_, ListOf<T>> {
         }
     }
 
+    /// As [`Cursor::each`], for items that must differ in a field.
+    pub(crate) fn each_distinct<U>(
+        &self,
+        max: usize,
+        key: Field<T, U>,
+        findings: &mut Findings,
+        check: &dyn Fn(Cursor<'_, T>, &mut Findings),
+    ) {
+        self.each(max, findings, check);
+        if values(self.value).len() <= max {
+            self.unique_by(key, findings);
+        }
+    }
+
     /// The texts of the list must differ.
     #[inline(always)]
     pub(crate) fn unique(&self, findings: &mut Findings) {

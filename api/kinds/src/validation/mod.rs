@@ -4,6 +4,7 @@ mod checks;
 pub(crate) mod conditions;
 mod cursor;
 pub(crate) mod paths;
+pub mod ratchet;
 
 pub(crate) use checks::{findings_at, immutable_fields};
 pub(crate) use cursor::Cursor;

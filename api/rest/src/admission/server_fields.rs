@@ -5,6 +5,7 @@ use api_json::Value;
 use api_kinds::certificates::signing_request;
 use api_kinds::resource::{device_taint_rule, slice};
 use api_types::View;
+use api_types::core::LimitRange;
 
 use super::request::Request;
 use crate::Api;
@@ -17,6 +18,9 @@ pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
     match (request.context.kind.builtin_name(), request.old) {
         ("CertificateSigningRequest", None) => signing_request::set_requester(object, identity.user_info().json()),
         ("CertificateSigningRequest", Some(old)) => signing_request::set_condition_times(object, old, api.now_us()),
+        ("LimitRange", None) if LimitRange::of(object).metadata().name().is_empty() => {
+            LimitRange::of_mut(object).metadata_mut().set_name(api.config.uid());
+        }
         ("DeviceTaintRule", old) => device_taint_rule::set_time_added(object, old, api.now_us()),
         ("ResourceSlice", _) => slice::set_time_added(object, api.now_us()),
         _ => {}

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use api_crd::CustomVersion;
 use api_json::Value;
+use api_kinds::pod::binding::BINDING;
 use api_kinds::registry::KINDS;
 use api_kinds::{Kind, Scope, version};
 use futures::future::join_all;
@@ -30,8 +31,34 @@ pub(crate) const REVIEWS: [(&str, &str, &str, &str, bool); 6] = [
 /// How long a document waits for a quorum. Every kubectl command begins with discovery, so it is answered without one too.
 const QUORUM_PATIENCE: Duration = Duration::from_millis(250);
 
-/// `groupPriorityMinimum` of the first built-in group, as in Kubernetes. The others follow in the order of the registry.
-const BUILTIN_PRIORITY: i64 = 18_000;
+/// `groupPriorityMinimum` of the built-in groups, as in Kubernetes. Aggregated APIs choose theirs to stand between these.
+const BUILTIN_PRIORITIES: [(&str, i64); 22] = [
+    ("", 18_000),
+    (API_SERVICE_GROUP, 18_000),
+    ("apps", 17_800),
+    ("events.k8s.io", 17_750),
+    ("authentication.k8s.io", 17_700),
+    ("authorization.k8s.io", 17_600),
+    ("autoscaling", 17_500),
+    ("batch", 17_400),
+    ("certificates.k8s.io", 17_300),
+    ("networking.k8s.io", 17_200),
+    ("policy", 17_100),
+    ("rbac.authorization.k8s.io", 17_000),
+    ("storage.k8s.io", 16_800),
+    ("admissionregistration.k8s.io", 16_700),
+    ("apiextensions.k8s.io", 16_700),
+    ("scheduling.k8s.io", 16_600),
+    ("coordination.k8s.io", 16_500),
+    ("node.k8s.io", 16_300),
+    ("discovery.k8s.io", 16_200),
+    ("resource.k8s.io", 16_200),
+    ("flowcontrol.apiserver.k8s.io", 16_100),
+    ("storagemigration.k8s.io", 15_800),
+];
+
+/// The one group without an APIService: it serves them.
+const API_SERVICE_GROUP: &str = "apiregistration.k8s.io";
 
 /// The same, of groups that have custom resources only.
 const CUSTOM_PRIORITY: i64 = 1000;
@@ -72,7 +99,7 @@ impl Group {
     }
 }
 
-/// The kinds of the registry, and the reviews.
+/// The kinds of the registry, and those that are only posted: bindings and reviews.
 pub(super) fn builtin_kinds() -> impl Iterator<Item = &'static Kind> {
     static REVIEW_KINDS: LazyLock<[Kind; REVIEWS.len()]> = LazyLock::new(|| {
         REVIEWS.map(|(group, version, plural, kind, is_namespaced)| Kind {
@@ -87,7 +114,7 @@ pub(super) fn builtin_kinds() -> impl Iterator<Item = &'static Kind> {
             ..Kind::BASE
         })
     });
-    KINDS.iter().copied().chain(REVIEW_KINDS.iter())
+    KINDS.iter().copied().chain([&BINDING]).chain(REVIEW_KINDS.iter())
 }
 
 /// Whether built-in kinds are served in a group.
@@ -121,14 +148,31 @@ pub(super) async fn fetch_remote(api: &Api, groups: &mut [Group], document: Remo
 /// One kind of each version that masters serve themselves, with the priorities of its group and its version.
 pub(crate) fn local_versions(config: &Config, snapshot: &Snapshot) -> Vec<(&'static Kind, i64, i64)> {
     versions(&local(config, snapshot).sorted())
-        .map(|(group, version)| (version.kinds[0], group.priority, VERSION_PRIORITY))
+        .filter(|(group, _)| group.name != API_SERVICE_GROUP)
+        .map(|(group, version)| (version.kinds[0], group.priority, version_priority(version.kinds[0])))
         .collect()
+}
+
+/// `versionPriority` as in Kubernetes.
+fn version_priority(kind: &Kind) -> i64 {
+    match (kind.group, kind.version) {
+        _ if kind.is_custom() => VERSION_PRIORITY,
+        ("", _) => 1,
+        (_, "v2") => 30,
+        ("resource.k8s.io" | "flowcontrol.apiserver.k8s.io", "v1") => 21,
+        (_, "v1") => 15,
+        _ => 9,
+    }
 }
 
 fn local(config: &Config, snapshot: &Snapshot) -> Builder {
     let mut builder = Builder::default();
-    for (kind, place) in builtin_kinds().zip(0..).filter(|(kind, _)| config.serves(kind)) {
-        builder.version(kind.group, kind.version, BUILTIN_PRIORITY - place).kinds.push(kind);
+    for kind in builtin_kinds().filter(|kind| config.serves(kind)) {
+        let known = BUILTIN_PRIORITIES.iter().find(|(group, _)| *group == kind.group);
+        builder
+            .version(kind.group, kind.version, known.map_or(CUSTOM_PRIORITY, |(_, priority)| *priority))
+            .kinds
+            .push(kind);
     }
     for custom in custom::all(snapshot).iter().flat_map(|resource| resource.served()) {
         let version = builder.version(custom.kind().group, custom.kind().version, CUSTOM_PRIORITY);

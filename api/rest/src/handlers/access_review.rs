@@ -1,9 +1,8 @@
 //! The reviews of `authorization.k8s.io`: may a user do this, and what may a user do.
 
 use api_json::{Value, json};
-use api_kinds::findings::Findings;
-use api_kinds::path::{Path, has, items, text};
-use api_kinds::selector;
+use api_kinds::path::{items, text};
+use api_kinds::{access_review, selector};
 use raft_state::RevocationKind;
 
 use crate::authorization::authorizers::Authorizer;
@@ -18,10 +17,11 @@ pub(super) async fn access(
     api: &Api,
     sender: &Identity,
     resource: &Resource<'_>,
-    spec: &Value,
+    review: &Value,
     barrier: &mut ReadBarrier,
 ) -> Result<Value, Status> {
-    validate(resource, spec)?;
+    validate(resource, review)?;
+    let spec = &review["spec"];
     let identity = if resource.plural == "selfsubjectaccessreviews" { sender } else { &subject(api, spec) };
     let wanted = &spec["resourceAttributes"];
     let (fields, labels) = (field_selector(&wanted["fieldSelector"]), label_selector(&wanted["labelSelector"]));
@@ -88,39 +88,11 @@ pub(super) fn rules(api: &Api, identity: &Identity, spec: &Value) -> Result<Valu
     Ok(status)
 }
 
-fn validate(resource: &Resource<'_>, spec: &Value) -> Result<(), Status> {
-    let (mut findings, at) = (Findings::default(), Path::root("spec"));
-    let (wanted, is_of_path) = (&spec["resourceAttributes"], spec["nonResourceAttributes"].is_object());
-    if wanted.is_object() == is_of_path {
-        findings.invalid(
-            at,
-            &Value::Null,
-            "exactly one of nonResourceAttributes or resourceAttributes must be specified",
-        );
-    }
-    if resource.plural != "selfsubjectaccessreviews"
-        && text(spec, "user").is_empty()
-        && items(spec, "groups").is_empty()
-    {
-        findings.invalid(at.field("user"), "", "at least one of user or group must be specified");
-    }
-    let at_wanted = at.field("resourceAttributes");
-    if resource.plural == "localsubjectaccessreviews" {
-        if is_of_path {
-            let given = &spec["nonResourceAttributes"];
-            findings.invalid(at.field("nonResourceAttributes"), given, "disallowed on this kind of request");
-        } else if text(wanted, "namespace") != resource.namespace {
-            findings.invalid(at_wanted.field("namespace"), text(wanted, "namespace"), "must match metadata.namespace");
-        }
-    }
-    for field in ["fieldSelector", "labelSelector"] {
-        let raw = text(&wanted[field], "rawSelector");
-        if !raw.is_empty() && has(&wanted[field], "requirements") {
-            let why = "may not specified at the same time as requirements";
-            findings.invalid(at_wanted.field(field).field("rawSelector"), raw, why);
-        }
-    }
-    if findings.is_empty() { Ok(()) } else { Err(Status::invalid_virtual(resource.group, "", "", &findings.done())) }
+fn validate(resource: &Resource<'_>, review: &Value) -> Result<(), Status> {
+    let (is_own, is_local) =
+        (resource.plural == "selfsubjectaccessreviews", resource.plural == "localsubjectaccessreviews");
+    let causes = access_review::validate(review, is_own, is_local.then_some(resource.namespace));
+    if causes.is_empty() { Ok(()) } else { Err(Status::invalid_virtual(resource.group, "", "", &causes)) }
 }
 
 /// The user that a review asks about, in the groups that it names and no others. A stock kubelet asks about a removed

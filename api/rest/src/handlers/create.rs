@@ -157,7 +157,8 @@ fn managed_fields_of_new(
     now_us: i64,
 ) -> Result<Option<Vec<u8>>, Status> {
     let kind = context.kind;
-    if matches!(kind.builtin_name(), "Event" | "Lease") {
+    // The scheduler and the controllers record several events for each pod, and nobody applies them.
+    if context.trusted && kind.builtin_name() == "Event" {
         return Ok(None);
     }
     let (schema, api_version) = (context.object_type().schema()?, kind.api_version());
@@ -194,14 +195,7 @@ fn resolve_namespace(context: &mut Context, object: &mut Value) -> Result<(), St
 /// Replaces what a client has sent of the metadata that the server keeps.
 fn set_system_fields(api: &Api, object: &mut Value, now_us: i64) {
     let metadata = metadata(object);
-    for field in [
-        "resourceVersion",
-        "selfLink",
-        "deletionTimestamp",
-        "deletionGracePeriodSeconds",
-        "managedFields",
-        "generation",
-    ] {
+    for field in ["resourceVersion", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds", "managedFields"] {
         metadata.remove(field);
     }
     metadata.insert("uid", api.config.uid().into());
@@ -243,6 +237,7 @@ async fn try_create(
         set_system_fields(api, &mut object, now_us);
         ty.default(&mut object);
     });
+    let duplicates = meta::deduplicate_owners(&mut object, false);
     // Before admission and allocation: no manager owns what they add.
     let mut managers = stage::MANAGED_FIELDS
         .run(|| managed_fields_of_new(context, &mut object, applied.as_ref(), now_us))
@@ -252,6 +247,7 @@ async fn try_create(
         .run_async(pin!(admission::mutate_new(api, &request, &mut object, &mut managers)))
         .await
         .map_err(WriteError::Final)?;
+    warnings.extend(duplicates.into_iter().chain(meta::deduplicate_owners(&mut object, true)));
     if let Some(base) = base {
         follow_generate_name(api, name, &base, &mut object);
     }

@@ -41,7 +41,7 @@ pub(crate) async fn answer(
         "selfsubjectreviews" => json!({"userInfo": identity.user_info()}),
         "tokenreviews" => Box::pin(token(api, &review["spec"], &mut barrier)).await?,
         "selfsubjectrulesreviews" => access_review::rules(api, identity, &review["spec"])?,
-        _ => access_review::access(api, identity, resource, &review["spec"], &mut barrier).await?,
+        _ => access_review::access(api, identity, resource, &review, &mut barrier).await?,
     };
     Ok(respond(StatusCode::CREATED, review.to_string(), &[]))
 }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use api_json::{Map, Value};
 use api_kinds::apiextensions::STORAGE_MIGRATOR;
+use api_kinds::core::namespace::validate_finalize;
+use api_kinds::ratchet::new_causes;
 use api_kinds::registry::partial_update;
 use api_kinds::storage::volume;
 use api_kinds::{Causes, Kind, meta};
@@ -132,7 +134,8 @@ async fn try_update(
     check_preconditions(context, name, &old, &new, change.is_patch).map_err(WriteError::OnSnapshot)?;
     let patched_uid =
         new["metadata"]["uid"].as_str().filter(|uid| change.is_patch && !uid.is_empty()).map(str::to_owned);
-    keep_system_metadata(&old, &mut new);
+    keep_system_metadata(&old, &mut new, change.subresource.is_empty() && !context.trusted);
+    let duplicates = meta::deduplicate_owners(&mut new, change.is_patch);
     if let Some(uid) = patched_uid {
         // Validation refuses it with everything else that is wrong.
         new["metadata"]["uid"] = uid.into();
@@ -146,6 +149,7 @@ async fn try_update(
         track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
     }
     *warnings = admission::mutate(api, &request, &mut new).await.map_err(WriteError::OnSnapshot)?;
+    warnings.extend(duplicates.into_iter().chain(meta::deduplicate_owners(&mut new, true)));
     if change.subresource != "status" {
         ty.default(&mut new);
     }
@@ -163,11 +167,7 @@ async fn try_update(
     if !change.tracked && !tracks_early {
         track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
     }
-    let mut causes = validate(api, context, change.subresource, &new, &old);
-    causes.extend(ty.validate_by_schema(&new, Some(&old), warnings));
-    if change.subresource.is_empty() {
-        causes.extend(admission::validate_expressions(kind, &new, Some(&old)));
-    }
+    let causes = validate(api, context, change.subresource, &new, &old, warnings);
     if !causes.is_empty() {
         return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &causes)));
     }
@@ -218,11 +218,6 @@ async fn track_managed_fields(
     new: &mut Value,
 ) -> Result<(), Status> {
     let Request { context, subresource, old, .. } = *request;
-    // These change often, and nobody applies them.
-    if matches!(context.kind.builtin_name(), "Event" | "Lease") {
-        metadata(new).remove("managedFields");
-        return Ok(());
-    }
     let (schema, api_version) = (context.object_type().schema()?, context.kind.api_version());
     let writer = Writer {
         manager: &context.manager,
@@ -260,20 +255,52 @@ fn keep_managers_if_unchanged(old: &Value, new: &mut Value) {
     }
 }
 
-/// Validation of an update, by subresource.
-fn validate(api: &Api, context: &Context, subresource: &str, new: &Value, old: &Value) -> Causes {
+/// Validation of an update. What an earlier release stored is judged with today's defaults, and keeps its faults.
+fn validate(
+    api: &Api,
+    context: &Context,
+    subresource: &str,
+    new: &Value,
+    old: &Value,
+    warnings: &mut Vec<String>,
+) -> Causes {
+    let ty = context.object_type();
+    let mut causes = validate_fields(api, context, subresource, new, old);
+    // The status and other parts are written beside the stored spec, which has no new defaults then.
+    if !causes.is_empty() && matches!(subresource, "" | "scale") {
+        let mut defaulted = old.clone();
+        ty.default(&mut defaulted);
+        causes = validate_fields(api, context, subresource, new, &defaulted);
+    }
+    causes.extend(if context.kind.is_custom() {
+        // Schemas have their own ratcheting.
+        ty.validate_by_schema(new, Some(old), warnings)
+    } else {
+        new_causes(new, old, &mut |object| ty.validate_by_schema(object, Some(old), warnings))
+    });
+    if subresource.is_empty() {
+        causes.extend(admission::validate_expressions(context.kind, new, Some(old)));
+    }
+    causes
+}
+
+/// The findings of the kind's own rules, by subresource.
+fn validate_fields(api: &Api, context: &Context, subresource: &str, new: &Value, old: &Value) -> Causes {
     let strategy = &context.kind.strategy;
-    let mut causes: Causes = meta::validate(context.kind, new);
+    let of_change = |check: fn(&Value, &Value) -> Causes| new_causes(new, old, &mut |object| check(object, old));
+    let mut causes = new_causes(new, old, &mut |object| meta::validate(context.kind, object));
     causes.extend(meta::validate_update(new, old));
     match subresource {
         _ if context.trusted => {}
         "" | "scale" => {
-            causes.extend((strategy.validate)(new));
-            causes.extend((strategy.validate_update)(new, old));
-            causes.extend((strategy.validate_gated)(new, Some(old), &api.config.gates));
+            causes.extend(new_causes(new, old, &mut |object| (strategy.validate)(object)));
+            causes.extend(of_change(strategy.validate_update));
+            let gates = &api.config.gates;
+            causes.extend(new_causes(new, old, &mut |object| (strategy.validate_gated)(object, Some(old), gates)));
         }
-        "status" => causes.extend((strategy.validate_status)(new, old)),
-        other => causes.extend(partial_update(other).iter().flat_map(|rules| (rules.validate)(new, old))),
+        "status" => causes.extend(of_change(strategy.validate_status)),
+        "finalize" => causes.extend(of_change(validate_finalize)),
+        other => causes.extend(partial_update(other).iter().flat_map(|rules| of_change(rules.validate))),
     }
     causes
 }
@@ -354,8 +381,9 @@ pub(crate) fn check_name_and_namespace(context: &Context, name: &str, object: &V
     Ok(())
 }
 
-/// Metadata that only the server writes stays as it was.
-fn keep_system_metadata(old: &Value, new: &mut Value) {
+/// Metadata that only the server writes stays as it was. `shows_deletion` leaves an attempt to begin a deletion, or to change
+/// its grace period, for validation to refuse.
+fn keep_system_metadata(old: &Value, new: &mut Value, shows_deletion: bool) {
     let metadata = metadata(new);
     metadata.remove("selfLink");
     for field in [
@@ -364,11 +392,14 @@ fn keep_system_metadata(old: &Value, new: &mut Value) {
         "uid",
         "creationTimestamp",
         "generation",
-        "generateName",
         "deletionTimestamp",
         "deletionGracePeriodSeconds",
     ] {
-        match old["metadata"].get(field) {
+        let stored = old["metadata"].get(field);
+        let is_attempt = metadata.get(field).is_some_and(|sent| !sent.is_null())
+            && (field == "deletionGracePeriodSeconds" || (field == "deletionTimestamp" && stored.is_none()));
+        match stored {
+            _ if is_attempt && shows_deletion => {}
             Some(value) => drop(metadata.insert(field.to_owned(), value.clone())),
             None => drop(metadata.remove(field)),
         }

@@ -21,7 +21,8 @@ pub(super) async fn allocate(
     allocations: &mut Allocations,
 ) -> Result<(), Status> {
     if !may_have_node_ports(service) {
-        for port in service["spec"]["ports"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
+        let ports = service["spec"].get_mut("ports").and_then(Value::as_array_mut);
+        for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
             port.remove("nodePort");
         }
         return Ok(());
@@ -29,11 +30,14 @@ pub(super) async fn allocate(
     let had = old.map(keys).unwrap_or_default();
     let name = service["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     let ports = service["spec"]["ports"].as_array().cloned().unwrap_or_default();
-    for (index, number) in ports.iter().map(node_port).enumerate().filter(|(_, number)| *number != 0) {
-        if had.contains(&port_key(number)) {
+    let named = ports.iter().map(|port| port["nodePort"].as_i64().unwrap_or(0));
+    for (index, number) in named.enumerate().filter(|(_, number)| *number != 0) {
+        // No range has 0, so a negative number is refused as outside of it.
+        let wanted = u64::try_from(number).unwrap_or(0);
+        if had.contains(&port_key(wanted)) {
             continue;
         }
-        if let Some(why) = allocate_number(api, context, service, number, allocations).await? {
+        if let Some(why) = allocate_number(api, context, service, wanted, allocations).await? {
             let field = format!("spec.ports[{index}].nodePort");
             let cause = Cause { reason: Reason::Invalid, field, message: format!("Invalid value: {number}: {why}") };
             return Err(Status::invalid(context.kind, &name, &vec![cause]));

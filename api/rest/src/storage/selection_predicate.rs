@@ -29,8 +29,14 @@ impl SelectionPredicate {
     /// Parses the selectors of a query.
     pub(crate) fn parse(kind: &Kind, labels: Option<&str>, fields: Option<&str>) -> Result<Self, Status> {
         let labels = Selector::parse(labels.unwrap_or_default()).map_err(Status::bad_request)?;
-        let fields = api_kinds::selector::parse_fields(fields.unwrap_or_default()).map_err(Status::bad_request)?;
-        for term in &fields {
+        let mut fields = api_kinds::selector::parse_fields(fields.unwrap_or_default()).map_err(Status::bad_request)?;
+        for term in &mut fields {
+            // Kubernetes takes the former name of a pod's node, and `status.podIPs` as a field that is always empty.
+            match (kind.builtin_name(), term.field.as_str()) {
+                ("Pod", "spec.host") => "spec.nodeName".clone_into(&mut term.field),
+                ("Pod", "status.podIPs") => continue,
+                _ => {}
+            }
             // As in Kubernetes, `metadata.namespace` is unknown for cluster-wide kinds with selectable fields of their own.
             let everywhere = kind.namespaced() || kind.selectable.is_empty();
             let known = term.field == "metadata.name"
@@ -88,7 +94,7 @@ impl SelectionPredicate {
             field if kind.is_custom() => custom_field(entry, field) == term.value,
             field => {
                 let index = kind.selectable.iter().position(|(name, _)| *name == field);
-                index.is_some_and(|i| *forms().fields[i] == *term.value)
+                index.map_or(term.value.is_empty(), |i| *forms().fields[i] == *term.value)
             }
         };
         self.fields.iter().all(|term| field(term) == term.equal)

@@ -11,21 +11,29 @@ use planted_bugs::planted;
 use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;
 use crate::handlers::update::{self, Change};
-use crate::request::{Context, RequestBody};
+use crate::request::{Context, RequestBody, Resource};
 use crate::storage::write::Written;
 use crate::{Api, Status};
 
-pub(super) async fn serve(
+/// Whether a path is the `bindings` of a namespace, the older way to bind a pod.
+pub(crate) fn is_bindings(resource: &Resource<'_>) -> bool {
+    (resource.group, resource.version, resource.plural, resource.name) == ("", "v1", "bindings", "")
+        && !resource.namespace.is_empty()
+}
+
+/// Without a name in the path, the Binding names the pod.
+pub(crate) async fn serve(
     api: &Api,
     context: &Context,
     method: &Method,
-    name: &str,
+    name: Option<&str>,
     body: &RequestBody,
 ) -> Result<Response, Status> {
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
     let binding = Binding::from_json(decode::of_type("io.k8s.api.core.v1.Binding", body)?);
+    let name = &name.unwrap_or(binding.metadata().name()).to_owned();
     if binding.metadata().name() != name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }

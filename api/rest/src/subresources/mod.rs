@@ -7,7 +7,7 @@ mod scale;
 mod status;
 mod token;
 
-pub(crate) use binding::bind;
+pub(crate) use binding::{bind, is_bindings, serve as serve_binding};
 pub(crate) use eviction::evict;
 pub(crate) use finalize::finalize;
 pub(crate) use scale::patch_scale;
@@ -35,7 +35,7 @@ pub(crate) async fn serve(
             status::serve(api, &context, method, name, subresource, query, body).await
         }
         "scale" => scale::serve(api, &context, method, name, query, body).await,
-        "binding" => binding::serve(api, &context, method, name, body).await,
+        "binding" => binding::serve(api, &context, method, Some(name), body).await,
         "eviction" => eviction::serve(api, &context, method, name, body).await,
         "token" => token::serve(api, &context, method, name, query, body).await,
         "finalize" => finalize::serve(api, &context, method, name, body).await,

@@ -31,7 +31,7 @@ struct Recorded {
 const DRAWN: &[&str] = &["uid", "resourceVersion", "clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"];
 
 /// Replaces what is drawn, and the present time; recorded requests name no year but 2020.
-fn normalise(value: &mut Value) {
+pub fn normalise(value: &mut Value) {
     match value {
         Value::Object(map) => {
             for (name, value) in map.iter_mut() {
@@ -66,7 +66,7 @@ fn normalise(value: &mut Value) {
 }
 
 /// Every place where two values differ, as `path: expected -> found`.
-fn differences(path: &str, expected: &Value, found: &Value, out: &mut Vec<String>) {
+pub fn differences(path: &str, expected: &Value, found: &Value, out: &mut Vec<String>) {
     match (expected, found) {
         (Value::Object(a), Value::Object(b)) => {
             let absent = json!("(absent)");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api_json::Value;
-use api_rest::loopback::Caller;
+use api_rest::loopback::{Address, Caller, Verb};
 use api_rest::token::{Algorithm, Issuer, PublicKey, TokenKeys};
 use api_rest::{Api, Config, Identity, Status, bootstrap};
 use axum::Router;
@@ -125,6 +125,13 @@ impl Server {
     pub async fn keep(&self) -> Result<(), Status> {
         let api_address = "10.0.0.1:6443".to_owned();
         bootstrap::keep(&self.api, &manager(), &[Member { id: 1, api_address, ..Member::default() }]).await
+    }
+
+    /// Stores an object in `default` without the rules of its kind, as a release with fewer rules did.
+    pub async fn store_unchecked(&self, group: &'static str, plural: &'static str, object: &Value) {
+        let name = object["metadata"]["name"].as_str().unwrap().to_owned();
+        let address = Address { group, plural, namespace: "default".to_owned(), name };
+        self.api.call(&manager(), &address, Verb::Create(object.clone())).await.unwrap();
     }
 
     /// Serves over HTTP/1.1 on a port of its own, every client an administrator.

@@ -28,6 +28,20 @@ pub fn resets(kind: &str, subresource: &str) -> &'static [&'static [&'static str
     match (subresource, kind) {
         ("status", "Deployment") => DEPLOYMENT_STATUS_RESETS,
         ("status", "Pod") => POD_STATUS_RESETS,
+        (
+            "status",
+            "CSINode"
+            | "DeviceTaintRule"
+            | "FlowSchema"
+            | "PodCertificateRequest"
+            | "PodGroup"
+            | "PriorityLevelConfiguration"
+            | "ResourceClaim"
+            | "ServiceCIDR"
+            | "StorageVersionMigration"
+            | "VolumeAttachment"
+            | "APIService",
+        ) => &[&["metadata"], &["spec"]],
         ("status" | "approval", _) => STATUS_RESETS,
         _ => MAIN_RESETS,
     }

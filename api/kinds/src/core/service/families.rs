@@ -22,10 +22,17 @@ fn spec_of(service: Option<&Value>) -> &ServiceSpec {
 /// Fills in what follows from the Service itself, and from its old form.
 pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
     let Some(spec) = Service::of_mut(service).get_mut(Service::SPEC) else { return };
+    let old = spec_of(old);
     if spec.is(ServiceType::ExternalName) {
+        // Validation refuses the list. A valid policy is dropped, for such a Service has no traffic.
+        if !spec.cluster_ip().is_empty() && spec.cluster_ips().is_empty() && spec.cluster_ip() != old.cluster_ip() {
+            spec.set_cluster_ips([spec.cluster_ip().to_owned()]);
+        }
+        if spec.internal_traffic_policy().is_some() {
+            spec.remove(ServiceSpec::INTERNAL_TRAFFIC_POLICY);
+        }
         return;
     }
-    let old = spec_of(old);
     let policy = if is_unrestricted(spec) { IPFamilyPolicy::RequireDualStack } else { IPFamilyPolicy::SingleStack };
     spec.set_default(ServiceSpec::IP_FAMILY_POLICY, old.ip_family_policy().unwrap_or(policy));
     if !spec.cluster_ip().is_empty() && spec.cluster_ips().is_empty() {

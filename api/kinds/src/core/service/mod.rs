@@ -17,7 +17,6 @@ use api_types::core::{
     ClientIPConfig, LoadBalancerIngress, LoadBalancerStatus, Protocol, Service, ServiceAffinity,
     ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServicePort, ServiceSpec, ServiceStatus, ServiceType,
 };
-use api_types::meta::ObjectMeta;
 use api_types::{View, typed};
 
 use self::exposure::Exposure;
@@ -46,9 +45,6 @@ pub static SERVICE: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             let service = Service::of_mut(object);
-            if let Some(metadata) = service.get_mut(Service::METADATA) {
-                metadata.remove(ObjectMeta::GENERATION);
-            }
             service.set_status(typed!(ServiceStatus { load_balancer: {} }));
             families::prepare(object, None);
         },

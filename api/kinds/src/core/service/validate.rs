@@ -1,16 +1,17 @@
 //! Validation of a Service.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use api_json::Value;
 use api_types::core::{
     ClientIPConfig, IPFamily, LoadBalancerIngress, LoadBalancerStatus, Service, ServiceAffinity, ServicePort,
     ServiceSpec, ServiceStatus, ServiceType, SessionAffinityConfig,
 };
-use api_types::{View, typed};
+use api_types::meta::ObjectMeta;
+use api_types::{MapOf, View, typed};
 
 use super::exposure::Exposure;
+use super::warnings::{HINTS, MODE};
 use crate::core::endpoints::{endpoint_ip, port_name, protocols};
 use crate::findings::Findings;
 use crate::meta;
@@ -19,6 +20,9 @@ use crate::validation::{Cursor, findings_of};
 use crate::{Causes, names};
 
 const DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameZone", "PreferSameNode"];
+/// The annotation that came before `loadBalancerSourceRanges`.
+const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+const ONLY: &str = "may only be used when `type` is 'LoadBalancer'";
 const AFFINITY_SECONDS_MAX: i64 = 86_400;
 
 /// Findings about a Service.
@@ -28,6 +32,7 @@ pub(super) fn service(object: &Value) -> Causes {
         if spec.has_cluster_ip() {
             spec.field(ServiceSpec::PORTS).require("", findings);
         }
+        annotations(service.field(Service::METADATA).field(ObjectMeta::ANNOTATIONS), &spec, findings);
         by_type(spec, findings);
         ports(spec, findings);
         meta::validate_labels(spec.field(ServiceSpec::SELECTOR), findings);
@@ -46,6 +51,22 @@ pub(super) fn service(object: &Value) -> Causes {
         balancing(spec, findings);
         traffic(spec, findings);
     })
+}
+
+fn annotations(all: Cursor<'_, MapOf<String>>, spec: &ServiceSpec, findings: &mut Findings) {
+    if all.get(HINTS).zip(all.get(MODE)).is_some_and(|(hints, mode)| hints != mode) {
+        all.key(MODE).invalid(&format!("must match annotations[{HINTS}] when both are specified"), findings);
+    }
+    let ranges = all.key(SOURCE_RANGES);
+    if !ranges.is_set() || !spec.load_balancer_source_ranges().is_empty() {
+        return;
+    }
+    if !spec.is(ServiceType::LoadBalancer) {
+        ranges.forbid(ONLY, findings);
+    }
+    for range in ranges.text().split(',').map(str::trim).filter(|_| !ranges.text().trim().is_empty()) {
+        findings.names(ranges.at, range, names::legacy_cidr(range));
+    }
 }
 
 fn by_type(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
@@ -157,7 +178,6 @@ fn addresses(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
 }
 
 fn balancing(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
-    const ONLY: &str = "may only be used when `type` is 'LoadBalancer'";
     let is_balanced = spec.is(ServiceType::LoadBalancer);
     let ranges =
         spec.field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES).shown_at(spec.at.field("LoadBalancerSourceRanges"));
@@ -223,7 +243,7 @@ fn ingress_point(point: Cursor<'_, LoadBalancerIngress>, findings: &mut Findings
     }
     let host = point.field(LoadBalancerIngress::HOSTNAME);
     host.optional_name(names::dns1123_subdomain, findings);
-    if host.text().parse::<IpAddr>().is_ok() {
+    if names::is_ip(host.text()) {
         host.invalid("must be a DNS name, not an IP address", findings);
     }
 }

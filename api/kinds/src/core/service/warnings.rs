@@ -7,8 +7,8 @@ use super::exposure::Exposure;
 use crate::validation::Cursor;
 use crate::warnings::Warnings;
 
-const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
-const MODE: &str = "service.kubernetes.io/topology-mode";
+pub(super) const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
+pub(super) const MODE: &str = "service.kubernetes.io/topology-mode";
 
 pub(super) fn service(service: &Value) -> Vec<String> {
     let mut warnings = Warnings::default();

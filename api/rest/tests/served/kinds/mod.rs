@@ -6,6 +6,7 @@ mod events;
 mod evictions;
 mod features;
 mod quotas;
+mod ratcheting;
 mod services;
 mod statuses;
 mod versions;

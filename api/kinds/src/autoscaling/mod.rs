@@ -1,20 +1,21 @@
-//! HorizontalPodAutoscaler, stored as autoscaling/v2, without a controller: it is stored, defaulted and validated.
+//! HorizontalPodAutoscaler, stored as autoscaling/v2.
 
 pub mod v1;
+mod validate;
 
 use api_json::Value;
 use api_types::autoscaling::{
-    CrossVersionObjectReference as Reference, HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler as Autoscaler,
-    HorizontalPodAutoscalerSpec as Spec, HorizontalPodAutoscalerStatus as Status, MetricSpec, MetricStatus,
-    MetricTarget, ResourceMetricSource,
+    HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler as Autoscaler,
+    HorizontalPodAutoscalerBehavior as Behavior, HorizontalPodAutoscalerSpec as Spec,
+    HorizontalPodAutoscalerStatus as Status, MetricSpec, MetricStatus, MetricTarget, ResourceMetricSource,
+    ResourceMetricStatus,
 };
 use api_types::{Amount, Assign, Field, View, typed};
 
-use crate::findings::Findings;
+use crate::defaults::Defaults;
+use crate::defaults::canonicalize;
 use crate::kind::{age, column, set_generation, status};
-use crate::quantity::canonicalize;
-use crate::validation::{Cursor, findings_at};
-use crate::{Causes, Cell, Kind, Strategy, names};
+use crate::{Cell, Kind, Strategy};
 
 /// HorizontalPodAutoscaler.
 pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
@@ -33,7 +34,8 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
             set_generation(object, 1);
             Autoscaler::of_mut(object).set_status(typed!(Status { desired_replicas: 0, current_metrics: null }));
         },
-        validate,
+        validate: validate::spec,
+        validate_status: validate::status,
         ..Strategy::SPEC_AND_STATUS
     },
     columns: &[
@@ -66,21 +68,20 @@ fn cpu_metric(percent: impl Assign<i64>) -> MetricSpec {
 }
 
 fn set_defaults(object: &mut Value) {
-    let Some(spec) = Autoscaler::of_mut(object).get_mut(Autoscaler::SPEC) else { return };
+    let autoscaler = Autoscaler::of_mut(object);
+    v1::take_annotations(autoscaler);
+    if let Some(status) = autoscaler.get_mut(Autoscaler::STATUS) {
+        for metric in status.each_mut(Status::CURRENT_METRICS) {
+            canonicalize_amounts(metric.json_mut(), ResourceMetricStatus::CURRENT.name());
+        }
+    }
+    let spec = autoscaler.spec_mut();
     spec.set_default(Spec::MIN_REPLICAS, 1);
     if spec.metrics().is_empty() {
         spec.set_metrics([cpu_metric(80)]);
     }
     for metric in spec.metrics_mut() {
-        for (_, source) in SOURCES {
-            let source = metric.json_mut().get_mut(source.name()).map(ResourceMetricSource::of_mut);
-            let Some(target) = source.and_then(|source| source.get_mut(ResourceMetricSource::TARGET)) else { continue };
-            for name in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
-                if let Some(amount) = target.get_mut(name) {
-                    canonicalize(amount.json_mut());
-                }
-            }
-        }
+        canonicalize_amounts(metric.json_mut(), ResourceMetricSource::TARGET.name());
     }
     let Some(behavior) = spec.get_mut(Spec::BEHAVIOR) else { return };
     let policy = |kind: &str, value: i64| typed!(HPAScalingPolicy { type: kind, value, period_seconds: 15 });
@@ -91,66 +92,18 @@ fn set_defaults(object: &mut Value) {
     let down = behavior.scale_down_mut();
     down.set_default(HPAScalingRules::SELECT_POLICY, "Max");
     down.set_default(HPAScalingRules::POLICIES, [policy("Percent", 100)]);
-}
-
-fn validate(object: &Value) -> Causes {
-    findings_at(object, Autoscaler::SPEC, |spec, findings| {
-        let (least, most) = (spec.field(Spec::MIN_REPLICAS), spec.field(Spec::MAX_REPLICAS));
-        least.non_negative(findings);
-        if most.integer() == 0 {
-            findings.required(most.at, "");
-        }
-        most.within(0.., "must be greater than or equal to 1", findings);
-        if most.integer() < least.integer() {
-            findings.invalid(most.at, most.integer(), "must be greater than or equal to `minReplicas`");
-        }
-        let target = spec.field(Spec::SCALE_TARGET_REF);
-        target.field(Reference::KIND).required_name(names::path_segment, findings);
-        target.field(Reference::NAME).required_name(names::path_segment, findings);
-        let version = target.field(Reference::API_VERSION);
-        if !version.text().contains('/') && target.kind() != "ReplicationController" {
-            findings.invalid(version.at, version.text(), "apiVersion must specify API group");
-        }
-        let metrics = spec.field(Spec::METRICS);
-        metrics.items().for_each(|one| metric(one, findings));
-        if least.integer() == 0 && !metrics.iter().any(|metric| matches!(metric.type_(), "Object" | "External")) {
-            let message = "must specify at least one Object or External metric to support scaling to zero replicas";
-            findings.forbidden(metrics.at, message);
-        }
-    })
-}
-
-fn metric(metric: Cursor<'_, MetricSpec>, findings: &mut Findings) {
-    let kind = metric.field(MetricSpec::TYPE);
-    kind.require("must specify a metric source type", findings);
-    let Some((_, source)) = SOURCES.into_iter().find(|(known, _)| *known == kind.text()) else {
-        return kind.supported(&SOURCES.map(|(kind, _)| kind), findings);
-    };
-    let source = metric.field(source);
-    source.require("must populate information for the given metric source", findings);
-    for (_, other) in SOURCES.into_iter().filter(|(other, _)| *other != kind.text()) {
-        metric.field(other).forbid("must populate the given metric source only", findings);
-    }
-    if matches!(kind.text(), "Resource" | "ContainerResource") && source.is_set() {
-        resource(source.cast(), findings);
+    for rules in [Behavior::SCALE_UP, Behavior::SCALE_DOWN] {
+        canonicalize(behavior.entry(rules).get_mut(HPAScalingRules::TOLERANCE));
     }
 }
 
-fn resource(source: Cursor<'_, ResourceMetricSource>, findings: &mut Findings) {
-    source.field(ResourceMetricSource::NAME).require("must specify a resource name", findings);
-    let target = source.field(ResourceMetricSource::TARGET);
-    let kind = target.field(MetricTarget::TYPE);
-    match kind.text() {
-        "" => findings.required(kind.at, "must specify a metric target type"),
-        "Utilization" | "Value" | "AverageValue" => {}
-        _ => kind.invalid("must be either Utilization, Value, or AverageValue", findings),
-    }
-    let (share, amount) = (target.field(MetricTarget::AVERAGE_UTILIZATION), target.field(MetricTarget::AVERAGE_VALUE));
-    share.within(1.., "must be greater than 0", findings);
-    if share.is_set() {
-        amount.forbid("may not set both a target raw value and a target utilization", findings);
-    } else if !amount.is_set() {
-        findings.required(share.at, "must set either a target raw value or a target utilization");
+/// `part` is the `target` of a metric, or the `current` of its status: they have the same amounts.
+fn canonicalize_amounts(metric: &mut Value, part: &str) {
+    for (_, source) in SOURCES {
+        let Some(amounts) = metric.get_mut(source.name()).and_then(|source| source.get_mut(part)) else { continue };
+        for name in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
+            canonicalize(MetricTarget::of_mut(amounts).get_mut(name));
+        }
     }
 }
 
@@ -218,16 +171,16 @@ mod tests {
     fn autoscalers_are_defaulted_judged_and_shown() {
         let mut object = json!({"spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 5, "behavior": {}}});
         set_defaults(&mut object);
-        assert_eq!(validate(&object), []);
+        assert_eq!(validate::spec(&object), []);
         assert_eq!(object["spec"]["behavior"]["scaleDown"]["selectPolicy"], "Max");
         assert_eq!(
             cells(&object, 0)[..4],
             [json!("Deployment/web"), json!("cpu: <unknown>/80%"), json!("1"), json!(5)]
         );
         object["spec"]["scaleTargetRef"] = json!({"apiVersion": "v1", "kind": "ReplicationController", "name": "web"});
-        assert_eq!(validate(&object), [], "the one kind of the core group that scales");
+        assert_eq!(validate::spec(&object), [], "the one kind of the core group that scales");
         object["spec"]["maxReplicas"] = json!(0);
-        let found: Vec<String> = validate(&object).iter().map(ToString::to_string).collect();
+        let found: Vec<String> = validate::spec(&object).iter().map(ToString::to_string).collect();
         assert_eq!(
             found,
             [

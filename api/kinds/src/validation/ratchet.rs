@@ -1,0 +1,113 @@
+//! Validation ratcheting: an update is not refused for a fault that the stored object has already.
+//!
+//! Rules get stricter from release to release. Without ratcheting, an object that an earlier release stored could not get a
+//! status or lose its finalizers. An update may keep or fix a fault, but may not add one or change the faulty value.
+
+use std::collections::BTreeMap;
+
+use api_json::Value;
+use api_types::meta::PartialObjectMetadata;
+
+use crate::findings::is_truncated;
+use crate::{Cause, Causes, Reason};
+
+/// The findings of `check` about `new` that it does not have about `old`. A valid update is checked only once.
+pub fn new_causes(new: &Value, old: &Value, check: &mut dyn FnMut(&Value) -> Causes) -> Causes {
+    let mut causes = check(new);
+    if causes.is_empty() {
+        return causes;
+    }
+    // Findings beyond the limit are unknown, so they could hide a new one.
+    if is_truncated(&causes) && !differs_only_in_metadata(new, old) {
+        return causes;
+    }
+    let mut known = BTreeMap::new();
+    for cause in check(old) {
+        *known.entry(fault(&cause, old)).or_insert(0_usize) += 1;
+    }
+    causes.retain(|cause| match known.get_mut(&fault(cause, new)) {
+        Some(count) if *count > 0 => {
+            *count -= 1;
+            false
+        }
+        _ => true,
+    });
+    causes
+}
+
+fn differs_only_in_metadata(new: &Value, old: &Value) -> bool {
+    let content = |object: &Value| {
+        let mut fields = object.as_object().cloned().unwrap_or_default();
+        fields
+            .retain(|name, _| ![PartialObjectMetadata::METADATA.name(), "kind", "apiVersion"].contains(&name.as_str()));
+        fields
+    };
+    content(new) == content(old)
+}
+
+/// What identifies a finding: its message, its path without positions in lists, and the value if the message may hide it.
+fn fault(cause: &Cause, object: &Value) -> (String, String, String) {
+    let (mut value, mut place, mut rest) = (object, String::new(), cause.field.as_str());
+    while !rest.is_empty() {
+        let (step, after) = match rest.strip_prefix('[') {
+            Some(inside) => inside.split_once(']').unwrap_or((inside, "")),
+            None => rest.split_at(rest.find(['.', '[']).unwrap_or(rest.len())),
+        };
+        rest = after.strip_prefix('.').unwrap_or(after);
+        match step.parse::<usize>().ok().filter(|_| !value.is_object()) {
+            Some(index) => value = value.as_array().and_then(|items| items.get(index)).unwrap_or_default(),
+            None => {
+                value = value.get(step).unwrap_or_default();
+                place.extend([step, "."]);
+            }
+        }
+    }
+    // A finding about one entry of a map, or one rule of a struct, has the path of the whole. The rest of the whole may change.
+    let is_whole =
+        (value.is_object() || value.is_array()) && !matches!(cause.reason, Reason::TooLong | Reason::TooMany);
+    (cause.message.clone(), place, if is_whole { String::new() } else { value.to_string() })
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+    use crate::core::secret::SECRET;
+    use crate::rbac::ROLE;
+
+    fn fields(check: fn(&Value) -> Causes, new: &Value, old: &Value) -> Vec<String> {
+        new_causes(new, old, &mut |object| check(object)).into_iter().map(|cause| cause.field).collect()
+    }
+
+    #[test]
+    fn a_stored_fault_may_stay_or_move_but_not_multiply() {
+        let good = json!({"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]});
+        let bad = json!({"apiGroups": [""], "resources": ["pods"]});
+        let old = json!({"rules": [bad]});
+        for (rules, expected) in [
+            (json!([bad]), &[][..]),
+            (json!([good, bad]), &[]),
+            (json!([good]), &[]),
+            (json!([bad, bad]), &["rules[1].verbs"]),
+            (json!([{"resources": ["pods"]}]), &["rules[0].apiGroups"]),
+        ] {
+            assert_eq!(fields(ROLE.strategy.validate, &json!({"rules": rules}), &old), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn a_faulty_value_that_no_message_shows_may_not_change() {
+        let secret = |text: &str| json!({"type": "kubernetes.io/dockercfg", "data": {".dockercfg": text}});
+        assert_eq!(fields(SECRET.strategy.validate, &secret("eA=="), &secret("eA==")), [""; 0]);
+        assert_eq!(fields(SECRET.strategy.validate, &secret("eQ=="), &secret("eA==")), ["data[.dockercfg]"]);
+    }
+
+    #[test]
+    fn stored_faults_beyond_the_limit_hide_no_new_one() {
+        let role =
+            |count: usize, name: &str| json!({"metadata": {"labels": {"a": name}}, "rules": vec![json!({}); count]});
+        assert_eq!(fields(ROLE.strategy.validate, &role(500, "b"), &role(500, "a")), [""; 0]);
+        assert_eq!(fields(ROLE.strategy.validate, &role(501, "a"), &role(500, "a")).len(), 1000);
+    }
+}
