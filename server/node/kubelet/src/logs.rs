@@ -144,7 +144,8 @@ fn rotated(log: &Path) -> Vec<PathBuf> {
 pub fn link(flags: &Flags, log: &Path, [pod, namespace, container, id]: [&str; 4]) -> io::Result<()> {
     let link =
         flags.log_links_dir().join(format!("{:.LINK_STEM_MAX$}.log", format!("{pod}_{namespace}_{container}-{id}")));
-    if fs::read_link(&link).is_ok_and(|target| target == log) {
+    // Of an orphan only the UID may be known, and then `log` is not where its container writes.
+    if !log.exists() || fs::read_link(&link).is_ok_and(|target| target == log) {
         return Ok(());
     }
     fs::create_dir_all(flags.log_links_dir())?;
@@ -180,6 +181,20 @@ mod tests {
 
     fn rest(reader: &mut Reader) -> String {
         String::from_utf8(std::iter::from_fn(|| reader.read().unwrap()).flatten().collect()).unwrap()
+    }
+
+    #[test]
+    fn only_a_log_that_exists_gets_a_link() {
+        use clap::{Args, FromArgMatches};
+        let folder = tempfile::tempdir().unwrap();
+        let line = ["agent".to_owned(), format!("--pod-logs-dir={}/pods", folder.path().display())];
+        let flags =
+            Flags::from_arg_matches(&Flags::augment_args(clap::Command::new("agent")).get_matches_from(line)).unwrap();
+        let log = folder.path().join("0.log");
+        link(&flags, &log, ["", "", "c", "1"]).unwrap();
+        fs::write(&log, LOG).unwrap();
+        link(&flags, &log, ["web", "shop", "c", "1"]).unwrap();
+        assert_eq!(files::list(&flags.log_links_dir()), [folder.path().join("containers/web_shop_c-1.log")]);
     }
 
     #[test]
