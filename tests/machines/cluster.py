@@ -78,12 +78,15 @@ class Cluster:
                         f"--ca={self.folder}/trust/ca.crt", f"--tls-dir={self.folder}/{node}/tls", f"--node={node}",
                         f"--node-ip={address}", *cgroup, *agent_flags)
 
+    def boot(self, machine):
+        (self.folder / machine).mkdir()
+        self.spawn(f"machine-{machine}", ["unshare", "--mount-proc", "--net", "--uts", "--ipc", "--pid", "--fork",
+                                          "--wd", self.folder / machine, "sh", "-c", BOOT, machine])
+        wait_for(f"{machine} to boot", (self.folder / machine / "booted").exists, 20)
+
     def wire(self):
         for machine in ("lan", *NODES):
-            (self.folder / machine).mkdir()
-            self.spawn(f"machine-{machine}", ["unshare", "--mount-proc", "--net", "--uts", "--ipc", "--pid", "--fork",
-                                              "--wd", self.folder / machine, "sh", "-c", BOOT, machine])
-            wait_for(f"{machine} to boot", (self.folder / machine / "booted").exists, 20)
+            self.boot(machine)
         self.shell("lan", f"ip link add br0 address 02:00:00:00:00:01 up type bridge; ip address add {LAN}/24 dev br0")
         for node, address in NODES.items():
             run("nsenter", "--net", "--target", self.pid("machine-lan"), "ip", "link", "add", node, "master", "br0", "up",

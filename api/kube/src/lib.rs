@@ -19,7 +19,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::upgrade::Upgraded;
 use rustls::ClientConfig;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch as watch_channel};
 
 pub use connect::Options;
 pub use error::Error;
@@ -47,6 +47,8 @@ pub type Observer = fn(&str, Option<u16>, Duration);
 struct Inner {
     observer: OnceLock<Observer>,
     endpoints: Vec<String>,
+    /// Masters that are tried when none of `endpoints` serves.
+    fallbacks: watch_channel::Sender<Vec<String>>,
     token: Option<String>,
     tls: parking_lot::Mutex<Arc<ClientConfig>>,
     /// The connection in use, and the endpoint to try next.
@@ -70,6 +72,7 @@ impl Client {
         let inner = Inner {
             observer: OnceLock::new(),
             endpoints: options.endpoints,
+            fallbacks: watch_channel::Sender::default(),
             token: options.token,
             tls,
             connection: Mutex::new((None, first)),
@@ -80,6 +83,16 @@ impl Client {
     /// Tells `observer` of each further request of this client and its clones. The first observer stays.
     pub fn observe(&self, observer: Observer) {
         self.inner.observer.get_or_init(|| observer);
+    }
+
+    /// Names the masters that are tried when none of the configured ones serves. They come last, for they may be out of reach.
+    pub fn set_fallbacks(&self, masters: Vec<String>) {
+        self.inner.fallbacks.send_if_modified(|known| std::mem::replace(known, masters) != *known);
+    }
+
+    /// The masters of [`Client::set_fallbacks`], and their changes.
+    pub fn fallbacks(&self) -> watch_channel::Receiver<Vec<String>> {
+        self.inner.fallbacks.subscribe()
     }
 
     /// Uses another certificate, on a new connection.
@@ -211,7 +224,7 @@ impl Client {
                 let begun = Instant::now();
                 let tell =
                     |status| self.inner.observer.get().map_or((), |it| it(method.as_str(), status, begun.elapsed()));
-                let mut sender = match self.sender().await {
+                let mut sender = match self.sender(attempt >= ATTEMPTS / 2).await {
                     Ok(sender) => sender,
                     Err(error) => {
                         tell(None);
@@ -247,24 +260,29 @@ impl Client {
         })
     }
 
-    async fn sender(&self) -> Result<Sender, Error> {
+    /// `fallbacks_first` is for when a configured master takes connections and serves no request.
+    async fn sender(&self, fallbacks_first: bool) -> Result<Sender, Error> {
         let mut connection = self.inner.connection.lock().await;
         if let Some(sender) = connection.0.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(sender.clone());
         }
-        let count = self.inner.endpoints.len();
+        let mut fallbacks = self.inner.fallbacks.borrow().clone();
+        fallbacks.retain(|master| !self.inner.endpoints.contains(master));
         let mut last = Error::Broken("there is no endpoint".to_owned());
-        for _ in 0..count {
-            let endpoint = &self.inner.endpoints[connection.1 % count];
-            let tls = self.inner.tls.lock().clone();
-            match connect::connect(endpoint, &tls).await {
-                Ok(sender) => {
-                    connection.0 = Some(sender.clone());
-                    return Ok(sender);
-                }
-                Err(error) => {
-                    last = error;
-                    connection.1 += 1;
+        let mut lists = [&self.inner.endpoints, &fallbacks];
+        lists.rotate_left(fallbacks_first.into());
+        for endpoints in lists {
+            for _ in 0..endpoints.len() {
+                let tls = self.inner.tls.lock().clone();
+                match connect::connect(&endpoints[connection.1 % endpoints.len()], &tls).await {
+                    Ok(sender) => {
+                        connection.0 = Some(sender.clone());
+                        return Ok(sender);
+                    }
+                    Err(error) => {
+                        last = error;
+                        connection.1 += 1;
+                    }
                 }
             }
         }

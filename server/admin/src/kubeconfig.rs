@@ -7,6 +7,7 @@ use api_json::Value;
 use api_schema::parse::yaml;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use trireme_pki::kubeconfig::INSTALLED;
 
 /// The kubeconfig that `./x up` writes: the default, before kubectl's own.
 const LOCAL: &str = ".trireme/kubeconfig";
@@ -14,7 +15,7 @@ const LOCAL: &str = ".trireme/kubeconfig";
 /// How a command finds a cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KubeconfigArgs {
-    /// A kubeconfig. [default: .trireme/kubeconfig when there is one, else ~/.kube/config]
+    /// A kubeconfig. [default: .trireme/kubeconfig when there is one, else that of `trireme install`, else ~/.kube/config]
     #[arg(long, env = "KUBECONFIG")]
     kubeconfig: Option<PathBuf>,
     /// Ask this API server instead of the kubeconfig's, host:port; once for each to be tried in turn.
@@ -31,6 +32,7 @@ impl KubeconfigArgs {
         let path = match &self.kubeconfig {
             Some(path) => path.clone(),
             None if Path::new(LOCAL).exists() => LOCAL.into(),
+            None if std::fs::File::open(INSTALLED).is_ok() => INSTALLED.into(),
             None => {
                 let home = std::env::var_os("HOME").context("no --kubeconfig, and no home folder to look in")?;
                 Path::new(&home).join(".kube/config")

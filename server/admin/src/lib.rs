@@ -1,10 +1,12 @@
-//! The administrator's commands: `certs`, `cluster`, `health`, `keys`, `snapshot` and `top`.
+//! The administrator's commands: `certs`, `cluster`, `doctor`, `health`, `keys`, `kubeconfig`, `snapshot` and `top`.
 
 pub mod certs;
 pub mod cluster;
+pub mod doctor;
 pub mod health;
 pub mod keys;
 mod kubeconfig;
 mod output;
 pub mod snapshot;
 pub mod top;
+pub mod user_kubeconfig;

@@ -3,5 +3,6 @@
 pub mod master_discovery;
 pub mod metrics_port;
 pub mod monitoring;
+pub mod node_renewal;
 pub mod reencryption;
 pub mod revocation_check;

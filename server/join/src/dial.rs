@@ -15,6 +15,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use trireme_pki::CertifiedKey;
 
 use crate::JoinError;
+use crate::token::fingerprint;
 
 /// A master that does not accept within this is passed over.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -67,6 +68,19 @@ pub(super) async fn authority(master: &str, trusts: impl Fn(&str) -> bool) -> Re
         let why = "it belongs to another cluster than the token, or somebody sits in between: its authority is not the token's";
         Err(JoinError::Permanent(anyhow!(why)))
     }
+}
+
+/// The CA certificate with this fingerprint, from the first master that answers.
+pub(super) async fn authority_of_any(masters: &[String], expected: &str) -> Result<String> {
+    let mut failures = Vec::new();
+    for master in masters {
+        match authority(master, |ca_pem| fingerprint(ca_pem).is_ok_and(|found| found == expected)).await {
+            Ok(ca_pem) => return Ok(ca_pem),
+            Err(JoinError::Permanent(error)) => return Err(error.context(master.clone())),
+            Err(JoinError::Transient(why)) => failures.push(format!("{master}: {why}")),
+        }
+    }
+    Err(anyhow!("cannot join: {}", failures.join("; ")))
 }
 
 fn cause(error: &tonic::transport::Error) -> String {

@@ -8,8 +8,8 @@ use api_json::{Value, json};
 use futures::future::BoxFuture;
 use rand::distr::{Alphanumeric, SampleString};
 
+use crate::dial;
 use crate::token::fingerprint;
-use crate::{JoinError, dial};
 
 /// The lengths of id, secret and hash. Kubernetes fixes the first two.
 const LENGTHS: [usize; 3] = [6, 16, 64];
@@ -45,19 +45,7 @@ impl NodeToken {
 
     /// The cluster's CA certificate, from the first master that answers.
     pub fn authority<'a>(&'a self, masters: &'a [String]) -> BoxFuture<'a, Result<String>> {
-        Box::pin(async move {
-            let mut failures = Vec::new();
-            for master in masters {
-                match dial::authority(master, |ca_pem| fingerprint(ca_pem).is_ok_and(|found| found == self.authority))
-                    .await
-                {
-                    Ok(ca_pem) => return Ok(ca_pem),
-                    Err(JoinError::Permanent(error)) => return Err(error.context(master.clone())),
-                    Err(JoinError::Transient(why)) => failures.push(format!("{master}: {why}")),
-                }
-            }
-            bail!("cannot join: {}", failures.join("; "))
-        })
+        Box::pin(dial::authority_of_any(masters, &self.authority))
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Context, Result, bail};
+use futures::future::BoxFuture;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use rustls::pki_types::CertificateDer;
@@ -54,6 +55,11 @@ impl Token {
     /// Whether a stored hash is that of this token, used or not.
     pub fn is_stored_as(&self, hash: &[u8; 32]) -> bool {
         self.hash()[..HALF] == hash[..HALF]
+    }
+
+    /// The cluster's CA certificate, from the first master that answers.
+    pub fn authority<'a>(&'a self, masters: &'a [String]) -> BoxFuture<'a, Result<String>> {
+        Box::pin(crate::dial::authority_of_any(masters, &self.authority))
     }
 
     /// Whether this certificate is that of the token's cluster.

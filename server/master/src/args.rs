@@ -88,6 +88,8 @@ pub struct Args {
     #[command(flatten)]
     pub(super) network: super::network::Args,
     #[command(flatten)]
+    pub(super) duties: super::machine_duties::Args,
+    #[command(flatten)]
     pub(super) backups: trireme_backup::Args,
     #[command(flatten)]
     pub(super) traces: trireme_traces::Args,

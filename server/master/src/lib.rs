@@ -11,6 +11,7 @@ mod etcd_member;
 mod exit;
 mod features;
 mod identity;
+mod machine_duties;
 mod manager_metrics;
 mod manager_runtime;
 mod network;
@@ -44,7 +45,7 @@ use trireme_outbound::NetworkDialer;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
 use trireme_pki::keyring::Keyring;
-use trireme_pki::{CertificateAuthority, reload, tls};
+use trireme_pki::{CertificateAuthority, reload, renewal, tls};
 use trireme_process::config_errors::ConfigErrors;
 use trireme_process::{shutdown, systemd};
 
@@ -91,6 +92,8 @@ pub struct Options {
     pub access: Access,
     /// Address ranges, and the cloud provider.
     pub network: NetworkArgs,
+    /// The virtual address, and the directory of manifests.
+    pub duties: machine_duties::Args,
     /// Scheduled backups, and their target as people write it.
     pub backups: Option<(trireme_backup::BackupPlan, String)>,
     /// The scheduler's configuration.
@@ -114,6 +117,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         if args.api_listen == args.peer_listen {
             errors.push(format!("--api-listen and --peer-listen are both {}", args.api_listen));
         }
+        renewal::renew_due(&args.tls_dir);
+        tokio::spawn(renewal::keep_renewed(args.tls_dir.clone()));
         let identity = match args.join.is_empty() {
             true => errors.collect(MemberIdentity::of_first_member(&args)),
             // Joining brings the certificates, and is tried only when all else is in order.
@@ -190,6 +195,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             mode,
             access,
             network: args.network,
+            duties: args.duties,
             backups,
             scheduler,
             tracing,
@@ -217,6 +223,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             mode,
             access,
             network,
+            duties,
             backups,
             scheduler,
             tracing,
@@ -266,6 +273,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
         let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
         tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
         let mut tasks = Tasks::default();
+        duties.start(&mut tasks, &node, kubernetes.as_ref());
         if let Some((plan, target)) = backups {
             let scheduler =
                 trireme_backup::BackupScheduler::new(node.clone(), api.backup_source, plan, target, api.backup_status);

@@ -13,7 +13,7 @@ use raft_state::store::Store;
 use trireme_api_port::middleware;
 use trireme_backup::{BackupSource, BackupStatus};
 use trireme_endpoints::monitoring::{self, MasterStatus};
-use trireme_endpoints::{master_discovery, reencryption, revocation_check};
+use trireme_endpoints::{master_discovery, node_renewal, reencryption, revocation_check};
 use trireme_outbound::{AgentTunnels, NetworkDialer};
 use trireme_pki::CertificateAuthority;
 use trireme_pki::certificates::ActiveCertificates;
@@ -85,7 +85,12 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
     let ca_pem = credentials.ca_pem.clone();
     let signer = authority.as_ref().map(RequestSigner::of).transpose()?;
-    let for_joiners = trireme_grpc::JoinCredentials { ca_pem: ca_pem.clone(), authority, secrets_key: keyring.text() };
+    let authority = authority.map(Arc::new);
+    let for_joiners = trireme_grpc::JoinCredentials {
+        ca_pem: ca_pem.clone(),
+        authority: authority.clone(),
+        secrets_key: keyring.text(),
+    };
     let grpc = trireme_grpc::router(&trireme_grpc::Options {
         node: node.clone(),
         registry_is_free: mode == Mode::StoreOnly,
@@ -129,6 +134,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         manager: Box::new(LocalManager(metrics.clone())),
         certificates,
         keyring: backup_source.keyring.fingerprint(),
+        has_ca_key: authority.is_some(),
         backups: backup_status.clone(),
         data_dir,
         identity: credentials.identity(),
@@ -141,6 +147,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
     let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
     let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
+    let router = router.merge(node_renewal::router(node.clone(), authority));
     let router =
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
     let router = middleware::refuse_cross_site(router);

@@ -23,6 +23,9 @@ pub const VALIDITY: Duration = Duration::from_hours(365 * 24);
 /// How long the authority is valid: ten years, as kubeadm's.
 const CA_VALIDITY: Duration = Duration::from_hours(3650 * 24);
 
+/// Certificates are valid from so long before they are issued: clocks of machines differ.
+pub(crate) const BACKDATING: Duration = Duration::from_hours(1);
+
 /// The subject of a certificate: whom it identifies, and what it may be used for.
 #[derive(Clone, Debug, Default)]
 pub struct Subject {
@@ -173,16 +176,21 @@ impl CertificateAuthority {
 
     /// Issues a certificate, valid for so long.
     pub fn issue_for(&self, subject: &Subject, validity: Duration) -> Result<CertifiedKey> {
-        let key = KeyPair::generate()?;
+        self.certify(&KeyPair::generate()?.serialize_pem(), subject, validity)
+    }
+
+    /// Issues a certificate for a key that exists.
+    pub fn certify(&self, key_pem: &str, subject: &Subject, validity: Duration) -> Result<CertifiedKey> {
+        let key = super::key_formats::key_pair(key_pem)?;
         let certificate = subject.certificate(validity)?.signed_by(&key, &self.issuer)?;
-        Ok(CertifiedKey { cert_pem: certificate.pem(), key_pem: key.serialize_pem() })
+        Ok(CertifiedKey { cert_pem: certificate.pem(), key_pem: key_pem.to_owned() })
     }
 
     /// Signs a certificate request (PKCS#10, PEM) for `subject`, whatever subject the request names. Returns the certificate, PEM.
-    pub fn sign(&self, request_pem: &str, subject: &Subject) -> Result<String> {
+    pub fn sign(&self, request_pem: &str, subject: &Subject, validity: Duration) -> Result<String> {
         let mut request =
             CertificateSigningRequestParams::from_pem(request_pem).context("reading the certificate request")?;
-        request.params = subject.certificate(VALIDITY)?;
+        request.params = subject.certificate(validity)?;
         Ok(request.signed_by(&self.issuer)?.pem())
     }
 
@@ -235,14 +243,13 @@ impl RenewalPolicy {
 }
 
 /// Whether less than a third of its time is left.
-fn is_due(not_before: i64, not_after: i64, now: i64) -> bool {
+pub(crate) fn is_due(not_before: i64, not_after: i64, now: i64) -> bool {
     not_after - now < (not_after - not_before) / 3
 }
 
-/// From an hour ago (clocks of machines differ) for so long.
 fn set_validity(params: &mut CertificateParams, validity: Duration) {
     let now = std::time::SystemTime::now();
-    params.not_before = (now - Duration::from_hours(1)).into();
+    params.not_before = (now - BACKDATING).into();
     params.not_after = (now + validity).into();
 }
 

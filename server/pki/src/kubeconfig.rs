@@ -1,4 +1,4 @@
-//! The administrator's kubeconfig.
+//! Kubeconfigs with a client certificate.
 
 use api_json::json;
 use base64::Engine;
@@ -6,13 +6,27 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::CertifiedKey;
 
+/// The administrator's kubeconfig on a master of `trireme install`. Commands use it when no other is named.
+pub const INSTALLED: &str = "/etc/trireme/kubeconfig";
+
+/// The server of a kubeconfig that this module has written.
+pub(crate) fn server(text: Vec<u8>) -> Option<String> {
+    let config: api_json::Value = api_json::from_slice(&text).ok()?;
+    Some(config["clusters"][0]["cluster"]["server"].as_str()?.to_owned())
+}
+
 /// Whether a kubeconfig has this certificate in it.
 pub fn contains(text: &str, pair: &CertifiedKey) -> bool {
     text.contains(&STANDARD.encode(&pair.cert_pem))
 }
 
-/// A kubeconfig with everything embedded. JSON is YAML, and every client reads it.
+/// The administrator's kubeconfig.
 pub fn administrator(server: &str, ca_pem: &str, admin: &CertifiedKey) -> String {
+    of_user("admin", server, ca_pem, admin)
+}
+
+/// A kubeconfig with everything embedded. JSON is YAML, and every client reads it.
+pub fn of_user(user: &str, server: &str, ca_pem: &str, pair: &CertifiedKey) -> String {
     let config = json!({
         "apiVersion": "v1",
         "kind": "Config",
@@ -21,13 +35,13 @@ pub fn administrator(server: &str, ca_pem: &str, admin: &CertifiedKey) -> String
             "cluster": {"server": server, "certificate-authority-data": STANDARD.encode(ca_pem)},
         }],
         "users": [{
-            "name": "admin",
+            "name": user,
             "user": {
-                "client-certificate-data": STANDARD.encode(&admin.cert_pem),
-                "client-key-data": STANDARD.encode(&admin.key_pem),
+                "client-certificate-data": STANDARD.encode(&pair.cert_pem),
+                "client-key-data": STANDARD.encode(&pair.key_pem),
             },
         }],
-        "contexts": [{"name": "trireme", "context": {"cluster": "trireme", "user": "admin"}}],
+        "contexts": [{"name": "trireme", "context": {"cluster": "trireme", "user": user}}],
         "current-context": "trireme",
     });
     format!("{config:#}\n")

@@ -8,6 +8,7 @@ pub mod key_formats;
 pub mod keyring;
 pub mod kubeconfig;
 pub mod reload;
+pub mod renewal;
 pub mod tls;
 
 pub use authority::{CertificateAuthority, RenewalPolicy, Subject, VALIDITY};

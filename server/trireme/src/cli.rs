@@ -22,6 +22,14 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Make this machine a master or a node, under systemd.
+    Install(Box<trireme_install::Args>),
+    /// Take this machine out of its cluster, and remove what `install` has made.
+    Uninstall(trireme_install::uninstall::Args),
+    /// Check this machine and its cluster, and say what to do about each problem.
+    Doctor(trireme_admin::doctor::Args),
+    /// Print a kubeconfig for a person, whose rights come from RBAC.
+    Kubeconfig(trireme_admin::user_kubeconfig::Args),
     /// Run one master.
     Server(Box<trireme_master::Args>),
     /// Run worker nodes.
@@ -68,6 +76,10 @@ pub fn run() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         match cli.command {
+            Command::Install(args) => trireme_install::run(*args).await,
+            Command::Uninstall(args) => trireme_install::uninstall::run(args).await,
+            Command::Doctor(args) => trireme_admin::doctor::run(args).await,
+            Command::Kubeconfig(args) => trireme_admin::user_kubeconfig::run(args).await,
             Command::Server(args) => trireme_master::run(*args).await,
             Command::Agent(args) => trireme_agent::run(*args).await,
             Command::Dev(args) => crate::dev::run(args).await,
@@ -131,7 +143,7 @@ mod tests {
     const SECOND: Option<Duration> = Some(Duration::from_secs(1));
 
     /// Every flag for a time, with the unit of a bare number where it takes one.
-    const TIMES: [(&str, Option<Duration>); 21] = [
+    const TIMES: &[(&str, Option<Duration>)] = &[
         ("agent --certificate-ttl-s", SECOND),
         ("agent --eviction-max-pod-grace-period", SECOND),
         ("agent --eviction-pressure-transition-seconds", SECOND),
@@ -146,6 +158,8 @@ mod tests {
         ("cluster add --ttl-s", SECOND),
         ("cluster add-node --ttl-s", SECOND),
         ("health --timeout-ms", MILLISECOND),
+        ("install --timeout", None),
+        ("kubeconfig --valid-days", Some(Duration::from_hours(24))),
         ("server --authentication-token-webhook-cache-ttl", None),
         ("server --authorization-webhook-cache-authorized-ttl", None),
         ("server --authorization-webhook-cache-unauthorized-ttl", None),
@@ -177,7 +191,7 @@ mod tests {
     #[test]
     fn every_flag_for_a_time_takes_units_and_its_bare_number() {
         let all = flags("", &Cli::command());
-        for (name, unit) in TIMES {
+        for &(name, unit) in TIMES {
             let (_, flag) = all.iter().find(|(found, _)| found == name).expect(name);
             // Kubernetes signs nothing for less than ten minutes.
             let short = (name != "agent --certificate-ttl-s").then_some(Duration::from_secs(30));

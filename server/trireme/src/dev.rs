@@ -105,6 +105,7 @@ pub async fn run(args: Args) -> Result<()> {
         mode: trireme_master::Mode::Kubernetes,
         access: Default::default(),
         network: trireme_master::NetworkArgs::default(),
+        duties: Default::default(),
         backups: None,
         scheduler: Default::default(),
         tracing: None,

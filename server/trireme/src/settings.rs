@@ -20,7 +20,7 @@ use trireme_process::config_file::{FLAG, VARIABLE};
 use trireme_process::say;
 
 /// The commands that read a file.
-pub const COMMANDS: [&str; 3] = ["server", "agent", "front-door"];
+pub const COMMANDS: [&str; 4] = ["server", "agent", "front-door", "install"];
 
 /// A value and where it came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -271,7 +271,7 @@ pub struct ShowArgs {
 enum ConfigCommand {
     /// Print every setting of a command as a configuration file, with where each value comes from.
     Show {
-        /// server, agent or front-door.
+        /// server, agent, front-door or install.
         #[arg(value_parser = clap::builder::PossibleValuesParser::new(COMMANDS))]
         command: String,
         /// Flags as the command would get them.

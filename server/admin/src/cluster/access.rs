@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use trireme_local::Layout;
 use trireme_pki::CertifiedKey;
+use trireme_pki::kubeconfig::INSTALLED;
 
 /// How long a call may take: longer than an election with its retries.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -20,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClusterAccess {
     /// The kubeconfig with the cluster's address and an administrator's certificate. [default: $KUBECONFIG, else that of the
-    /// local cluster in --dir]
+    /// local cluster in --dir, else that of `trireme install`]
     #[arg(long, global = true)]
     kubeconfig: Option<PathBuf>,
     /// Folder of a local cluster (./x up). [default: $TRIREME_DIR, else .trireme]
@@ -69,6 +70,8 @@ impl ClusterAccess {
         let named = self.kubeconfig.clone().or_else(|| if self.dir.is_none() { named() } else { None });
         let from_environment = || std::env::var_os("TRIREME_DIR").map_or_else(|| ".trireme".into(), PathBuf::from);
         let dir = self.dir.clone().unwrap_or_else(from_environment);
+        let is_unnamed = self.dir.is_none() && !dir.exists();
+        let named = named.or_else(|| Some(PathBuf::from(INSTALLED)).filter(|path| is_unnamed && path.exists()));
         let path = named.clone().unwrap_or_else(|| dir.join("kubeconfig"));
         if named.is_none() && !path.exists() {
             ensure!(
@@ -107,7 +110,7 @@ pub fn with_certificates(masters: Vec<String>, ca: &Path, identity: &Path) -> Re
 }
 
 /// The current context of a kubeconfig, YAML or JSON, with its certificates embedded or in files.
-fn read(text: impl AsRef<[u8]>) -> Result<Options> {
+pub fn read(text: impl AsRef<[u8]>) -> Result<Options> {
     let config = parse::yaml(text.as_ref()).map_err(anyhow::Error::msg)?.value;
     let context = named(&config, "contexts", config["current-context"].as_str().unwrap_or_default(), "context")?;
     let cluster = named(&config, "clusters", context["cluster"].as_str().unwrap_or_default(), "cluster")?;

@@ -1,9 +1,10 @@
 //! `trireme cluster add-node`: makes a token, and prints the command that a machine joins with.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use api_json::json;
 use api_kinds::time::rfc3339;
 use api_kube::{Client, Options};
+use trireme_endpoints::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_join::NodeToken;
 use trireme_process::clock::now_us;
 use trireme_process::say;
@@ -12,6 +13,13 @@ use crate::output::Output;
 
 pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
     let (token, client) = (NodeToken::generate(&access.ca_pem)?, Client::new(access)?);
+    let report: ClusterReport = api_json::from_value(client.get(cluster::PATH).await?)?;
+    let has_key = |member: &MemberReport| member.report.as_ref().is_none_or(|it| it.has_ca_key != Some(false));
+    ensure!(
+        report.members.iter().any(has_key),
+        "no master can sign a node's certificate: copy ca.key into the --tls-dir of each and restart them, \
+         or issue the node's certificate with `trireme certs issue --node`"
+    );
     let expiration = rfc3339(now_us() + i64::from(ttl_s) * 1_000_000);
     client
         .create("/api/v1/namespaces/kube-system/secrets", &token.secret(&expiration))
@@ -22,7 +30,9 @@ pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
     if !output
         .value(&json!({"token": token.to_string(), "expiration": expiration, "masters": masters, "command": command}))
     {
-        say!("On each new machine, as root, until {expiration}:\n\n  {command}");
+        say!("On each new machine, as root, until {expiration}:\n");
+        say!("  trireme install --join={} --token={token}\n", masters.join(" --join="));
+        say!("Or, without systemd:\n\n  {command}");
     }
     Ok(())
 }

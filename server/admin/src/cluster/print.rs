@@ -63,6 +63,10 @@ pub fn token(output: Output, token: &v1::CreateTokenResponse, name: &str, replic
         return Ok(());
     }
     say!("On the new machine, within the token's time:\n");
+    if !replica {
+        let name = if name.starts_with('<') { String::new() } else { format!(" --name={name}") };
+        say!("  trireme install{name} {} --token={}\n\nOr, without systemd:\n", joins.join(" "), token.token);
+    }
     say!("  {command} \\");
     say!("    --data-dir=<folder> --tls-dir=<folder> --api-listen=<address:port> --peer-listen=<address:port>\n");
     say!(

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use api_client::{Backup, Client, v1};
 use trireme_pki::keyring::passphrase;
+use trireme_pki::kubeconfig::INSTALLED;
 use trireme_process::say;
 
 use super::file::{self, of_file};
@@ -57,6 +58,9 @@ struct Connection {
 
 impl Connection {
     fn client(&self) -> Result<Client> {
+        if self.masters.is_empty() && !self.dir.exists() && Path::new(INSTALLED).exists() {
+            return Ok(Client::new(&access::read(fs::read(INSTALLED).context(INSTALLED)?)?)?);
+        }
         let masters = if self.masters.is_empty() {
             if !self.dir.join("cluster.json").exists() {
                 bail!("no cluster in {}: name one with --dir, or masters with --master", self.dir.display());

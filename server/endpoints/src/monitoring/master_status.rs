@@ -32,6 +32,7 @@ pub struct MasterStatus {
     manager: Box<dyn ManagerMetrics>,
     certificates: Arc<ActiveCertificates>,
     keyring: String,
+    has_ca_key: bool,
     backups: Arc<trireme_backup::BackupStatus>,
     pub(super) history: Arc<History>,
     pub(super) registry: Registry,
@@ -53,6 +54,8 @@ pub struct StatusParts {
     pub certificates: Arc<ActiveCertificates>,
     /// The fingerprint of its keyring.
     pub keyring: String,
+    /// Whether it can sign certificates.
+    pub has_ca_key: bool,
     /// The backups that it makes.
     pub backups: Arc<trireme_backup::BackupStatus>,
     /// Where its data lie.
@@ -64,7 +67,8 @@ pub struct StatusParts {
 impl MasterStatus {
     /// Registers all metrics, and takes samples for as long as the result lives.
     pub fn new(parts: StatusParts) -> Arc<Self> {
-        let StatusParts { node, requests, manager, certificates, keyring, backups, data_dir, identity } = parts;
+        let StatusParts { node, requests, manager, certificates, keyring, has_ca_key, backups, data_dir, identity } =
+            parts;
         let mut registry = Registry::default();
         registry.register_collector(Box::new(store::StoreMetrics { node: node.clone(), data_dir }));
         requests.register(&mut registry, node.clone());
@@ -81,6 +85,7 @@ impl MasterStatus {
             manager,
             certificates,
             keyring,
+            has_ca_key,
             backups,
             history,
             registry,
@@ -125,6 +130,7 @@ impl MasterStatus {
             manager: self.manager.report(),
             certificates: self.certificates.all(),
             keyring: self.keyring.clone(),
+            has_ca_key: Some(self.has_ca_key),
             backups: self.backups.report(),
             process: process::usage(),
             recent: self.history.latest(),

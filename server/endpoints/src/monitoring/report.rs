@@ -66,6 +66,8 @@ pub struct MasterReport {
     pub certificates: Vec<CertificateInfo>,
     /// The fingerprint of the keyring that it runs with.
     pub keyring: String,
+    /// Whether it can sign certificates. Earlier builds do not say.
+    pub has_ca_key: Option<bool>,
     /// Scheduled backups; `None` where there are none.
     pub backups: Option<trireme_backup::BackupReport>,
     /// Memory, processor time, descriptors.

@@ -19,11 +19,13 @@ use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use trireme_endpoints::node_renewal;
 use trireme_join::NodeToken;
 use trireme_pki::certificates::CertificateInfo;
 use trireme_pki::{CertifiedKey, reload, tls, write_private};
 use trireme_process::clock::now_us;
 
+use crate::known_masters;
 use crate::process_metrics::{CLIENT_RENEWAL_ERRORS, SERVER_RENEWAL_ERRORS};
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
@@ -64,6 +66,7 @@ pub struct NodeCertificates {
     pub node: String,
     pub api: Vec<String>,
     pub ca_pem: String,
+    ca: PathBuf,
     tls_dir: PathBuf,
     flags: Flags,
 }
@@ -78,13 +81,22 @@ impl NodeCertificates {
                 tls_dir.display()
             )
         };
+        if is_past(&stem, 100)
+            && CertifiedKey::read(&stem).is_ok()
+            && let Err(error) = renew_expired(&api, ca, &stem).await
+        {
+            if flags.token.is_none() {
+                return Err(error.context(missing()));
+            }
+            tracing::warn!("the expired certificate was not renewed, so the token is used: {error:#}");
+        }
         let token = is_past(&stem, 100).then(|| flags.token.clone().with_context(missing)).transpose()?;
         if let Some(token) = &token {
             std::fs::create_dir_all(&tls_dir).with_context(|| format!("making {}", tls_dir.display()))?;
             write_private(ca, token.authority(&api).await?.as_bytes())?;
         }
         let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
-        let this = Self { node, api, ca_pem, tls_dir, flags };
+        let this = Self { node, api, ca: ca.to_owned(), ca_pem, tls_dir, flags };
         let is_refused = token.is_none() && this.flags.token.is_some() && this.is_refused().await?;
         if let Some(token) = token.or_else(|| this.flags.token.clone().filter(|_| is_refused)) {
             let client =
@@ -109,7 +121,7 @@ impl NodeCertificates {
 
     pub fn client(&self) -> Result<Client> {
         let pair = CertifiedKey::read(&self.tls_dir.join(&self.node))?;
-        Ok(Client::new(api_kube::Options::new(self.api.clone(), self.ca_pem.clone(), pair.cert_pem, pair.key_pem))?)
+        connect(&self.api, self.ca_pem.clone(), pair, &self.tls_dir)
     }
 
     /// Renews the certificates and takes up new files, for ever. Returns TLS of the node's port.
@@ -119,6 +131,7 @@ impl NodeCertificates {
         let pair = if is_past(&serving, 100) { self_signed(names.clone())? } else { CertifiedKey::read(&serving)? };
         let (reloaded, config) = watch::channel(tls::api_server(&self.ca_pem, &pair)?);
         tokio::spawn(self.clone().renew(client.clone(), own.clone(), Vec::new()));
+        tokio::spawn(known_masters::record(client.clone(), self.tls_dir.clone()));
         tokio::spawn(super::simulated::renew(client.clone(), self.ca_pem.clone(), own));
         if self.flags.rotate_server_certificates {
             tokio::spawn(self.clone().renew(client.clone(), serving.clone(), names));
@@ -135,6 +148,9 @@ impl NodeCertificates {
         errors.add([], 0);
         loop {
             let renewal = async {
+                if names.is_empty() && is_past(&stem, 100) {
+                    return renew_expired(&self.api, &self.ca, &stem).await;
+                }
                 let pair = CertifiedKey::read(&stem);
                 let key = pair.map_or_else(|_| KeyPair::generate(), |pair| KeyPair::from_pem(&pair.key_pem))?;
                 self.request(&client, &stem, key, &names).await
@@ -166,6 +182,22 @@ impl NodeCertificates {
         });
         CertifiedKey { cert_pem: signed(client, spec).await?, key_pem: key.serialize_pem() }.write(stem)
     }
+}
+
+fn connect(api: &[String], ca_pem: String, pair: CertifiedKey, tls_dir: &Path) -> Result<Client> {
+    let client = Client::new(api_kube::Options::new(api.to_vec(), ca_pem, pair.cert_pem, pair.key_pem))?;
+    client.set_fallbacks(known_masters::read(tls_dir));
+    Ok(client)
+}
+
+/// Exchanges the node's expired certificate for a short one, which is due for a regular renewal.
+async fn renew_expired(api: &[String], ca: &Path, stem: &Path) -> Result<()> {
+    let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
+    let expired = CertifiedKey::read(stem)?;
+    let request = CertificateParams::default().serialize_request(&KeyPair::from_pem(&expired.key_pem)?)?.pem()?;
+    let client = connect(api, ca_pem, expired.clone(), stem.parent().unwrap_or(stem))?;
+    let answer = client.create(node_renewal::PATH, &request.into()).await.context("renewing the expired one")?;
+    CertifiedKey { cert_pem: api_json::from_value(answer)?, ..expired }.write(stem)
 }
 
 /// Creates a request, and waits for its certificate.

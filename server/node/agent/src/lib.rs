@@ -1,11 +1,13 @@
 //! `trireme agent`: a node that runs containers, or many simulated ones.
 
 mod certificates;
+pub mod known_masters;
 pub mod kubelet_config;
 pub mod network;
 mod port_clients;
 mod process_metrics;
 mod real;
+pub mod registries;
 pub mod simulated;
 
 use std::path::{Path, PathBuf};

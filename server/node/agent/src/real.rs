@@ -42,6 +42,7 @@ pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::
         config: Arc::new(certificates).keep_fresh(&client, address)?,
         identify: Box::new(move |stream| Box::pin(super::port_clients::identify(masters.clone(), stream))),
     };
+    tokio::spawn(crate::registries::follow(client.clone(), flags.kubelet.root_dir.clone()));
     let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
     let network = Network::start(server_network::Options {
         node: name.clone(),

@@ -35,6 +35,9 @@ pub use context::Options;
 pub use counters::LEASE_RENEWALS;
 pub use flags::Flags;
 pub use host::machine::{default_address, hostname};
+pub use host::preflight::machine_problems;
+pub use host::program::is_installed;
+pub use registry::CLUSTER_LOGINS;
 pub use server::{PortClient, PortStream, ServerTls};
 
 use containerd::Containerd;

@@ -16,6 +16,7 @@ mod run_dir;
 mod servers;
 mod session;
 mod state;
+pub mod virtual_address;
 mod watches;
 
 use std::net::IpAddr;

@@ -4,9 +4,11 @@
 //! foreign or expired certificate gets 401, as from kube-apiserver, and a front proxy's authority cannot issue users.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use api_rest::Identity;
+use raft_node::Certificate;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -21,6 +23,8 @@ pub enum CertifiedClient {
     User(Identity),
     /// The user in its subject, by a CA of `--client-ca-file`.
     ForeignUser(Identity),
+    /// A node whose certificate of the cluster's own CA has expired. It is anonymous, but may ask for a new one.
+    ExpiredNode,
     /// A proxy that names users in headers.
     FrontProxy,
 }
@@ -93,7 +97,13 @@ impl ServerTls for ApiTls {
         };
         let is_own = has_signed(&self.own);
         let (is_user, is_proxy) = (is_own || has_signed(&self.users), self.proxies.as_ref().is_some_and(has_signed));
-        let (name, groups) = (is_user || is_proxy).then(|| tls::subject(own))??;
+        if !is_user && !is_proxy {
+            let node = Certificate::parse(own).filter(|found| found.is_in("system:nodes"))?;
+            let last_second = UnixTime::since_unix_epoch(Duration::from_secs(node.not_after_s.try_into().ok()?));
+            let was_valid = last_second < UnixTime::now() && self.own.verify_client_cert(own, &[], last_second).is_ok();
+            return was_valid.then_some(CertifiedClient::ExpiredNode);
+        }
+        let (name, groups) = tls::subject(own)?;
         // Where one authority signs both, a proxy must be named: else every user could be anybody.
         if is_proxy && (self.proxy_names.contains(&name) || (self.proxy_names.is_empty() && !is_user)) {
             return Some(CertifiedClient::FrontProxy);
@@ -190,7 +200,7 @@ mod tests {
                 Some(CertifiedClient::User(_)) => "user",
                 Some(CertifiedClient::ForeignUser(_)) => "foreign user",
                 Some(CertifiedClient::FrontProxy) => "proxy",
-                None => "nobody",
+                Some(CertifiedClient::ExpiredNode) | None => "nobody",
             };
             assert_eq!(found, expected, "row {row}");
         }

@@ -20,6 +20,10 @@ pub struct ClusterCertificate {
     pub is_valid: bool,
 }
 
+/// A request extension: the connection's certificate is a node's, of the cluster's CA, and has expired. It may be revoked.
+#[derive(Clone)]
+pub struct ExpiredNodeCertificate(pub Arc<Certificate>);
+
 /// The client of a connection. Without a good certificate it is anonymous.
 #[derive(Clone)]
 pub struct ConnectionIdentity(Option<(CertifiedClient, Arc<Certificate>, Validity)>);
@@ -34,7 +38,10 @@ impl ConnectionIdentity {
         let chain = stream.get_ref().1.peer_certificates();
         let known = chain.and_then(|chain| Some((tls.client(chain)?, Certificate::parse(chain.first()?)?)));
         let Some((client, certificate)) = known else { return (Guarded::anonymous(stream), Self(None)) };
-        let (stream, validity) = revocations.guard(stream, &certificate);
+        // The guard would end the connection of an expired certificate at once.
+        let not_after_s =
+            if matches!(client, CertifiedClient::ExpiredNode) { i64::MAX } else { certificate.not_after_s };
+        let (stream, validity) = revocations.guard(stream, &Certificate { not_after_s, ..certificate.clone() });
         (stream, Self(Some((client, Arc::new(certificate), validity))))
     }
 
@@ -48,6 +55,7 @@ impl ConnectionIdentity {
         match client {
             _ if !is_valid => {}
             CertifiedClient::User(user) | CertifiedClient::ForeignUser(user) => _ = extensions.insert(user.clone()),
+            CertifiedClient::ExpiredNode => _ = extensions.insert(ExpiredNodeCertificate(certificate.clone())),
             CertifiedClient::FrontProxy => _ = extensions.insert(FrontProxy),
         }
     }

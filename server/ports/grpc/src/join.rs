@@ -3,6 +3,7 @@
 //! Two things make a member: a member's certificate of the cluster's CA on the connection itself, and a join token. The group of
 //! an identity does not, for other authenticators can name any group.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use api_proto::v1;
@@ -12,7 +13,7 @@ use raft_state::{ClusterMetadata, Command, JoinToken, Outcome, Revocation, Revoc
 use tonic::{Request, Status};
 use trireme_api_port::connection_identity::ClusterCertificate;
 use trireme_join::Token;
-use trireme_pki::{CertificateAuthority, Subject, certificates};
+use trireme_pki::{CertificateAuthority, Subject, VALIDITY, certificates};
 use trireme_process::clock::now_us;
 
 use crate::audit::annotate;
@@ -24,7 +25,7 @@ pub struct JoinCredentials {
     /// The cluster's authority, PEM.
     pub ca_pem: String,
     /// Its key, where this master holds it.
-    pub authority: Option<CertificateAuthority>,
+    pub authority: Option<Arc<CertificateAuthority>>,
     /// The Secrets keys, as their file reads.
     pub secrets_key: String,
 }
@@ -204,11 +205,11 @@ fn certify(credentials: &JoinCredentials, request: &v1::JoinRequest) -> Result<(
         |address: &str| address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']).to_owned();
     let names = [request.name.clone(), host(&request.api_address)];
     let bad = |e: anyhow::Error| Status::invalid_argument(format!("{e:#}"));
-    let api = authority.sign(&request.api_csr_pem, &Subject::api_server(&names)).map_err(bad)?;
+    let api = authority.sign(&request.api_csr_pem, &Subject::api_server(&names), VALIDITY).map_err(bad)?;
     let subject = if request.replica { Subject::replica } else { Subject::master };
     let mut subject = subject(&request.name);
     subject.names.push(host(&request.peer_address));
-    let peer = authority.sign(&request.peer_csr_pem, &subject).map_err(bad)?;
+    let peer = authority.sign(&request.peer_csr_pem, &subject, VALIDITY).map_err(bad)?;
     Ok((api, peer))
 }
 

@@ -13,6 +13,26 @@ const OVERLAY_MAGIC: i64 = 0x794c_7630;
 
 pub async fn check(flags: &Flags) -> Result<()> {
     flags.pressure_monitor()?;
+    let mut problems = machine_problems(flags).await;
+    let mut programs = vec![("mount", "mount"), ("umount", "mount")];
+    if flags.container_runtime_endpoint.is_none() {
+        programs.extend(["containerd", "containerd-shim-runc-v2", "ctr"].map(|name| (name, "containerd")));
+        programs.push(("runc", "runc"));
+    }
+    programs.retain(|(name, _)| !program::is_installed(name));
+    problems
+        .extend(programs.iter().map(|(name, package)| format!("{name} is not in PATH: install the package {package}")));
+    problems.dedup();
+    ensure!(
+        problems.is_empty(),
+        "this machine cannot run containers (--simulated needs none of this):\n  {}",
+        problems.join("\n  ")
+    );
+    Ok(())
+}
+
+/// What the kernel and the file systems lack, which no package brings.
+pub async fn machine_problems(flags: &Flags) -> Vec<String> {
     let mut problems = Vec::new();
     let privileged = machine::has_capability(CapabilitySet::SYS_ADMIN | CapabilitySet::NET_ADMIN);
     if !privileged {
@@ -32,22 +52,10 @@ pub async fn check(flags: &Flags) -> Result<()> {
     if flags.fail_swap_on && machine::swap().capacity > 0 {
         problems.push("swap is on: run swapoff -a, or set --fail-swap-on=false".to_owned());
     }
-    let mut programs = vec![("mount", "mount"), ("umount", "mount")];
     if flags.container_runtime_endpoint.is_none() {
-        programs.extend(["containerd", "containerd-shim-runc-v2", "ctr"].map(|name| (name, "containerd")));
-        programs.push(("runc", "runc"));
         problems.extend(overlay_problem(flags).await);
     }
-    programs.retain(|(name, _)| !program::is_installed(name));
     problems
-        .extend(programs.iter().map(|(name, package)| format!("{name} is not in PATH: install the package {package}")));
-    problems.dedup();
-    ensure!(
-        problems.is_empty(),
-        "this machine cannot run containers (--simulated needs none of this):\n  {}",
-        problems.join("\n  ")
-    );
-    Ok(())
 }
 
 async fn overlay_problem(flags: &Flags) -> Option<String> {

@@ -11,7 +11,10 @@ use server_pod_planner::spec::registry::Keyring;
 pub use providers::Providers;
 pub use pull_records::PullRecords;
 
-/// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`.
+/// The file in `--root-dir` with the logins that are set for the whole cluster, in Docker's format.
+pub const CLUSTER_LOGINS: &str = "cluster-logins.json";
+
+/// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`; then the cluster's.
 pub fn node_keyring(root_dir: &Path) -> Keyring {
     let (home, mut keyring) = (PathBuf::from(std::env::var_os("HOME").unwrap_or("/".into())), Keyring::default());
     let first = |files: [PathBuf; 3]| {
@@ -24,6 +27,11 @@ pub fn node_keyring(root_dir: &Path) -> Keyring {
     match first([root_dir.into(), home.join(".docker"), "/.docker".into()].map(|folder| folder.join("config.json"))) {
         Some(config) => keyring.add_config(&config, None),
         None => keyring.add(&first(places.map(|folder| folder.join(".dockercfg"))).unwrap_or_default(), None),
+    }
+    if let Ok(Ok(config)) =
+        std::fs::read(root_dir.join(CLUSTER_LOGINS)).map(|text| api_json::from_slice::<Value>(&text))
+    {
+        keyring.add_config(&config, None);
     }
     keyring
 }

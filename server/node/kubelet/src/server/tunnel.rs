@@ -33,6 +33,7 @@ pub async fn run(context: Arc<Context>) {
     loop {
         let answer = context.client.get("/trireme/masters").await;
         if let Ok(Ok(masters)) = answer.map(api_json::from_value::<Vec<String>>) {
+            context.client.set_fallbacks(masters.clone());
             tunnels.retain(|master, _| masters.contains(master));
             for master in masters {
                 tunnels

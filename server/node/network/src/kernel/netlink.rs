@@ -143,6 +143,24 @@ impl Netlink {
         request.execute().await.with_context(|| format!("adding the address {address}"))
     }
 
+    /// Adds an address that the kernel removes after a time, or extends that time.
+    pub async fn lease_address(&self, link: u32, address: IpAddr, seconds: u32) -> Result<()> {
+        let mut request = self.0.address().add(link, address, IpNet::from(address).prefix_len()).replace();
+        let mut lifetime = rtnetlink::packet_route::address::CacheInfo::default();
+        (lifetime.ifa_preferred, lifetime.ifa_valid) = (seconds, seconds);
+        request.message_mut().attributes.retain(|it| !matches!(it, AddressAttribute::Broadcast(_)));
+        request.message_mut().attributes.push(AddressAttribute::CacheInfo(lifetime));
+        request.execute().await.with_context(|| format!("adding the address {address}, which needs CAP_NET_ADMIN"))
+    }
+
+    pub async fn delete_address(&self, address: IpAddr) -> Result<()> {
+        let found: Vec<_> = self.0.address().get().set_address_filter(address).execute().try_collect().await?;
+        for message in found {
+            ignoring(Errno::EADDRNOTAVAIL, self.0.address().del(message).execute().await)?;
+        }
+        Ok(())
+    }
+
     /// Gives a link these addresses, and no other that a packet to another machine could get as its source.
     pub async fn set_addresses(&self, link: u32, wanted: &[IpAddr]) -> Result<()> {
         let found: Vec<_> = self.0.address().get().set_link_index_filter(link).execute().try_collect().await?;

@@ -160,6 +160,44 @@ async fn a_certificate_that_expires_loses_its_open_connections() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_expired_node_certificate_is_good_for_its_renewal_alone() -> Result<()> {
+    let cluster = Cluster::up(1, 2)?;
+    let read = |name: &str| fs::read_to_string(cluster.dir().join(name));
+    let own = Issuer::from_ca_cert_pem(&read("ca.crt")?, KeyPair::from_pem(&read("pki/ca.key")?)?)?;
+    let forged = Issuer::from_ca_cert_pem(&read("ca.crt")?, KeyPair::generate()?)?;
+    for path in ["/api/v1/nodes/node-1", "/api/v1/nodes/node-2"] {
+        eventually("the Node exists", async || Ok(code(&cluster, 0, "admin", path).await? == 200)).await?;
+    }
+    trireme(&cluster, "certs revoke --user=system:node:node-2")?;
+    for (node, group, issuer, expected) in [
+        ("node-1", "system:masters", &own, 401),
+        ("node-1", "system:nodes", &forged, 401),
+        ("node-2", "system:nodes", &own, 401),
+        ("deleted", "system:nodes", &own, 403),
+        ("node-1", "system:nodes", &own, 200),
+    ] {
+        let (key, mut params) = (KeyPair::generate()?, CertificateParams::default());
+        let request = params.serialize_request(&key)?.pem()?;
+        params.distinguished_name.push(DnType::CommonName, format!("system:node:{node}"));
+        params.distinguished_name.push(DnType::OrganizationName, group);
+        (params.not_before, params.not_after) = (
+            (SystemTime::now() - Duration::from_secs(200)).into(),
+            (SystemTime::now() - Duration::from_secs(100)).into(),
+        );
+        fs::write(cluster.dir().join("old.crt"), params.signed_by(&key, issuer)?.pem())?;
+        fs::write(cluster.dir().join("old.key"), key.serialize_pem())?;
+        assert_eq!(code(&cluster, 0, "old", "/api").await?, 401);
+        let answer = connect(&cluster, 0, "old").await?.post("/trireme/node-certificate", &json!(request)).await?;
+        assert_eq!(answer.status.as_u16(), expected, "{node} in {group}");
+        if let Some(renewed) = answer.json()?.as_str() {
+            fs::write(cluster.dir().join("old.crt"), renewed)?;
+            assert_eq!(code(&cluster, 0, "old", "/api/v1/nodes/node-1").await?, 200);
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_loses_its_certificate_and_its_tunnel() -> Result<()> {
     const NODE: &str = "nodes/tls/node-1";
     const PATH: &str = "/api/v1/nodes/node-1";

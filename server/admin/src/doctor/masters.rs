@@ -1,0 +1,130 @@
+//! Checks of the masters: quorum, keys, certificates, backups, ports and clocks.
+
+use api_kube::{Client, Options};
+use futures::future::join_all;
+use trireme_endpoints::monitoring::cluster::{self, ClusterReport};
+use trireme_process::clock::now_us;
+
+use super::findings::Findings;
+use super::network::is_open;
+
+/// Certificates are renewed when a third of their time is left, so with a tenth the renewal has failed.
+const CERTIFICATE_PERCENT_MIN: i64 = 10;
+/// NTP keeps clocks within milliseconds. Leases and tokens suffer from seconds.
+pub const SKEW_MAX_MS: i64 = 2000;
+
+/// What follows from the masters' own reports.
+pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
+    let reports: Vec<_> = cluster.members.iter().filter_map(|member| member.report.as_ref()).collect();
+    for member in cluster.members.iter().filter(|member| !member.report.as_ref().is_some_and(|it| it.ready)) {
+        let (name, why) = (&member.name, member.error.as_deref().unwrap_or("it has no leader, or is catching up"));
+        let advice =
+            format!("start it and open ports 2380 and 6443 between the masters, or `trireme cluster remove {name}`");
+        findings.problem("quorum", format!("{name} does not serve: {why}"), advice);
+    }
+    let voters = cluster.members.iter().filter(|member| member.voter).count();
+    let Some(leader) = reports.iter().find(|report| report.leads) else {
+        return findings.problem(
+            "quorum",
+            "no master leads",
+            "start a majority of the voters, or see `trireme cluster recover`",
+        );
+    };
+    findings.otherwise(
+        "quorum",
+        format!("{} leads; voters: {voters}, of which {} may fail", leader.name, voters.saturating_sub(1) / 2),
+    );
+
+    for report in &reports {
+        let name = &report.name;
+        if report.keyring != leader.keyring {
+            findings.problem(
+                "keys",
+                format!("{name} has other keys of Secrets than the leader"),
+                "copy the leader's secrets.key to it, and restart it",
+            );
+        }
+        for it in &report.certificates {
+            if (it.not_after - now_s) * 100 < (it.not_after - it.not_before) * CERTIFICATE_PERCENT_MIN {
+                let text = format!("{}.crt of {name} ends in {} days", it.name, (it.not_after - now_s) / 86_400);
+                findings.problem(
+                    "certificates",
+                    text,
+                    "a master with ca.key renews its own; else run `trireme certs issue`",
+                );
+            }
+        }
+    }
+    findings.otherwise("certificates", "none is near its end");
+
+    let advice = "`journalctl -u trireme-server` on the leader says why";
+    match &leader.backups {
+        None => findings.problem("backups", "none are scheduled", "set backup-to on every master"),
+        Some(it) if !it.failing.is_empty() => findings.problem("backups", format!("they fail: {}", it.failing), advice),
+        Some(it) if leader.uptime_s.min(now_s.unsigned_abs().saturating_sub(it.last_s)) > 2 * it.every_s => {
+            findings.problem("backups", format!("the last one in {} is overdue", it.place), advice);
+        }
+        Some(it) => findings.otherwise("backups", format!("{} in {}", it.kept, it.place)),
+    }
+}
+
+/// Asks each master from this machine.
+pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings: &mut Findings) {
+    let answers = join_all(cluster.members.iter().filter(|member| member.report.is_some()).map(async |member| {
+        let client = Client::new(Options { endpoints: vec![member.api_address.clone()], ..access.clone() }).ok();
+        let before_ms = now_us() / 1000;
+        let report =
+            async { api_json::from_value::<ClusterReport>(super::get(&client?, cluster::PATH).await.ok()?).ok() }.await;
+        // The master has read its clock at some moment of the call.
+        let skew_ms = report.map(|it| it.at_ms - it.at_ms.clamp(before_ms, before_ms.max(now_us() / 1000)));
+        (member, skew_ms, is_open(&member.peer_address).await)
+    }));
+    for (member, skew_ms, peer_is_open) in answers.await {
+        for (address, _) in
+            [(&member.api_address, skew_ms.is_some()), (&member.peer_address, peer_is_open)].iter().filter(|it| !it.1)
+        {
+            findings.problem(
+                "ports",
+                format!("{address} of {} is out of reach from here", member.name),
+                "open it in the firewall",
+            );
+        }
+        if let Some(skew_ms) = skew_ms.filter(|skew_ms| skew_ms.abs() > SKEW_MAX_MS) {
+            let text = format!("the clock of {} differs from this machine's by {} s", member.name, skew_ms / 1000);
+            findings.problem("clocks", text, "timedatectl set-ntp true, on both");
+        }
+    }
+    findings.otherwise("ports", "all masters are reached from here");
+    findings.otherwise("clocks", "the masters' agree with this machine's");
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_fault_in_a_report_is_one_problem() {
+        let healthy = json!({"members": [{"name": "m1", "voter": true, "report": {
+            "name": "m1", "ready": true, "leads": true, "uptimeS": 900,
+            "certificates": [{"name": "peer", "notBefore": 0, "notAfter": 2000}],
+            "backups": {"place": "/b", "everyS": 100, "lastS": 950},
+        }}]});
+        for (field, value, expected) in [
+            ("term", json!(1), None),
+            ("leads", json!(false), Some("no master leads")),
+            ("ready", json!(false), Some("m1 does not serve")),
+            ("backups", json!(null), Some("none are scheduled")),
+            ("backups", json!({"everyS": 100, "lastS": 700}), Some("is overdue")),
+            ("backups", json!({"everyS": 100, "lastS": 950, "failing": "full"}), Some("they fail: full")),
+            ("certificates", json!([{"name": "peer", "notBefore": 0, "notAfter": 1050}]), Some("peer.crt of m1 ends")),
+        ] {
+            let (mut report, mut findings) = (healthy.clone(), Findings::default());
+            report["members"][0]["report"][field] = value;
+            check(&api_json::from_value(report).unwrap(), 1000, &mut findings);
+            assert_eq!(findings.problems(), usize::from(expected.is_some()), "{findings}");
+            assert!(findings.to_string().contains(expected.unwrap_or("m1 leads")), "{findings}");
+        }
+    }
+}

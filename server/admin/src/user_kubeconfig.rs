@@ -1,0 +1,88 @@
+//! `trireme kubeconfig`: a kubeconfig for a person, with a certificate that the cluster signs. RBAC gives the rights.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use api_kube::Client;
+use api_types::certificates::{CertificateSigningRequest, CertificateSigningRequestStatus, KeyUsage};
+use api_types::{ConditionStatus, View, fill, typed};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use futures::future::LocalBoxFuture;
+use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
+use trireme_pki::{CertifiedKey, kubeconfig};
+use trireme_process::say;
+
+use crate::kubeconfig::KubeconfigArgs;
+
+const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+/// The leader signs at once, or after an election.
+const SIGNING_LIMIT: Duration = Duration::from_secs(15);
+/// Between two looks at the request: no person notices it.
+const POLL: Duration = Duration::from_millis(50);
+
+/// `trireme kubeconfig`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    access: KubeconfigArgs,
+    /// The user's name.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    user: String,
+    /// The user's group.
+    #[arg(long)]
+    group: Option<String>,
+    /// How long the certificate is valid: 12h, or days. At least 10m, and at most a year.
+    #[arg(long, default_value = "365", value_name = "TIME", value_parser = api_duration::flag::duration_or_days)]
+    valid_days: Duration,
+    /// Where the kubeconfig leads. [default: where the administrator's does]
+    #[arg(long, value_name = "URL")]
+    server: Option<String>,
+}
+
+/// Runs the command.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let (access, key) = (args.access.options()?, KeyPair::generate()?);
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, args.user.as_str());
+        if let Some(group) = &args.group {
+            params.distinguished_name.push(DnType::OrganizationName, group.as_str());
+        }
+        let request = typed!(CertificateSigningRequest {
+            metadata: { generate_name: "kubeconfig-" },
+            spec: {
+                request: STANDARD.encode(params.serialize_request(&key)?.pem()?),
+                signer_name: "kubernetes.io/kube-apiserver-client",
+                usages: [KeyUsage::DigitalSignature, KeyUsage::ClientAuth],
+                expiration_seconds: i32::try_from(args.valid_days.as_secs()).unwrap_or(i32::MAX),
+            },
+        });
+        let client = Client::new(access.clone())?;
+        let signed = tokio::time::timeout(SIGNING_LIMIT, approve(&client, request)).await;
+        let cert_pem = signed.context("the leader has not signed: it needs ca.key in its --tls-dir")??;
+        let server = args.server.unwrap_or_else(|| format!("https://{}", access.endpoints[0]));
+        let pair = CertifiedKey { cert_pem, key_pem: key.serialize_pem() };
+        say!("{}", kubeconfig::of_user(&args.user, &server, &access.ca_pem, &pair).trim_end());
+        Ok(())
+    })
+}
+
+/// Creates and approves a request, and waits for its certificate.
+async fn approve(client: &Client, request: CertificateSigningRequest) -> Result<String> {
+    let mut request = CertificateSigningRequest::from_json(client.create(REQUESTS, request.json()).await?);
+    let path = format!("{REQUESTS}/{}", request.metadata().name());
+    fill!(request, status: { conditions: [{ type: "Approved", status: ConditionStatus::True, reason: "TriremeKubeconfig" }] });
+    client.update(&format!("{path}/approval"), request.json()).await.context("approving the request")?;
+    loop {
+        let stored = client.get(&path).await?;
+        let status = CertificateSigningRequest::of(&stored).status();
+        if let Some(certificate) = status.text(CertificateSigningRequestStatus::CERTIFICATE) {
+            return Ok(String::from_utf8(STANDARD.decode(certificate)?)?);
+        }
+        let failure = status.conditions().condition("Failed");
+        ensure!(failure.is_none(), "the request has failed: {}", failure.map_or("", |it| it.message()));
+        tokio::time::sleep(POLL).await;
+    }
+}

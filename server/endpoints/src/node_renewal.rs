@@ -1,0 +1,57 @@
+//! Renewal of an expired node certificate: a machine that was off for longer than its certificate lasts comes back by itself.
+//!
+//! The expired certificate is good for this call alone, while it is not revoked and its Node exists. The new one lasts only until
+//! the node has asked for a regular one by a CertificateSigningRequest.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api_rest::Status;
+use axum::extract::{Request, State};
+use axum::routing::post;
+use axum::{Json, Router};
+use raft_node::Node;
+use raft_state::store::{ReadLevel, Store};
+use trireme_api_port::connection_identity::ExpiredNodeCertificate;
+use trireme_pki::{CertificateAuthority, Subject};
+
+/// The path. The body is a certificate request and the answer a certificate, each PEM in a JSON string.
+pub const PATH: &str = "/trireme/node-certificate";
+
+/// Short enough to be due at once: certificates are backdated by an hour, and nodes renew after 70 % of the whole.
+const VALIDITY: Duration = Duration::from_mins(20);
+/// Far more than a request with a key of 8,192 bits.
+const BODY_BYTES_MAX: usize = 16 << 10;
+/// For the body to arrive, and for a leader to confirm the read: longer than an election.
+const LIMIT: Duration = Duration::from_secs(10);
+
+type Signer = (Arc<Node>, Option<Arc<CertificateAuthority>>);
+
+/// A master's route.
+pub fn router(node: Arc<Node>, authority: Option<Arc<CertificateAuthority>>) -> Router {
+    Router::new().route(PATH, post(renew)).with_state((node, authority))
+}
+
+async fn renew(State((node, authority)): State<Signer>, request: Request) -> Result<Json<String>, Status> {
+    let ExpiredNodeCertificate(expired) = request.extensions().get().cloned().ok_or_else(Status::unauthorized)?;
+    let name = expired.user.strip_prefix("system:node:").ok_or_else(Status::unauthorized)?;
+    let body = tokio::time::timeout(LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
+    let body = body.map_err(|_| Status::timeout("the request's body did not arrive"))?;
+    let body = body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?;
+    let request: String = api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
+
+    // A master that is cut off may have missed a removal.
+    let state = node.read(ReadLevel::Linearizable, Instant::now() + LIMIT).await;
+    let state = state.map_err(|error| Status::unavailable(error.to_string()))?;
+    if node.revocations().find(&expired).is_some() {
+        return Err(Status::unauthorized());
+    }
+    if state.get(format!("/registry/core/nodes/{name}").as_bytes()).is_none() {
+        return Err(Status::not_authorized(format!("there is no Node {name}: it needs a token to join again")));
+    }
+    let authority = authority.ok_or_else(|| Status::unavailable("this master has no ca.key in its --tls-dir"))?;
+    let signed = authority.sign(&request, &Subject::node(name), VALIDITY);
+    let signed = signed.map_err(|error| Status::bad_request(format!("{error:#}")))?;
+    tracing::info!(node = name, serial = expired.serial, "an expired certificate of a node is renewed");
+    Ok(Json(signed))
+}

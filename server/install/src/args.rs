@@ -1,0 +1,116 @@
+//! The flags of `trireme install`.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use api_kinds::networking::cidr::IpNet;
+use trireme_join::{NodeToken, Token};
+
+use crate::layout::API_PORT;
+
+/// `trireme install`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    _config: trireme_process::config_file::ConfigFile,
+    /// Address of a master of the cluster to join. [default: make a new cluster]
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = master_address, requires = "token")]
+    pub(crate) join: Vec<String>,
+    /// A token of `trireme cluster add` makes this machine a master, one of `trireme cluster add-node` a node.
+    #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true, requires = "join")]
+    pub(crate) token: Option<JoinToken>,
+    /// The name of the master and of the node. [default: the host name]
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// This machine's address. [default: the one towards --join, or the default gateway]
+    #[arg(long)]
+    pub(crate) address: Option<IpAddr>,
+    /// Run no pods on this master.
+    #[arg(long)]
+    pub(crate) no_node: bool,
+    /// Of a new cluster: an unused IPv4 address of this subnet, which the leader holds, and kubeconfigs lead to.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "join")]
+    pub(crate) virtual_address: Option<Ipv4Addr>,
+    /// Of a new cluster: further names and addresses by which clients reach the masters.
+    #[arg(long = "san", value_name = "NAME", value_delimiter = ',', conflicts_with = "join")]
+    pub(crate) names: Vec<String>,
+    /// Of a new cluster: the range of pods' addresses, or one for each IP family. [default: 10.42.0.0/16]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', conflicts_with = "join")]
+    pub(crate) cluster_cidr: Vec<IpNet>,
+    /// Of a new cluster: the range of Services' addresses, or one for each IP family. [default: 10.96.0.0/16]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', conflicts_with = "join")]
+    pub(crate) service_cluster_ip_range: Vec<IpNet>,
+    /// Of a new cluster: mirrors and logins of image registries, in k3s' format. [default: k3s' own file, where it exists]
+    #[arg(long, value_name = "FILE", conflicts_with = "join")]
+    pub(crate) registries: Option<PathBuf>,
+    /// Any other setting of the master, as for `trireme server`: backup-every=1h.
+    #[arg(long = "server-setting", value_name = "KEY=VALUE", value_parser = setting)]
+    pub(crate) server_settings: Vec<(String, String)>,
+    /// Any other setting of the node, as for `trireme agent`: max-pods=200.
+    #[arg(long = "node-setting", value_name = "KEY=VALUE", value_parser = setting)]
+    pub(crate) node_settings: Vec<(String, String)>,
+    /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default: the distribution's packages]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) runtime_dir: Option<PathBuf>,
+    /// How long the master and the node may each take until they serve.
+    #[arg(long, value_name = "TIME", default_value = "3m", value_parser = api_duration::flag::period)]
+    pub(crate) timeout: Duration,
+    /// Check the machine and print the steps, but change nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+/// The form of a token says what it admits.
+#[derive(Clone, Debug)]
+pub enum JoinToken {
+    Master(Token),
+    Node(NodeToken),
+}
+
+impl FromStr for JoinToken {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let token = text.parse().map(Self::Master).or_else(|_| text.parse().map(Self::Node));
+        token.map_err(|_| "that is no token: `trireme cluster add` makes one for a master, `add-node` for nodes")
+    }
+}
+
+fn master_address(text: &str) -> Result<String, &'static str> {
+    let text = text.strip_prefix("https://").unwrap_or(text).trim_end_matches('/');
+    if let Ok(address) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
+        return Ok(SocketAddr::new(address, API_PORT).to_string());
+    }
+    match text.rsplit_once(':') {
+        None if !text.is_empty() => Ok(format!("{text}:{API_PORT}")),
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.to_owned()),
+        _ => Err("a host name or an address is expected, with or without a port"),
+    }
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.trim_start_matches('-').split_once('=').ok_or("KEY=VALUE is expected")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_gets_the_port_of_the_api() {
+        for (text, expected) in [
+            ("10.0.0.1", Some("10.0.0.1:6443")),
+            ("https://m1.example:7443/", Some("m1.example:7443")),
+            ("m1", Some("m1:6443")),
+            ("fd00::1", Some("[fd00::1]:6443")),
+            ("[fd00::1]:1", Some("[fd00::1]:1")),
+            ("m1:http", None),
+            ("", None),
+        ] {
+            assert_eq!(master_address(text).ok().as_deref(), expected, "{text}");
+        }
+    }
+}

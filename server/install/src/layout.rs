@@ -1,0 +1,112 @@
+//! Where an installation lies on a machine, and the record of its choices.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+
+/// The units name it.
+pub const BINARY: &str = "/usr/local/bin/trireme";
+/// The runtime of `--runtime-dir`, and the binary from before an upgrade.
+pub const LIB: &str = "/usr/local/lib/trireme";
+/// Settings, certificates and manifests.
+pub const ETC: &str = "/etc/trireme";
+pub const TLS: &str = "/etc/trireme/tls";
+pub const MANIFESTS: &str = "/etc/trireme/manifests";
+pub const RECORD: &str = "/etc/trireme/installation.json";
+pub const SERVER_SETTINGS: &str = "/etc/trireme/server.yaml";
+pub const NODE_SETTINGS: &str = "/etc/trireme/node.yaml";
+pub const STATE: &str = "/var/lib/trireme";
+pub const BACKUPS: &str = "/var/backups/trireme";
+/// A link to the administrator's kubeconfig, where root has none.
+pub const ROOT_KUBECONFIG: &str = "/root/.kube/config";
+/// The master's user and group.
+pub const USER: &str = "trireme";
+pub const API_PORT: u16 = 6443;
+pub const PEER_PORT: u16 = 2380;
+
+/// Settings as in a configuration file: the values of each key.
+pub type Settings = BTreeMap<String, Vec<String>>;
+
+/// What is the same on all masters. One that joins reads it from the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SharedSettings {
+    pub virtual_address: Option<Ipv4Addr>,
+    pub names: Vec<String>,
+    pub cluster_cidr: Vec<String>,
+    pub service_cluster_ip_range: Vec<String>,
+}
+
+/// The choices of an installation. It holds no secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Installation {
+    /// Of the master and of the node.
+    pub name: String,
+    /// The machine's.
+    pub address: IpAddr,
+    /// Whether a master runs here.
+    pub is_master: bool,
+    /// Whether a node runs here.
+    pub is_node: bool,
+    /// API addresses by which it has joined; none on a cluster's first master.
+    pub(crate) join: Vec<String>,
+    pub(crate) shared: SharedSettings,
+    pub(crate) server_settings: Settings,
+    pub(crate) node_settings: Settings,
+    /// The packages that were installed for the node.
+    pub(crate) packages: Vec<String>,
+    /// Whether it has served once.
+    pub(crate) is_complete: bool,
+}
+
+impl Installation {
+    /// That of this machine, if it has one.
+    pub fn read() -> Result<Option<Self>> {
+        match std::fs::read(RECORD) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            text => Ok(Some(api_json::from_slice(&text.context(RECORD)?).context(RECORD)?)),
+        }
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        let role = match (self.is_master, self.is_node) {
+            (true, true) => "a master and a node",
+            (true, false) => "a master",
+            (false, _) => "a node",
+        };
+        format!("{} at {} is {role}.", self.name, self.address)
+    }
+
+    /// Of this machine's own API.
+    pub(crate) fn api(&self) -> SocketAddr {
+        SocketAddr::new(self.address, API_PORT)
+    }
+
+    /// The master's log and state.
+    pub fn data_dir(&self) -> PathBuf {
+        path(&self.server_settings, "data-dir", STATE)
+    }
+
+    /// The node's images and volumes.
+    pub fn root_dir(&self) -> PathBuf {
+        path(&self.node_settings, "root-dir", "/var/lib/kubelet")
+    }
+
+    /// The node's certificates.
+    pub fn node_tls_dir(&self) -> PathBuf {
+        self.root_dir().join("pki")
+    }
+
+    pub(crate) fn logs_dir(&self) -> PathBuf {
+        path(&self.node_settings, "pod-logs-dir", "/var/log/pods")
+    }
+}
+
+fn path(settings: &Settings, key: &str, default: &str) -> PathBuf {
+    settings.get(key).and_then(|values| values.last()).map_or(default, String::as_str).into()
+}

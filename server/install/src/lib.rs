@@ -1,0 +1,82 @@
+//! `trireme install` and `trireme uninstall`: this machine becomes a master or a node under systemd, and stops being one.
+//!
+//! Every step looks first whether it is done, so a second run changes nothing, and a run that failed can be repeated.
+
+mod args;
+mod layout;
+mod master;
+mod node;
+mod preflight;
+mod runtime;
+mod settings;
+mod steps;
+pub mod uninstall;
+mod units;
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use futures::future::LocalBoxFuture;
+use trireme_process::say;
+
+pub use self::args::Args;
+use self::args::JoinToken;
+use self::layout::{BINARY, LIB};
+pub use self::layout::{ETC, Installation};
+use self::steps::Steps;
+pub use self::units::{MASTER as MASTER_UNIT, NODE as NODE_UNIT};
+
+/// Runs `trireme install`.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let mut installation = preflight::check(&args).await?;
+        let (steps, is_first) = (Steps::new(args.dry_run), !installation.is_complete);
+        say!("{}", installation.describe());
+        // First, so that `uninstall` finds an installation that has failed.
+        steps.save(&installation)?;
+        let is_upgrade = install_binary(&steps, &installation)?;
+        if installation.is_node {
+            runtime::install(&steps, &args, &mut installation)?;
+        }
+        if installation.is_master {
+            master::install(&steps, &args, &mut installation, is_upgrade).await?;
+        }
+        if installation.is_node {
+            node::install(&steps, &args, &installation, is_upgrade).await?;
+        }
+        if args.dry_run {
+            say!("Nothing was changed (--dry-run).");
+            return Ok(());
+        }
+        installation.is_complete = true;
+        steps.save(&installation)?;
+        match &args.token {
+            _ if !steps.has_changed() => say!("Nothing to do: all is installed, and serves."),
+            None if is_first && installation.is_master => master::print_next_steps(&installation).await?,
+            Some(JoinToken::Master(_)) => {
+                say!("{} serves. `trireme cluster status` shows who votes.", installation.name)
+            }
+            _ => say!("{} serves.", installation.name),
+        }
+        Ok(())
+    })
+}
+
+/// Copies this program into place. Returns whether it replaces another build of a complete installation.
+fn install_binary(steps: &Steps, installation: &Installation) -> Result<bool> {
+    let own = fs::read("/proc/self/exe").context("reading this program")?;
+    let present = fs::read(BINARY).ok();
+    if present.as_ref() == Some(&own) {
+        return Ok(false);
+    }
+    let earlier = present.filter(|_| installation.is_complete);
+    if let Some(earlier) = &earlier {
+        if installation.is_master && units::is_active(units::MASTER) {
+            master::back_up(steps, installation)?;
+        }
+        steps.write(&Path::new(LIB).join("previous"), earlier, 0o755)?;
+    }
+    steps.write(Path::new(BINARY), &own, 0o755)?;
+    Ok(earlier.is_some())
+}

@@ -1,0 +1,240 @@
+//! The master of an installation: its user, certificates, settings, unit and kubeconfig.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use api_json::json;
+use api_kinds::networking::cidr::{IpNet, nth};
+use api_kube::Client;
+use api_types::View;
+use api_types::core::ConfigMap;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use trireme_agent::registries::{self, Registries};
+use trireme_join::{JoinOptions, NodeToken};
+use trireme_pki::keyring::Keyring;
+use trireme_pki::{CertificateAuthority, CertifiedKey, Subject, kubeconfig, write_private};
+use trireme_process::clock::now_us;
+use trireme_process::say;
+
+use crate::args::{Args, JoinToken};
+use crate::layout::{
+    API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, ROOT_KUBECONFIG, SERVER_SETTINGS, TLS, USER,
+};
+use crate::steps::{Steps, output, own_program, wait_until};
+use crate::{settings, units};
+
+const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
+/// The ConfigMap with the settings that all masters share.
+const SHARED: &str = "trireme-installation";
+const K3S_REGISTRIES: &str = "/etc/rancher/k3s/registries.yaml";
+/// Time enough to log in to a few machines.
+const TOKEN_TTL_S: u32 = 3600;
+/// Longer than an election with its retries.
+const CALL_LIMIT: Duration = Duration::from_secs(30);
+/// What the virtual address needs, and the unit does not allow.
+const NETWORK_PRIVILEGES: &str = "AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW
+CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
+RestrictAddressFamilies=AF_NETLINK AF_PACKET
+";
+
+fn tls(name: &str) -> PathBuf {
+    Path::new(TLS).join(name)
+}
+
+pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation, is_upgrade: bool) -> Result<()> {
+    let has_user = output(&["id", USER]).is_ok();
+    if !has_user {
+        steps.run(&[
+            "/usr/sbin/useradd",
+            "--system",
+            "--user-group",
+            "--home-dir=/nonexistent",
+            "--shell=/bin/false",
+            USER,
+        ])?;
+    }
+    let is_new = !Path::new(SERVER_SETTINGS).exists();
+    if is_new || !has_user {
+        let data_dir = installation.data_dir().display().to_string();
+        steps.run(&["install", "--directory", "--mode=700", TLS, &data_dir, BACKUPS])?;
+        steps.run(&["install", "--directory", "--mode=750", "--group", USER, MANIFESTS])?;
+        if is_new && !installation.join.is_empty() {
+            join(steps, args, installation).await?;
+        }
+        if is_new && steps.begin(format_args!("issue certificates and the kubeconfig, in {TLS}")) {
+            issue_certificates(installation)?;
+        }
+        steps.run(&["chown", "--recursive", "--no-dereference", &format!("{USER}:"), TLS, &data_dir, BACKUPS])?;
+    }
+    if is_new {
+        let cluster_id = format!("{:016x}", rand::random::<u64>());
+        let text = settings::file("server", &settings::of_master(installation, &cluster_id));
+        steps.write(Path::new(SERVER_SETTINGS), text.as_bytes(), 0o644)?;
+    }
+    link(steps, &tls("kubeconfig"), kubeconfig::INSTALLED)?;
+    link(steps, Path::new(kubeconfig::INSTALLED), ROOT_KUBECONFIG)?;
+    let service = if installation.shared.virtual_address.is_some() { NETWORK_PRIVILEGES } else { "" };
+    units::start(steps, units::MASTER, service, is_upgrade)?;
+    if steps.is_dry_run {
+        return Ok(());
+    }
+    let client = Client::new(access(vec![installation.api().to_string()])?)?;
+    // No pod is admitted before its namespace has this account.
+    let serves = async || Ok(client.get("/api/v1/namespaces/default/serviceaccounts/default").await.map(drop)?);
+    wait_until(args.timeout, serves).await.map_err(|error| units::with_log(units::MASTER, &error))?;
+    if installation.join.is_empty() && !installation.is_complete {
+        publish(&client, args, installation).await?;
+    }
+    Ok(())
+}
+
+/// Takes a backup, before another build opens the data.
+pub fn back_up(steps: &Steps, installation: &Installation) -> Result<()> {
+    let (program, file) = (own_program(), format!("{BACKUPS}/before-upgrade-{}", now_us() / 1_000_000));
+    let flags =
+        [format!("--master={}", installation.api()), format!("--ca={TLS}/ca.crt"), format!("--identity={TLS}/admin")];
+    if steps.begin(format_args!("save a backup as {file}")) {
+        output(&[&program, "snapshot", "save", &file, &flags[0], &flags[1], &flags[2]])?;
+    }
+    Ok(())
+}
+
+/// Joins here and not in the master's process, for its settings and its certificate's names come from the cluster.
+async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Result<()> {
+    if !steps.begin(format_args!("join the cluster of {}", installation.join.join(", "))) {
+        return Ok(());
+    }
+    let data_dir = installation.data_dir();
+    if raft_node::Identity::read(&data_dir)?.is_none() {
+        let options = JoinOptions {
+            masters: installation.join.clone(),
+            token: if let Some(JoinToken::Master(token)) = &args.token { Some(token.clone()) } else { None },
+            name: installation.name.clone(),
+            peer_address: SocketAddr::new(installation.address, PEER_PORT).to_string(),
+            api_address: installation.api().to_string(),
+            etcd_url: installation.server_settings.get("etcd-listen").map(|url| url.concat()).unwrap_or_default(),
+            replica: installation.server_settings.get("replica").is_some_and(|value| value == &["true"]),
+            tls_dir: TLS.into(),
+        };
+        let joined = tokio::time::timeout(args.timeout, trireme_join::run(&options)).await;
+        let joined = joined.context("the cluster has not taken this master in (--timeout)")??;
+        let birth = rand::random::<u64>().max(1);
+        raft_node::Identity { cluster: joined.cluster_id, member: joined.id, birth }.write(&data_dir)?;
+    }
+    if !tls("ca.key").exists() {
+        bail!("this token is for a read replica, which `trireme install` does not make");
+    }
+    authority()?.read_or_issue(&tls("admin"), &administrator())?;
+    match Client::new(access(installation.join.clone())?)?.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
+        Ok(found) => {
+            let text = ConfigMap::of(&found).data().get("settings").unwrap_or("{}");
+            installation.shared =
+                api_json::from_slice(text.as_bytes()).with_context(|| format!("the ConfigMap {SHARED}"))?;
+        }
+        // The cluster was made by hand.
+        Err(error) if error.code() == 404 => {}
+        Err(error) => return Err(error).context("reading the cluster's settings"),
+    }
+    steps.save(installation)
+}
+
+pub fn authority() -> Result<CertificateAuthority> {
+    CertificateAuthority::open_or_generate(&tls("ca.crt"), &tls("ca.key"))
+}
+
+fn administrator() -> Subject {
+    Subject::client("admin", "system:masters")
+}
+
+fn issue_certificates(installation: &Installation) -> Result<()> {
+    let (Installation { name, address, shared, .. }, authority) = (installation, authority()?);
+    Keyring::open_or_generate(&tls("secrets.key"))?;
+    let mut names = vec![name.clone(), address.to_string()];
+    names.extend(shared.names.iter().cloned().chain(shared.virtual_address.map(|it| it.to_string())));
+    // Pods reach the API at the first address of the Services' range.
+    let services = shared.service_cluster_ip_range.iter().filter_map(|range| range.parse::<IpNet>().ok());
+    names.extend(services.map(|range| nth(range.trunc(), 1).to_string()));
+    authority.issue(&Subject::api_server(&names))?.write(&tls("apiserver"))?;
+    authority.read_or_issue(&tls("peer"), &Subject::master(name))?;
+    let admin = authority.read_or_issue(&tls("admin"), &administrator())?;
+    let server = SocketAddr::new(shared.virtual_address.map_or(*address, Into::into), API_PORT);
+    let text = kubeconfig::administrator(&format!("https://{server}"), &authority.cert_pem, &admin);
+    write_private(&tls("kubeconfig"), text.as_bytes())
+}
+
+/// Makes a link, unless something has its name.
+fn link(steps: &Steps, target: &Path, link: &str) -> Result<()> {
+    if fs::symlink_metadata(link).is_err() && steps.begin(format_args!("link {link} to {}", target.display())) {
+        fs::create_dir_all(Path::new(link).parent().unwrap_or(target))?;
+        std::os::unix::fs::symlink(target, link).with_context(|| format!("making {link}"))?;
+    }
+    Ok(())
+}
+
+/// The administrator's access to these masters.
+pub fn access(masters: Vec<String>) -> Result<api_kube::Options> {
+    let admin = CertifiedKey::read(&tls("admin"))?;
+    Ok(api_kube::Options::new(masters, fs::read_to_string(tls("ca.crt"))?, admin.cert_pem, admin.key_pem))
+}
+
+/// The same, for orders to the members.
+pub fn cluster_client(access: api_kube::Options) -> Result<api_client::Client> {
+    let tls = api_client::Tls { ca_pem: access.ca_pem, cert_pem: access.cert_pem, key_pem: access.key_pem };
+    Ok(api_client::Client::new(&api_client::Options {
+        masters: access.endpoints,
+        tls: Some(tls),
+        deadline: CALL_LIMIT,
+    })?)
+}
+
+/// The checked content of `--registries`.
+pub fn registries(args: &Args) -> Result<Option<Vec<u8>>> {
+    let default = Some(Path::new(K3S_REGISTRIES)).filter(|path| path.exists());
+    let Some(path) = args.registries.as_deref().or(default) else { return Ok(None) };
+    let text = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
+    Registries::parse(&text).with_context(|| path.display().to_string())?;
+    Ok(Some(text))
+}
+
+/// Stores what later masters and nodes take from the cluster.
+async fn publish(client: &Client, args: &Args, installation: &Installation) -> Result<()> {
+    let shared = api_json::to_value(&installation.shared)?.to_string();
+    let mut objects = vec![(CONFIG_MAPS, json!({"metadata": {"name": SHARED}, "data": {"settings": shared}}))];
+    if let Some(text) = registries(args)? {
+        let mut secret = json!({"metadata": {"name": registries::SECRET}});
+        secret["data"][registries::KEY] = STANDARD.encode(text).into();
+        objects.push(("/api/v1/namespaces/kube-system/secrets", secret));
+    }
+    for (path, object) in objects {
+        match client.create(path, &object).await {
+            Err(error) if error.code() != 409 => return Err(error).with_context(|| format!("writing to {path}")),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Makes tokens, and prints the commands with them.
+pub async fn print_next_steps(installation: &Installation) -> Result<()> {
+    let (api, access) = (installation.api(), access(vec![installation.api().to_string()])?);
+    let is_default = fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED));
+    say!("\nThe cluster serves. As root:\n");
+    if !is_default {
+        say!("  export KUBECONFIG={}", kubeconfig::INSTALLED);
+    }
+    say!("  kubectl get nodes\n\nWithin an hour, on two more machines, one command each makes three masters:\n");
+    let (cluster, token) = (cluster_client(access.clone())?, NodeToken::generate(&access.ca_pem)?);
+    for _ in 0..2 {
+        let request = api_client::v1::CreateTokenRequest { ttl_s: TOKEN_TTL_S, ..Default::default() };
+        say!("  trireme install --join {api} --token {}", cluster.create_token(request).await?.token);
+    }
+    let expiration = api_types::time::rfc3339(now_us() + i64::from(TOKEN_TTL_S) * 1_000_000);
+    Client::new(access)?.create("/api/v1/namespaces/kube-system/secrets", &token.secret(&expiration)).await?;
+    say!("\nAnd on any number of nodes:\n\n  trireme install --join {api} --token {token}\n");
+    say!("`trireme cluster add` and `trireme cluster add-node` make further tokens. Backups go to {BACKUPS}.");
+    Ok(())
+}

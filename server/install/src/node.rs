@@ -1,0 +1,78 @@
+//! The node of an installation: its certificate, settings and unit.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use api_kube::{Client, Options};
+use api_types::View;
+use api_types::core::Node;
+use trireme_pki::{CertifiedKey, Subject};
+
+use crate::args::{Args, JoinToken};
+use crate::layout::{Installation, NODE_SETTINGS};
+use crate::steps::{Steps, wait_until};
+use crate::{master, runtime, settings, units};
+
+pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is_upgrade: bool) -> Result<()> {
+    let (tls_dir, name) = (installation.node_tls_dir(), &installation.name);
+    if installation.is_master
+        && CertifiedKey::read(&tls_dir.join(name)).is_err()
+        && steps.begin(format_args!("issue the node's certificate, in {}", tls_dir.display()))
+    {
+        let authority = master::authority()?;
+        fs::create_dir_all(&tls_dir)?;
+        fs::write(tls_dir.join("ca.crt"), &authority.cert_pem)?;
+        authority.issue(&Subject::node(name))?.write(&tls_dir.join(name))?;
+    }
+    let token = if let Some(JoinToken::Node(token)) = &args.token { Some(token.to_string()) } else { None };
+    let text = match fs::read_to_string(NODE_SETTINGS).ok().filter(|_| installation.is_complete) {
+        None => settings::file("agent", &settings::of_node(installation, token)),
+        // A node that was removed comes back with a new token.
+        Some(text) => token.map_or_else(|| text.clone(), |token| with_token(&text, &token)),
+    };
+    let has_changed = steps.write(Path::new(NODE_SETTINGS), text.as_bytes(), 0o600)?;
+    let service = runtime::search_path().map(|path| format!("Environment=PATH={path}\n")).unwrap_or_default();
+    units::start(steps, units::NODE, &service, is_upgrade || has_changed)?;
+    if steps.is_dry_run {
+        return Ok(());
+    }
+    let client = Client::new(installation.node_access()?)?;
+    let takes_pods = async || {
+        let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
+        let conditions = node.status().conditions();
+        ensure!(
+            conditions.is_true("Ready"),
+            "the node is not ready: {}",
+            conditions.condition("Ready").map_or("", |it| it.message())
+        );
+        ensure!(
+            node.spec().taints().iter().all(|it| it.key() != "node.kubernetes.io/not-ready"),
+            "the node is tainted"
+        );
+        Ok(())
+    };
+    wait_until(args.timeout, takes_pods).await.map_err(|error| units::with_log(units::NODE, &error))
+}
+
+fn with_token(settings: &str, token: &str) -> String {
+    if settings.contains(token) {
+        return settings.to_owned();
+    }
+    let others: String =
+        settings.lines().filter(|line| !line.starts_with("token:")).flat_map(|line| [line, "\n"]).collect();
+    format!("{others}token: \"{token}\"\n")
+}
+
+impl Installation {
+    /// The node's own access to the masters.
+    pub fn node_access(&self) -> Result<Options> {
+        let tls_dir = self.node_tls_dir();
+        let (ca_pem, pair) =
+            (fs::read_to_string(tls_dir.join("ca.crt"))?, CertifiedKey::read(&tls_dir.join(&self.name))?);
+        let own = self.is_master.then(|| self.api().to_string());
+        let masters = own.into_iter().chain(self.join.clone());
+        let known = trireme_agent::known_masters::read(&tls_dir);
+        Ok(Options::new(masters.chain(known).collect(), ca_pem, pair.cert_pem, pair.key_pem))
+    }
+}

@@ -1,0 +1,219 @@
+//! The checks before anything is changed: the choices are settled, and all that is wrong is named at once.
+
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
+use std::path::Path;
+
+use anyhow::{Result, bail, ensure};
+use api_kinds::networking::cidr::{DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, IpNet};
+use clap::{Args as _, FromArgMatches};
+use trireme_process::config_errors::ConfigErrors;
+
+use crate::args::{Args, JoinToken};
+use crate::layout::{API_PORT, Installation, NODE_SETTINGS, PEER_PORT, SERVER_SETTINGS, Settings, SharedSettings, TLS};
+use crate::steps::{output, own_program};
+use crate::{master, runtime, settings};
+
+/// The beginning of 2026. Certificates that are issued by an earlier clock have expired when it is set.
+const CLOCK_MIN_S: i64 = 1_767_225_600;
+/// Room for the binary, the log and a few images.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+const KUBELET_PORT: u16 = 10250;
+
+/// The installation to make, or to go on with.
+pub async fn check(args: &Args) -> Result<Installation> {
+    ensure!(rustix::process::geteuid().is_root(), "run this as root");
+    let earlier = Installation::read()?;
+    if earlier.is_none()
+        && let Some(file) = [SERVER_SETTINGS, NODE_SETTINGS].into_iter().find(|file| Path::new(file).exists())
+    {
+        bail!("{file} is of an installation that was made by hand, which is left as it is");
+    }
+    let mut errors = ConfigErrors::default();
+    if !Path::new("/run/systemd/system").exists() {
+        errors.push("systemd does not run here: start `trireme server` and `trireme agent` in another way");
+    }
+    // With its certificate, a master's name and address are known to a cluster.
+    if let Some(earlier) = earlier.clone().filter(|it| it.is_complete || Path::new(TLS).join("peer.crt").exists()) {
+        check_agreement(args, &earlier, &mut errors);
+        return errors.into_result().map(|()| earlier);
+    }
+    let Some(mut installation) = errors.collect(choose(args)) else {
+        return errors.into_result().and(Err(anyhow::anyhow!("no installation was chosen")));
+    };
+    check_choices(args, &installation, &mut errors).await;
+    check_machine(args, &installation, earlier.is_none(), &mut errors).await;
+    installation.packages = earlier.map(|earlier| earlier.packages).unwrap_or_default();
+    errors.into_result().map(|()| installation)
+}
+
+fn choose(args: &Args) -> Result<Installation> {
+    let address = args.address.or_else(|| server_kubelet::default_address(&args.join));
+    let address = match (address, &local_addresses()[..]) {
+        (Some(address), _) | (None, &[address]) => address,
+        (None, found) => bail!("there is no default route: choose this machine's address by --address, of {found:?}"),
+    };
+    let is_master = !matches!(args.token, Some(JoinToken::Node(_)));
+    ensure!(is_master || !args.no_node, "--no-node needs the token of a master, and this one is for nodes");
+    Ok(Installation {
+        name: args.name.clone().unwrap_or_else(server_kubelet::hostname),
+        address,
+        is_master,
+        is_node: !args.no_node,
+        join: args.join.clone(),
+        shared: shared(args),
+        server_settings: grouped(&args.server_settings),
+        node_settings: grouped(&args.node_settings),
+        packages: Vec::new(),
+        is_complete: false,
+    })
+}
+
+fn shared(args: &Args) -> SharedSettings {
+    let texts = |ranges: &[IpNet]| ranges.iter().map(IpNet::to_string).collect();
+    SharedSettings {
+        virtual_address: args.virtual_address,
+        names: args.names.clone(),
+        cluster_cidr: texts(&args.cluster_cidr),
+        service_cluster_ip_range: texts(&args.service_cluster_ip_range),
+    }
+}
+
+fn grouped(pairs: &[(String, String)]) -> Settings {
+    let mut settings = Settings::new();
+    pairs.iter().for_each(|(key, value)| settings.entry(key.clone()).or_default().push(value.clone()));
+    settings
+}
+
+/// Without those of the loopback and of links alone.
+fn local_addresses() -> Vec<IpAddr> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|it| {
+        let v4 = it.address?.as_sockaddr_in().map(|found| IpAddr::from(found.ip()));
+        v4.or_else(|| {
+            Some(it.address?.as_sockaddr_in6()?.ip()).filter(|ip| !ip.is_unicast_link_local()).map(Into::into)
+        })
+    });
+    all.filter(|address| !address.is_loopback()).collect()
+}
+
+/// A flag that is left out agrees with everything.
+fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigErrors) {
+    let differs = |pairs: &[_], settings: &Settings| !pairs.is_empty() && grouped(pairs) != *settings;
+    let conflicts = [
+        ("--name", args.name.as_ref().is_some_and(|name| *name != earlier.name)),
+        ("--address", args.address.is_some_and(|address| address != earlier.address)),
+        ("--no-node", args.no_node && earlier.is_node),
+        ("--join", !args.join.is_empty() && earlier.join.is_empty()),
+        ("--token", args.token.as_ref().is_some_and(|it| matches!(it, JoinToken::Master(_)) != earlier.is_master)),
+        ("a flag of a new cluster", shared(args) != SharedSettings::default() && shared(args) != earlier.shared),
+        ("--server-setting", differs(&args.server_settings, &earlier.server_settings)),
+        ("--node-setting", differs(&args.node_settings, &earlier.node_settings)),
+    ];
+    for (flag, _) in conflicts.into_iter().filter(|(_, is_conflict)| *is_conflict) {
+        errors.push(format!(
+            "{flag} differs from this machine's installation: edit {SERVER_SETTINGS} or {NODE_SETTINGS} and restart the unit, \
+             or run `trireme uninstall` first"
+        ));
+    }
+}
+
+async fn check_choices(args: &Args, installation: &Installation, errors: &mut ConfigErrors) {
+    let Installation { name, address, server_settings, node_settings, .. } = installation;
+    if name == "localhost" || !api_kinds::names::dns1123_subdomain(name).is_empty() {
+        errors.push(format!("{name:?} is no name for a node: give --name, of small letters, digits, '-' and '.'"));
+    }
+    if address.is_unspecified() || UdpSocket::bind((*address, 0)).is_err() {
+        errors.push(format!("--address {address} is not this machine's"));
+    }
+    for key in server_settings.keys().chain(node_settings.keys()).filter(|key| settings::FIXED.contains(&key.as_str()))
+    {
+        errors.push(format!("the setting {key} follows from the other flags of `trireme install`"));
+    }
+    let files = [
+        installation.is_master.then(|| ("server", settings::of_master(installation, "new"))),
+        installation.is_node.then(|| ("agent", settings::of_node(installation, None))),
+    ];
+    for (command, settings) in files.into_iter().flatten() {
+        let checked = check_settings(command, &settings, errors);
+        errors.collect(checked);
+    }
+    if let Some(address) = args.virtual_address {
+        errors.collect(server_network::virtual_address::link_of(address));
+    }
+    match &args.token {
+        Some(JoinToken::Master(token)) => _ = errors.collect(token.authority(&args.join).await),
+        Some(JoinToken::Node(token)) => _ = errors.collect(token.authority(&args.join).await),
+        None => {
+            errors.collect(master::registries(args));
+            let ranges = [
+                ("--cluster-cidr", &args.cluster_cidr, DEFAULT_POD_RANGE),
+                ("--service-cluster-ip-range", &args.service_cluster_ip_range, DEFAULT_SERVICE_RANGE),
+            ];
+            for (flag, chosen, default) in ranges {
+                let mut ranges = chosen.iter().copied().chain(chosen.is_empty().then_some(default));
+                if let Some(range) = ranges.find(|range| range.contains(address)) {
+                    errors.push(format!("this machine's address {address} is in {range}: choose another {flag}"));
+                }
+            }
+        }
+    }
+}
+
+/// By the command's own parser, whose messages name a file that the user does not have.
+fn check_settings(command: &str, settings: &Settings, errors: &mut ConfigErrors) -> Result<()> {
+    let mut file = tempfile::NamedTempFile::new()?;
+    file.write_all(settings::file(command, settings).as_bytes())?;
+    let path = file.path().display().to_string();
+    let Err(error) = output(&[&own_program(), "config", "show", command, &format!("--config={path}")]) else {
+        return Ok(());
+    };
+    let (said, place) = (error.to_string(), format!("{path}: line "));
+    let faults: Vec<&str> =
+        said.lines().filter_map(|line| Some(line.split_once(&place)?.1.split_once(": ")?.1)).collect();
+    for fault in &faults {
+        errors.push(format!("a setting of `trireme {command}`: {}", fault.trim_end_matches(" (file)")));
+    }
+    if faults.is_empty() { Err(error) } else { Ok(()) }
+}
+
+async fn check_machine(args: &Args, installation: &Installation, is_new: bool, errors: &mut ConfigErrors) {
+    if trireme_process::clock::now_us() / 1_000_000 < CLOCK_MIN_S {
+        errors.push("the clock is not set: timedatectl set-ntp true");
+    }
+    let (mut ports, mut directories) = (Vec::new(), Vec::new());
+    if installation.is_master {
+        ports.extend([API_PORT, PEER_PORT]);
+        directories.push((installation.data_dir(), ""));
+    }
+    if installation.is_node {
+        ports.extend((!installation.node_settings.contains_key("kubelet-port")).then_some(KUBELET_PORT));
+        directories.push((installation.root_dir(), "pods"));
+        errors.collect(runtime::check(args, installation));
+        let keys = ["root-dir", "container-runtime-endpoint"];
+        let given = keys
+            .into_iter()
+            .filter_map(|key| Some(format!("--{key}={}", installation.node_settings.get(key)?.last()?)));
+        let line = server_kubelet::Flags::augment_args(clap::Command::new("agent").no_binary_name(true));
+        if let Ok(flags) =
+            line.try_get_matches_from(given).and_then(|found| server_kubelet::Flags::from_arg_matches(&found))
+        {
+            server_kubelet::machine_problems(&flags).await.into_iter().for_each(|problem| errors.push(problem));
+        }
+    }
+    for port in ports.into_iter().filter(|port| is_new && TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err()) {
+        errors.push(format!("port {port} is taken, perhaps by another Kubernetes: `ss -ltnp` shows by which process"));
+    }
+    for (directory, sign_of_use) in directories {
+        let entries = std::fs::read_dir(directory.join(sign_of_use)).into_iter().flatten().flatten();
+        // `uninstall` deletes the directory, so it must hold nothing of anybody else.
+        if is_new && entries.into_iter().any(|entry| entry.file_name() != "lost+found") {
+            errors.push(format!("{} is not empty: move it away", directory.join(sign_of_use).display()));
+        }
+        let disk = directory.ancestors().find_map(|it| rustix::fs::statvfs(it).ok());
+        if !directory.is_absolute() || directory.components().count() < 3 {
+            errors.push(format!("{} must be an absolute path, in a directory of its own", directory.display()));
+        } else if disk.is_some_and(|disk| disk.f_bavail * disk.f_frsize < FREE_BYTES_MIN) {
+            errors.push(format!("the disk of {} has less than 1 GiB free", directory.display()));
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Changes of the machine. Each is printed, and with `--dry-run` only printed.
+
+use std::cell::Cell;
+use std::fmt::Display;
+use std::fs::{self, File, Permissions};
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use trireme_process::say;
+
+use crate::layout::{Installation, RECORD};
+
+/// Between two looks at what is waited for: no person notices it.
+const POLL: Duration = Duration::from_millis(100);
+
+pub struct Steps {
+    pub is_dry_run: bool,
+    has_changed: Cell<bool>,
+}
+
+impl Steps {
+    pub fn new(is_dry_run: bool) -> Self {
+        Self { is_dry_run, has_changed: Cell::new(false) }
+    }
+
+    pub fn has_changed(&self) -> bool {
+        self.has_changed.get()
+    }
+
+    /// Prints a change, and returns whether to make it.
+    pub fn begin(&self, change: impl Display) -> bool {
+        say!("  {}{change}", if self.is_dry_run { "would " } else { "" });
+        self.has_changed.set(true);
+        !self.is_dry_run
+    }
+
+    pub fn run(&self, command: &[&str]) -> Result<()> {
+        if self.begin(format_args!("run {}", command.join(" "))) { output(command).map(drop) } else { Ok(()) }
+    }
+
+    /// Gives a file this content, and returns whether it had another.
+    pub fn write(&self, path: &Path, content: &[u8], mode: u32) -> Result<bool> {
+        let differs = !fs::read(path).is_ok_and(|present| present == content);
+        if differs && self.begin(format_args!("write {}", path.display())) {
+            replace(path, content, mode).with_context(|| format!("writing {}", path.display()))?;
+        }
+        Ok(differs)
+    }
+
+    pub fn save(&self, installation: &Installation) -> Result<()> {
+        let text = format!("{:#}\n", api_json::to_value(installation)?);
+        if self.is_dry_run || fs::read_to_string(RECORD).is_ok_and(|present| present == text) {
+            return Ok(());
+        }
+        self.has_changed.set(true);
+        replace(Path::new(RECORD), text.as_bytes(), 0o644).context(RECORD)
+    }
+}
+
+/// Atomic and durable. The directories that it makes are open to all, whatever the umask.
+fn replace(path: &Path, content: &[u8], mode: u32) -> Result<()> {
+    let directory = path.parent().context("no directory")?;
+    let missing: Vec<&Path> = directory.ancestors().take_while(|it| !it.exists()).collect();
+    fs::create_dir_all(directory)?;
+    missing.into_iter().try_for_each(|made| fs::set_permissions(made, Permissions::from_mode(0o755)))?;
+    let mut file = tempfile::NamedTempFile::new_in(directory)?;
+    file.write_all(content)?;
+    file.as_file().set_permissions(Permissions::from_mode(mode))?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    Ok(File::open(directory)?.sync_all()?)
+}
+
+/// The path of this program, also after its file was replaced or removed.
+pub fn own_program() -> String {
+    format!("/proc/{}/exe", std::process::id())
+}
+
+/// Runs a program, and returns what it printed. Variables of Trireme do not reach it: a unit would not have them either.
+pub fn output(line: &[&str]) -> Result<String> {
+    let (program, arguments) = line.split_first().context("no program")?;
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TRIREME_")) {
+        command.env_remove(name);
+    }
+    let done = command.args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null()).output();
+    let done = done.with_context(|| format!("running {program}"))?;
+    ensure!(done.status.success(), "{} failed: {}", line.join(" "), String::from_utf8_lossy(&done.stderr).trim());
+    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+/// Repeats a check until it passes. After `limit` it fails with the last reason.
+pub async fn wait_until(limit: Duration, mut check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+    let mut last = anyhow!("no answer");
+    let repeated = async {
+        while let Err(error) = check().await {
+            last = error;
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    let outcome = tokio::time::timeout(limit, repeated).await;
+    outcome.map_err(|_| last.context(format!("gave up after {limit:?} (--timeout)")))
+}

@@ -1,0 +1,144 @@
+//! `trireme uninstall`: the machine leaves its cluster, and all that `trireme install` has made is removed.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use api_json::json;
+use futures::future::LocalBoxFuture;
+use trireme_pki::kubeconfig;
+use trireme_process::say;
+
+use crate::layout::{BACKUPS, BINARY, ETC, Installation, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, STATE, USER};
+use crate::steps::{Steps, output, own_program};
+use crate::{master, runtime, units};
+
+/// `trireme uninstall`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Keep objects, volumes, backups, certificates and settings, and stay a member: `trireme install` goes on from them.
+    #[arg(long)]
+    keep_data: bool,
+    /// Print the steps, but change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Runs the command.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        ensure!(rustix::process::geteuid().is_root(), "run this as root");
+        let mut installation =
+            Installation::read()?.context("`trireme install` has installed nothing on this machine")?;
+        let steps = Steps::new(args.dry_run);
+        stop(&steps, units::NODE)?;
+        if installation.is_node && Path::new(NODE_SETTINGS).exists() {
+            let (program, flag) = (own_program(), format!("--config={NODE_SETTINGS}"));
+            let path = format!(
+                "PATH={}:/usr/sbin",
+                runtime::search_path().or_else(|| std::env::var("PATH").ok()).unwrap_or_default()
+            );
+            if steps.begin("remove containers, mounts, cgroups, links and rules") {
+                output(&["env", &path, &program, "agent", &flag, "--cleanup"])?;
+            }
+        }
+        if installation.is_master
+            && !args.keep_data
+            && units::is_active(units::MASTER)
+            && let Err(error) = leave(&steps, &installation).await
+        {
+            say!("{error:#}\nOn another master: trireme cluster remove {}", installation.name);
+        }
+        stop(&steps, units::MASTER)?;
+        match runtime::remove_packages(&steps, &installation) {
+            Ok(()) => installation.packages.clear(),
+            Err(error) => say!("The packages {} stay: {error:#}", installation.packages.join(", ")),
+        }
+        steps.save(&installation)?;
+        if installation.is_master && output(&["id", USER]).is_ok() && !args.keep_data {
+            steps.run(&["/usr/sbin/userdel", USER])?;
+        }
+        paths(&installation, args.keep_data).iter().try_for_each(|path| remove(&steps, path))?;
+        if !args.dry_run {
+            // Gone only if nothing else is in it.
+            let _ = Path::new(ROOT_KUBECONFIG).parent().map(fs::remove_dir);
+        }
+        steps.run(&["systemctl", "daemon-reload"])?;
+        if !installation.is_master && !args.keep_data {
+            say!("On a master: trireme cluster remove-node {}", installation.name);
+        }
+        Ok(())
+    })
+}
+
+fn stop(steps: &Steps, unit: &str) -> Result<()> {
+    if units::path(unit).exists() { steps.run(&["systemctl", "disable", "--quiet", "--now", unit]) } else { Ok(()) }
+}
+
+/// Takes the master and its node out of the cluster, unless it is the last one.
+async fn leave(steps: &Steps, installation: &Installation) -> Result<()> {
+    let (name, access) = (&installation.name, master::access(vec![installation.api().to_string()])?);
+    let client = api_kube::Client::new(access.clone())?;
+    let mut others: Vec<String> = api_json::from_value(client.get("/trireme/masters").await?)?;
+    others.retain(|master| !access.endpoints.contains(master));
+    if others.is_empty() || !steps.begin("leave the cluster") {
+        return Ok(());
+    }
+    let cluster = master::cluster_client(master::access(others)?)?;
+    cluster.remove(name).await.context("leaving the cluster")?;
+    if installation.is_node {
+        let users = vec![format!("system:node:{name}")];
+        cluster.revoke(api_client::v1::RevokeRequest { users, serials: Vec::new() }).await?;
+        let masters = cluster.cluster_status().await?.members.into_iter().filter(|member| member.name != *name);
+        let client = api_kube::Client::new(master::access(masters.map(|member| member.api_address).collect())?)?;
+        match client.delete(&format!("/api/v1/nodes/{name}"), &json!({})).await {
+            Err(error) if error.code() != 404 => return Err(error).context("deleting the Node"),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The record is last, so that a removal that has failed can be repeated.
+fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> =
+        [units::NODE, units::MASTER].iter().flat_map(|it| [units::path(it), units::drop_ins(it)]).collect();
+    if fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED)) {
+        paths.push(ROOT_KUBECONFIG.into());
+    }
+    if installation.is_node {
+        let logs = installation.logs_dir();
+        paths.extend([logs.with_file_name("containers"), logs, "/run/trireme".into()]);
+        paths.extend((!keeps_data).then(|| installation.root_dir()));
+    }
+    if installation.is_master && !keeps_data {
+        paths.extend([installation.data_dir(), STATE.into(), BACKUPS.into()]);
+    }
+    paths.extend([LIB, BINARY].into_iter().chain((!keeps_data).then_some(ETC)).map(PathBuf::from));
+    paths
+}
+
+/// Never deletes through a mount: behind one that a driver has left may be a volume's data. A mount point itself stays, empty.
+fn remove(steps: &Steps, path: &Path) -> Result<()> {
+    let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
+    if !steps.begin(format_args!("remove {}", path.display())) {
+        return Ok(());
+    }
+    if !found.is_dir() {
+        return fs::remove_file(path).with_context(|| format!("removing {}", path.display()));
+    }
+    let (real, mounts) = (fs::canonicalize(path)?, fs::read_to_string("/proc/self/mounts")?);
+    let points =
+        mounts.lines().rev().filter_map(|line| Some(PathBuf::from(line.split(' ').nth(1)?.replace("\\040", " "))));
+    for point in points.filter(|point| point.starts_with(&real) && *point != real) {
+        let unmounted = rustix::mount::unmount(&point, rustix::mount::UnmountFlags::DETACH);
+        unmounted.with_context(|| format!("unmounting {}", point.display()))?;
+    }
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != ErrorKind::ResourceBusy => {
+            Err(error).with_context(|| format!("removing {}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,56 @@
+//! systemd's units: those of `deploy/systemd`, and a drop-in with what an installation adds.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, anyhow};
+
+use crate::steps::{Steps, output};
+
+/// The master's unit.
+pub const MASTER: &str = "trireme-server.service";
+/// The node's unit.
+pub const NODE: &str = "trireme-node.service";
+
+pub fn path(unit: &str) -> PathBuf {
+    Path::new("/etc/systemd/system").join(unit)
+}
+
+/// The directory of a unit's drop-ins.
+pub fn drop_ins(unit: &str) -> PathBuf {
+    path(&format!("{unit}.d"))
+}
+
+pub fn is_active(unit: &str) -> bool {
+    output(&["systemctl", "is-active", "--quiet", unit]).is_ok()
+}
+
+/// Writes, enables and starts a unit. `service` has further lines of its section `[Service]`.
+pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Result<()> {
+    let text = match unit {
+        MASTER => include_str!("../../../deploy/systemd/trireme-server.service"),
+        _ => include_str!("../../../deploy/systemd/trireme-node.service"),
+    };
+    let mut has_changed = steps.write(&path(unit), text.as_bytes(), 0o644)?;
+    if !service.is_empty() {
+        let text = format!("[Service]\n{service}");
+        has_changed |= steps.write(&drop_ins(unit).join("install.conf"), text.as_bytes(), 0o644)?;
+    }
+    if has_changed {
+        steps.run(&["systemctl", "daemon-reload"])?;
+    }
+    if output(&["systemctl", "is-enabled", "--quiet", unit]).is_err() {
+        steps.run(&["systemctl", "enable", "--quiet", unit])?;
+    }
+    if has_changed || must_restart || !is_active(unit) {
+        steps.run(&["systemctl", "restart", unit]).map_err(|_| with_log(unit, &anyhow!("it does not start")))?;
+    }
+    Ok(())
+}
+
+/// An error with the end of a unit's log, where the reason is.
+pub fn with_log(unit: &str, error: &anyhow::Error) -> anyhow::Error {
+    let log = output(&["journalctl", "--unit", unit, "--lines=15", "--output=cat", "--no-pager"]).unwrap_or_default();
+    anyhow!(
+        "{unit}: {error:#}\n\n{log}\nRun this command again when that is fixed; `trireme uninstall` removes everything."
+    )
+}

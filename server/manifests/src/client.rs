@@ -1,0 +1,79 @@
+//! Requests to the master's own API, in process. They pass audit and admission like any other.
+
+use anyhow::{Context, Result, bail};
+use api_json::{Value, json};
+use api_rest::Identity;
+use axum::Router;
+use axum::body::Body;
+use http::{Method, Request, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use tower::ServiceExt;
+
+/// The user, and the field manager.
+const NAME: &str = "trireme-manifests";
+
+/// An object that was applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Applied {
+    pub path: String,
+    pub uid: String,
+}
+
+pub struct Client(pub Router);
+
+impl Client {
+    /// The answer; `None` for 404.
+    pub async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Option<Value>> {
+        let media_type = if method == Method::PATCH { "application/apply-patch+yaml" } else { "application/json" };
+        let request = Request::builder().method(method).uri(path).header("content-type", media_type);
+        let request = request.extension(Identity::new(format!("system:{NAME}"), vec!["system:masters".to_owned()]));
+        let body = if body.is_null() { Body::empty() } else { body.to_string().into() };
+        let response = self.0.clone().oneshot(request.body(body)?).await?;
+        let (status, body) = (response.status(), axum::body::to_bytes(response.into_body(), usize::MAX).await?);
+        let answer: Value = api_json::from_slice(&body).unwrap_or_default();
+        match status {
+            _ if status.is_success() => Ok(Some(answer)),
+            StatusCode::NOT_FOUND => Ok(None),
+            _ => bail!("{}", answer["message"].as_str().unwrap_or(status.as_str())),
+        }
+    }
+
+    pub async fn get(&self, path: &str) -> Result<Option<Value>> {
+        self.call(Method::GET, path, &Value::Null).await
+    }
+
+    /// Server-side apply, which takes fields over from other managers.
+    pub async fn apply(&self, object: &Value) -> Result<Applied> {
+        let path = self.path_of(object).await?;
+        let query = format!("{path}?fieldManager={NAME}&force=true&fieldValidation=Strict");
+        let stored = self.call(Method::PATCH, &query, object).await?.context("its namespace does not exist")?;
+        Ok(Applied { path, uid: stored["metadata"]["uid"].as_str().unwrap_or_default().to_owned() })
+    }
+
+    /// Deletes an object, and not another that has taken its name.
+    pub async fn delete(&self, Applied { path, uid }: &Applied) -> Result<()> {
+        if self.get(path).await?.is_some_and(|stored| stored["metadata"]["uid"] == uid.as_str()) {
+            let options = json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"});
+            self.call(Method::DELETE, path, &options).await?;
+        }
+        Ok(())
+    }
+
+    async fn path_of(&self, object: &Value) -> Result<String> {
+        let segment = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let (version, metadata) = (text(&object["apiVersion"]), &object["metadata"]);
+        let is_plain = version.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./-".contains(&byte));
+        let root = if version.contains('/') { format!("/apis/{version}") } else { format!("/api/{version}") };
+        let discovery = if is_plain { self.get(&root).await?.unwrap_or_default() } else { Value::Null };
+        let resources = discovery["resources"].as_array().map(Vec::as_slice).unwrap_or_default();
+        let resource = resources.iter().find(|it| it["kind"] == object["kind"] && !text(&it["name"]).contains('/'));
+        let resource = resource.with_context(|| format!("the cluster has no such kind in {version}"))?;
+        let scope = match metadata["namespace"].as_str().filter(|namespace| !namespace.is_empty()) {
+            _ if resource["namespaced"] != true => String::new(),
+            namespace => format!("/namespaces/{}", segment(namespace.unwrap_or("default"))),
+        };
+        Ok(format!("{root}{scope}/{}/{}", text(&resource["name"]), segment(&text(&metadata["name"]))))
+    }
+}

@@ -1,0 +1,96 @@
+//! The directory of manifests: a master applies the objects in its files, keeps them so, and deletes those that are in none.
+//!
+//! Each master has an inventory of what it has applied, a ConfigMap in `kube-system`. Nothing is deleted while a file cannot be
+//! read or applied, while the directory is missing, or while another master's inventory has the object.
+
+mod client;
+mod files;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use api_json::{Value, json};
+use axum::Router;
+use futures::future::BoxFuture;
+use tokio::time::{Instant, sleep};
+
+use self::client::{Applied, Client};
+
+/// Between two looks at the directory: a person who saves a file sees the effect.
+const LOOK_PERIOD: Duration = Duration::from_secs(2);
+/// All is applied again after this, which undoes changes by hand. It writes only what differs.
+const APPLY_PERIOD: Duration = Duration::from_secs(60);
+const INVENTORIES: &str = "/api/v1/namespaces/kube-system/configmaps?labelSelector=trireme.io/manifests";
+
+/// Runs for ever. `api` is the router of the Kubernetes API.
+pub fn run(api: Router, master: String, directory: PathBuf) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (client, inventory) = (Client(api), format!("trireme-manifests-{}", master.to_lowercase()));
+        let (mut seen, mut reported, mut pause, mut due) = (None, Vec::new(), LOOK_PERIOD, Instant::now());
+        loop {
+            sleep(LOOK_PERIOD).await;
+            let listing = files::list(&directory).with_context(|| format!("reading {}", directory.display()));
+            if listing.as_ref().ok() != seen.as_ref() {
+                (seen, pause) = (listing.as_ref().ok().cloned(), LOOK_PERIOD);
+            } else if Instant::now() < due {
+                continue;
+            }
+            let round = async { reconcile(&client, &inventory, &directory, &listing?).await };
+            let errors = round.await.unwrap_or_else(|error| vec![format!("{error:#}")]);
+            errors.iter().filter(|error| !reported.contains(*error)).for_each(|error| tracing::warn!("{error}"));
+            // A kind that a CRD of the same round defines is served a moment later.
+            due = Instant::now() + if errors.is_empty() { APPLY_PERIOD } else { pause };
+            (reported, pause) = (errors, (pause * 2).min(APPLY_PERIOD));
+        }
+    })
+}
+
+/// One round. Returns what has failed, which the inventory shows too.
+async fn reconcile(client: &Client, name: &str, directory: &Path, listing: &files::Listing) -> Result<Vec<String>> {
+    let all = client.get(INVENTORIES).await?.unwrap_or_default();
+    let all = all["items"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let (own, others): (Vec<&Value>, Vec<&Value>) = all.iter().partition(|it| it["metadata"]["name"] == name);
+    if own.is_empty() && listing.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (mut errors, mut wanted) = (Vec::new(), Vec::new());
+    for file in listing.keys() {
+        match std::fs::read(directory.join(file)).map_err(Into::into).and_then(|text| files::objects(&text)) {
+            Ok(objects) => wanted.extend(objects.into_iter().map(|object| (file, object))),
+            Err(error) => errors.push(format!("{file}: {error:#}")),
+        }
+    }
+    wanted.sort_by_key(|(_, it)| it["kind"] != "Namespace" && it["kind"] != "CustomResourceDefinition");
+    let mut applied = BTreeMap::new();
+    for (file, object) in wanted {
+        match client.apply(&object).await {
+            Ok(found) => _ = applied.insert(found.uid.clone(), found),
+            Err(error) => errors.push(format!("{file}: {} {}: {error:#}", object["kind"], object["metadata"]["name"])),
+        }
+    }
+    let (is_complete, foreign) = (errors.is_empty(), others.into_iter().flat_map(entries).collect::<Vec<_>>());
+    for earlier in own.into_iter().flat_map(entries) {
+        let is_wanted = applied.contains_key(&earlier.uid) || foreign.iter().any(|it| it.uid == earlier.uid);
+        let is_settled = match is_complete && !is_wanted {
+            true => client.delete(&earlier).await.map_err(|e| errors.push(format!("{}: {e:#}", earlier.path))).is_ok(),
+            false => is_wanted,
+        };
+        if !is_settled {
+            applied.insert(earlier.uid.clone(), earlier);
+        }
+    }
+    let objects = api_json::to_value(applied.values().collect::<Vec<_>>())?.to_string();
+    let inventory = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": "kube-system", "labels": {"trireme.io/manifests": ""}},
+        "data": {"objects": objects, "errors": errors.join("\n")},
+    });
+    client.apply(&inventory).await.context("writing the inventory of manifests")?;
+    Ok(errors)
+}
+
+fn entries(inventory: &Value) -> Vec<Applied> {
+    api_json::from_slice(inventory["data"]["objects"].as_str().unwrap_or_default().as_bytes()).unwrap_or_default()
+}

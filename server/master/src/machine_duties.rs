@@ -1,0 +1,47 @@
+//! What a master does on its machine beside serving: it holds the virtual address while it leads, and applies manifests.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use api_rest::Api;
+use raft_node::Node;
+use raft_state::store::Store;
+use server_network::virtual_address;
+use tokio::sync::watch;
+
+use crate::tasks::Tasks;
+
+/// The flags.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[group(id = "duties")]
+pub struct Args {
+    /// An unused IPv4 address of the masters' subnet, which the leader holds; the same on all. The API must listen on 0.0.0.0,
+    /// and its certificates name the address. Needs CAP_NET_ADMIN and CAP_NET_RAW.
+    #[arg(long, value_name = "ADDRESS")]
+    virtual_address: Option<Ipv4Addr>,
+    /// A directory of manifests. Their objects are applied and kept so, and deleted when they are no longer in a file.
+    #[arg(long, value_name = "DIRECTORY")]
+    manifests: Option<PathBuf>,
+}
+
+impl Args {
+    pub(super) fn start(self, tasks: &mut Tasks, node: &Node, api: Option<&Arc<Api>>) {
+        let mut status = node.status();
+        if let (Some(directory), Some(api)) = (self.manifests, api) {
+            let master = status.borrow().name.clone();
+            tasks.spawn_background(trireme_manifests::run(api.clone().router(), master, directory));
+        }
+        if let Some(address) = self.virtual_address {
+            let (sender, leads) = watch::channel(false);
+            tasks.spawn_background(virtual_address::hold(address, leads));
+            tasks.spawn_background(async move {
+                let mut leads = false;
+                while status.wait_for(|status| status.leads != leads).await.is_ok() {
+                    leads = !leads;
+                    sender.send_replace(leads);
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The virtual address of the API: the master that leads has it on its link, and tells the neighbours by gratuitous ARP.
+//!
+//! The address has a lifetime that the holder extends, so the kernel takes it from a master that is killed or hangs.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures::future::BoxFuture;
+use nix::ifaddrs::getifaddrs;
+use tokio::sync::watch;
+
+use crate::kernel::arp::ArpSocket;
+use crate::kernel::netlink::Netlink;
+
+/// Between two extensions and announcements, as between VRRP's advertisements.
+const PERIOD: Duration = Duration::from_secs(1);
+/// Two extensions may be missed.
+const LIFETIME_S: u32 = 3;
+
+/// The link of this machine whose subnet has the address.
+///
+/// # Errors
+/// When there is none.
+pub fn link_of(address: Ipv4Addr) -> Result<String> {
+    let is_beside = |own: Ipv4Addr, mask: Ipv4Addr| own != address && own & mask == address & mask;
+    let found = getifaddrs()?.find_map(|it| {
+        is_beside(it.address?.as_sockaddr_in()?.ip(), it.netmask?.as_sockaddr_in()?.ip()).then_some(it.interface_name)
+    });
+    found.with_context(|| format!("the virtual address {address} must be an unused one in a subnet of this machine"))
+}
+
+/// Holds the address while `leads` is true. A failure is logged and tried again: the link may come later.
+#[inline(never)] // Boxed, to be compiled in this crate alone.
+pub fn hold(address: Ipv4Addr, mut leads: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        while leads.wait_for(|leads| *leads).await.is_ok() {
+            if let Err(error) = hold_while_leading(address, &mut leads).await {
+                tracing::error!("this master cannot hold {address}: {error:#}");
+                tokio::time::sleep(PERIOD).await;
+            }
+        }
+    })
+}
+
+async fn hold_while_leading(address: Ipv4Addr, leads: &mut watch::Receiver<bool>) -> Result<()> {
+    let (name, netlink) = (link_of(address)?, Netlink::open()?);
+    let (link, arp) = (netlink.index(&name).await?, ArpSocket::open(&name)?);
+    tracing::info!(link = name, "taking the virtual address {address}");
+    loop {
+        netlink.lease_address(link, IpAddr::V4(address), LIFETIME_S).await?;
+        arp.announce(address)?;
+        if tokio::time::timeout(PERIOD, leads.wait_for(|leads| !leads)).await.is_ok() {
+            return netlink.delete_address(IpAddr::V4(address)).await;
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Certificate renewal: a master that holds `ca.key` renews the certificates in its `--tls-dir`, also those that have expired.
+//!
+//! The ports keep their keys, so one file changes and no crash leaves a pair that does not fit. The administrator gets a new key:
+//! a certificate that was revoked must not come back with the same one.
+
+use std::fs;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use x509_parser::extensions::GeneralName;
+use x509_parser::pem::parse_x509_pem;
+
+use crate::authority::{BACKDATING, is_due};
+use crate::certificates::CertificateInfo;
+use crate::{CertificateAuthority, CertifiedKey, Subject, kubeconfig, write_private};
+
+/// Between two checks. A third of a certificate's life is left when it is due.
+const PERIOD: Duration = Duration::from_mins(10);
+
+/// Checks for ever. A failure is logged, and the next check tries again.
+pub async fn keep_renewed(tls_dir: PathBuf) {
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        renew_due(&tls_dir);
+    }
+}
+
+/// Renews what is due. A failure is logged: the directory may be read-only, and the certificates good for months.
+pub fn renew_due(tls_dir: &Path) {
+    if let Err(error) = renew_at(tls_dir, trireme_process::clock::now_us() / 1_000_000) {
+        tracing::warn!("certificates were not renewed: {error:#}");
+    }
+}
+
+fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
+    let Some(authority) = CertificateAuthority::open(&tls_dir.join("ca.crt"), &tls_dir.join("ca.key"))? else {
+        return Ok(());
+    };
+    let ca = CertificateInfo::read("", &authority.cert_pem)?;
+    // The clock is wrong, as after a boot in 1970, or no new certificate would be valid.
+    if !(ca.not_before..ca.not_after).contains(&now_s) {
+        return Ok(());
+    }
+    for name in ["apiserver", "peer", "admin"] {
+        let stem = tls_dir.join(name);
+        let Ok(old) = CertifiedKey::read(&stem) else { continue };
+        let Some((subject, validity)) = due(&old.cert_pem, &ca.subject, now_s)? else { continue };
+        let new = match name {
+            "admin" => authority.issue_for(&subject, validity)?,
+            _ => authority.certify(&old.key_pem, &subject, validity)?,
+        };
+        // First, so that a crash leaves the certificate due.
+        let path = tls_dir.join("kubeconfig");
+        if let Some(server) = fs::read(&path).ok().filter(|_| name == "admin").and_then(kubeconfig::server) {
+            write_private(&path, kubeconfig::administrator(&server, &authority.cert_pem, &new).as_bytes())?;
+        }
+        new.write(&stem)?;
+        tracing::info!("{}.crt is renewed", stem.display());
+    }
+    Ok(())
+}
+
+/// The subject and the validity of a certificate that is due. `None` too when this CA cannot issue an equal one.
+fn due(cert_pem: &str, issuer: &str, now_s: i64) -> Result<Option<(Subject, Duration)>> {
+    let (_, pem) = parse_x509_pem(cert_pem.as_bytes()).context("no PEM certificate")?;
+    let certificate = pem.parse_x509()?;
+    let (from, until) = (certificate.validity().not_before.timestamp(), certificate.validity().not_after.timestamp());
+    let known = crate::certificates::parse(cert_pem)?;
+    if certificate.issuer().to_string() != issuer || known.groups.len() > 1 || !is_due(from, until, now_s) {
+        return Ok(None);
+    }
+    let names = certificate.subject_alternative_name()?.into_iter().flat_map(|found| &found.value.general_names);
+    let usages = certificate.extended_key_usage()?;
+    let subject = Subject {
+        common_name: known.user,
+        organization: known.groups.into_iter().next(),
+        names: names.filter_map(text).collect(),
+        server: usages.as_ref().is_some_and(|found| found.value.server_auth),
+        client: usages.as_ref().is_some_and(|found| found.value.client_auth),
+    };
+    let validity = Duration::from_secs(until.abs_diff(from)).saturating_sub(BACKDATING);
+    // A shorter one would be due again at once, or expire between two checks.
+    Ok(Some((subject, validity.max(2 * BACKDATING))))
+}
+
+fn text(name: &GeneralName<'_>) -> Option<String> {
+    match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            Some(v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()?.to_string())
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_S: i64 = 86_400;
+
+    #[test]
+    fn what_is_due_is_renewed_with_its_names() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        let authority = CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();
+        let subject = Subject::api_server(&["m1".to_owned(), "fd00::1".to_owned()]);
+        let api = authority.read_or_issue(&at("apiserver"), &subject).unwrap();
+        let admin = authority.read_or_issue(&at("admin"), &Subject::client("admin", "system:masters")).unwrap();
+        fs::write(at("kubeconfig"), kubeconfig::administrator("https://m1:6443", &authority.cert_pem, &admin)).unwrap();
+        let (read, now_s) =
+            (|name| CertifiedKey::read(&at(name)).unwrap(), trireme_process::clock::now_us() / 1_000_000);
+
+        // Fresh; a clock in 1970; a clock beyond the end of the CA.
+        for time_s in [now_s + 200 * DAY_S, 0, now_s + 4000 * DAY_S] {
+            renew_at(folder.path(), time_s).unwrap();
+            assert_eq!(read("apiserver").cert_pem, api.cert_pem, "{time_s}");
+        }
+        renew_at(folder.path(), now_s + 400 * DAY_S).unwrap();
+        let (new_api, new_admin) = (read("apiserver"), read("admin"));
+        assert!(new_api.cert_pem != api.cert_pem && new_api.key_pem == api.key_pem);
+        let (renewed, validity) = due(&new_api.cert_pem, "CN=trireme-ca", i64::MAX).unwrap().unwrap();
+        assert_eq!(
+            (renewed.names, renewed.server, renewed.client, validity),
+            (subject.names, true, false, crate::VALIDITY)
+        );
+        assert_ne!(new_admin.key_pem, admin.key_pem);
+        let expected = kubeconfig::administrator("https://m1:6443", &authority.cert_pem, &new_admin);
+        assert_eq!(fs::read_to_string(at("kubeconfig")).unwrap(), expected);
+    }
+}
