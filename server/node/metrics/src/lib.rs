@@ -102,12 +102,14 @@ impl Distribution {
     }
 }
 
+type LabelValues<const N: usize> = [Box<str>; N];
+
 /// The series of a metric with `N` labels. They are few, and never removed.
 struct Family<T, const N: usize> {
     name: &'static str,
     help: &'static str,
     labels: [&'static str; N],
-    series: Mutex<Vec<([Box<str>; N], T)>>,
+    series: Mutex<Vec<(LabelValues<N>, T)>>,
 }
 
 impl<T, const N: usize> Family<T, N> {
