@@ -84,6 +84,9 @@ def suite_tools(root):
     for tool in ("printenv", "nsenter"):
         shutil.copy(shutil.which(tool), root / "bin")
     (root / "bin/sh").symlink_to("bash")
+    for folder in ("mnt", "opt", "srv", "var/lib", "var/log", "var/tmp"):
+        (root / folder).mkdir(parents=True, exist_ok=True)
+    (root / "var/tmp").chmod(0o1777)
 
 
 def conntrack(root):
@@ -175,6 +178,8 @@ def nautilus(root):
 
 def kitten(root):
     write(root / "data.json", '{"image": "kitten.jpg"}\n')
+    # The public image is built on Alpine, and a test of image volumes reads this file.
+    write(root / "etc/os-release", 'NAME="A stand-in for Alpine Linux"\n')
 
 
 def traefik(root):
