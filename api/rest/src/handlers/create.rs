@@ -268,13 +268,14 @@ async fn try_create(
     if !causes.is_empty() {
         return Err(WriteError::Final(Status::invalid(kind, name, &causes)));
     }
+    warnings.extend(stage::VALIDATION.run(|| warning::of(context, "", &object, None)));
+    let admitted = stage::ADMISSION.run_async(pin!(admission::validate(api, &request, &object))).await;
+    warnings.extend(admitted.map_err(WriteError::Final)?);
+    // It is Kubernetes' storage that refuses this, so a refusal by admission comes first.
     if versioned && !context.dry_run {
         let message = "resourceVersion should not be set on objects to be created";
         return Err(WriteError::Final(Status::unknown(message)));
     }
-    warnings.extend(stage::VALIDATION.run(|| warning::of(context, "", &object, None)));
-    let admitted = stage::ADMISSION.run_async(pin!(admission::validate(api, &request, &object))).await;
-    warnings.extend(admitted.map_err(WriteError::Final)?);
     let allocations = service_allocator::allocate(api, context, &mut object, None).await.map_err(WriteError::Final)?;
     if kind.is_custom() {
         // A default of the status outlives its reset: Kubernetes fills it in at every read.

@@ -57,6 +57,13 @@ async fn validations_decide_with_parameters_and_variables() {
 }
 
 #[tokio::test]
+async fn a_denial_comes_before_the_refusal_of_a_revision() {
+    let server = enforcing("validating", &demanding("false"), &json!({})).await;
+    let copied = json!({"metadata": {"name": "copied", "resourceVersion": "5"}});
+    assert_answer(&server.post(CONFIG_MAPS, &copied).await, 422, "denied request");
+}
+
+#[tokio::test]
 async fn mutations_apply_one_after_another() {
     let apply = |source: &str| json!({"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": source}});
     let patch = |source: &str| json!({"patchType": "JSONPatch", "jsonPatch": {"expression": source}});
