@@ -25,6 +25,7 @@ mod value;
 pub use check::Env;
 pub use device::DeviceSelector;
 pub use error::{CompileError, EvalError};
+pub use library::is_base64;
 pub use meter::{Budget, CALL_COST_MAX};
 pub use pattern::{Regex, check_syntax as check_regex_syntax, compile_regex};
 pub use program::{Activation, Program};

@@ -136,6 +136,10 @@ fn translate(mut rest: &str) -> String {
             '\\' => out += &escape(&mut rest),
             '[' => class(&mut rest, &mut out),
             '{' if !is_repetition(rest) => out += r"\{",
+            '(' => {
+                skip_group_name(&mut rest);
+                out.push('(');
+            }
             other => out.push(other),
         }
     }
@@ -155,8 +159,19 @@ fn take_until<'a>(rest: &mut &'a str, end: &str) -> &'a str {
 }
 
 fn is_repetition(rest: &str) -> bool {
-    rest.starts_with(|c: char| c.is_ascii_digit())
-        && rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ',').starts_with('}')
+    let length = rest.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(0);
+    let (min, max) = rest[..length].split_once(',').unwrap_or((&rest[..length], ""));
+    let is_count = |count: &str| !count.contains(',') && (count == "0" || !count.starts_with('0'));
+    rest[length..].starts_with('}') && !min.is_empty() && is_count(min) && is_count(max)
+}
+
+/// Skips the name of a group, which may repeat in Go, and which nothing reads.
+fn skip_group_name(rest: &mut &str) {
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let name = rest.strip_prefix("?P<").or_else(|| rest.strip_prefix("?<")).filter(|name| name.starts_with(is_word));
+    if let Some(after) = name.and_then(|name| name.trim_start_matches(is_word).strip_prefix('>')) {
+        *rest = after;
+    }
 }
 
 /// Translates what follows a backslash.
@@ -169,6 +184,9 @@ fn escape(rest: &mut &str) -> String {
         's' | 'S' => format!(r"[{negation}\t\n\f\r ]"),
         'b' | 'B' => format!(r"(?-u:\{letter})"),
         'Q' => regex::escape(take_until(rest, r"\E")),
+        'p' | 'P' if rest.starts_with("{^") => {
+            format!("\\{}{{{}}}", if letter == 'p' { 'P' } else { 'p' }, &take_until(rest, "}")[2..])
+        }
         'p' | 'P' | 'x' if rest.starts_with('{') => format!("\\{letter}{}}}", take_until(rest, "}")),
         '<' | '>' => letter.to_string(),
         _ => format!("\\{letter}"),

@@ -82,6 +82,7 @@ impl Checker<'_> {
                 match (function, position) {
                     ("duration", 0) if api_duration::parse_ns(text).is_none() => return Err(invalid()),
                     ("timestamp", 0) if time::parse_timestamp(text).is_none() => return Err(invalid()),
+                    ("timestamp", 0) if self.env.is_strict && text.contains(['t', 'z', ' ']) => return Err(invalid()),
                     ("matches" | "find" | "findAll", 1) => match self.pattern(text) {
                         Ok(pattern) => argument.plan = Plan::Constant(pattern),
                         Err(_) if function == "matches" && is_method => return Err(invalid()),

@@ -109,7 +109,7 @@ impl Env {
             patterns: 0,
             failure: None,
         };
-        let checked = syntax::parse(source).and_then(|expr| checker.check(&expr));
+        let checked = syntax::parse(source, self.is_strict).and_then(|expr| checker.check(&expr));
         let Typed { plan, ty, estimate } = checked.map_err(|issue| issue.located(source))?;
         match checker.failure {
             Some(why) => Err(CompileError::Instantiation(why)),
@@ -197,13 +197,15 @@ impl Checker<'_> {
         if let Some((depth, local)) = self.locals.iter().rev().enumerate().find(|(_, local)| local.name == root) {
             return Ok((root == name).then(|| local.read(depth)));
         }
+        // Kubernetes gives no names to its own types.
+        let is_visible = !self.env.is_strict || root != "kubernetes";
         let (plan, ty, origin) = if let Some((name, ty)) = self.env.variables.get_key_value(name) {
             self.used.insert(root.into());
             (Plan::Variable(name.clone()), ty.clone(), self.start(Some(ty)))
         } else if let Some(field) = name.strip_prefix("variables.").filter(|field| !field.contains('.')) {
             let (position, ty) = self.env.composed.get(field).ok_or_else(|| undefined_field(at, field))?;
             (Plan::Composed(*position), ty.clone(), Origin::Undeclared)
-        } else if let Some(name) = TYPE_NAMES.iter().find(|known| **known == name) {
+        } else if let Some(name) = TYPE_NAMES.iter().find(|known| **known == name).filter(|_| is_visible) {
             (Plan::Constant(Val::Type(name)), Type::Opaque("type".into()), self.start(None))
         } else {
             return Ok(None);

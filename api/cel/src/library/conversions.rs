@@ -15,12 +15,18 @@ pub(super) const ROWS: &[Row] = &[
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false.into()),
         _ => Err(unconvertible("bool")),
     }),
-    row("int(T) -> int where T: int uint double", Unit, |a, _| truncate(&a[0], "integer overflow").map(Val::Int)),
-    row("int(string) -> int", Unit, |a, _| parse(&a[0], "int").map(Val::Int)),
-    row("uint(T) -> uint where T: int uint double", Unit, |a, _| {
-        truncate(&a[0], "unsigned integer overflow").map(Val::Uint)
+    row("int(T) -> int where T: int uint double", Unit, |a, _| match a[0] {
+        Val::Double(number) if number <= i64::MIN as f64 => Err(failed("integer overflow")),
+        _ => truncate(&a[0], "integer overflow").map(Val::Int),
     }),
-    row("uint(string) -> uint", Unit, |a, _| parse(&a[0], "uint").map(Val::Uint)),
+    row("int(string) -> int", Unit, |a, _| parse(&a[0], "int").map(Val::Int)),
+    row("uint(T) -> uint where T: int uint double", Unit, |a, _| match a[0] {
+        Val::Double(number) if number < 0.0 => Err(failed("unsigned integer overflow")),
+        _ => truncate(&a[0], "unsigned integer overflow").map(Val::Uint),
+    }),
+    row("uint(string) -> uint", Unit, |a, _| {
+        if a[0].text()?.starts_with('+') { Err(unconvertible("uint")) } else { parse(&a[0], "uint").map(Val::Uint) }
+    }),
     row("double(T) -> double where T: int uint double", Unit, |a, _| a[0].number().map(Val::Double)),
     row("double(string) -> double", Unit, |a, _| parse(&a[0], "double").map(Val::Double)),
     row("bytes(bytes) -> bytes", Unit, |a, _| Ok(a[0].clone())),

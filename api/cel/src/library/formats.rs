@@ -1,8 +1,6 @@
 //! Named formats: `format.dns1123Label().validate(name)`.
 
 use api_kinds::names;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use jiff::civil::Date;
 
 use super::Price::{Unit, Validation};
@@ -46,18 +44,32 @@ fn faults(format: &str, text: &str) -> Option<Vec<String>> {
         "dns1123Label" => names::dns1123_label(text),
         "dns1123Subdomain" => names::dns1123_subdomain(text),
         "dns1035Label" => names::dns1035_label(text),
-        "dns1123LabelPrefix" => names::dns1123_label(&names::masked(text)),
-        "dns1123SubdomainPrefix" => names::dns1123_subdomain(&names::masked(text)),
-        "dns1035LabelPrefix" => names::dns1035_label(&names::masked(text)),
+        "dns1123LabelPrefix" => names::dns1123_label(&masked(text)),
+        "dns1123SubdomainPrefix" => names::dns1123_subdomain(&masked(text)),
+        "dns1035LabelPrefix" => names::dns1035_label(&masked(text)),
         "qualifiedName" => names::qualified_name(text),
         "labelValue" => names::label_value(text),
         "uri" => unless(Url::parse(text).is_some(), "invalid URI"),
         "uuid" => unless(is_uuid(text), "does not match the UUID format"),
-        "byte" => unless(STANDARD.decode(text).is_ok(), "invalid base64"),
+        "byte" => unless(is_base64(text), "invalid base64"),
         "date" => unless(text.parse::<Date>().is_ok_and(|date| date.to_string() == text), "invalid date"),
         "datetime" => unless(parse_timestamp(text).is_some(), "invalid datetime"),
         _ => return None,
     })
+}
+
+/// The format `byte`: base64 with its padding, and not empty.
+pub fn is_base64(text: &str) -> bool {
+    let digits = text.strip_suffix("==").or_else(|| text.strip_suffix('=')).unwrap_or(text);
+    !text.is_empty()
+        && text.len().is_multiple_of(4)
+        && digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/'))
+}
+
+/// Kubernetes judges a prefix that ends in a hyphen as if one letter stood for its last two characters.
+fn masked(prefix: &str) -> String {
+    let stem = prefix.strip_suffix('-').and_then(|stem| stem.get(..stem.len().checked_sub(1)?));
+    stem.map_or_else(|| prefix.to_owned(), |stem| format!("{stem}a"))
 }
 
 fn is_uuid(text: &str) -> bool {

@@ -20,6 +20,7 @@ mod versions;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+pub use formats::is_base64;
 pub(crate) use interpolation::check_clauses;
 pub(crate) use overload::{ARGUMENTS_MAX, Overload, TYPE_NAMES};
 pub(crate) use price::{Bounds, Price};

@@ -50,7 +50,9 @@ pub(super) const ROWS: &[Row] = &[
         arithmetic(&a[0], nonzero(&a[1], "division")?, i128::checked_div)
     }),
     row("_%_(T, T) -> T where T: int uint", Unit, |a, _| {
-        arithmetic(&a[0], nonzero(&a[1], "modulus")?, i128::checked_rem)
+        // It overflows where the quotient does.
+        arithmetic(&a[0], nonzero(&a[1], "modulus")?, i128::checked_div)?;
+        arithmetic(&a[0], &a[1], i128::checked_rem)
     }),
     row("_-_(double, double) -> double", Unit, |a, _| Ok((a[0].double()? - a[1].double()?).into())),
     row("_*_(double, double) -> double", Unit, |a, _| Ok((a[0].double()? * a[1].double()?).into())),

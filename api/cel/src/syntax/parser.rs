@@ -16,7 +16,8 @@ const PRECEDENCE: [&[&str]; 3] = [&["==", "!=", "<", "<=", ">", ">=", "in"], &["
 
 type Parsed<T = Expr> = Result<T, Issue>;
 
-pub(crate) fn parse(source: &str) -> Parsed {
+/// Strictly, it refuses what cel-go's grammar lacks: `f(a,)`, `a.in` and `!-a`.
+pub(crate) fn parse(source: &str, is_strict: bool) -> Parsed {
     let length = source.chars().count();
     if length > LENGTH_MAX {
         return Err(Issue::new(
@@ -24,7 +25,7 @@ pub(crate) fn parse(source: &str) -> Parsed {
             format!("expression code point size exceeds limit: size: {length}, limit {LENGTH_MAX}"),
         ));
     }
-    let mut parser = Parser { tokens: lexer::tokens(source)?, position: 0, nesting: 0 };
+    let mut parser = Parser { tokens: lexer::tokens(source)?, position: 0, nesting: 0, is_strict };
     let expr = parser.expression()?;
     if matches!(parser.peek().class, Class::End) { Ok(expr) } else { Err(parser.mismatch("<EOF>")) }
 }
@@ -42,6 +43,7 @@ struct Parser<'s> {
     tokens: Vec<Token<'s>>,
     position: usize,
     nesting: usize,
+    is_strict: bool,
 }
 
 impl<'s> Parser<'s> {
@@ -75,6 +77,9 @@ impl<'s> Parser<'s> {
 
     /// The name of a field, which may be quoted.
     fn field_name(&mut self) -> Parsed<&'s str> {
+        if self.is_strict && matches!(self.peek().text, "in" | "true" | "false" | "null") {
+            return Err(self.mismatch("IDENTIFIER"));
+        }
         let Token { text, class: Class::QuotedName, .. } = *self.peek() else { return self.word() };
         self.position += 1;
         Ok(text.trim_matches('`'))
@@ -125,8 +130,15 @@ impl<'s> Parser<'s> {
         while let Some(operator) = ["!_", "-_"].into_iter().find_map(|name| Some((self.accept(&name[..1])?, name))) {
             operators.push(operator);
         }
-        let is_negative =
-            matches!(self.peek().class, Class::Integer(_)) && operators.pop_if(|(_, name)| *name == "-_").is_some();
+        let is_number = matches!(self.peek().class, Class::Integer(_) | Class::Literal(Val::Double(_)));
+        let is_negative = is_number && operators.pop_if(|(_, name)| *name == "-_").is_some();
+        if self.is_strict {
+            if operators.windows(2).any(|pair| pair[0].1 != pair[1].1) {
+                return Err(self.mismatch("an expression"));
+            }
+            // Pairs cancel before types are checked.
+            operators.truncate(operators.len() % 2);
+        }
         let primary = self.primary(if is_negative { -1 } else { 1 })?;
         let operand = self.postfix(primary)?;
         operators.into_iter().try_rfold(operand, |operand, (at, name)| node(at, Form::Call(name.into()), vec![operand]))
@@ -163,6 +175,7 @@ impl<'s> Parser<'s> {
         self.position += 1;
         let literal = |value| node(at, Form::Literal(value), Vec::new());
         match (class, text) {
+            (Class::Literal(Val::Double(value)), _) => literal(Val::Double(sign as f64 * value)),
             (Class::Literal(value), _) => literal(value),
             (Class::Integer(magnitude), _) => literal(Val::Int(
                 (sign * i128::from(magnitude)).try_into().map_err(|_| Issue::new(at, "invalid int literal"))?,
@@ -198,6 +211,9 @@ impl<'s> Parser<'s> {
             operands.extend(element(self)?);
             if self.accept(",").is_none() {
                 break;
+            }
+            if self.is_strict && end == ")" && self.peek().text == end {
+                return Err(self.mismatch("an expression"));
             }
         }
         self.expect(end).map(|_| operands)

@@ -15,7 +15,7 @@ fn hostile_expressions_end_with_an_error() {
     const COST: &str = "cost limit exceeded";
     for (source, expected) in [
         ("(".repeat(50_000), "recursion limit exceeded"),
-        ("!".repeat(50_000) + "true", "max recursion depth exceeded"),
+        ("!-".repeat(25_000) + "true", "max recursion depth exceeded"),
         ("1 + ".repeat(20_000) + "1", "max recursion depth exceeded"),
         (" ".repeat(100_001), "size exceeds limit"),
         ("lists.range(9000000000000)".to_owned(), "exceeds maximum allowed"),

@@ -70,6 +70,8 @@ fn new_expressions_are_refused_where_stored_ones_run() {
         ("true || bool('yes')", "program instantiation failed: type conversion error"),
         (r"!'ll'.matches(r'(l)\1')", "invalid matches argument"),
         ("'a'.find('(a{40}){40}') == ''", "invalid repeat count"),
+        ("size('a',) == 1", "Syntax error"),
+        ("type(quantity('1')) == kubernetes.Quantity", "undeclared reference to 'kubernetes'"),
         ("'a'.matches('a++')", "invalid matches argument"),
     ] {
         assert_eq!(run(source), Ok(json!(true)), "{source}");

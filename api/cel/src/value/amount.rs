@@ -25,8 +25,11 @@ impl Amount {
             Some(power) => decimals == 0 && digits + 3 * power < 15,
             None => {
                 let named = thousands(["k", "M", "G", "T", "P", "E"]).map(|power| 3 * power);
-                let exponent =
-                    if suffix.is_empty() { Some(0) } else { named.or_else(|| suffix.get(1..)?.parse().ok()) };
+                let exponent = if suffix.is_empty() {
+                    Some(0)
+                } else {
+                    named.or_else(|| suffix.get(1..)?.parse::<i64>().ok()?.try_into().ok())
+                };
                 digits + decimals <= DIGITS_MAX && exponent.is_some_and(|exponent| exponent >= decimals)
             }
         };

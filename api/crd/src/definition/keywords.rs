@@ -13,7 +13,7 @@ const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "st
 const UNSUPPORTED: [&str; 6] = ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
 
 /// Keywords at the root that would tie the status to the rest, which is written apart from it.
-const NOT_BESIDE_STATUS: [&str; 14] = [
+const NOT_BESIDE_STATUS: [&str; 22] = [
     "$schema",
     "additionalProperties",
     "nullable",
@@ -28,6 +28,14 @@ const NOT_BESIDE_STATUS: [&str; 14] = [
     "maxProperties",
     "x-kubernetes-embedded-resource",
     "x-kubernetes-map-type",
+    "x-kubernetes-list-type",
+    "x-kubernetes-list-map-keys",
+    "id",
+    "$ref",
+    "additionalItems",
+    "patternProperties",
+    "definitions",
+    "dependencies",
 ];
 
 /// Different patterns in one schema: each may take milliseconds to compile. Published definitions have some dozens.

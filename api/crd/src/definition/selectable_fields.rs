@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_kinds::findings::Findings;
-use api_kinds::path::{Path, items, text};
+use api_kinds::path::{Path, has, items, text};
 
 use crate::structural::field_path;
 
@@ -12,6 +12,9 @@ use crate::structural::field_path;
 const FIELDS_MAX: usize = 8;
 
 pub(super) fn validate(version: &Value, at: Path<'_>, findings: &mut Findings) {
+    if !has(&version["schema"], "openAPIV3Schema") {
+        return findings.invalid(at, "", "may only be set when the version has a schema");
+    }
     let mut seen = BTreeSet::new();
     for (index, field) in items(version, "selectableFields").iter().enumerate() {
         let (path, at) = (text(field, "jsonPath"), at.index(index));

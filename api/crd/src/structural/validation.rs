@@ -90,7 +90,9 @@ impl Validator {
                 self.value(below, item, old, Place::Index(&at, index));
             }
         }
-        self.size(node, items.len(), "items", at);
+        if node.ty != JsonType::Object {
+            self.size(node, items.len(), "items", at);
+        }
         if node.list == ListKind::Atomic || items.len() < 2 {
             return;
         }
@@ -105,7 +107,9 @@ impl Validator {
     }
 
     fn fields(&mut self, node: &Node, fields: &Map, old: Option<&Value>, at: Place<'_>) {
-        self.size(node, fields.len(), "properties", at);
+        if node.ty != JsonType::Array {
+            self.size(node, fields.len(), "properties", at);
+        }
         for (name, value) in fields {
             let place = Place::Field(&at, name);
             if node.is_closed && self.causes.len() < CAUSES_MAX {

@@ -4,7 +4,7 @@ use api_types::View;
 use api_types::admissionregistration::{
     JSONPatch, MatchResources, MutatingAdmissionPolicy as Policy, MutatingAdmissionPolicyBinding as Binding,
     MutatingAdmissionPolicyBindingSpec as BindingSpec, MutatingAdmissionPolicySpec as Spec, Mutation,
-    NamedRuleWithOperations as Rule, OperationType, PatchType,
+    NamedRuleWithOperations as Rule, PatchType,
 };
 
 use super::matching::require_expression;
@@ -59,9 +59,13 @@ fn validate_binding(spec: Cursor<'_, BindingSpec>, findings: &mut Findings) {
 
 /// A deletion has no object to mutate.
 fn forbid_delete(matcher: Cursor<'_, MatchResources>, findings: &mut Findings) {
+    const MUTABLE: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
     let rules = matcher.field(MatchResources::RESOURCE_RULES);
-    if rules.iter().flat_map(Rule::operations).any(|operation| operation == Some(OperationType::Delete)) {
-        findings.unsupported(rules.at.child(Rule::OPERATIONS), "DELETE", &["*", "CONNECT", "CREATE", "UPDATE"]);
+    for rule in rules.items() {
+        let operations = rule.field(Rule::OPERATIONS);
+        for operation in operations.items().filter(|operation| !MUTABLE.contains(&operation.text())) {
+            findings.unsupported(rules.at.child(Rule::OPERATIONS), operation.text(), &MUTABLE);
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use api_types::{ListOf, View};
 
 use super::matching::require_expression;
 use super::{BASE, policy};
-use crate::findings::Findings;
+use crate::findings::{Findings, Shown};
 use crate::kind::{column, integer, status};
 use crate::validation::{Cursor, conditions, findings_at};
 use crate::{Causes, Kind, Strategy, names, strategy};
@@ -85,7 +85,11 @@ fn validate_audit_annotations(
     policy_name: &str,
     findings: &mut Findings,
 ) {
-    annotations.each(AUDIT_ANNOTATIONS_MAX, findings, &|annotation, findings| {
+    if annotations.len() > AUDIT_ANNOTATIONS_MAX {
+        let why = format!("must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations");
+        return findings.invalid(annotations.at, Shown::Omitted, &why);
+    }
+    for annotation in annotations.items() {
         let key = format!("{policy_name}/{}", annotation.key());
         findings.names(annotation.at.child(AuditAnnotation::KEY), &key, names::qualified_name(&key));
         let expression = annotation.field(AuditAnnotation::VALUE_EXPRESSION);
@@ -93,7 +97,7 @@ fn validate_audit_annotations(
         if expression.text().trim().len() > AUDIT_EXPRESSION_BYTES_MAX {
             findings.required(expression.at, &format!("must not exceed {AUDIT_EXPRESSION_BYTES_MAX} bytes in length"));
         }
-    });
+    }
     annotations.unique_field(AuditAnnotation::KEY, findings);
 }
 

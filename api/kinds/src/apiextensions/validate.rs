@@ -82,6 +82,11 @@ pub(super) fn validate(object: &Value) -> Causes {
         if preserves.is_true() {
             let why = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
             preserves.invalid(why, findings);
+            let conversion = spec.field(Spec::CONVERSION);
+            if conversion.strategy() == "Webhook" {
+                let why = "must be None if spec.preserveUnknownFields is true";
+                findings.invalid(Path::root("spec.conversion.strategy"), "Webhook", why);
+            }
         }
     })
 }

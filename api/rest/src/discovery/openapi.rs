@@ -39,9 +39,18 @@ static BUILD_HASH: LazyLock<String> = LazyLock::new(|| {
 
 /// A document that is not written yet.
 enum Document {
-    Index(String),
-    Swagger { builtin: Vec<&'static Kind>, custom: Vec<CustomVersion>, remote: Vec<Value>, is_protobuf: bool },
-    GroupVersion { kinds: Vec<&'static Kind>, custom: Vec<CustomVersion> },
+    /// The index, or the document of a path above the group versions.
+    Small(String),
+    Swagger {
+        builtin: Vec<&'static Kind>,
+        custom: Vec<CustomVersion>,
+        remote: Vec<Value>,
+        is_protobuf: bool,
+    },
+    GroupVersion {
+        kinds: Vec<&'static Kind>,
+        custom: Vec<CustomVersion>,
+    },
 }
 
 /// The answer to a path below `/openapi/`.
@@ -84,11 +93,15 @@ fn find(api: &Api, groups: &[Group], path: &str, media_type: &str) -> Option<(St
         }
         "v3" => {
             let index = index(groups).to_string();
-            Some((openapi::hash(index.as_bytes()), Document::Index(index)))
+            Some((openapi::hash(index.as_bytes()), Document::Small(index)))
         }
         _ => {
             let path = path.strip_prefix("v3/")?;
-            let (_, version) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)?;
+            let Some((_, version)) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)
+            else {
+                let document = openapi::v3_discovery(&kinds(groups), path)?;
+                return Some((hash(path, &[], &[]), Document::Small(document.to_string())));
+            };
             Some((
                 hash(path, &version.kinds, &version.custom),
                 Document::GroupVersion { kinds: version.kinds.clone(), custom: version.custom.clone() },
@@ -113,13 +126,25 @@ fn index(groups: &[Group]) -> Value {
         let url = if version.remote.is_some() { version.fetched.clone()? } else { url.into() };
         Some((path, json!({"serverRelativeURL": url})))
     });
-    json!({"paths": paths.collect::<Value>()})
+    let above = openapi::v3_discovery_paths(&kinds(groups)).into_iter().map(|path| {
+        let url = format!("/openapi/v3/{path}?hash={}", hash(&path, &[], &[]));
+        (path, json!({"serverRelativeURL": url}))
+    });
+    json!({"paths": above.chain(paths).collect::<Value>()})
+}
+
+/// One built-in kind of each group.
+fn kinds(groups: &[Group]) -> Vec<&'static Kind> {
+    let of_group = |group: &Group| {
+        group.versions.iter().flat_map(|version| &version.kinds).find(|kind| !kind.is_custom()).copied()
+    };
+    groups.iter().filter_map(of_group).collect()
 }
 
 impl Document {
     fn write(self, builtin_swagger: &OnceLock<SwaggerFragment>) -> Vec<Bytes> {
         match self {
-            Self::Index(text) => vec![text.into()],
+            Self::Small(text) => vec![text.into()],
             Self::Swagger { builtin, custom, remote, is_protobuf } => {
                 let builtin = builtin_swagger.get_or_init(|| SwaggerFragment::of_builtin(&builtin));
                 let merged = |part| {

@@ -127,7 +127,9 @@ impl<'a> Walk<'a> {
                 return;
             };
             let comes_with_owner = field.in_place
-                || (field.required && matches!(field.granularity, Granularity::Keyed { .. } | Granularity::Set));
+                || (field.required
+                    && field.is_null_when_zero()
+                    && matches!(field.granularity, Granularity::Keyed { .. } | Granularity::Set));
             let implied = Implied { old: implied.old && comes_with_owner, new: implied.new && comes_with_owner };
             let below = tails(reset, name);
             let inner = match field.granularity {

@@ -12,6 +12,7 @@ const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
 const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
 const TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Time";
 const MICRO_TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime";
+const WATCH_EVENT: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.WatchEvent";
 
 /// Types that every document has: metadata, bodies of deletes and patches, and answers.
 const COMMON: [&str; 4] = [
@@ -54,23 +55,37 @@ pub fn standard_properties(metadata: &str, dialect: Dialect) -> [(&'static str, 
     })
 }
 
-/// The built-in schemas of kinds, their lists and subresources, and all that they refer to, by name.
-pub(super) fn of_kinds(kinds: &[&Kind], dialect: Dialect) -> Map {
-    let definitions = Definitions::builtin();
-    let mut names = BTreeSet::new();
+/// The built-in schemas of kinds, their lists and subresources, some `others`, and all that they refer to, by name.
+pub(super) fn of_kinds<'n>(kinds: &[&Kind], others: impl IntoIterator<Item = &'n str>, dialect: Dialect) -> Map {
+    let mut names: Vec<String> = others.into_iter().chain(COMMON).map(str::to_owned).collect();
     for kind in kinds {
-        collect(definitions, kind.schema, &mut names);
-        collect(definitions, &format!("{}List", kind.schema), &mut names);
-        for subresource in kind.subresources {
-            if let Some(name) = subresource_schema(kind, subresource) {
-                collect(definitions, name, &mut names);
-            }
-        }
+        let parts = kind.subresources.iter().filter_map(|subresource| subresource_schema(kind, subresource));
+        names.extend(parts.chain([kind.schema]).map(str::to_owned).chain([format!("{}List", kind.schema)]));
+        names.extend((!kind.is_custom() && kind.verbs.contains(&"watch")).then(|| WATCH_EVENT.to_owned()));
     }
-    for name in COMMON {
+    named(names.iter().map(String::as_str), dialect)
+}
+
+/// Built-in schemas and all that they refer to, by name.
+pub(super) fn named<'n>(roots: impl IntoIterator<Item = &'n str>, dialect: Dialect) -> Map {
+    let (definitions, mut names) = (Definitions::builtin(), BTreeSet::new());
+    for name in roots {
         collect(definitions, name, &mut names);
     }
     names.iter().filter_map(|name| Some((name.clone(), schema(definitions.named(name)?.root, dialect)))).collect()
+}
+
+/// The name of the type of the JSON that a field embeds, if it does.
+fn embedded(owner: &Definition, field: &Field) -> String {
+    let extensions = |name: &str| format!("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.{name}");
+    match (owner.short_name(), field.name()) {
+        ("JSONSchemaProps", "items") => extensions("JSONSchemaPropsOrArray"),
+        ("JSONSchemaProps", "additionalItems" | "additionalProperties") => extensions("JSONSchemaPropsOrBool"),
+        ("JSONSchemaProps", "dependencies") => extensions("JSONSchemaPropsOrStringArray"),
+        ("JSONSchemaProps", _) => extensions("JSON"),
+        ("ManagedFieldsEntry", _) => "io.k8s.apimachinery.pkg.apis.meta.v1.FieldsV1".to_owned(),
+        _ => "io.k8s.apimachinery.pkg.runtime.RawExtension".to_owned(),
+    }
 }
 
 /// The type that a subresource takes and returns; `None` when it is no object (`log`, say).
@@ -93,15 +108,16 @@ fn collect(definitions: &Definitions, name: &str, into: &mut BTreeSet<String>) {
     let Some(schema) = definitions.named(name) else { return };
     if into.insert(name.to_owned()) {
         for field in schema.root.fields() {
-            collect_type(definitions, &field.ty, into);
+            collect_type(definitions, &field.ty, &|| embedded(schema.root, field), into);
         }
     }
 }
 
-fn collect_type(definitions: &Definitions, ty: &Type, into: &mut BTreeSet<String>) {
+fn collect_type(definitions: &Definitions, ty: &Type, embedded: &dyn Fn() -> String, into: &mut BTreeSet<String>) {
     match ty {
         Type::Struct(index) => collect(definitions, &definitions.at(*index).name, into),
-        Type::List(inner) | Type::Map(inner) => collect_type(definitions, inner, into),
+        Type::List(inner) | Type::Map(inner) => collect_type(definitions, inner, embedded, into),
+        Type::Any | Type::Either(..) => collect(definitions, &embedded(), into),
         Type::Quantity => collect(definitions, QUANTITY, into),
         Type::IntOrString => collect(definitions, INT_OR_STRING, into),
         Type::Time => collect(definitions, TIME, into),
@@ -113,7 +129,9 @@ fn collect_type(definitions: &Definitions, ty: &Type, into: &mut BTreeSet<String
 fn schema(definition: &'static Definition, dialect: Dialect) -> Value {
     let text = descriptions::of_type(&definition.name);
     if let Some(scalar) = &definition.scalar {
-        let mut schema = scalar_schema(scalar, dialect);
+        // The parts of a JSON Schema need not be objects.
+        let is_untyped = definition.short_name().starts_with("JSON");
+        let mut schema = if is_untyped { json!({}) } else { scalar_schema(scalar, dialect) };
         if let Some(text) = text {
             schema["description"] = text.into();
         }
@@ -159,14 +177,10 @@ fn unions(definition: &Definition) -> Value {
 }
 
 fn property(owner: &Definition, field: &'static Field, dialect: Dialect) -> Value {
-    // Elsewhere, embedded JSON is an object.
-    let mut shape = match (owner.short_name(), field.name()) {
-        ("JSONSchemaProps", "default" | "example") => any_value(),
-        ("JSONSchemaProps", "enum") => json!({"type": "array", "items": any_value()}),
-        _ => shape(&field.ty, dialect),
-    };
+    let mut shape = shape(&field.ty, &|| embedded(owner, field), dialect);
     match (values::allowed(owner, field), &field.ty) {
         (Some(allowed), Type::List(_)) => shape["items"]["enum"] = allowed,
+        (Some(allowed), Type::Map(_)) => shape["additionalProperties"]["enum"] = allowed,
         (Some(allowed), _) => shape["enum"] = allowed,
         (None, _) => {}
     }
@@ -190,9 +204,14 @@ fn extensions(field: &Field) -> Map {
     let mut facts = Map::new();
     let mut put = |name: &str, value: Value| drop(facts.insert(format!("x-kubernetes-{name}"), value));
     match &field.list {
-        ListKind::Atomic if field.atomic && matches!(field.ty, Type::List(_)) => put("list-type", json!("atomic")),
+        ListKind::Atomic if field.atomic && matches!(field.ty, Type::List(_) | Type::Bytes) => {
+            put("list-type", json!("atomic"))
+        }
         ListKind::Atomic if field.atomic => put("map-type", json!("atomic")),
-        ListKind::Atomic if field.granular => put("map-type", json!("granular")),
+        // Maps are granular anyway, and Kubernetes says so of one.
+        ListKind::Atomic if field.granular || field.name() == "allocatedResourceStatuses" => {
+            put("map-type", json!("granular"))
+        }
         ListKind::Atomic => {}
         ListKind::Set => put("list-type", json!("set")),
         ListKind::Map(keys) => {
@@ -211,10 +230,9 @@ fn extensions(field: &Field) -> Map {
     facts
 }
 
-fn shape(ty: &Type, dialect: Dialect) -> Value {
+fn shape(ty: &Type, embedded: &dyn Fn() -> String, dialect: Dialect) -> Value {
     match ty {
-        Type::Any => json!({"type": "object"}),
-        Type::Either(..) => any_value(),
+        Type::Any | Type::Either(..) => dialect.reference(&embedded()),
         Type::String => json!({"type": "string"}),
         Type::Bytes => json!({"type": "string", "format": "byte"}),
         Type::Boolean => json!({"type": "boolean"}),
@@ -225,15 +243,10 @@ fn shape(ty: &Type, dialect: Dialect) -> Value {
         Type::IntOrString => dialect.reference(INT_OR_STRING),
         Type::Time => dialect.reference(TIME),
         Type::MicroTime => dialect.reference(MICRO_TIME),
-        Type::List(inner) => json!({"type": "array", "items": shape(inner, dialect)}),
-        Type::Map(inner) => json!({"type": "object", "additionalProperties": shape(inner, dialect)}),
+        Type::List(inner) => json!({"type": "array", "items": shape(inner, embedded, dialect)}),
+        Type::Map(inner) => json!({"type": "object", "additionalProperties": shape(inner, embedded, dialect)}),
         Type::Struct(index) => dialect.reference(&Definitions::builtin().at(*index).name),
     }
-}
-
-/// `kubectl explain` fails at an empty schema.
-fn any_value() -> Value {
-    json!({"x-kubernetes-preserve-unknown-fields": true})
 }
 
 fn scalar_schema(scalar: &Type, dialect: Dialect) -> Value {

@@ -3,6 +3,7 @@
 
 mod components;
 mod descriptions;
+mod discovery;
 mod parameters;
 mod paths;
 mod proto;
@@ -15,6 +16,8 @@ pub use v2::{SwaggerFragment, swagger_json, swagger_protobuf};
 use api_json::{Map, Value, json};
 use api_kinds::Kind;
 use xxhash_rust::xxh3::xxh3_128;
+
+use self::discovery::DiscoveryPath;
 
 /// The version that documents claim.
 const VERSION: &str = "v1.37.0";
@@ -44,7 +47,24 @@ pub fn v3(kinds: &[&Kind], mut schemas: Map) -> Value {
     for kind in kinds {
         paths::describe(kind, &group_path(kind), &mut items);
     }
-    schemas.extend(components::of_kinds(kinds, Dialect::V3));
+    let resources = kinds.iter().find(|kind| !kind.is_custom()).map(|kind| DiscoveryPath::of_version(kind));
+    items.extend(resources.iter().map(|path| path.item(Dialect::V3)));
+    schemas.extend(components::of_kinds(kinds, resources.as_ref().map(|path| &*path.schema), Dialect::V3));
+    v3_document(items, schemas)
+}
+
+/// The paths above group versions that have a v3 document of their own: `api`, `apis/apps`. Some come more than once.
+pub fn v3_discovery_paths(kinds: &[&Kind]) -> Vec<String> {
+    DiscoveryPath::above(kinds).map(|above| above.path).collect()
+}
+
+/// The document of one of [`v3_discovery_paths`].
+pub fn v3_discovery(kinds: &[&Kind], path: &str) -> Option<Value> {
+    let above = DiscoveryPath::above(kinds).find(|above| above.path == path)?;
+    Some(v3_document(Map::from_iter([above.item(Dialect::V3)]), components::named([&*above.schema], Dialect::V3)))
+}
+
+fn v3_document(items: Map, schemas: Map) -> Value {
     json!({
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes", "version": VERSION},
@@ -141,6 +161,18 @@ mod tests {
         ] {
             let schema = &document["components"]["schemas"][format!("io.k8s.api.core.v1.{owner}").as_str()];
             assert_eq!(schema["properties"][field][fact], expected, "{owner}.{field}");
+        }
+    }
+
+    #[test]
+    fn discovery_has_documents_of_its_own() {
+        for (path, id) in
+            [("api", "getCoreAPIVersions"), ("apis/rbac.authorization.k8s.io", "getRbacAuthorizationAPIGroup")]
+        {
+            let (document, mut found) = (v3_discovery(KINDS, path).unwrap(), Vec::new());
+            dangling(&document, "#/components/schemas/", &document["components"]["schemas"], &mut found);
+            assert_eq!(found, [""; 0]);
+            assert_eq!(document["paths"][format!("/{path}/").as_str()]["get"]["operationId"], id);
         }
     }
 }

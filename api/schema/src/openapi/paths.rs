@@ -144,9 +144,7 @@ impl Operation<'_> {
 
     /// `core_v1`, `rbacAuthorization_v1`
     pub(super) fn tag(&self) -> String {
-        let mut words = self.kind.group.trim_end_matches(".k8s.io").split(['.', '-']);
-        let first = words.next().filter(|word| !word.is_empty()).unwrap_or("core");
-        format!("{first}{}_{}", words.map(capitalized).collect::<String>(), self.kind.version)
+        format!("{}_{}", group_tag(self.kind), self.kind.version)
     }
 
     pub(super) fn description(&self) -> String {
@@ -187,7 +185,14 @@ impl Operation<'_> {
     }
 }
 
-fn capitalized(text: &str) -> String {
+/// `core`, `rbacAuthorization`
+pub(super) fn group_tag(kind: &Kind) -> String {
+    let mut words = kind.group.trim_end_matches(".k8s.io").split(['.', '-']);
+    let first = words.next().filter(|word| !word.is_empty()).unwrap_or("core");
+    format!("{first}{}", words.map(capitalized).collect::<String>())
+}
+
+pub(super) fn capitalized(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map(|first| first.to_uppercase().chain(chars).collect()).unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use api_kinds::Kind;
 use bytes::Bytes;
 
 use super::components::{Dialect, of_kinds};
+use super::discovery::DiscoveryPath;
 use super::parameters::description;
 use super::paths::{Action, Operation, operations, placeholders};
 use super::{VERSION, group_path, proto};
@@ -25,7 +26,10 @@ pub struct SwaggerFragment {
 impl SwaggerFragment {
     /// Built-in kinds, with the types that custom ones refer to.
     pub fn of_builtin(kinds: &[&Kind]) -> Self {
-        Self::new(paths(kinds), of_kinds(kinds, Dialect::V2))
+        let versions = kinds.iter().map(|kind| DiscoveryPath::of_version(kind));
+        let (discovery, mut paths) = (Vec::from_iter(DiscoveryPath::above(kinds).chain(versions)), paths(kinds));
+        paths.extend(discovery.iter().map(|path| path.item(Dialect::V2)));
+        Self::new(paths, of_kinds(kinds, discovery.iter().map(|path| &*path.schema), Dialect::V2))
     }
 
     /// A custom kind with its schemas.

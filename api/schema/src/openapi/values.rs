@@ -24,7 +24,13 @@ pub(super) fn allowed(owner: &Definition, field: &'static Field) -> Option<Value
         }
         by_field
     });
-    BY_FIELD.get(&(owner.name.to_string(), field.name())).map(|values| values.split('|').map(Value::from).collect())
+    let values = match (owner.short_name(), field.name()) {
+        // The table lacks the one enum of apiextensions, and has two that Kubernetes does not publish.
+        ("ValidationRule", "reason") => "FieldValueDuplicate|FieldValueForbidden|FieldValueInvalid|FieldValueRequired",
+        ("Condition" | "ManagedFieldsEntry", _) => return None,
+        (_, name) => BY_FIELD.get(&(owner.name.to_string(), name))?,
+    };
+    Some(values.split('|').map(Value::from).collect())
 }
 
 /// The default that Kubernetes declares for a field, or else the zero that its Go struct always writes.
@@ -34,15 +40,18 @@ pub(super) fn default(owner: &Definition, field: &Field) -> Option<Value> {
         ("AzureDisk", "cachingMode") => json!("ReadWrite"),
         ("AzureDisk", "fsType") => json!("ext4"),
         ("AzureDisk", "kind") => json!("Shared"),
-        ("AzureDisk", "readOnly") => json!(false),
+        ("AzureDisk", "readOnly") | ("FileKeySelector", "optional") => json!(false),
         ("DeviceToleration", "operator") => json!("Equal"),
+        ("GRPCAction", "service") | ("LocalObjectReference" | "ConfigMap", "name") => json!(""),
+        ("ConfigMapEnvSource" | "ConfigMapKeySelector" | "ConfigMapProjection", "name") => json!(""),
+        ("SecretEnvSource" | "SecretKeySelector" | "SecretProjection", "name") => json!(""),
         ("ISCSI", "iscsiInterface") => json!("default"),
         ("PodCertificateRequestSpec", "maxExpirationSeconds") => json!(86_400),
         ("PodGroupSpec" | "CompositePodGroupSpec", "disruptionMode") => json!({"single": {}}),
         ("RBD", "keyring") => json!("/etc/ceph/keyring"),
         ("RBD", "pool") => json!("rbd"),
         ("RBD", "user") => json!("admin"),
-        ("ReplicationControllerSpec", "minReadySeconds") => json!(0),
+        ("ReplicationControllerSpec", "minReadySeconds") | ("ScaleSpec", "replicas") => json!(0),
         ("ReplicationControllerSpec", "replicas") => json!(1),
         ("ResourcePoolStatusRequestSpec", "limit") => json!(100),
         ("ScaleIO", "fsType") => json!("xfs"),

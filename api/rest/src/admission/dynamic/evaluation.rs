@@ -103,6 +103,8 @@ impl Evaluation<'_, '_> {
 impl Authorizer for Attempt<'_> {
     fn check(&self, check: &AccessCheck) -> Decision {
         let account = check.service_account.as_ref().map(|(namespace, name)| Identity::of_account(namespace, name, ""));
+        // As in Kubernetes, the account is not in `system:authenticated` here.
+        let account = account.map(|account| Identity { has_all_groups: true, ..account });
         let AccessCheck {
             verb,
             path,
