@@ -75,7 +75,9 @@ fn validate(hooks: Cursor<'_, ListOf<Webhook>>, findings: &mut Findings) {
         matching::validate(hook.cast(), findings);
         hook.field(Webhook::FAILURE_POLICY).known(findings);
         let side_effects = hook.field(Webhook::SIDE_EFFECTS);
-        side_effects.require("must specify one of None, NoneOnDryRun", findings);
+        if !side_effects.is_set() {
+            findings.required(side_effects.at, "must specify one of None, NoneOnDryRun");
+        }
         side_effects.one_of(&["None", "NoneOnDryRun"], findings);
         let timeout = hook.field(Webhook::TIMEOUT_SECONDS);
         timeout.within(1..=30, "the timeout value must be between 1 and 30 seconds", findings);

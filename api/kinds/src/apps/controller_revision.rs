@@ -28,7 +28,7 @@ pub static CONTROLLER_REVISION: Kind = Kind {
     cells: |object, now_us| {
         let revision = ControllerRevision::of(object);
         let number = revision.revision().unwrap_or(0);
-        vec![controller(revision.metadata()).into(), number.to_string().into(), age(object, now_us)]
+        vec![controller(revision.metadata()).into(), number.into(), age(object, now_us)]
     },
     ..Kind::BASE
 };

@@ -46,7 +46,9 @@ pub static CLUSTER_TRUST_BUNDLE: Kind = Kind {
 fn validate(bundle: &Value) -> Causes {
     findings_at(bundle, ClusterTrustBundle::SPEC, |spec, findings| {
         let (name, signer) = (ClusterTrustBundle::of(bundle).metadata().name(), spec.field(Spec::SIGNER_NAME));
-        findings.names(Path::root("metadata.name"), name, name_faults(name, signer.text()));
+        if !name.is_empty() {
+            findings.names(Path::root("metadata.name"), name, name_faults(name, signer.text()));
+        }
         if !signer.is_blank() {
             signer::validate_name(signer, findings);
         }

@@ -85,7 +85,11 @@ fn validate(level: &Value) -> Causes {
                     validate_response(limited.field(Limited::LIMIT_RESPONSE), findings);
                 }
             }
-            _ => kind.required_one_of(&["Exempt", "Limited"], findings),
+            _ => {
+                kind.required_one_of(&["Exempt", "Limited"], findings);
+                exempt.forbid("may only be set if the type is Exempt", findings);
+                limited.forbid("may only be set if the type is Limited", findings);
+            }
         }
         if name == "exempt" && (kind.text() != "Exempt" || limited.is_set()) {
             spec.invalid("spec of 'exempt' except the 'spec.exempt' field must equal the fixed value", findings);
@@ -113,7 +117,10 @@ fn validate_response(response: Cursor<'_, LimitResponse>, findings: &mut Finding
         "Reject" => queuing.forbid("must be nil if limited.limitResponse.type is not Limited", findings),
         "Queue" if queuing.is_set() => validate_queuing(queuing, findings),
         "Queue" => findings.required(queuing.at, "must not be empty if limited.limitResponse.type is Limited"),
-        _ => kind.required_one_of(&["Queue", "Reject"], findings),
+        _ => {
+            kind.required_one_of(&["Queue", "Reject"], findings);
+            queuing.forbid("may only be set if the type is Queue", findings);
+        }
     }
 }
 

@@ -36,6 +36,12 @@ pub(crate) async fn answer(
     body: &RequestBody,
 ) -> Result<Response, Status> {
     let mut review = read(resource, body)?;
+    if !resource.namespace.is_empty() {
+        review["metadata"]["namespace"] = resource.namespace.into();
+    }
+    if resource.plural == "selfsubjectreviews" {
+        review["metadata"] = json!({"creationTimestamp": api_kinds::time::rfc3339(api.now_us())});
+    }
     let mut barrier = ReadBarrier::new(Freshness::Linearizable, Instant::now() + api.config.request_timeout);
     review["status"] = match resource.plural {
         "selfsubjectreviews" => json!({"userInfo": identity.user_info()}),

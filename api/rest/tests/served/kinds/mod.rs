@@ -7,6 +7,7 @@ mod evictions;
 mod features;
 mod quotas;
 mod ratcheting;
+mod sample;
 mod services;
 mod statuses;
 mod versions;
