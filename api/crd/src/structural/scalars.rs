@@ -85,6 +85,11 @@ impl ScalarKeywords {
         }))
     }
 
+    /// How many checks kube-openapi counts for the format: two for the type, and one for a string of a known format.
+    pub(super) fn format_checks(&self, value: &Value) -> usize {
+        if self.format.is_empty() { 0 } else { 2 + usize::from(value.is_string() && self.has_format.is_some()) }
+    }
+
     /// Adds findings about a value; lists and objects have none.
     pub(super) fn validate(&self, value: &Value, at: Place<'_>, causes: &mut Vec<Cause>) {
         if let Some(text) = value.as_str() {

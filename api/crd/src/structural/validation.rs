@@ -1,6 +1,7 @@
 //! Validation of a value by the keywords of its schema, with ratcheting: what an update leaves as it was is not judged (KEP-4008).
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
 use api_json::{Map, Value};
 use api_kinds::findings::{Shown, quoted};
@@ -20,7 +21,7 @@ const STEPS_MAX: usize = 20_000_000;
 
 /// Findings about a value.
 pub(crate) fn validate(node: &Node, value: &Value, old: Option<&Value>, at: Place<'_>) -> Causes {
-    let mut validator = Validator { causes: Causes::new(), steps: 0 };
+    let mut validator = Validator { causes: Causes::new(), steps: 0, checks: 0 };
     validator.value(node, value, old, at);
     if validator.steps > STEPS_MAX {
         let why = "Forbidden: the object is too large for the allOf, anyOf, oneOf and enum keywords of its schema";
@@ -32,6 +33,25 @@ pub(crate) fn validate(node: &Node, value: &Value, old: Option<&Value>, at: Plac
 struct Validator {
     causes: Causes,
     steps: usize,
+    /// Checks made, counted as kube-openapi does. Of failed alternatives it reports the one with the most.
+    checks: usize,
+}
+
+/// What a value comes to against one schema of a junctor.
+struct Outcome {
+    causes: Causes,
+    checks: usize,
+}
+
+/// The checks of one schema on a value, without those of its fields, items and junctors.
+fn own_checks(node: &Node, value: &Value) -> usize {
+    let of_format = node.scalar.as_ref().map_or(0, |keywords| keywords.format_checks(value));
+    match value {
+        Value::Null => 0,
+        Value::Bool(_) => 4 + of_format,
+        Value::String(_) | Value::Object(_) => 5 + of_format,
+        _ => 6 + of_format,
+    }
 }
 
 impl Validator {
@@ -40,6 +60,7 @@ impl Validator {
             return;
         }
         self.steps += 1 + node.allowed.len() + node.required.len();
+        self.checks += own_checks(node, value);
         let is_allowed_null = value.is_null() && node.nullable;
         if !is_allowed_null && !node.ty.admits(value) {
             self.causes.push(at.mistyped(JsonType::name_of(value), node.ty.name()));
@@ -124,49 +145,54 @@ impl Validator {
         }
     }
 
-    /// How many of the schemas a value meets, and the findings of the one that it misses most narrowly.
-    fn alternatives(&mut self, nodes: &[Node], value: &Value, at: Place<'_>) -> (usize, Causes) {
-        let outer = std::mem::take(&mut self.causes);
-        let (mut met, mut nearest) = (0, Causes::new());
-        for node in nodes {
+    /// Validates a value against each schema, apart from the findings so far. Returns those that it meets, and the others.
+    fn alternatives(&mut self, nodes: &[Node], value: &Value, at: Place<'_>) -> (Vec<Outcome>, Vec<Outcome>) {
+        let outer = (take(&mut self.causes), take(&mut self.checks));
+        let outcomes = nodes.iter().map(|node| {
             self.value(node, value, None, at);
-            let found = std::mem::take(&mut self.causes);
-            self.steps += found.iter().map(|cause| cause.message.len()).sum::<usize>();
-            if found.is_empty() {
-                met += 1;
-            } else if nearest.is_empty() || found.len() < nearest.len() {
-                nearest = found;
-            }
-        }
-        self.causes = outer;
-        (met, nearest)
+            self.steps += self.causes.iter().map(|cause| cause.message.len()).sum::<usize>();
+            Outcome { causes: take(&mut self.causes), checks: take(&mut self.checks) }
+        });
+        let outcomes = outcomes.partition(|outcome| outcome.causes.is_empty());
+        (self.causes, self.checks) = outer;
+        outcomes
     }
 
     fn junctors(&mut self, junctors: &Junctors, value: &Value, at: Place<'_>) {
         const ONE_OF: &str = "must validate one and only one schema (oneOf). Found";
-        if let (0, nearest) = self.alternatives(&junctors.any_of, value, at)
-            && !nearest.is_empty()
-        {
-            self.refuse(at, "must validate at least one schema (anyOf)", nearest);
+        // Of equals, the first.
+        let nearest = |missed: Vec<Outcome>| missed.into_iter().rev().max_by_key(|outcome| outcome.checks);
+        let (met, missed) = self.alternatives(&junctors.any_of, value, at);
+        match (met.first(), nearest(missed)) {
+            (Some(first), _) => self.checks += first.checks,
+            (None, None) => {}
+            (None, nearest) => self.refuse(at, "must validate at least one schema (anyOf)", nearest),
         }
-        match self.alternatives(&junctors.one_of, value, at) {
-            (0, nearest) if !nearest.is_empty() => self.refuse(at, &format!("{ONE_OF} none valid"), nearest),
-            (met @ 2.., _) => self.refuse(at, &format!("{ONE_OF} {met} valid alternatives"), Causes::new()),
-            _ => {}
+        let (met, missed) = self.alternatives(&junctors.one_of, value, at);
+        match (&met[..], nearest(missed)) {
+            ([only], _) => self.checks += only.checks,
+            ([], None) => {}
+            ([], nearest) => self.refuse(at, &format!("{ONE_OF} none valid"), nearest),
+            _ => self.refuse(at, &format!("{ONE_OF} {} valid alternatives", met.len()), None),
         }
-        match self.alternatives(&junctors.all_of, value, at) {
-            (_, nearest) if nearest.is_empty() => {}
-            (0, nearest) => self.refuse(at, "must validate all the schemas (allOf). None validated", nearest),
-            (_, nearest) => self.refuse(at, "must validate all the schemas (allOf)", nearest),
+        let (met, missed) = self.alternatives(&junctors.all_of, value, at);
+        self.checks += met.iter().map(|outcome| outcome.checks).sum::<usize>();
+        if !missed.is_empty() {
+            let none = if met.is_empty() { ". None validated" } else { "" };
+            self.refuse(at, &format!("must validate all the schemas (allOf){none}"), missed);
         }
-        if let (1, _) = self.alternatives(junctors.not.as_slice(), value, at) {
-            self.refuse(at, "must not validate the schema (not)", Causes::new());
+        if !self.alternatives(junctors.not.as_slice(), value, at).0.is_empty() {
+            self.refuse(at, "must not validate the schema (not)", None);
         }
     }
 
-    fn refuse(&mut self, at: Place<'_>, why: &str, details: Causes) {
+    fn refuse(&mut self, at: Place<'_>, why: &str, details: impl IntoIterator<Item = Outcome>) {
         self.causes.push(Place::Root.invalid(&"".into(), format_args!("\"{at}\" {why}")));
-        self.causes.extend(details);
+        for outcome in details {
+            self.checks += outcome.checks;
+            let room = CAUSES_MAX.saturating_sub(self.causes.len());
+            self.causes.extend(outcome.causes.into_iter().take(room));
+        }
     }
 }
 

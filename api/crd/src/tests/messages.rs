@@ -57,6 +57,23 @@ fn values_are_refused_in_kubernetes_words() {
 }
 
 #[test]
+fn of_failed_alternatives_the_one_with_most_checks_is_reported() {
+    let (short, long) = ("{required: [x]}", "{required: [w, z], properties: {a: {minLength: 1}}}");
+    for (junctor, expected) in [
+        (format!("oneOf: [{short}, {long}]"), "wz"),
+        (format!("anyOf: [{long}, {short}]"), "wz"),
+        (format!("anyOf: [{short}, {{required: [w]}}]"), "x"),
+        (format!("allOf: [{short}, {long}]"), "xwz"),
+    ] {
+        let schema =
+            format!("{{type: object, properties: {{a: &s {{type: string}}, x: *s, w: *s, z: *s}}, {junctor}}}");
+        let found = findings(&schema, "{a: b}", None);
+        let named: String = "xwz".chars().filter(|name| found.contains(&format!("f.{name}: Required"))).collect();
+        assert_eq!(named, expected, "{junctor}: {found}");
+    }
+}
+
+#[test]
 fn updates_are_judged_by_what_they_change() {
     let rising = "{type: integer, x-kubernetes-validations: [{rule: self > oldSelf, message: must rise}]}";
     let first =
