@@ -145,7 +145,7 @@ async fn dispatch(
         let subresource = resource.subresource.to_owned();
         let method = request.method().clone();
         let body = RequestBody::read(request).await?;
-        return subresources::serve(&api, context, &method, &name, &subresource, &query, &body).await;
+        return subresources::serve(&api, context, &method, (&name, &subresource), &query, &body, form).await;
     }
     let answer = match verb {
         _ if kind.builtin_name() == "ComponentStatus" => handlers::component_status::serve(&api, &context, &name, form),
@@ -187,7 +187,8 @@ fn check_address(resource: &Resource<'_>, kind: &Kind, verb: &str) -> Result<(),
         return Err(Status::bad_request(message));
     }
     if kind.namespaced() && resource.namespace.is_empty() && !matches!(verb, "get" | "list" | "watch") {
-        return Err(Status::method_not_allowed());
+        // The collection of all namespaces exists, for reading. An object outside of a namespace has no path.
+        return Err(if resource.name.is_empty() { Status::method_not_allowed() } else { Status::no_such_path() });
     }
     Ok(())
 }

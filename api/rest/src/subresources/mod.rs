@@ -17,22 +17,23 @@ use axum::response::Response;
 use http::{Method, StatusCode};
 
 use crate::request::{Context, Query, RequestBody};
+use crate::response::table::Form;
 use crate::{Api, Status};
 
 pub(crate) async fn serve(
     api: &Api,
     context: Context,
     method: &Method,
-    name: &str,
-    subresource: &str,
+    (name, subresource): (&str, &str),
     query: &Query,
     body: &RequestBody,
+    form: Form,
 ) -> Result<Response, Status> {
     let known = context.kind.subresources.iter().any(|s| s.name == subresource);
     match subresource {
         _ if !known => Err(Status::no_such_path()),
         "status" | "approval" | "ephemeralcontainers" | "resize" => {
-            status::serve(api, &context, method, name, subresource, query, body).await
+            status::serve(api, &context, method, (name, subresource), query, body, form).await
         }
         "scale" => scale::serve(api, &context, method, name, query, body).await,
         "binding" => binding::serve(api, &context, method, Some(name), body).await,

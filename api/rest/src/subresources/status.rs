@@ -14,21 +14,19 @@ pub(super) async fn serve(
     api: &Api,
     context: &Context,
     method: &Method,
-    name: &str,
-    subresource: &str,
+    (name, subresource): (&str, &str),
     query: &Query,
     body: &RequestBody,
+    form: Form,
 ) -> Result<Response, Status> {
     match *method {
-        Method::GET => {
-            get::serve(api, context, name, query, ResponseFormat { form: Form::Plain, encoding: Encoding::Json }).await
-        }
-        Method::PATCH => patch::serve(api, context, name, subresource, query, body, Form::Plain).await,
+        Method::GET => get::serve(api, context, name, query, ResponseFormat { form, encoding: Encoding::Json }).await,
+        Method::PATCH => patch::serve(api, context, name, subresource, query, body, form).await,
         Method::PUT => {
             let (object, mut warnings) = decode::sent_object(context, body)?;
             let written = update::replace(api, context, name, subresource, object).await?;
             warnings.extend(written.warnings);
-            Ok(json(StatusCode::OK, written.bytes, &warnings))
+            Ok(json(StatusCode::OK, form.one(context, written.bytes, api.now_us())?, &warnings))
         }
         _ => Err(Status::method_not_allowed()),
     }

@@ -50,6 +50,27 @@ async fn namespaces_and_subresources_may_be_encoded_too() {
 }
 
 #[tokio::test]
+async fn the_status_has_the_forms_of_its_object() {
+    let server = Server::new().await;
+    let namespace = json!({"metadata": {"name": "forms"}, "status": {"phase": "Active"}});
+    server.post("/api/v1/namespaces", &namespace).await.ok();
+    for (kind, accept) in [
+        ("PartialObjectMetadata", "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"),
+        ("Table", "application/json;as=Table;g=meta.k8s.io;v=v1"),
+    ] {
+        for (method, content, body) in [
+            (Method::GET, JSON, String::new()),
+            (Method::PUT, JSON, namespace.to_string()),
+            (Method::PATCH, MERGE, "{}".to_owned()),
+        ] {
+            let headers = [content[0], ("accept", accept)];
+            let answer = server.send(method.clone(), "/api/v1/namespaces/forms/status", &headers, body).await;
+            assert_eq!(answer.ok()["kind"], kind, "{method}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn odd_paths_get_what_kubernetes_says_of_them() {
     let server = Server::new().await;
     let maps = "/api/v1/namespaces/default/configmaps";
@@ -72,6 +93,9 @@ async fn odd_paths_get_what_kubernetes_says_of_them() {
     check(Method::GET, "/api/v1/namespaces/default/configmaps/%2E%2E", 400, "may not be '..'").await;
     for path in ["/api/v1/configmaps", "/api/v1/namespaces//configmaps"] {
         check(Method::DELETE, path, 405, "MethodNotAllowed").await;
+    }
+    for method in [Method::PUT, Method::PATCH, Method::DELETE] {
+        check(method, "/api/v1/configmaps/a", 404, "the server could not find the requested resource").await;
     }
     server.get(&format!("{maps}/a")).await.ok();
 }
