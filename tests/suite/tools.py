@@ -22,7 +22,7 @@ RELEASED = TREE.parent / "shared" / "released"
 # Programs and their packages in conda-forge. Tests compare their output, so the versions are fixed and come first on PATH.
 CONDA = {
     "kubectl": "kubernetes-client=1.34.3",
-    "kube-apiserver": "kubernetes-server=1.34.3",
+    "kube-apiserver kube-controller-manager kube-scheduler": "kubernetes-server=1.34.3",
     "helm": "kubernetes-helm=4.2.0",
     "grpcurl": "grpcurl=1.9.3",
     "docker-compose": "docker-compose=5.5.1",
@@ -64,11 +64,12 @@ def cached(name: str, fill: Callable[[Path], None]) -> Path:
     return folder
 
 
-def from_conda(program: str, package: str, folder: Path) -> None:
+def from_conda(programs: list[str], package: str, folder: Path) -> None:
     with tempfile.TemporaryDirectory(dir=folder) as work:
         prefix = Path(work) / "prefix"
         run("micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge", "--no-deps", package)
-        shutil.copy(prefix / "bin" / program, folder)
+        for program in programs:
+            shutil.copy(prefix / "bin" / program, folder)
 
 
 def unpack(packages: list[str], root: Path) -> None:
@@ -130,8 +131,9 @@ def add_to_path(install: Callable[[], Path]) -> None:
 
 def main() -> None:
     if shutil.which("micromamba"):
-        for program, package in CONDA.items():
-            add_to_path(partial(cached, package.replace("=", "-"), partial(from_conda, program, package)))
+        for names, package in CONDA.items():
+            programs, version = names.split(), package.partition("=")[2]
+            add_to_path(partial(cached, "-".join([*programs, version]), partial(from_conda, programs, package)))
     for program, package in DEBIAN.items():
         if not shutil.which(program):
             add_to_path(partial(cached, f"debian-{package}", partial(from_debian, program, package)))

@@ -50,6 +50,13 @@ pub struct Config {
     pub node_ports: (u16, u16),
     /// The longest time that a request may take.
     pub request_timeout: Duration,
+    /// Whether a controller creates the account `default`. Then the API is not ready before it exists.
+    pub awaits_default_account: bool,
+    /// Whether the leader type-checks ValidatingAdmissionPolicies and writes their status.
+    pub writes_policy_status: bool,
+    /// Whether an apply fails, as in kube-apiserver, when the version of one of a custom object's managers lacks a field of the
+    /// object. Tests of operators need to see that; a cluster is better off without it.
+    pub applies_need_declared_fields: bool,
 }
 
 impl Config {
@@ -76,6 +83,9 @@ impl Config {
             pod_ranges: Vec::new(),
             node_ports: (30_000, 32_767),
             request_timeout: Duration::from_secs(60),
+            awaits_default_account: true,
+            writes_policy_status: true,
+            applies_need_declared_fields: false,
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use api_kinds::Kind;
 use api_kinds::core::namespace::{NAMESPACE, OF_EVERY_CLUSTER};
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
+use api_kinds::rbac::CLUSTER_ROLE;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use percent_encoding::percent_decode_str;
@@ -15,6 +16,7 @@ use raft_state::Snapshot;
 use raft_state::store::WatchError;
 
 use crate::Api;
+use crate::authorization::rbac::policy::LAST_DEFAULT;
 
 /// What a check stands for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +72,7 @@ const START_CHECKS: [&str; 21] = [
 impl Api {
     /// Whether the cluster has its default namespaces and account. Until then this member is not ready.
     fn is_bootstrapped(&self) -> bool {
-        if !self.bootstrapped.load(Ordering::Relaxed) && has_default_objects(&self.store.snapshot()) {
+        if !self.bootstrapped.load(Ordering::Relaxed) && has_default_objects(self, &self.store.snapshot()) {
             self.bootstrapped.store(true, Ordering::Relaxed);
         }
         self.bootstrapped.load(Ordering::Relaxed)
@@ -95,11 +97,16 @@ impl Api {
     }
 }
 
-/// Whether the namespaces of every cluster exist, and the account that pods run as.
-fn has_default_objects(snapshot: &Snapshot) -> bool {
+/// Whether the namespaces of every cluster exist, and the default object that is written last: the account that pods run as, or
+/// without its controller the last role.
+fn has_default_objects(api: &Api, snapshot: &Snapshot) -> bool {
     let exists =
         |kind: &Kind, namespace: &str, name: &str| snapshot.get(kind.key(namespace, name).as_bytes()).is_some();
-    OF_EVERY_CLUSTER.iter().all(|name| exists(&NAMESPACE, "", name)) && exists(&SERVICE_ACCOUNT, "default", "default")
+    let has_last = match api.config.awaits_default_account {
+        true => exists(&SERVICE_ACCOUNT, "default", "default"),
+        false => exists(&CLUSTER_ROLE, "", LAST_DEFAULT),
+    };
+    has_last && OF_EVERY_CLUSTER.iter().all(|name| exists(&NAMESPACE, "", name))
 }
 
 /// The answer to a health path; `None` for any other.

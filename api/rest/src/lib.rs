@@ -44,6 +44,7 @@ pub use api::Api;
 pub use api_admission::Chain as AdmissionChain;
 pub use authentication::{identified, impersonated};
 pub use config::Config;
+pub use discovery::GIT_VERSION;
 pub use identity::Identity;
 pub use metrics::Metrics;
 pub use request::info::plain_path;

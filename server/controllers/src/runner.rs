@@ -53,7 +53,7 @@ struct SetAside {
 pub struct PendingPlan {
     /// The controller.
     pub controller: &'static Controller,
-    /// The controller's row in [`ALL`].
+    /// The controller's row among those of the runner.
     pub row: usize,
     /// The key.
     pub key: Key,
@@ -95,7 +95,7 @@ pub struct QueueDepth {
 
 /// The work queues of all controllers, over one view.
 pub struct Runner {
-    controllers: &'static [&'static Controller],
+    controllers: Vec<&'static Controller>,
     view: View,
     ready: BTreeSet<Item>,
     /// Their plans are being carried out.
@@ -143,9 +143,9 @@ impl Runner {
     }
 
     /// As [`Runner::new`], for other controllers than [`ALL`].
-    pub fn with_controllers(view: View, controllers: &'static [&'static Controller]) -> Self {
+    pub fn with_controllers(view: View, controllers: &[&'static Controller]) -> Self {
         Self {
-            controllers,
+            controllers: controllers.to_vec(),
             view,
             ready: BTreeSet::new(),
             in_flight: BTreeSet::new(),

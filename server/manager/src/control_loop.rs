@@ -51,7 +51,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
     let Informer { view, scheduler, cursor: Some(mut cursor), .. } = informer else {
         return "the snapshot was compacted";
     };
-    let mut runner = Runner::new(view);
+    let mut runner = Runner::with_controllers(view, &options.controllers.controllers());
     let mut bootstrap_controller = BootstrapController::new(options, &executor, members);
     drop(snapshot);
     let (completions, mut inbox) = mpsc::unbounded_channel();
@@ -106,7 +106,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                         let Ok(batch) = batch else { return "the watch ended" };
                         for event in &batch.events {
                             runner.on_event(event);
-                            scheduling.scheduler.on_event(event);
+                            scheduling.on_event(event);
                             bootstrap_controller.on_change(&event.entry.key);
                         }
                         runner.advance(batch.progress, options.store.snapshot());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api_rest::Api;
 use raft_state::store::Store;
+use server_controllers::controllers::selection::Selection;
 
 use super::{Metrics, Runtime, SchedulerOptions};
 
@@ -20,6 +21,8 @@ pub struct Options {
     pub boot_id: u64,
     /// The cluster's CA certificate, PEM.
     pub ca_pem: String,
+    /// The controllers that run.
+    pub controllers: Selection,
     /// The scheduler's configuration.
     pub scheduler: SchedulerOptions,
     /// The manager's metrics.

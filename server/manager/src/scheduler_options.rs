@@ -14,6 +14,8 @@ use server_scheduler::{Config, Extender};
 #[derive(Clone, Default)]
 pub struct SchedulerOptions {
     pub(crate) config: Arc<Config>,
+    /// Whether no scheduler runs.
+    pub(crate) is_off: bool,
     /// For each extender, by verb.
     endpoints: Arc<[BTreeMap<String, Endpoint>]>,
 }
@@ -27,7 +29,12 @@ impl SchedulerOptions {
         let config = Config::parse(document)?;
         let numbered = config.extenders.iter().enumerate();
         let endpoints = numbered.map(|(at, one)| endpoints(one).map_err(|error| format!("extenders[{at}]: {error}")));
-        Ok(Self { endpoints: endpoints.collect::<Result<_, _>>()?, config: Arc::new(config) })
+        Ok(Self { endpoints: endpoints.collect::<Result<_, _>>()?, config: Arc::new(config), is_off: false })
+    }
+
+    /// No scheduler: another program binds pods, or none does.
+    pub fn off() -> Self {
+        Self { is_off: true, ..Self::default() }
     }
 
     pub(crate) fn endpoint(&self, extender: usize, verb: &str) -> &Endpoint {

@@ -82,6 +82,20 @@ pub struct Args {
     #[arg(long, env = "TRIREME_LEVEL", default_value_t = FEATURE_LEVEL,
           value_parser = clap::value_parser!(u32).range(1..=i64::from(FEATURE_LEVEL)))]
     pub(super) level: u32,
+    /// The controllers that the leader runs, by kube-controller-manager's names: `*` is all, `-NAME` leaves one out, and an empty
+    /// value is none. The same on every master.
+    #[arg(
+        long,
+        value_name = "NAMES",
+        value_delimiter = ',',
+        default_value = "*",
+        allow_hyphen_values = true,
+        env = "TRIREME_CONTROLLERS"
+    )]
+    pub(super) controllers: Vec<server_manager::selection::Choice>,
+    /// Whether the leader runs the scheduler. The same on every master.
+    #[arg(long, action = clap::ArgAction::Set, default_value_t = true, value_name = "BOOL", env = "TRIREME_SCHEDULER")]
+    pub(super) scheduler: bool,
     /// A KubeSchedulerConfiguration: profiles, plugins, extenders. The same on every master.
     #[arg(long, value_name = "FILE")]
     pub(super) scheduler_config: Option<PathBuf>,

@@ -34,6 +34,7 @@ use futures::future::LocalBoxFuture;
 use raft_node::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
 use raft_state::store::MemberKind;
 use rustls::ServerConfig;
+use server_manager::selection::Selection;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use trireme_api_port::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
@@ -45,7 +46,8 @@ use trireme_outbound::NetworkDialer;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
 use trireme_pki::keyring::Keyring;
-use trireme_pki::{CertificateAuthority, reload, renewal, tls};
+use trireme_pki::public_keys::PublicKeys;
+use trireme_pki::{CertificateAuthority, CertifiedKey, reload, renewal, tls};
 use trireme_process::config_errors::ConfigErrors;
 use trireme_process::{shutdown, systemd};
 
@@ -84,6 +86,8 @@ pub struct Options {
     pub files: CredentialFiles,
     /// The API port, bound already: a taken port is known before the store opens.
     pub api_listener: TcpListener,
+    /// A second API port with a certificate of its own, for clients that cannot verify that of the first.
+    pub second_api_port: Option<(TcpListener, CertifiedKey)>,
     /// The port of etcd's API, when that is served.
     pub etcd: Option<EtcdPort>,
     /// What the API port serves.
@@ -96,12 +100,18 @@ pub struct Options {
     pub duties: machine_duties::Args,
     /// Scheduled backups, and their target as people write it.
     pub backups: Option<(trireme_backup::BackupPlan, String)>,
+    /// As [`api_rest::Config::applies_need_declared_fields`].
+    pub applies_need_declared_fields: bool,
+    /// The controllers that run.
+    pub controllers: Selection,
     /// The scheduler's configuration.
     pub scheduler: server_manager::SchedulerOptions,
     /// Chooses which requests are traced.
     pub tracing: Option<trireme_traces::TraceSampler>,
     /// The issuer of ServiceAccount tokens.
     pub issuer: Issuer,
+    /// The keys of other signers of ServiceAccount tokens.
+    pub external_token_keys: PublicKeys,
     /// The admission plugins that are enabled, and their settings.
     pub admission: Admission,
     /// Feature gates, and the kinds that are served.
@@ -110,6 +120,11 @@ pub struct Options {
 
 /// Runs `trireme server`.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move { start(prepare(args).await?, shutdown::on_signal()?).await })
+}
+
+/// Checks the flags, reads the files that they name, and binds the ports.
+pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
     Box::pin(async move {
         let mut errors = ConfigErrors::default();
         errors.collect(check_members(&args.members));
@@ -133,9 +148,12 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let keyring = errors.collect(Keyring::open(&args.tls_dir.join("secrets.key")));
         let access = errors.collect(args.access.read()).unwrap_or_default();
         let backups = errors.collect(args.backups.plan()).flatten();
-        let scheduler = errors.collect(scheduler_config::read(args.scheduler_config.as_deref())).unwrap_or_default();
+        let scheduler = errors
+            .collect(scheduler_config::read(args.scheduler, args.scheduler_config.as_deref()))
+            .unwrap_or_default();
         let tracing = errors.collect(args.traces.begin(&args.name)).flatten();
         let issuer = errors.collect(args.issuer.issuer()).unwrap_or_default();
+        let external_token_keys = errors.collect(args.issuer.external_keys()).unwrap_or_default();
         let features = errors.collect(args.features.read()).unwrap_or_default();
         let admission = errors.collect(args.admission.read(&features.gates)).unwrap_or_default();
         errors.into_result()?;
@@ -183,7 +201,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             None => None,
         };
         let mode = if args.store_only { Mode::StoreOnly } else { Mode::Kubernetes };
-        let options = Options {
+        Ok(Options {
             node,
             keyring,
             authority,
@@ -191,19 +209,22 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             peer_tls,
             files,
             api_listener,
+            second_api_port: None,
             etcd,
             mode,
             access,
             network: args.network,
             duties: args.duties,
             backups,
+            applies_need_declared_fields: false,
+            controllers: Selection(args.controllers),
             scheduler,
             tracing,
             issuer,
+            external_token_keys,
             admission,
             features,
-        };
-        start(options, shutdown::on_signal()?).await
+        })
     })
 }
 
@@ -219,15 +240,19 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             peer_tls,
             files,
             api_listener,
+            second_api_port,
             etcd,
             mode,
             access,
             network,
             duties,
             backups,
+            applies_need_declared_fields,
+            controllers,
             scheduler,
             tracing,
             issuer,
+            external_token_keys,
             admission,
             features,
         } = options;
@@ -248,9 +273,12 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             access: access.options,
             keyring,
             issuer,
+            external_token_keys,
             admission,
             features,
             authority,
+            applies_need_declared_fields,
+            controllers,
             scheduler,
             network: &network,
             credentials: &credentials,
@@ -262,7 +290,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
         let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);
         let reloader = Reloader {
             api: api_tls,
-            authorities: access.authorities,
+            authorities: access.authorities.clone(),
             peer: peer_tls,
             etcd: etcd_tls,
             status: api.status,
@@ -285,6 +313,11 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             Some(tracing) => middleware::trace(api.router, tracing),
             None => api.router,
         };
+        if let Some((listener, pair)) = second_api_port {
+            let (_, tls) = watch::channel(ApiTls::build(&credentials.ca_pem, &pair, &access.authorities)?);
+            let (revocations, router) = (node.revocations().clone(), router.clone());
+            tasks.spawn_server(|stop| https_server::serve(listener, tls, revocations, router, stop));
+        }
         tasks.spawn_server(|stop| https_server::serve(api_listener, tls, node.revocations().clone(), router, stop));
         if let Some(port) = etcd {
             let member = EtcdMember { node: node.clone(), data_dir: data_dir.clone() };

@@ -10,6 +10,7 @@ use api_rest::token::Issuer;
 use axum::Router;
 use raft_node::{Feature, Node};
 use raft_state::store::Store;
+use server_manager::selection::{self, Selection};
 use trireme_api_port::middleware;
 use trireme_backup::{BackupSource, BackupStatus};
 use trireme_endpoints::monitoring::{self, MasterStatus};
@@ -19,6 +20,7 @@ use trireme_pki::CertificateAuthority;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterCredentials;
 use trireme_pki::keyring::Keyring;
+use trireme_pki::public_keys::PublicKeys;
 
 use crate::admission::Admission;
 use crate::features::Features;
@@ -44,9 +46,12 @@ pub(super) struct Parts<'a> {
     pub(super) access: AccessOptions,
     pub(super) keyring: Arc<Keyring>,
     pub(super) issuer: Issuer,
+    pub(super) external_token_keys: PublicKeys,
     pub(super) admission: Admission,
     pub(super) features: Features,
     pub(super) authority: Option<CertificateAuthority>,
+    pub(super) applies_need_declared_fields: bool,
+    pub(super) controllers: Selection,
     pub(super) scheduler: server_manager::SchedulerOptions,
     pub(super) network: &'a super::network::Args,
     pub(super) credentials: &'a MasterCredentials,
@@ -72,9 +77,12 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         access,
         keyring,
         issuer,
+        external_token_keys,
         admission,
         features,
         authority,
+        applies_need_declared_fields,
+        controllers,
         scheduler,
         network,
         credentials,
@@ -103,7 +111,8 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         Mode::Kubernetes => {
             let members = node.clone();
             let all_know_es256 = Box::new(move || members.levels().allow(Feature::SharedTokens));
-            let tokens = Arc::new(DerivedTokenKeys::from_keyring(&keyring, all_know_es256)?);
+            let tokens =
+                Arc::new(DerivedTokenKeys::from_keyring(&keyring, all_know_es256)?.with_external(external_token_keys));
             let access = AccessOptions { stores_defaults: true, ..access };
             let members = node.clone();
             let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));
@@ -121,6 +130,9 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     dialer: Arc::new(dialer.clone()),
                     service_ranges: network.service_cluster_ip_range.clone(),
                     pod_ranges: network.cluster_cidr.clone(),
+                    awaits_default_account: controllers.includes(selection::SERVICE_ACCOUNTS),
+                    writes_policy_status: controllers.includes(selection::POLICY_STATUS),
+                    applies_need_declared_fields,
                     ..config
                 },
             ))
@@ -152,6 +164,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
     let router = middleware::refuse_cross_site(router);
     let (runtime, boot_id) = (Arc::new(TokioRuntime { signer }), node.boot_id());
-    let manager = Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, scheduler, metrics });
+    let manager =
+        Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, scheduler, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })
 }

@@ -1,13 +1,17 @@
-//! The file of `--scheduler-config`.
+//! The scheduler's flags: `--scheduler`, and the file of `--scheduler-config`.
 
 use std::path::Path;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, ensure};
 use api_schema::yaml::{self, PlainScalars};
 use server_manager::SchedulerOptions;
 
 /// Reads and checks the file; without one, kube-scheduler's defaults apply.
-pub(super) fn read(path: Option<&Path>) -> Result<SchedulerOptions> {
+pub(super) fn read(is_on: bool, path: Option<&Path>) -> Result<SchedulerOptions> {
+    if !is_on {
+        ensure!(path.is_none(), "--scheduler-config needs --scheduler=true");
+        return Ok(SchedulerOptions::off());
+    }
     let Some(path) = path else { return Ok(SchedulerOptions::default()) };
     let parse = || {
         let file = std::fs::read(path)?;

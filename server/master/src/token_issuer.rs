@@ -1,7 +1,10 @@
 //! The issuer of ServiceAccount tokens: flags named as kube-apiserver's.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, ensure};
 use api_rest::token::Issuer;
+use trireme_pki::public_keys::PublicKeys;
 use url::Url;
 
 /// What others are told of tokens.
@@ -23,6 +26,9 @@ pub struct Args {
     /// Audiences of the API (`aud`): ServiceAccount tokens for any of these are good here. [default: the issuers]
     #[arg(long, value_name = "NAME", env = "TRIREME_API_AUDIENCES", value_delimiter = ',')]
     api_audiences: Vec<String>,
+    /// Also accept ServiceAccount tokens that a key in this PEM file has signed: kube-controller-manager's. Once for each file.
+    #[arg(long = "service-account-key-file", value_name = "FILE")]
+    key_files: Vec<PathBuf>,
 }
 
 impl Args {
@@ -45,6 +51,19 @@ impl Args {
         let (urls, jwks_uri) = (self.issuers.clone(), self.jwks_uri.clone());
         Ok(Issuer { urls, jwks_uri, audiences: self.api_audiences.clone() })
     }
+
+    /// The keys of other signers.
+    ///
+    /// # Errors
+    /// When a file cannot be read, or holds no key.
+    pub fn external_keys(&self) -> Result<PublicKeys> {
+        let mut keys = PublicKeys::default();
+        for file in &self.key_files {
+            let added = std::fs::read(file).map_err(Into::into).and_then(|pem| keys.add(&pem));
+            added.with_context(|| format!("--service-account-key-file {}", file.display()))?;
+        }
+        Ok(keys)
+    }
 }
 
 #[cfg(test)]
@@ -58,6 +77,7 @@ mod tests {
                 issuers: vec![issuer.to_owned()],
                 jwks_uri: jwks_uri.map(str::to_owned),
                 api_audiences: Vec::new(),
+                key_files: Vec::new(),
             };
             assert_eq!(args.issuer().is_ok(), usable, "{issuer} {jwks_uri:?}");
         };

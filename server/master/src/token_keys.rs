@@ -15,6 +15,7 @@ use ring::signature::{
     UnparsedPublicKey,
 };
 use trireme_pki::keyring::Keyring;
+use trireme_pki::public_keys::PublicKeys;
 
 /// Whether all masters verify ES256.
 type IsEs256Known = Box<dyn Fn() -> bool + Send + Sync>;
@@ -24,6 +25,8 @@ pub struct DerivedTokenKeys {
     pairs: Vec<SigningKey>,
     /// Their public keys, in the same order.
     public: Vec<PublicKey>,
+    /// Those of other signers.
+    external: PublicKeys,
     random: SystemRandom,
     all_know_es256: IsEs256Known,
 }
@@ -49,7 +52,12 @@ impl DerivedTokenKeys {
             pairs.push(SigningKey::EdDsa(pair));
         }
         let public = pairs.iter().map(SigningKey::public).collect();
-        Ok(Self { pairs, public, random, all_know_es256 })
+        Ok(Self { pairs, public, external: PublicKeys::default(), random, all_know_es256 })
+    }
+
+    /// Also accepts what these keys have signed.
+    pub fn with_external(self, external: PublicKeys) -> Self {
+        Self { external, ..self }
     }
 
     fn pair(&self, key_id: &str) -> Option<&SigningKey> {
@@ -110,6 +118,10 @@ impl token::TokenKeys for DerivedTokenKeys {
             None => return false,
         };
         verified.is_ok()
+    }
+
+    fn verify_external(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+        self.external.verify(algorithm, message, signature)
     }
 
     fn public(&self) -> &[PublicKey] {

@@ -76,8 +76,16 @@ impl HttpClient {
                 roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             }
         }
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        Ok(Self { tls: Arc::new(tls) })
+        Ok(Self::trusting(roots))
+    }
+
+    /// A client for `http://` alone, which saves reading the system's authorities.
+    pub fn plain() -> Self {
+        Self::trusting(RootCertStore::empty())
+    }
+
+    fn trusting(roots: RootCertStore) -> Self {
+        Self { tls: Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()) }
     }
 
     /// Sends a request with an absolute URI; its answer, whatever its status.

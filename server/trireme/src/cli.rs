@@ -6,12 +6,14 @@ use anyhow::{Context, Result};
 use clap::{CommandFactory, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
+const DEFAULT_LOG: &str = "info,openraft=error";
+
 /// A Kubernetes control plane in one binary.
 #[derive(Debug, Parser)]
 #[command(name = "trireme", version, about)]
 struct Cli {
     /// What to log: error, warn, info, debug, or directives like `raft_node=debug`.
-    #[arg(long, global = true, env = "TRIREME_LOG", default_value = "info,openraft=error")]
+    #[arg(long, global = true, env = "TRIREME_LOG", default_value = DEFAULT_LOG)]
     log: String,
     /// Log as JSON, one object a line.
     #[arg(long, global = true, env = "TRIREME_LOG_JSON")]
@@ -36,6 +38,8 @@ enum Command {
     Agent(Box<trireme_agent::Args>),
     /// Run one master and simulated nodes in one process, with nothing to configure.
     Dev(crate::dev::Args),
+    /// Make a folder for KUBEBUILDER_ASSETS, in which Trireme is envtest's kube-apiserver and etcd.
+    Envtest(trireme_envtest::Args),
     /// Run a front door: one address for the API of all masters.
     FrontDoor(crate::front_door::Args),
     /// Run a node's pod network, service proxy and DNS beside a stock kubelet.
@@ -70,11 +74,15 @@ enum Command {
 
 /// Reads the command line and runs it.
 pub fn run() -> Result<()> {
-    let line = crate::settings::merge(&Cli::command(), std::env::args_os().collect())?;
+    let line: Vec<_> = std::env::args_os().collect();
+    if let Some(program) = trireme_envtest::program(&line) {
+        start_logging(std::env::var("TRIREME_LOG").as_deref().unwrap_or(DEFAULT_LOG), false);
+        return block_on(program);
+    }
+    let line = crate::settings::merge(&Cli::command(), line)?;
     let cli = Cli::parse_from(line);
     start_logging(&cli.log, cli.log_json);
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let result = runtime.block_on(async {
+    block_on(async {
         match cli.command {
             Command::Install(args) => trireme_install::run(*args).await,
             Command::Uninstall(args) => trireme_install::uninstall::run(args).await,
@@ -83,6 +91,7 @@ pub fn run() -> Result<()> {
             Command::Server(args) => trireme_master::run(*args).await,
             Command::Agent(args) => trireme_agent::run(*args).await,
             Command::Dev(args) => crate::dev::run(args).await,
+            Command::Envtest(args) => trireme_envtest::make_assets(&args),
             Command::FrontDoor(args) => crate::front_door::run(args).await,
             Command::Network(args) => trireme_agent::network::run(args).await,
             Command::Top(args) => trireme_admin::top::run(args).await,
@@ -99,7 +108,12 @@ pub fn run() -> Result<()> {
             Command::Cluster(args) => trireme_admin::cluster::run(args).await,
             Command::Local(args) => trireme_local::run(args).await,
         }
-    });
+    })
+}
+
+fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let result = runtime.block_on(command);
     // Tasks that still run must not keep the process from exiting.
     runtime.shutdown_background();
     result

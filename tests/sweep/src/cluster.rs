@@ -141,6 +141,7 @@ impl Cluster {
             runtime: Arc::new(VirtualTime),
             boot_id: 1,
             ca_pem: "an authority".to_owned(),
+            controllers: Default::default(),
             scheduler: SchedulerOptions::default(),
             metrics: Arc::default(),
         };

@@ -63,9 +63,12 @@ fn paths(groups: &[catalog::Group]) -> Value {
     json!({"paths": paths})
 }
 
+/// The version of Kubernetes that this server reports.
+pub const GIT_VERSION: &str = concat!("v1.37.0+trireme-", env!("CARGO_PKG_VERSION"));
+
 fn version() -> Value {
     json!({
-        "major": "1", "minor": "37", "gitVersion": concat!("v1.37.0+trireme-", env!("CARGO_PKG_VERSION")),
+        "major": "1", "minor": "37", "gitVersion": GIT_VERSION,
         "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z",
         "goVersion": "none", "compiler": "rustc", "platform": "linux/amd64",
         "emulationMajor": "1", "emulationMinor": "37", "minCompatibilityMajor": "1", "minCompatibilityMinor": "36",

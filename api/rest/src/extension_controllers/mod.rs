@@ -22,12 +22,9 @@ use tokio::time::{sleep, timeout};
 use self::pass::{Controller, Pass};
 use crate::Api;
 
-const ALL: [&Controller; 4] = [
-    &authentication_trust::CONTROLLER,
-    &registration::CONTROLLER,
-    &availability::CONTROLLER,
-    &policy_status::CONTROLLER,
-];
+/// Those that no flag turns off.
+const MANDATORY: [&Controller; 3] =
+    [&authentication_trust::CONTROLLER, &registration::CONTROLLER, &availability::CONTROLLER];
 
 /// After a pass that failed.
 const RETRY: Duration = Duration::from_secs(1);
@@ -43,7 +40,8 @@ impl Api {
     pub fn run_extension_controllers(&self, epoch: Option<Epoch>) -> BoxFuture<'_, Infallible> {
         Box::pin(async move {
             if self.config.access.stores_defaults {
-                join_all(ALL.map(|controller| run(self, controller, epoch))).await;
+                let optional = self.config.writes_policy_status.then_some(&policy_status::CONTROLLER);
+                join_all(MANDATORY.into_iter().chain(optional).map(|controller| run(self, controller, epoch))).await;
             }
             std::future::pending().await
         })

@@ -3,7 +3,7 @@
 use api_json::Value;
 use api_kinds::path::{has, text};
 use api_kinds::{Cause, Kind, Reason};
-use api_schema::apply::{ApplyError, Converter, Writer, apply_across, typed};
+use api_schema::apply::{ApplyError, Converter, Writer, apply_across, typed, undeclared_field};
 use api_schema::go::text_of;
 use api_schema::patch::{PatchError, json as json_patch, merge, strategic};
 use api_schema::{FieldValidation, Schema, cbor, parse, report_strays, set_twice};
@@ -235,8 +235,14 @@ async fn try_run(
         reset: context.object_type().resets(subresource),
     };
     let (dropped, versions) = (parking_lot::Mutex::new(Vec::new()), Versions::of(context));
+    let needs_declared_fields = api.config.applies_need_declared_fields
+        && matches!(patch, Patch::Apply { .. })
+        && context.custom().is_some_and(|version| version.resource().webhook().is_none());
     let make = |old: &Value| {
         let (new, warnings) = patch.apply_to(context.object_type(), &versions, context.validation, old, &writer)?;
+        if needs_declared_fields && let Some(why) = undeclared_field(&versions, &api_version, old, &new) {
+            return Err(Status::unknown(why));
+        }
         update::check_name_and_namespace(context, name, &new)?;
         *dropped.lock() = warnings;
         Ok(new)

@@ -8,6 +8,12 @@ pub trait TokenKeys: Send + Sync {
     /// Whether a key has signed this.
     fn verify(&self, key_id: &str, message: &[u8], signature: &[u8]) -> bool;
 
+    /// Whether a key of another signer of this cluster's tokens, such as kube-controller-manager, has signed this with the
+    /// algorithm of that name.
+    fn verify_external(&self, _algorithm: &str, _message: &[u8], _signature: &[u8]) -> bool {
+        false
+    }
+
     /// The public keys; of each algorithm the newest comes first.
     fn public(&self) -> &[PublicKey];
 

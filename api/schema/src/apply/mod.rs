@@ -28,5 +28,5 @@ pub use scale::{REPLICAS_PATH, show_managers, take_managers};
 pub use server_side::{apply, apply_across, typed};
 pub use track::{managers_of_new, track_update, track_update_across};
 pub use unowned::merge_unowned;
-pub use versions::{Builtin, Converter};
+pub use versions::{Builtin, Converter, undeclared_field};
 pub use writer::{Writer, default_manager, resets};

@@ -10,6 +10,9 @@ use crate::Schema;
 use crate::definitions::{Definition, Definitions, Field, Granularity, Type};
 use crate::go::{source_of, text_of, type_of};
 
+/// The finding about a field that the schema lacks.
+pub(super) const UNDECLARED: &str = "field not declared in schema";
+
 /// What is wrong, if anything: `.spec.foo: field not declared in schema`. One finding stands alone, more are a list. Fields are
 /// visited in the order of their names, and those of a struct up to the first that it does not have.
 pub(super) fn finding(schema: Schema<'_>, config: &Value) -> Option<String> {
@@ -47,7 +50,7 @@ impl Walk<'_> {
             let field = definition.member(name);
             self.below(&format!(".{name}"), |walk| match field {
                 Some(field) => walk.field(field, value),
-                None => walk.fail("field not declared in schema"),
+                None => walk.fail(UNDECLARED),
             });
             if field.is_none() {
                 return;

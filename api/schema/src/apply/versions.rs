@@ -1,14 +1,16 @@
 //! Managers that wrote in another version of the kind. Their fields have that version's names, so a write is compared
 //! in that version too.
 
+use std::collections::BTreeSet;
 use std::ptr;
 
 use api_json::Value;
 use api_kinds::{Kind, registry};
 
 use super::diff::{Diff, diff};
-use super::managers::Entry;
+use super::managers::{self, Entry};
 use super::to_field_set::reconcile;
+use super::typing;
 use super::writer::Writer;
 use crate::Schema;
 
@@ -46,6 +48,21 @@ impl Converter for Builtin<'_> {
         conversion(to).into_iter().for_each(|conversion| (conversion.from_storage)(&mut object));
         object
     }
+}
+
+/// Why kube-apiserver refuses an apply to a custom object that is converted without a webhook: before or after, it has a field that
+/// the version of one of its managers does not declare.
+pub fn undeclared_field(converter: &dyn Converter, own_version: &str, live: &Value, new: &Value) -> Option<String> {
+    let versions: BTreeSet<&str> = managers::of(live).iter().filter_map(|entry| entry["apiVersion"].as_str()).collect();
+    versions.into_iter().filter(|version| *version != own_version).find_map(|version| {
+        let schema = converter.schema(version)?;
+        let finding = [live, new].into_iter().find_map(|object| {
+            let mut object = object.clone();
+            managers::take(&mut object);
+            typing::finding(schema, &object).filter(|finding| finding.contains(typing::UNDECLARED))
+        })?;
+        Some(format!("failed to convert merged object at version {version}: {finding}"))
+    })
 }
 
 /// One version of a kind, and the way to the others.

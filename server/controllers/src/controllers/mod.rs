@@ -18,6 +18,7 @@ mod pod_disruption;
 mod pod_group;
 mod quota;
 mod scale;
+pub mod selection;
 mod storage;
 mod unreadable;
 

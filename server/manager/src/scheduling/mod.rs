@@ -6,6 +6,7 @@ mod extenders;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_state::Event;
 use server_scheduler::{Decisions, Scheduler};
 use tokio::sync::mpsc;
 
@@ -36,9 +37,21 @@ impl Scheduling {
         Self { scheduler, dispatcher: Arc::new(dispatcher), in_flight: 0 }
     }
 
+    /// Whether the scheduler is turned on.
+    fn is_on(&self) -> bool {
+        !self.dispatcher.options.scheduler.is_off
+    }
+
+    /// Applies an event to the scheduler's cache and queues.
+    pub(crate) fn on_event(&mut self, event: &Event) {
+        if self.is_on() {
+            self.scheduler.on_event(event);
+        }
+    }
+
     /// Runs the scheduler, and spawns the tasks that carry out its decisions.
     pub(crate) fn run(&mut self) {
-        if self.in_flight >= REQUESTS_MAX {
+        if !self.is_on() || self.in_flight >= REQUESTS_MAX {
             return;
         }
         let Executor { runtime, metrics, .. } = &*self.dispatcher.executor;
@@ -68,6 +81,6 @@ impl Scheduling {
 
     /// When [`Scheduling::run`] has work without an event or a completion, by the steady clock.
     pub(crate) fn next_wake(&self) -> Option<i64> {
-        self.scheduler.next_wake().filter(|_| self.in_flight < REQUESTS_MAX)
+        self.scheduler.next_wake().filter(|_| self.is_on() && self.in_flight < REQUESTS_MAX)
     }
 }

@@ -102,6 +102,7 @@ impl Cluster {
             runtime: Arc::new(VirtualTime),
             boot_id: 1,
             ca_pem: "the authority's certificate".to_owned(),
+            controllers: Default::default(),
             scheduler,
             metrics: Arc::default(),
         };
@@ -116,6 +117,16 @@ impl Cluster {
         std::mem::replace(&mut self.stop, watch::Sender::new(false)).send_replace(true);
         self.runtime.spawn(server_manager::run(self.options.clone(), self.stop.subscribe()));
         self.pass(1);
+    }
+
+    /// Replaces the manager by one with other flags.
+    pub(crate) fn restart_with(
+        &mut self,
+        controllers: server_manager::selection::Selection,
+        scheduler: SchedulerOptions,
+    ) {
+        (self.options.controllers, self.options.scheduler) = (controllers, scheduler);
+        self.fail_over();
     }
 
     /// Lets seconds pass.

@@ -10,5 +10,6 @@ mod network;
 mod nodes;
 mod quotas;
 mod scheduling;
+mod selection;
 mod volumes;
 mod workloads;

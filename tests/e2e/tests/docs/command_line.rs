@@ -1,5 +1,7 @@
 //! The command line: help, completion, man pages, configuration, `trireme top`.
 
+mod envtest;
+
 use std::path::Path;
 use std::process::{Command, Output};
 

@@ -15,11 +15,12 @@ use tests_e2e::ports::Ports;
 /// Pages that begin with `./x up`.
 const FROM_THE_START: [&str; 3] = ["README.md", "docs/LOCAL.md", "docs/MEMBERSHIP.md"];
 /// Pages whose commands need a cluster.
-const WITH_A_CLUSTER: [&str; 8] = [
+const WITH_A_CLUSTER: [&str; 9] = [
     "docs/ADMISSION.md",
     "docs/BACKUPS.md",
     "docs/CLIENTS.md",
     "docs/CONFIGURATION.md",
+    "docs/ENVTEST.md",
     "docs/ETCD.md",
     "docs/INSTALL.md",
     "docs/MONITORING.md",

@@ -70,6 +70,7 @@ pub fn start(store: Arc<dyn Store>, boot_id: u64, runtime: Arc<dyn Runtime>) {
         runtime: runtime.clone(),
         boot_id,
         ca_pem: AUTHORITY.to_owned(),
+        controllers: Default::default(),
         scheduler: server_manager::SchedulerOptions::default(),
         metrics: Arc::default(),
     };

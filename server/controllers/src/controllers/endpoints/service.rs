@@ -13,6 +13,18 @@ use crate::objects::{Pod, node};
 use crate::{Change, Controller, Index, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("endpointslice-controller", wakes, reconcile).of(&SERVICE);
+static SLICES_ALONE: Controller = Controller::new("endpointslice-controller", wakes, reconcile_slices).of(&SERVICE);
+static ENDPOINTS_ALONE: Controller = Controller::new("endpoint-controller", wakes, reconcile_endpoints).of(&SERVICE);
+
+/// The controller that writes EndpointSlices, Endpoints or both. Kubernetes has one for each, and either can be turned off.
+pub(crate) fn writer_of(slices: bool, endpoints: bool) -> Option<&'static Controller> {
+    match (slices, endpoints) {
+        (true, true) => Some(&CONTROLLER),
+        (true, false) => Some(&SLICES_ALONE),
+        (false, true) => Some(&ENDPOINTS_ALONE),
+        (false, false) => None,
+    }
+}
 
 /// The most ports of a Service times the distinct lists of named ports among its pods: each such list can need a slice of its
 /// own with all ports. This allows the most ports that a slice can have, during a rollout of five versions.
@@ -52,8 +64,30 @@ fn selects(selector: &[(&str, &str)], pod: &Pod) -> bool {
     selector.iter().all(|(name, value)| pod.meta.labels.get(name) == Some(value))
 }
 
+/// What a controller writes for a Service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Output {
+    Slices,
+    Endpoints,
+    Both,
+}
+
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(service) = view.find::<Service>(key) else { return Plan::of(subsets::delete_stale(view, key)) };
+    plan_output(view, key, now, Output::Both)
+}
+
+fn reconcile_slices(view: &View, key: &Key, now: &Now) -> Plan {
+    plan_output(view, key, now, Output::Slices)
+}
+
+fn reconcile_endpoints(view: &View, key: &Key, now: &Now) -> Plan {
+    plan_output(view, key, now, Output::Endpoints)
+}
+
+fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
+    let Some(service) = view.find::<Service>(key) else {
+        return Plan::of(subsets::delete_stale(view, key).filter(|_| output != Output::Slices));
+    };
     let Some(label) = label(&key.namespace, &service) else { return Plan::default() };
     if service.spec().type_() == Some(ServiceType::ExternalName) || service.meta.deleting {
         return Plan::default();
@@ -66,6 +100,11 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         return Plan::report_once(now, [service.warning("FailedToUpdateEndpointSlices", message)]);
     }
     let mut families = backends::by_family(view, service, &pods);
+    let primary = families.first().filter(|_| output != Output::Slices);
+    let endpoints = primary.and_then(|primary| subsets::reconcile(view, service, &primary.backends));
+    if output == Output::Endpoints {
+        return Plan::of(endpoints);
+    }
     let mut plan =
         Plan::report_once(now, families.iter_mut().filter_map(|family| hints::assign(view, service, family)));
     if let Some(refusal) = &now.refusal {
@@ -74,7 +113,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         plan.push(service.warning("FailedToUpdateEndpointSlices", message));
     }
     slices::reconcile(view, service, &families, &mut plan);
-    plan.intents.extend(families.first().and_then(|primary| subsets::reconcile(view, service, &primary.backends)));
+    plan.intents.extend(endpoints);
     plan
 }
 

@@ -1,0 +1,152 @@
+//! The choice of controllers by `--controllers`, with the names and the syntax of kube-controller-manager's flag.
+
+use std::ptr;
+
+use super::{
+    ALL, apps, auth, autoscaling, batch, certificates, crd, devices, disruption, endpoints, garbage, namespaces,
+    network, nodes, pod_disruption, pod_group, quota, storage, unreadable,
+};
+use crate::Controller;
+
+/// Creates the account `default`, which a master waits for before it is ready.
+pub const SERVICE_ACCOUNTS: &str = "serviceaccount-controller";
+/// Type-checks ValidatingAdmissionPolicies. It is in `api/rest`.
+pub const POLICY_STATUS: &str = "validatingadmissionpolicy-status-controller";
+const ENDPOINTS: &str = "endpoints-controller";
+const ENDPOINT_SLICES: &str = "endpointslice-controller";
+
+/// A controller of kube-controller-manager: its name, its alias if it has one, and those of [`ALL`] that do its work.
+type Row = (&'static str, Option<&'static str>, &'static [&'static Controller]);
+
+/// kube-controller-manager's controllers. One of [`ALL`] that is in no row is chosen by its own name.
+#[rustfmt::skip]
+static NAMES: &[Row] = &[
+    ("bootstrap-signer-controller", Some("bootstrapsigner"), &[&auth::bootstrap_signer::CONTROLLER]),
+    ("certificatesigningrequest-approving-controller", Some("csrapproving"), &[&certificates::approver::CONTROLLER]),
+    ("certificatesigningrequest-cleaner-controller", Some("csrcleaner"), &[&certificates::cleaner::SIGNING_REQUESTS]),
+    ("certificatesigningrequest-signing-controller", Some("csrsigning"), &[&certificates::signer::CONTROLLER]),
+    ("clusterrole-aggregation-controller", Some("clusterrole-aggregation"), &[&auth::role_aggregation::CONTROLLER]),
+    ("cronjob-controller", Some("cronjob"), &[&batch::cron_job::CONTROLLER]),
+    ("daemonset-controller", Some("daemonset"), &[&apps::daemon_set::CONTROLLER]),
+    ("deployment-controller", Some("deployment"), &[&apps::deployment::CONTROLLER]),
+    ("device-taint-eviction-controller", None, &[&devices::taint_eviction::CONTROLLER, &devices::taint_rule_status::CONTROLLER]),
+    ("disruption-controller", Some("disruption"), &[&disruption::CONTROLLER, &pod_disruption::STALE]),
+    (ENDPOINTS, Some("endpoint"), &[]),
+    (ENDPOINT_SLICES, Some("endpointslice"), &[]),
+    ("endpointslice-mirroring-controller", Some("endpointslicemirroring"), &[&endpoints::mirroring::CONTROLLER]),
+    ("ephemeral-volume-controller", Some("ephemeral-volume"), &[&storage::ephemeral::CONTROLLER]),
+    ("garbage-collector-controller", Some("garbagecollector"), &[&garbage::owner_references::CONTROLLER, &garbage::collector::CONTROLLER]),
+    ("horizontal-pod-autoscaler-controller", Some("horizontalpodautoscaling"), &[&autoscaling::CONTROLLER]),
+    ("job-controller", Some("job"), &[&batch::job::CONTROLLER, &batch::job::ORPHAN_PODS]),
+    ("kube-apiserver-serving-clustertrustbundle-publisher-controller", None, &[&certificates::trust_bundle::CONTROLLER]),
+    ("legacy-serviceaccount-token-cleaner-controller", Some("legacy-service-account-token-cleaner"), &[]),
+    ("namespace-controller", Some("namespace"), &[&namespaces::deletion::CONTROLLER]),
+    ("node-ipam-controller", Some("nodeipam"), &[&network::node_ipam::CONTROLLER]),
+    ("node-lifecycle-controller", Some("nodelifecycle"), &[&nodes::lifecycle::CONTROLLER, &nodes::lifecycle::POD_READINESS, &nodes::zones::CONTROLLER]),
+    ("persistentvolume-attach-detach-controller", Some("attachdetach"), &[&storage::attach_detach::CONTROLLER, &storage::attach_detach::NODE_STATUS]),
+    ("persistentvolume-binder-controller", Some("persistentvolume-binder"), &[&storage::binder::CONTROLLER, &storage::volume_phase::CONTROLLER]),
+    ("persistentvolume-expander-controller", Some("persistentvolume-expander"), &[&storage::expansion::CONTROLLER]),
+    ("persistentvolume-protection-controller", Some("pv-protection"), &[&storage::protection::VOLUMES]),
+    ("persistentvolumeclaim-protection-controller", Some("pvc-protection"), &[&storage::protection::CLAIMS]),
+    ("pod-garbage-collector-controller", Some("podgc"), &[&nodes::pod_gc::CONTROLLER, &nodes::pod_gc::FINISHED]),
+    ("podcertificaterequest-cleaner-controller", None, &[&certificates::cleaner::POD_REQUESTS]),
+    ("podgroup-protection-controller", None, &[&pod_group::PROTECTION]),
+    ("replicaset-controller", Some("replicaset"), &[&apps::replica_set::CONTROLLER]),
+    ("replicationcontroller-controller", Some("replicationcontroller"), &[&apps::replication_controller::CONTROLLER]),
+    ("resourceclaim-controller", Some("resource-claim-controller"), &[&devices::pod_claims::CONTROLLER, &devices::release::CONTROLLER]),
+    ("resourcepoolstatusrequest-controller", None, &[]),
+    ("resourcequota-controller", Some("resourcequota"), &[&quota::CONTROLLER]),
+    ("root-ca-certificate-publisher-controller", Some("root-ca-cert-publisher"), &[&namespaces::root_ca::CONTROLLER]),
+    ("selinux-warning-controller", None, &[]),
+    ("service-cidr-controller", None, &[&network::service_cidr::CONTROLLER]),
+    (SERVICE_ACCOUNTS, Some("serviceaccount"), &[&namespaces::service_account::CONTROLLER]),
+    ("serviceaccount-token-controller", Some("serviceaccount-token"), &[&auth::token_secret::CONTROLLER]),
+    ("statefulset-controller", Some("statefulset"), &[&apps::stateful_set::CONTROLLER]),
+    ("storage-version-migrator-controller", Some("svm"), &[&crd::storage_migration::CONTROLLER]),
+    ("storageversion-garbage-collector-controller", Some("storage-version-gc"), &[]),
+    ("taint-eviction-controller", None, &[&nodes::taint_eviction::CONTROLLER]),
+    ("token-cleaner-controller", Some("tokencleaner"), &[&auth::token_cleaner::CONTROLLER]),
+    ("ttl-after-finished-controller", Some("ttl-after-finished"), &[&batch::ttl_after_finished::CONTROLLER]),
+    ("ttl-controller", Some("ttl"), &[&nodes::ttl::CONTROLLER]),
+    (POLICY_STATUS, None, &[]),
+    ("volumeattributesclass-protection-controller", None, &[&storage::protection::ATTRIBUTES_CLASSES]),
+];
+
+/// Those that do the work of kube-apiserver or etcd, or only report. No flag turns them off.
+static MANDATORY: &[&Controller] = &[
+    &crd::naming::CONTROLLER,
+    &crd::finalizer::CONTROLLER,
+    &namespaces::system::CONTROLLER,
+    &auth::flow_schema::CONTROLLER,
+    &garbage::event_ttl::CONTROLLER,
+    &unreadable::CONTROLLER,
+];
+
+/// An item of the flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Choice {
+    /// `*`: every controller that no other item names.
+    All,
+    /// A name.
+    On(&'static str),
+    /// A name after `-`.
+    Off(&'static str),
+    /// The empty item, with which the flag names no controller.
+    Nothing,
+}
+
+impl std::str::FromStr for Choice {
+    type Err = String;
+
+    fn from_str(item: &str) -> Result<Self, String> {
+        let find = |given: &str| {
+            let row = NAMES.iter().find(|(name, alias, _)| *name == given || *alias == Some(given)).map(|row| row.0);
+            let own = || ALL.iter().filter_map(|controller| flag_name(controller)).find(|name| *name == given);
+            row.or_else(own).ok_or_else(|| format!("{given:?} is not in the list of known controllers"))
+        };
+        match (item, item.strip_prefix('-')) {
+            ("", _) => Ok(Self::Nothing),
+            ("*", _) => Ok(Self::All),
+            (_, Some(name)) => find(name).map(Self::Off),
+            (name, None) => find(name).map(Self::On),
+        }
+    }
+}
+
+/// The name by which the flag chooses a controller; `None` for a mandatory one.
+fn flag_name(controller: &'static Controller) -> Option<&'static str> {
+    let is_among = |list: &[&Controller]| list.iter().any(|other| ptr::eq(*other, controller));
+    let row = NAMES.iter().find(|(.., ours)| is_among(ours));
+    (!is_among(MANDATORY)).then(|| row.map_or(controller.name, |row| row.0))
+}
+
+/// The items of the flag. By default all controllers run.
+#[derive(Clone, Debug)]
+pub struct Selection(pub Vec<Choice>);
+
+impl Default for Selection {
+    fn default() -> Self {
+        Self(vec![Choice::All])
+    }
+}
+
+impl Selection {
+    /// Whether the controller of this name runs. The first item that names it decides.
+    pub fn includes(&self, name: &str) -> bool {
+        let named = self.0.iter().find_map(|choice| match choice {
+            Choice::On(other) if *other == name => Some(true),
+            Choice::Off(other) if *other == name => Some(false),
+            _ => None,
+        });
+        named.unwrap_or_else(|| self.0.contains(&Choice::All))
+    }
+
+    /// The controllers that run, in the order of [`ALL`].
+    pub fn controllers(&self) -> Vec<&'static Controller> {
+        let chosen = |controller: &'static Controller| match ptr::eq(controller, &endpoints::service::CONTROLLER) {
+            true => endpoints::service::writer_of(self.includes(ENDPOINT_SLICES), self.includes(ENDPOINTS)),
+            false => flag_name(controller).is_none_or(|name| self.includes(name)).then_some(controller),
+        };
+        ALL.iter().copied().filter_map(chosen).collect()
+    }
+}

@@ -1,0 +1,55 @@
+//! `trireme envtest`: makes the directory that `KUBEBUILDER_ASSETS` names.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use trireme_process::say;
+
+use crate::{api_server, etcd};
+
+/// `trireme envtest`
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = format!("{}\n\n{}", api_server::HELP, etcd::HELP))]
+pub struct Args {
+    /// Gets the links kube-apiserver and etcd to this binary, and one to the kubectl on the PATH. Its absolute path is printed.
+    dir: PathBuf,
+}
+
+/// Makes the links, and prints the directory.
+///
+/// # Errors
+/// When the directory cannot be written, or has a program of one of these names that is no link.
+pub fn make_assets(args: &Args) -> Result<()> {
+    fs::create_dir_all(&args.dir).with_context(|| format!("making {}", args.dir.display()))?;
+    let (dir, binary) = (fs::canonicalize(&args.dir)?, std::env::current_exe().context("finding this binary")?);
+    let links = [api_server::NAME, etcd::NAME].map(|name| dir.join(name));
+    for link in &links {
+        ensure!(
+            link.is_symlink() || !link.exists(),
+            "{} exists and is no link: choose another directory",
+            link.display()
+        );
+    }
+    links.iter().try_for_each(|link| replace_link(link, &binary))?;
+    let link = dir.join("kubectl");
+    if let Some(kubectl) = on_path("kubectl").filter(|_| !link.exists()) {
+        replace_link(&link, &kubectl)?;
+    }
+    say!("{}", dir.display());
+    Ok(())
+}
+
+/// Replaces a link atomically: tests that run meanwhile may start it.
+fn replace_link(link: &Path, target: &Path) -> Result<()> {
+    let partial = link.with_extension(std::process::id().to_string());
+    let made = symlink(target, &partial).and_then(|()| fs::rename(&partial, link));
+    made.with_context(|| format!("making the link {}", link.display()))
+}
+
+fn on_path(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    let found = std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())?;
+    std::path::absolute(found).ok()
+}
