@@ -312,7 +312,7 @@ cmd_chaos() { ## chaos [nodes] [--minutes M] [--masters 3|5] [--seed S] [--workl
   target/release/chaos "$@"
 }
 
-cmd_conformance() { ## conformance [api|workloads|nodes|network|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
+cmd_conformance() { ## conformance [api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
   tests/conformance/run.sh "$@"; }
 
 cmd_charts() { ## charts FOLDER [PORT]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node

@@ -22,7 +22,7 @@ done
 [[ $jobs =~ ^[1-9][0-9]*$ && $kill_every_s =~ ^[0-9]+$ ]] || die "--jobs and --kill-leader take numbers"
 [ -z "$kubeconfig" ] || [ "$kill_every_s" = 0 ] || die "--kill-leader needs a local cluster (--dir), not --kubeconfig"
 [ ! -f "$here/$list.txt" ] || list=$here/$list.txt
-[ -f "$list" ] || die "$list is neither a file nor one of: api, workloads, nodes, network"
+[ -f "$list" ] || die "$list is neither a file nor one of: api, workloads, nodes, network, beyond"
 kubeconfig=$(realpath -m "${kubeconfig:-$dir/kubeconfig}")
 kubectl=$(command -v kubectl) || die "kubectl is not installed"
 "$kubectl" --kubeconfig "$kubeconfig" get --raw /readyz >/dev/null || die "no cluster answers: start one with ./x up"
