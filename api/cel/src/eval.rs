@@ -2,8 +2,8 @@
 
 use crate::error::{EvalError, Result, failed, no_overload};
 use crate::library::{ARGUMENTS_MAX, Overload, Price};
-use crate::meter::{Budget, Meter};
-use crate::plan::{Access, Comprehension, Fold, LIST_COST, MAP_COST, Plan};
+use crate::meter::{Budget, LIST_COST, MAP_COST, Meter};
+use crate::plan::{Access, Comprehension, Fold, Plan};
 use crate::value::{ITEM_BYTES, Map, Val};
 
 /// The depth of recursion. The parser bounds that of one expression, but composed variables use one another.

@@ -7,6 +7,10 @@ use crate::error::{EvalError, Result};
 
 /// The cost of one run, as in Kubernetes.
 pub const CALL_COST_MAX: u64 = 1_000_000;
+/// The cost of making a list, as in cel-go.
+pub(crate) const LIST_COST: u64 = 10;
+/// The cost of making a map, as in cel-go.
+pub(crate) const MAP_COST: u64 = 30;
 /// Kubernetes charges a tenth for each item that is compared.
 const STEPS_PER_COST: u64 = 10;
 /// Reading or copying so many bytes takes about as long as a step.

@@ -5,11 +5,6 @@ use api_json::Text;
 use crate::library::Overload;
 use crate::value::Val;
 
-/// The cost of making a list, as in cel-go.
-pub(crate) const LIST_COST: u64 = 10;
-/// The cost of making a map, as in cel-go.
-pub(crate) const MAP_COST: u64 = 30;
-
 #[derive(Debug)]
 pub(crate) enum Plan {
     Constant(Val<'static>),

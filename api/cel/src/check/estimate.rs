@@ -6,7 +6,7 @@
 use super::{Checker, Typed};
 use crate::library::Bounds;
 use crate::plan::Plan;
-use crate::syntax::RESERVED;
+use crate::syntax::{RESERVED, unescape};
 use crate::types::Type;
 
 /// The bounds of one expression.
@@ -93,9 +93,7 @@ impl Checker<'_> {
             (Type::List(..) | Type::Map(..), Step::Item) => Some(ty.item()),
             (Type::Map(key, _), Step::Key) => Some(&**key),
             // The schema knows `namespace` as `__namespace__` only.
-            (Type::Object(_, fields), Step::Field(name)) if !RESERVED.contains(&name) => {
-                fields.get(&*super::members::unescape(name))
-            }
+            (Type::Object(_, fields), Step::Field(name)) if !RESERVED.contains(&name) => fields.get(&*unescape(name)),
             (Type::Map(_, value), Step::Field(_)) if self.env.is_for_devices && *value.bare() == Type::Dyn => {
                 Some(&**value)
             }

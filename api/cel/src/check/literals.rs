@@ -1,10 +1,10 @@
 //! Literals: constants, lists, maps and objects.
 
 use super::estimate::{Entries, Estimate, total};
-use super::members::unescape;
 use super::{Checked, Checker, Typed, mismatch, undeclared, undefined_field};
-use crate::plan::{LIST_COST, MAP_COST, Plan};
-use crate::syntax::{Expr, Form};
+use crate::meter::{LIST_COST, MAP_COST};
+use crate::plan::Plan;
+use crate::syntax::{Expr, Form, unescape};
 use crate::types::Type;
 use crate::value::{Map, Val};
 

@@ -3,7 +3,8 @@
 use super::estimate::{Entries, Estimate, Step, is_scalar, total};
 use super::{Checked, Checker, Local, Typed, no_overload};
 use crate::error::Issue;
-use crate::plan::{Comprehension, Fold, LIST_COST, MAP_COST, Plan};
+use crate::meter::{LIST_COST, MAP_COST};
+use crate::plan::{Comprehension, Fold, Plan};
 use crate::syntax::{Expr, Form};
 use crate::types::Type;
 use crate::value::Val;

@@ -7,7 +7,7 @@ use super::literals::constant;
 use super::{Checked, Checker, Typed, no_overload, undefined_field};
 use crate::error::Issue;
 use crate::plan::{Access, Plan};
-use crate::syntax::{Expr, RESERVED};
+use crate::syntax::{Expr, RESERVED, unescape};
 use crate::types::Type;
 use crate::value::Val;
 
@@ -94,16 +94,4 @@ fn escape(name: &str) -> String {
     let is_identifier = !escaped.starts_with(|c: char| c.is_ascii_digit())
         && escaped.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     if is_identifier { escaped } else { String::new() }
-}
-
-/// The property that an identifier stands for: `x__dash__y` for `x-y`, `__if__` for `if`.
-pub(super) fn unescape(name: &str) -> String {
-    match name.strip_prefix("__").and_then(|word| word.strip_suffix("__")) {
-        Some(word) if RESERVED.contains(&word) => word.to_owned(),
-        _ => name
-            .replace("__dot__", ".")
-            .replace("__dash__", "-")
-            .replace("__slash__", "/")
-            .replace("__underscores__", "__"),
-    }
 }

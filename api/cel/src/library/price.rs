@@ -1,8 +1,7 @@
 //! The price of a call: estimated from the bounds of its arguments, and charged from their values. The formulas are Kubernetes'.
 
 use crate::error::Result;
-use crate::meter::Meter;
-use crate::plan::LIST_COST;
+use crate::meter::{LIST_COST, Meter};
 use crate::types::Type;
 use crate::value::Val;
 

@@ -34,6 +34,18 @@ pub(crate) const RESERVED: [&str; 21] = [
     "while",
 ];
 
+/// The property that an identifier stands for: `x__dash__y` for `x-y`, `__if__` for `if`.
+pub(crate) fn unescape(name: &str) -> String {
+    match name.strip_prefix("__").and_then(|word| word.strip_suffix("__")) {
+        Some(word) if RESERVED.contains(&word) => word.to_owned(),
+        _ => name
+            .replace("__dot__", ".")
+            .replace("__dash__", "-")
+            .replace("__slash__", "/")
+            .replace("__underscores__", "__"),
+    }
+}
+
 /// An expression.
 pub(crate) struct Expr {
     /// The byte offset that errors point at.
