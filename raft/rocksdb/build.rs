@@ -12,7 +12,9 @@ fn main() {
     println!("cargo::rustc-link-search=native={}", folder.display());
     println!("cargo::rustc-link-lib=static=rocksdb");
     println!("cargo::rustc-link-lib=stdc++");
-    for file in ["build.rs".as_ref(), "compile.sh".as_ref(), folder.join("librocksdb.a").as_path()] {
+    for file in
+        ["build.rs".as_ref(), "compile.sh".as_ref(), "crc32c.cc".as_ref(), folder.join("librocksdb.a").as_path()]
+    {
         println!("cargo::rerun-if-changed={}", file.display());
     }
     println!("cargo::rerun-if-env-changed=CXX");

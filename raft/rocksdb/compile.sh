@@ -14,8 +14,6 @@ flags=(-std=c++20 -O1 -finline-small-functions -findirect-inlining -fPIC -w -DND
   -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT
   -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT
   -ffunction-sections -fdata-sections)
-# Without SSE4.2 RocksDB falls back to a slow CRC without saying so.
-[ "$(uname -m)" = x86_64 ] && flags+=(-march=x86-64-v2)
 
 # `sources` names the crate. Cargo downloads it where it is not there, and says where that is.
 manifest=$("${CARGO:-cargo}" metadata --manifest-path sources/Cargo.toml --locked --format-version 1 \
@@ -25,7 +23,7 @@ manifest=$("${CARGO:-cargo}" metadata --manifest-path sources/Cargo.toml --locke
 rocksdb=$(dirname "$manifest")
 
 compiler=${CXX:-g++}
-key=$({ cat compile.sh sources/Cargo.lock; "$compiler" --version; uname -m; } | sha256sum | cut -c 1-16)
+key=$({ cat compile.sh crc32c.cc sources/Cargo.lock; "$compiler" --version; uname -m; } | sha256sum | cut -c 1-16)
 out=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/rocksdb-$key
 mkdir -p "$out"
 cp "$rocksdb/rocksdb/include/rocksdb/c.h" "$out/c.h"
@@ -39,7 +37,7 @@ if [ -f "$out/librocksdb.a" ]; then echo "$out"; exit 0; fi
 work=$(mktemp -d "$out/build.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 # What Trireme never calls is left out; the linker names a function that is missed.
-unused='^(util/build_version|tools/|test_util/transaction|db/(experimental|repair)|table/(sst_file_(dumper|reader)|external_table)'
+unused='^(util/(build_version|crc32c\.)|tools/|test_util/transaction|db/(experimental|repair)|table/(sst_file_(dumper|reader)|external_table)'
 unused+='|utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|debug|env_mirror|fault_injection|option_change|persistent_cache'
 unused+='|secondary_index|simulator_cache|sorted_run|transactions/(lock|optimistic|pessimistic|transaction|write)))'
 grep -vE "$unused" "$rocksdb/rocksdb_lib_sources.txt" | grep '\.cc$' >"$work/sources"
@@ -51,11 +49,12 @@ grep -vE "$unused" "$rocksdb/rocksdb_lib_sources.txt" | grep '\.cc$' >"$work/sou
   END { part = 1; for (i = 1; i <= n; i++) { sum += size[i]; printf "#include \"%s\"\n", name[i] > (work "/part" part ".cc")
         if (part < 4 && sum >= total * part / 4) part++ } }'
 echo "#include \"$rocksdb/build_version.cc\"" >>"$work/part4.cc"
+cp crc32c.cc "$work"
 
 # Under cargo, make shares its job slots, so that memory lasts for both.
 MAKEFLAGS=${CARGO_MAKEFLAGS:--j$(nproc)} make -s -C "$work" -f - CXX="$compiler" \
   CXXFLAGS="${flags[*]} -I$rocksdb/rocksdb/include -I$rocksdb/rocksdb -I$rocksdb -I$DEP_LZ4_INCLUDE" >&2 <<'MAKEFILE'
-librocksdb.a: part1.o part2.o part3.o part4.o
+librocksdb.a: part1.o part2.o part3.o part4.o crc32c.o
 	$(AR) crs $@ $^
 MAKEFILE
 # build.rs watches the archive, so that a cleared cache is noticed. Were it newer than the start of this run, cargo would run it again.
