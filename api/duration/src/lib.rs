@@ -37,9 +37,10 @@ pub fn parse_words_ns(text: &str) -> Option<i64> {
     })?)
 }
 
-/// A duration in a configuration file: as [`parse_words_ns`], and not negative.
+/// A duration in a configuration file: as [`parse_words_ns`] or ISO 8601 (`PT30S`), and not negative.
 pub fn parse_setting(text: &str) -> Option<Duration> {
-    Some(Duration::from_nanos(parse_words_ns(text)?.try_into().ok()?))
+    let other_forms = || to_i64(text.parse::<jiff::SignedDuration>().ok()?.as_nanos());
+    Some(Duration::from_nanos(parse_words_ns(text).or_else(other_forms)?.try_into().ok()?))
 }
 
 /// Refuses `i64::MIN` too, so that every result can be negated.
@@ -114,6 +115,7 @@ mod tests {
         assert_eq!(parse_words_ns("-1w"), Some(-7 * DAY_NS));
         assert_eq!(parse_words_ns("1 fortnight"), None);
         assert_eq!(parse_setting("1 Hour 30m"), Some(Duration::from_secs(5400)));
+        assert_eq!(parse_setting("PT1M30S"), Some(Duration::from_secs(90)));
         assert_eq!(parse_setting("-1s"), None);
     }
 }
