@@ -108,9 +108,9 @@ impl AccessArgs {
         let options = AccessOptions {
             token_webhook: load(errors, &self.authentication_token_webhook_config_file, webhook_config::read)
                 .map(|webhook| ReviewWebhook { webhook, granted_ttl: ttl, refused_ttl: ttl }),
-            authorizers,
             // As in kube-apiserver: else everybody who reaches the port would be an administrator.
-            anonymous: self.anonymous_auth && !self.authorization.allows_everything(),
+            anonymous: self.anonymous_auth && !authorizers.has_always_allow(),
+            authorizers,
             static_tokens: load(errors, &self.token_auth_file, parsed).unwrap_or_default(),
             authentication: Arc::new(load(errors, &self.authentication_config, parsed).unwrap_or_default()),
             bootstrap_tokens: self.enable_bootstrap_token_auth,

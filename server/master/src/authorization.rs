@@ -47,11 +47,6 @@ pub(super) struct ConfigFile {
 }
 
 impl Args {
-    /// Whether `--authorization-mode` names AlwaysAllow.
-    pub(super) fn allows_everything(&self) -> bool {
-        self.authorization_mode.iter().any(|mode| mode == "AlwaysAllow")
-    }
-
     /// The authorizers, and the file that they are reloaded from.
     pub(super) fn read(&self) -> Result<(Authorizers, Option<ConfigFile>)> {
         let policy = self.authorization_policy_file.as_deref();

@@ -131,6 +131,11 @@ impl Authorizers {
         Ok(())
     }
 
+    /// Whether AlwaysAllow is among them, which no replacement changes.
+    pub fn has_always_allow(&self) -> bool {
+        self.current().iter().any(|authorizer| authorizer.mode() == "AlwaysAllow")
+    }
+
     pub(crate) fn current(&self) -> Arc<[Authorizer]> {
         self.0.read().clone()
     }

@@ -29,7 +29,12 @@ pub(super) async fn decide(
     ask(api, authorizer, spec(identity, attributes), deadline).await.unwrap_or_else(|error| {
         tracing::warn!(error, "the authorization webhook failed");
         let reason = "the authorization webhook failed";
-        if authorizer.denies_on_failure { Decision::deny(reason) } else { Decision::no_opinion(reason) }
+        // The client chooses the deadline, and must not get past the webhook by a short one.
+        if authorizer.denies_on_failure || Instant::now() >= deadline {
+            Decision::deny(reason)
+        } else {
+            Decision::no_opinion(reason)
+        }
     })
 }
 

@@ -71,6 +71,17 @@ async fn the_authorization_webhook_decides_what_rbac_leaves() {
     );
 }
 
+#[tokio::test]
+async fn a_short_timeout_gets_no_client_past_the_webhook() {
+    let asked = ReviewWebhook { webhook: super::webhook(), granted_ttl: Duration::ZERO, refused_ttl: Duration::ZERO };
+    let webhook = Authorizer::Webhook(Arc::new(WebhookAuthorizer::new(asked, false)));
+    let first = server(|access| access.authorizers = Authorizers::new(vec![webhook, Authorizer::AlwaysAllow])).await;
+    let silent = Router::new().fallback(std::future::pending::<()>);
+    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(silent))).await;
+    let code = server.code("jane", "/api/v1/secrets?timeout=20ms").await;
+    assert!(matches!(code, 403 | 504), "{code}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn audit_events_reach_the_webhook_in_one_batch() {
     let place = |access: &mut AccessOptions, target: ReviewWebhook| {
