@@ -3,6 +3,7 @@
 use api_json::Text;
 
 use crate::library::Overload;
+use crate::meter::LIST_COST;
 use crate::value::Val;
 
 #[derive(Debug)]

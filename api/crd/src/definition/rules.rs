@@ -1,5 +1,7 @@
 //! Validation of `x-kubernetes-validations`: the fields of each rule, that it compiles, and its estimated cost.
 
+use std::cell::OnceCell;
+
 use api_cel::{Env, Program, Type};
 use api_json::Value;
 use api_kinds::findings::Findings;
@@ -114,6 +116,8 @@ struct Subject<'a> {
     schema: &'a Value,
     /// Its type for new expressions.
     strict: Option<Type>,
+    /// Its type for stored expressions.
+    lenient: OnceCell<Type>,
     /// How many of its values an object may have.
     values: u64,
     around: Surroundings<'a>,
@@ -146,12 +150,16 @@ impl<'s> RuleChecker<'_, 's> {
             let uncorrelated = around.uncorrelated.or((schema["x-kubernetes-list-type"] != "map").then_some(at));
             self.node(below, Surroundings { uncorrelated, ..inside }, at.field("items"));
         }
-        if items(schema, RULES).is_empty() || self.faults.iter().any(|fault| fault.field.starts_with(&at.to_string())) {
+        if items(schema, RULES).is_empty() {
+            return;
+        }
+        let path = if self.faults.is_empty() { String::new() } else { at.to_string() };
+        if self.faults.iter().any(|fault| fault.field.starts_with(&path)) {
             return;
         }
         let (strict, bytes_min) = Type::from_schema_strictly(schema, around.is_root).unzip();
         let values = around.cardinality.unwrap_or(REQUEST_BYTES_MAX / (bytes_min.unwrap_or(1) + 1));
-        let subject = Subject { schema, strict, values, around };
+        let subject = Subject { schema, strict, lenient: OnceCell::new(), values, around };
         for (index, rule) in items(schema, RULES).iter().enumerate() {
             if subject.strict.is_none() && !self.is_stored(text(rule, "rule")) {
                 let why = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to convert structural schema to CEL declarations";
@@ -187,7 +195,10 @@ impl<'s> RuleChecker<'_, 's> {
         let env = |ty: &Type| Env::of_rules(ty, is_true(rule, "optionalOldSelf"));
         let compiled = match subject.strict.as_ref().map(|ty| compile(&env(ty).strict(), source)) {
             Some(compiled) if compiled.is_ok() || !self.is_stored(source) => compiled,
-            _ => compile(&env(&Type::from_schema(subject.schema, subject.around.is_root)), source),
+            _ => compile(
+                &env(subject.lenient.get_or_init(|| Type::from_schema(subject.schema, subject.around.is_root))),
+                source,
+            ),
         };
         let program = compiled.map_err(|why| self.findings.invalid(at, rule, &why)).ok()?;
         let cost = program.estimated_cost().saturating_mul(if is_rule { subject.values } else { 1 });

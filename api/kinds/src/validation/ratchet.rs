@@ -3,6 +3,7 @@
 //! Rules get stricter from release to release. Without ratcheting, an object that an earlier release stored could not get a
 //! status or lose its finalizers. An update may keep or fix a fault, but may not add one or change the faulty value.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use api_json::Value;
@@ -45,8 +46,9 @@ fn differs_only_in_metadata(new: &Value, old: &Value) -> bool {
     content(new) == content(old)
 }
 
-/// What identifies a finding: its message, its path without positions in lists, and the value if the message may hide it.
-fn fault(cause: &Cause, object: &Value) -> (String, String, String) {
+/// What identifies a finding: its message, its path without positions in lists, and the value if the message may hide it. A
+/// string is borrowed, for one of megabytes may have hundreds of findings.
+fn fault<'a>(cause: &Cause, object: &'a Value) -> (String, String, Cow<'a, str>) {
     let (mut value, mut place, mut rest) = (object, String::new(), cause.field.as_str());
     while !rest.is_empty() {
         let (step, after) = match rest.strip_prefix('[') {
@@ -65,7 +67,8 @@ fn fault(cause: &Cause, object: &Value) -> (String, String, String) {
     // A finding about one entry of a map, or one rule of a struct, has the path of the whole. The rest of the whole may change.
     let is_whole =
         (value.is_object() || value.is_array()) && !matches!(cause.reason, Reason::TooLong | Reason::TooMany);
-    (cause.message.clone(), place, if is_whole { String::new() } else { value.to_string() })
+    let shown = if is_whole { Some("") } else { value.as_str() };
+    (cause.message.clone(), place, shown.map_or_else(|| value.to_string().into(), Cow::Borrowed))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Indented JSON, for curl, browsers and `?pretty=true`. It is indented while it streams.
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::Response;
-use futures::TryStreamExt;
+use futures::{TryStreamExt, stream};
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, USER_AGENT};
 
 use crate::authorization::request_info::{RequestInfo, parameter};
@@ -12,6 +12,9 @@ use crate::request::query::query_of;
 
 /// Deeper levels are indented no further: an answer must not grow with the square of an object's depth.
 const DEPTH_MAX: usize = 32;
+
+/// So much is indented at a time: it may grow by a factor of `DEPTH_MAX`.
+const SLICE_BYTES: usize = 16 << 10;
 
 /// The beginnings of the user agents whose answers people read, as kube-apiserver knows them.
 const INTERACTIVE_AGENTS: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
@@ -35,7 +38,16 @@ pub(crate) fn indent(mut response: Response) -> Response {
     }
     response.headers_mut().remove(CONTENT_LENGTH);
     let mut indenter = Indenter::default();
-    response.map(|body| Body::from_stream(body.into_data_stream().map_ok(move |chunk| indenter.convert(&chunk))))
+    let slices = |chunk: Bytes| {
+        let starts = (0..chunk.len()).step_by(SLICE_BYTES);
+        stream::iter(
+            starts.map(move |start| Ok::<_, axum::Error>(chunk.slice(start..chunk.len().min(start + SLICE_BYTES)))),
+        )
+    };
+    response.map(|body| {
+        let slices = body.into_data_stream().map_ok(slices).try_flatten();
+        Body::from_stream(slices.map_ok(move |slice| indenter.convert(&slice)))
+    })
 }
 
 #[derive(Default)]

@@ -70,6 +70,11 @@ fn annotation(review: &Review<'_>, key: &str) -> Result<Option<Vec<Value>>, Refu
 
 /// Leaves out each toleration that another one covers. Of equal ones the first stays.
 fn without_redundant(all: &[Toleration]) -> Vec<Toleration> {
+    // Each is compared with all others. No honest pod has so many, and redundant ones do no harm.
+    const COMPARED_MAX: usize = 500;
+    if all.len() > COMPARED_MAX {
+        return all.to_vec();
+    }
     let mut kept: Vec<Toleration> = Vec::new();
     for (index, own) in all.iter().enumerate() {
         let later = all[index + 1..].iter().filter(|other| *other != own);

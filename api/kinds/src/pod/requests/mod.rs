@@ -219,7 +219,10 @@ fn peak(spec: &PodSpec, of_container: impl Fn(&Container) -> Resources) -> Resou
         if is_sidecar(container) {
             sidecars.add(&needed);
         } else {
-            needed.add(&sidecars);
+            // For other names `running` has at least the sidecars' amounts.
+            for (name, amount) in &mut needed.0 {
+                *amount = sidecars.get(name).map_or(*amount, |beside| amount.plus(beside));
+            }
             initializing.raise_to(&needed);
         }
     }

@@ -143,7 +143,10 @@ fn may_restart(container: &Container, pod_policy: Option<RestartPolicy>, exit_co
     container.restart_policy_rules().iter().any(matches)
         || match RestartPolicy::parse(container.restart_policy()).or(pod_policy) {
             Some(RestartPolicy::Always) => true,
-            Some(RestartPolicy::OnFailure) => exit_code != 0,
+            // A container that a failed probe has stopped is restarted whatever its exit code.
+            Some(RestartPolicy::OnFailure) => {
+                exit_code != 0 || container.liveness_probe().is_present() || container.startup_probe().is_present()
+            }
             Some(RestartPolicy::Never) | None => false,
         }
 }
