@@ -73,6 +73,7 @@ class Monitoring(unittest.TestCase):
         page = self.checked(nodes.get(f"{PROXY}/metrics"), f"{PROCESS} {KUBELET}")
         self.assertEqual(values(page, "kubelet_node_name", node="n1"), [1])
         self.assertEqual(values(page, "kubelet_running_pods"), [1])
+        self.assertEqual(len(values(page, "node_memory_working_set_bytes")), 1)
         self.assertEqual(values(page, "kubelet_pod_start_duration_seconds_count"), [1])
         self.assertEqual(values(page, "kubelet_runtime_operations_total", operation_type="run_podsandbox"), [1])
         self.assertEqual(values(page, "volume_manager_total_volumes", plugin_name="kubernetes.io/projected"), [1, 1])

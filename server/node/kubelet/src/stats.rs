@@ -161,7 +161,7 @@ pub fn resource_metrics(Summary { pods: all, node }: &Summary) -> String {
         pods.push((format!("{{{labels}}}"), &pod.cpu, &pod.memory));
     }
     let mut family = |name: &str, kind: &str, rows: &[(String, &CpuStats, &MemoryStats)], values: Vec<f64>| {
-        let _ = writeln!(output, "# TYPE {name} {kind}");
+        let _ = writeln!(output, "# HELP {name} As the kubelet has it, for metrics-server\n# TYPE {name} {kind}");
         for ((labels, cpu, _), value) in rows.iter().zip(values) {
             let _ = writeln!(output, "{name}{labels} {value} {}", parse(&cpu.time).unwrap_or(0) / 1000);
         }

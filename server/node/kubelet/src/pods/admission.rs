@@ -40,6 +40,7 @@ pub async fn admit(context: &Context, pod: &Pod) -> Result<(), Kill> {
 /// Grants a resize. The error has the reason and the message of the condition `PodResizePending`.
 pub fn resize(context: &Context, granted: &Pod, desired: &Pod) -> Result<(), (&'static str, String)> {
     if let Some(message) = context.resources.ledger().forbids_resize(granted, desired) {
+        context.allocations.lock().withdraw_resize(desired.metadata().uid());
         return Err(("Infeasible", message.to_owned()));
     }
     let node = context.resources.ledger().without_devices(desired, context.node());

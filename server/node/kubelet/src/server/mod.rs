@@ -138,19 +138,20 @@ impl Server {
                 axum::Json(self.sampler.lock().await.recent_summary(&self.context).await?).into_response()
             }
             ["configz"] => axum::Json(configz::document(&self.context)).into_response(),
-            ["metrics"] => self.scrape(metrics::of_node).await?,
-            ["metrics", "cadvisor"] => self.scrape(cadvisor::scrape).await?,
-            ["metrics", "probes"] => self.scrape(metrics::of_probes).await?,
+            // Unlike the kubelet's, it has the series of `/metrics/resource` too: the releases serve them here.
+            ["metrics"] => self.scrape(metrics::of_node, self.resource_metrics().await.unwrap_or_default()).await?,
+            ["metrics", "cadvisor"] => self.scrape(cadvisor::scrape, String::new()).await?,
+            ["metrics", "probes"] => self.scrape(metrics::of_probes, String::new()).await?,
             ["metrics", "resource"] => self.resource_metrics().await?.into_response(),
             _ => return Err(Refusal::not_found()),
         })
     }
 
     /// Assembles a page on a thread that may block.
-    async fn scrape(&self, assemble: fn(&Context) -> Page) -> anyhow::Result<Response> {
+    async fn scrape(&self, assemble: fn(&Context) -> Page, appendix: String) -> anyhow::Result<Response> {
         let context = self.context.clone();
         let page = tokio::task::spawn_blocking(move || contain(Part::Request, || assemble(&context))).await??;
-        let chunks = futures::stream::iter(page.into_chunks().map(Ok::<_, Infallible>));
+        let chunks = futures::stream::iter(page.into_chunks().chain([appendix]).map(Ok::<_, Infallible>));
         Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::from_stream(chunks)).into_response())
     }
 

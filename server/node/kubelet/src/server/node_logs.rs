@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, ResolveFlags};
 
 use super::request::Refusal;
 use crate::host::files;
@@ -51,9 +51,10 @@ pub fn serve(root: &Path, path: &str) -> Result<Response, Refusal> {
 /// that must lie below the root.
 fn open_below(root: &Path, relative: &str) -> Option<(rustix::fd::OwnedFd, PathBuf)> {
     let root = root.canonicalize().ok()?;
+    // Behind a link of /proc are the files of containers, whose own /var/log would pass for ours.
+    let (path, resolve) = (root.join(relative.trim_start_matches('/')), ResolveFlags::NO_MAGICLINKS);
     let held =
-        rustix::fs::open(root.join(relative.trim_start_matches('/')), OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
-            .ok()?;
+        rustix::fs::openat2(rustix::fs::CWD, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve).ok()?;
     let opened = PathBuf::from(format!("/proc/self/fd/{}", held.as_raw_fd()));
     opened.read_link().ok()?.starts_with(root).then_some((held, opened))
 }
@@ -87,6 +88,7 @@ mod tests {
         fs::write(&outside, "private").unwrap();
         symlink(root.join("pods/<a>.log"), root.join("in")).unwrap();
         symlink(outside, root.join("out")).unwrap();
+        symlink(format!("/proc/self/root{}", root.display()), root.join("magic")).unwrap();
         for (path, status, text) in [
             ("/logs/pods/%3Ca%3E.log", 200, "line"),
             ("/logs/in", 200, "line"),
@@ -94,6 +96,7 @@ mod tests {
             ("/logs/pods/", 200, r#"<a href="%3Ca%3E.log">&lt;a&gt;.log</a>"#),
             ("/logs", 301, ""),
             ("/logs/missing", 404, "not found"),
+            ("/logs/magic/in", 404, "not found"),
             ("/logs/out", 404, "not found"),
             ("/logs/../outside", 404, "not found"),
             ("/logs/%2e%2e%2foutside", 404, "not found"),

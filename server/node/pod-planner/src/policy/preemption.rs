@@ -17,7 +17,7 @@ fn remaining(lacking: &Amounts, gone: &[&Pod]) -> Amounts {
 }
 
 /// Few of the candidates that free what is lacking: each time the one that comes nearest to it, and of equals the smallest.
-fn fewest<'a>(mut candidates: Vec<&'a Pod>, mut lacking: Amounts) -> Vec<&'a Pod> {
+fn fewest(mut candidates: Vec<&Pod>, mut lacking: Amounts) -> Vec<&Pod> {
     let mut chosen = Vec::new();
     while !lacking.is_empty() {
         let rank = |pod: &Pod| {
