@@ -105,7 +105,8 @@ class SystemdMachines(Cluster):
         enter = ["nsenter", f"--target={self.pid(f'machine-{name}')}", "--all", "--root", "--wd"]
         shell = ["env", "-i", "HOME=/root", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/media/trireme", "sh", "-ec", script]
         cgroups = " ".join(str(it / "init.scope" if (it / "init.scope").exists() else it) for it in self.cgroups(name))
-        return subprocess.run(["sh", "-c", ENTER_CGROUPS, cgroups, *enter, *shell], input=stdin, capture_output=True, text=True, check=False)
+        command = ["sh", "-c", ENTER_CGROUPS, cgroups, *enter, *shell]
+        return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
 
     def on(self, name: str, script: str, stdin: str = "") -> str:
         done = self.attempt(name, script, stdin)

@@ -18,8 +18,9 @@ VIRTUAL = "172.31.0.100"
 RUNTIME = "--runtime-dir=/media/runtime"
 REGISTRIES = f"mirrors: {{'*': {{endpoint: ['http://{LAN}:{REGISTRY_PORT}']}}}}"
 # Everything that an installation may have touched.
-TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/trireme /usr/local/lib/trireme /var/backups/trireme /run/trireme \
-  /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
+TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/trireme /usr/local/lib/trireme \
+  /var/backups/trireme /run/trireme /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers \
+  ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
 grep trireme /etc/passwd /etc/group || true
 ip -brief link | grep -o '^[^ @]*'; /media/runtime/bin/nft list tables; pgrep -l 'trireme|containerd|pause|nginx' || true"""
 
@@ -72,7 +73,9 @@ class Install(unittest.TestCase):
         for name in ("n1", "m2"):
             self.on(name, "trireme uninstall")
         self.kept_data_are_taken_up_again()
-        self.on("m1", "trireme uninstall")
+        self.on("m1", "systemctl stop trireme-server")
+        self.assertIn("still a member", self.attempt("m1", "trireme uninstall").stderr)
+        self.on("m1", "test -e /etc/trireme/tls/ca.key; trireme uninstall --force")
         self.assertEqual({name: self.on(name, TRACES) for name in untouched}, untouched)
 
     def bad_choices_and_dry_runs_change_nothing(self):
@@ -101,8 +104,8 @@ class Install(unittest.TestCase):
 
     def another_build_replaces_the_binary_and_keeps_the_pods(self):
         before = [self.on("m1", f"pgrep {name}") for name in ("nginx", "trireme")]
-        self.on("m1", "cp /media/trireme/trireme /var/lib/new; echo >>/var/lib/new; /var/lib/new install; cmp /var/lib/new /usr/local/bin/trireme")
-        self.on("m1", "trireme snapshot inspect /var/backups/trireme/before-upgrade-*")
+        self.on("m1", "cp /media/trireme/trireme /var/lib/new; echo >>/var/lib/new; /var/lib/new install")
+        self.on("m1", "cmp /var/lib/new /usr/local/bin/trireme; trireme snapshot inspect /var/backups/trireme/before-upgrade-*")
         self.assertEqual(self.on("m1", "pgrep nginx"), before[0])
         self.assertFalse(set(self.on("m1", "pgrep trireme").split()) & set(before[1].split()))
 

@@ -60,6 +60,10 @@ pub struct Installation {
     pub(crate) node_settings: Settings,
     /// The packages that were installed for the node.
     pub(crate) packages: Vec<String>,
+    /// Directories that had content before, which `uninstall` leaves.
+    pub(crate) kept: Vec<PathBuf>,
+    /// Whether `uninstall` has taken the master out of its cluster.
+    pub(crate) has_left: bool,
     /// Whether it has served once.
     pub(crate) is_complete: bool,
 }
@@ -102,8 +106,11 @@ impl Installation {
         self.root_dir().join("pki")
     }
 
-    pub(crate) fn logs_dir(&self) -> PathBuf {
-        path(&self.node_settings, "pod-logs-dir", "/var/log/pods")
+    /// The directories that it fills.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
+        let logs = path(&self.node_settings, "pod-logs-dir", "/var/log/pods");
+        let of_node = [logs.with_file_name("containers"), logs, self.root_dir()].into_iter().filter(|_| self.is_node);
+        of_node.chain([self.data_dir(), STATE.into(), BACKUPS.into()].into_iter().filter(|_| self.is_master)).collect()
     }
 }
 

@@ -49,7 +49,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             say!("Nothing was changed (--dry-run).");
             return Ok(());
         }
-        installation.is_complete = true;
+        (installation.is_complete, installation.has_left) = (true, false);
         steps.save(&installation)?;
         match &args.token {
             _ if !steps.has_changed() => say!("Nothing to do: all is installed, and serves."),

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use api_kinds::networking::cidr::{DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, IpNet};
@@ -42,6 +42,15 @@ pub async fn check(args: &Args) -> Result<Installation> {
         return errors.into_result().and(Err(anyhow::anyhow!("no installation was chosen")));
     };
     check_choices(args, &installation, &mut errors).await;
+    if earlier.as_ref().is_some_and(|it| it.is_master != installation.is_master) && Path::new(NODE_SETTINGS).exists() {
+        errors.push(
+            "this machine has begun to join as a node: give --join and --token again, or run `trireme uninstall`",
+        );
+    }
+    let is_own = |directory: &PathBuf| {
+        earlier.as_ref().is_some_and(|it| it.directories().contains(directory) && !it.kept.contains(directory))
+    };
+    installation.kept = installation.directories().into_iter().filter(|it| has_content(it) && !is_own(it)).collect();
     check_machine(args, &installation, earlier.is_none(), &mut errors).await;
     installation.packages = earlier.map(|earlier| earlier.packages).unwrap_or_default();
     errors.into_result().map(|()| installation)
@@ -65,6 +74,8 @@ fn choose(args: &Args) -> Result<Installation> {
         server_settings: grouped(&args.server_settings),
         node_settings: grouped(&args.node_settings),
         packages: Vec::new(),
+        kept: Vec::new(),
+        has_left: false,
         is_complete: false,
     })
 }
@@ -176,6 +187,10 @@ fn check_settings(command: &str, settings: &Settings, errors: &mut ConfigErrors)
     if faults.is_empty() { Err(error) } else { Ok(()) }
 }
 
+fn has_content(directory: &Path) -> bool {
+    std::fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| entry.file_name() != "lost+found")
+}
+
 async fn check_machine(args: &Args, installation: &Installation, is_new: bool, errors: &mut ConfigErrors) {
     if trireme_process::clock::now_us() / 1_000_000 < CLOCK_MIN_S {
         errors.push("the clock is not set: timedatectl set-ntp true");
@@ -204,9 +219,7 @@ async fn check_machine(args: &Args, installation: &Installation, is_new: bool, e
         errors.push(format!("port {port} is taken, perhaps by another Kubernetes: `ss -ltnp` shows by which process"));
     }
     for (directory, sign_of_use) in directories {
-        let entries = std::fs::read_dir(directory.join(sign_of_use)).into_iter().flatten().flatten();
-        // `uninstall` deletes the directory, so it must hold nothing of anybody else.
-        if is_new && entries.into_iter().any(|entry| entry.file_name() != "lost+found") {
+        if installation.kept.contains(&directory) && has_content(&directory.join(sign_of_use)) {
             errors.push(format!("{} is not empty: move it away", directory.join(sign_of_use).display()));
         }
         let disk = directory.ancestors().find_map(|it| rustix::fs::statvfs(it).ok());

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -10,7 +11,7 @@ use futures::future::LocalBoxFuture;
 use trireme_pki::kubeconfig;
 use trireme_process::say;
 
-use crate::layout::{BACKUPS, BINARY, ETC, Installation, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, STATE, USER};
+use crate::layout::{BACKUPS, BINARY, ETC, Installation, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, USER};
 use crate::steps::{Steps, output, own_program};
 use crate::{master, runtime, units};
 
@@ -20,6 +21,9 @@ pub struct Args {
     /// Keep objects, volumes, backups, certificates and settings, and stay a member: `trireme install` goes on from them.
     #[arg(long)]
     keep_data: bool,
+    /// Go on when the master cannot leave its cluster, or containers cannot be removed.
+    #[arg(long)]
+    force: bool,
     /// Print the steps, but change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -32,24 +36,29 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let mut installation =
             Installation::read()?.context("`trireme install` has installed nothing on this machine")?;
         let steps = Steps::new(args.dry_run);
-        stop(&steps, units::NODE)?;
-        if installation.is_node && Path::new(NODE_SETTINGS).exists() {
-            let (program, flag) = (own_program(), format!("--config={NODE_SETTINGS}"));
-            let path = format!(
-                "PATH={}:/usr/sbin",
-                runtime::search_path().or_else(|| std::env::var("PATH").ok()).unwrap_or_default()
-            );
-            if steps.begin("remove containers, mounts, cgroups, links and rules") {
-                output(&["env", &path, &program, "agent", &flag, "--cleanup"])?;
+        let tolerate = |outcome: Result<()>| match outcome {
+            Err(error) if args.force => {
+                say!("{error:#}");
+                Ok(())
             }
+            other => other.context("stopped; --force goes on in spite of this"),
+        };
+        // First, for the cluster may refuse: without this master's data it could lose its quorum.
+        if installation.is_master && installation.is_complete && !installation.has_left && !args.keep_data {
+            let advice =
+                || format!("this master is still a member (on another: trireme cluster remove {})", installation.name);
+            tolerate(leave(&steps, &installation).await.with_context(advice))?;
+            installation.has_left = true;
+            steps.save(&installation)?;
         }
-        if installation.is_master
-            && !args.keep_data
-            && units::is_active(units::MASTER)
-            && let Err(error) = leave(&steps, &installation).await
-        {
-            say!("{error:#}\nOn another master: trireme cluster remove {}", installation.name);
+        stop(&steps, units::NODE)?;
+        if units::path(units::NODE).exists() && steps.begin("remove containers, mounts, cgroups, links and rules") {
+            let path = runtime::search_path().or_else(|| std::env::var("PATH").ok()).unwrap_or_default();
+            let (path, flag) = (format!("PATH={path}:/usr/sbin"), format!("--config={NODE_SETTINGS}"));
+            tolerate(output(&["env", &path, &own_program(), "agent", &flag, "--cleanup"]).map(drop))?;
         }
+        // Now, so that a repeated run does not clean up without a runtime.
+        remove(&steps, &units::path(units::NODE))?;
         stop(&steps, units::MASTER)?;
         match runtime::remove_packages(&steps, &installation) {
             Ok(()) => installation.packages.clear(),
@@ -108,12 +117,17 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
         paths.push(ROOT_KUBECONFIG.into());
     }
     if installation.is_node {
-        let logs = installation.logs_dir();
-        paths.extend([logs.with_file_name("containers"), logs, "/run/trireme".into()]);
-        paths.extend((!keeps_data).then(|| installation.root_dir()));
+        paths.push("/run/trireme".into());
     }
-    if installation.is_master && !keeps_data {
-        paths.extend([installation.data_dir(), STATE.into(), BACKUPS.into()]);
+    if !keeps_data {
+        paths.extend(installation.is_node.then(|| installation.node_tls_dir()));
+        paths.extend(installation.is_node.then(|| installation.root_dir().join("pods")));
+        // A file system that is mounted there may hold the backups of all masters.
+        let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+        let is_shared = |path: &Path| path == Path::new(BACKUPS) && device(path) != path.parent().and_then(device);
+        paths.extend(
+            installation.directories().into_iter().filter(|it| !installation.kept.contains(it) && !is_shared(it)),
+        );
     }
     paths.extend([LIB, BINARY].into_iter().chain((!keeps_data).then_some(ETC)).map(PathBuf::from));
     paths

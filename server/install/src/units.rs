@@ -1,5 +1,6 @@
 //! systemd's units: those of `deploy/systemd`, and a drop-in with what an installation adds.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
@@ -24,6 +25,12 @@ pub fn is_active(unit: &str) -> bool {
     output(&["systemctl", "is-active", "--quiet", unit]).is_ok()
 }
 
+/// As after an upgrade that was interrupted.
+fn runs_a_replaced_binary(unit: &str) -> bool {
+    let pid = output(&["systemctl", "show", "--property=MainPID", "--value", unit]).unwrap_or_default();
+    std::fs::metadata(format!("/proc/{}/exe", pid.trim())).is_ok_and(|binary| binary.nlink() == 0)
+}
+
 /// Writes, enables and starts a unit. `service` has further lines of its section `[Service]`.
 pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Result<()> {
     let text = match unit {
@@ -41,7 +48,7 @@ pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Re
     if output(&["systemctl", "is-enabled", "--quiet", unit]).is_err() {
         steps.run(&["systemctl", "enable", "--quiet", unit])?;
     }
-    if has_changed || must_restart || !is_active(unit) {
+    if has_changed || must_restart || !is_active(unit) || runs_a_replaced_binary(unit) {
         steps.run(&["systemctl", "restart", unit]).map_err(|_| with_log(unit, &anyhow!("it does not start")))?;
     }
     Ok(())

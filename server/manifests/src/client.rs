@@ -3,6 +3,8 @@
 use anyhow::{Context, Result, bail};
 use api_json::{Value, json};
 use api_rest::Identity;
+use api_types::meta::PartialObjectMetadata;
+use api_types::{View, fill};
 use axum::Router;
 use axum::body::Body;
 use http::{Method, Request, StatusCode};
@@ -12,6 +14,9 @@ use tower::ServiceExt;
 
 /// The user, and the field manager.
 const NAME: &str = "trireme-manifests";
+
+/// The annotation of applied objects. No other is deleted, whatever somebody has written into an inventory.
+const MARK: &str = "trireme.io/from-manifests";
 
 /// An object that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,13 +52,18 @@ impl Client {
     pub async fn apply(&self, object: &Value) -> Result<Applied> {
         let path = self.path_of(object).await?;
         let query = format!("{path}?fieldManager={NAME}&force=true&fieldValidation=Strict");
-        let stored = self.call(Method::PATCH, &query, object).await?.context("its namespace does not exist")?;
+        let mut marked = PartialObjectMetadata::from_json(object.clone());
+        fill!(marked, metadata: { annotations: { MARK => "true" } });
+        let stored = self.call(Method::PATCH, &query, marked.json()).await?.context("its namespace does not exist")?;
         Ok(Applied { path, uid: stored["metadata"]["uid"].as_str().unwrap_or_default().to_owned() })
     }
 
     /// Deletes an object, and not another that has taken its name.
     pub async fn delete(&self, Applied { path, uid }: &Applied) -> Result<()> {
-        if self.get(path).await?.is_some_and(|stored| stored["metadata"]["uid"] == uid.as_str()) {
+        if self.get(path).await?.is_some_and(|stored| {
+            let metadata = PartialObjectMetadata::of(&stored).metadata();
+            metadata.uid() == uid && metadata.annotations().contains_key(MARK)
+        }) {
             let options = json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"});
             self.call(Method::DELETE, path, &options).await?;
         }

@@ -24,10 +24,24 @@ const LOOK_PERIOD: Duration = Duration::from_secs(2);
 const APPLY_PERIOD: Duration = Duration::from_secs(60);
 const INVENTORIES: &str = "/api/v1/namespaces/kube-system/configmaps?labelSelector=trireme.io/manifests";
 
+/// The master that applies.
+pub struct Master {
+    /// Its name.
+    pub name: String,
+    /// Tells it from an earlier machine of that name, whose objects are not deleted for being in none of this one's files.
+    pub birth: String,
+    /// Gives the names of all members. The inventory of a removed one keeps no object.
+    pub members: Box<dyn Fn() -> Vec<String> + Send + Sync>,
+}
+
+fn inventory_name(master: &str) -> String {
+    format!("trireme-manifests-{}", master.to_lowercase())
+}
+
 /// Runs for ever. `api` is the router of the Kubernetes API.
-pub fn run(api: Router, master: String, directory: PathBuf) -> BoxFuture<'static, ()> {
+pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (client, inventory) = (Client(api), format!("trireme-manifests-{}", master.to_lowercase()));
+        let client = Client(api);
         let (mut seen, mut reported, mut pause, mut due) = (None, Vec::new(), LOOK_PERIOD, Instant::now());
         loop {
             sleep(LOOK_PERIOD).await;
@@ -37,7 +51,7 @@ pub fn run(api: Router, master: String, directory: PathBuf) -> BoxFuture<'static
             } else if Instant::now() < due {
                 continue;
             }
-            let round = async { reconcile(&client, &inventory, &directory, &listing?).await };
+            let round = async { reconcile(&client, &master, &directory, &listing?).await };
             let errors = round.await.unwrap_or_else(|error| vec![format!("{error:#}")]);
             errors.iter().filter(|error| !reported.contains(*error)).for_each(|error| tracing::warn!("{error}"));
             // A kind that a CRD of the same round defines is served a moment later.
@@ -48,10 +62,18 @@ pub fn run(api: Router, master: String, directory: PathBuf) -> BoxFuture<'static
 }
 
 /// One round. Returns what has failed, which the inventory shows too.
-async fn reconcile(client: &Client, name: &str, directory: &Path, listing: &files::Listing) -> Result<Vec<String>> {
+async fn reconcile(
+    client: &Client,
+    master: &Master,
+    directory: &Path,
+    listing: &files::Listing,
+) -> Result<Vec<String>> {
     let all = client.get(INVENTORIES).await?.unwrap_or_default();
     let all = all["items"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let (own, others): (Vec<&Value>, Vec<&Value>) = all.iter().partition(|it| it["metadata"]["name"] == name);
+    let (name, members) = (inventory_name(&master.name), (master.members)());
+    let (mut own, mut others): (Vec<&Value>, Vec<&Value>) = all.iter().partition(|it| it["metadata"]["name"] == name);
+    own.retain(|it| it["data"]["birth"] == master.birth);
+    others.retain(|it| members.iter().any(|member| it["metadata"]["name"] == inventory_name(member)));
     if own.is_empty() && listing.is_empty() {
         return Ok(Vec::new());
     }
@@ -85,7 +107,7 @@ async fn reconcile(client: &Client, name: &str, directory: &Path, listing: &file
     let inventory = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": name, "namespace": "kube-system", "labels": {"trireme.io/manifests": ""}},
-        "data": {"objects": objects, "errors": errors.join("\n")},
+        "data": {"birth": master.birth, "objects": objects, "errors": errors.join("\n")},
     });
     client.apply(&inventory).await.context("writing the inventory of manifests")?;
     Ok(errors)

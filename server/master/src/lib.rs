@@ -301,7 +301,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
         let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
         tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
         let mut tasks = Tasks::default();
-        duties.start(&mut tasks, &node, kubernetes.as_ref());
+        duties.start(&mut tasks, &node, &data_dir, kubernetes.as_ref());
         if let Some((plan, target)) = backups {
             let scheduler =
                 trireme_backup::BackupScheduler::new(node.clone(), api.backup_source, plan, target, api.backup_status);

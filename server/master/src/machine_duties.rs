@@ -1,7 +1,7 @@
 //! What a master does on its machine beside serving: it holds the virtual address while it leads, and applies manifests.
 
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api_rest::Api;
@@ -26,10 +26,15 @@ pub struct Args {
 }
 
 impl Args {
-    pub(super) fn start(self, tasks: &mut Tasks, node: &Node, api: Option<&Arc<Api>>) {
+    pub(super) fn start(self, tasks: &mut Tasks, node: &Node, data_dir: &Path, api: Option<&Arc<Api>>) {
         let mut status = node.status();
         if let (Some(directory), Some(api)) = (self.manifests, api) {
-            let master = status.borrow().name.clone();
+            let (known, identity) = (status.clone(), raft_node::Identity::read(data_dir).ok().flatten());
+            let master = trireme_manifests::Master {
+                name: status.borrow().name.clone(),
+                birth: identity.map_or(0, |identity| identity.birth).to_string(),
+                members: Box::new(move || known.borrow().members.iter().map(|member| member.name.clone()).collect()),
+            };
             tasks.spawn_background(trireme_manifests::run(api.clone().router(), master, directory));
         }
         if let Some(address) = self.virtual_address {

@@ -9,10 +9,10 @@ use crate::CertifiedKey;
 /// The administrator's kubeconfig on a master of `trireme install`. Commands use it when no other is named.
 pub const INSTALLED: &str = "/etc/trireme/kubeconfig";
 
-/// The server of a kubeconfig that this module has written.
-pub(crate) fn server(text: Vec<u8>) -> Option<String> {
-    let config: api_json::Value = api_json::from_slice(&text).ok()?;
-    Some(config["clusters"][0]["cluster"]["server"].as_str()?.to_owned())
+/// A kubeconfig with another certificate. All else stays, for kubectl may have edited it.
+pub(crate) fn renewed(text: &str, old: &CertifiedKey, new: &CertifiedKey) -> String {
+    let swap = |text: &str, old: &str, new: &str| text.replace(&STANDARD.encode(old), &STANDARD.encode(new));
+    swap(&swap(text, &old.cert_pem, &new.cert_pem), &old.key_pem, &new.key_pem)
 }
 
 /// Whether a kubeconfig has this certificate in it.

@@ -51,10 +51,9 @@ fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
             "admin" => authority.issue_for(&subject, validity)?,
             _ => authority.certify(&old.key_pem, &subject, validity)?,
         };
-        // First, so that a crash leaves the certificate due.
         let path = tls_dir.join("kubeconfig");
-        if let Some(server) = fs::read(&path).ok().filter(|_| name == "admin").and_then(kubeconfig::server) {
-            write_private(&path, kubeconfig::administrator(&server, &authority.cert_pem, &new).as_bytes())?;
+        if let Some(text) = fs::read_to_string(&path).ok().filter(|text| kubeconfig::contains(text, &old)) {
+            write_private(&path, kubeconfig::renewed(&text, &old, &new).as_bytes())?;
         }
         new.write(&stem)?;
         tracing::info!("{}.crt is renewed", stem.display());

@@ -15,20 +15,30 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
             "server-kubelet",
             "trireme-api-port",
             "trireme-endpoints",
+            "trireme-envtest",
             "trireme-grpc",
+            "trireme-manifests",
             "trireme-master",
             "trireme-outbound",
             "trireme-ui",
         ],
     ),
-    // What makes keys or certificates: the CA, the signer of requests, the front proxy, joining masters and nodes, and pods.
+    // What makes keys or certificates: the CA, the signer of requests, the front proxy, joining masters and nodes, pods, and people.
     (
         "rcgen",
-        &["server-kubelet", "trireme-agent", "trireme-join", "trireme-master", "trireme-outbound", "trireme-pki"],
+        &[
+            "server-kubelet",
+            "trireme-admin",
+            "trireme-agent",
+            "trireme-join",
+            "trireme-master",
+            "trireme-outbound",
+            "trireme-pki",
+        ],
     ),
-    // A change to a controller or to the kubelet compiles one crate more, and the binary.
+    // A change to a controller or to the kubelet compiles few crates more, and the binary.
     ("server-manager", &["trireme-master"]),
-    ("server-kubelet", &["trireme-agent"]),
+    ("server-kubelet", &["trireme-agent", "trireme-install"]),
 ];
 
 /// What a pure crate may not depend on.

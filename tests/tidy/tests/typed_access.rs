@@ -22,6 +22,7 @@ const TYPED: &[&str] = &[
 
 /// Files in them whose JSON is no built-in kind, each with what it is.
 const OTHER_JSON: &[(&str, &str)] = &[
+    ("server/node/agent/src/registries.rs", "Docker's file of logins"),
     ("server/node/kubelet/src/containerd/extensions.rs", "containerd's configuration"),
     ("server/node/kubelet/src/containerd/pause.rs", "an OCI image's configuration"),
     ("server/node/kubelet/src/cri.rs", "the verbose status of the runtime"),
