@@ -171,7 +171,9 @@ class Install(unittest.TestCase):
         self.on("n1", "systemctl stop trireme-node; sed -i /^token/d /etc/trireme/node.yaml")
         for file in ("n1.crt", "n1.key"):
             self.on("n1", f"cat >/var/lib/kubelet/pki/{file}", self.on("m2", f"cat /tmp/old/{file}"))
-        self.passes("n1", "! openssl x509 -checkend 0 -in /var/lib/kubelet/pki/n1.crt")
+        # A certificate is valid throughout its last second.
+        end = self.on("n1", "openssl x509 -noout -enddate -in /var/lib/kubelet/pki/n1.crt").strip().split("=")[1]
+        self.passes("n1", f"test $(date +%s) -gt $(date -d '{end}' +%s)")
         self.on("m2", "systemctl start trireme-server; openssl x509 -checkend 3600 -in /etc/trireme/tls/apiserver.crt")
         self.on("n1", "systemctl start trireme-node")
         self.passes("n1", "openssl x509 -checkend 86400 -in /var/lib/kubelet/pki/n1.crt")

@@ -34,7 +34,7 @@ const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 /// The blocks of commands that need neither a cluster of their own nor containers.
 fn blocks(page: &str) -> Vec<Block> {
     let is_ordinary = |block: &Block| {
-        block.language == "sh" && !["apart", "docker", "containers"].iter().any(|need| block.needs(need))
+        block.language == "sh" && !["apart", "docker", "containers", "systemd"].iter().any(|need| block.needs(need))
     };
     pages::blocks(page).into_iter().filter(is_ordinary).collect()
 }
@@ -207,19 +207,21 @@ fn every_command_block_is_run_by_a_test() {
                             "docker" => page == pages::CONTAINERS,
                             // tests/machines/test_node.py has these commands, with an image that is made there.
                             "containers" => page == "README.md",
+                            // tests/machines/test_install.py has these commands, with its own addresses and names.
+                            "systemd" => ["README.md", "docs/INSTALL.md"].contains(&page.as_str()),
                             need => known.contains(&need),
                         };
                         assert!(is_run, "{at}: no test runs what needs {need}");
                     }
                 }
-                "text" | "yaml" => {
+                "text" | "yaml" | "toml" => {
                     let commands =
                         ["$ ", "./x ", "trireme ", "kubectl ", "docker ", "docker-compose ", "cargo ", "etcdctl "];
                     let is_command = |line: &&str| commands.iter().any(|command| line.starts_with(command));
                     let command = block.text.lines().find(is_command);
                     assert!(command.is_none(), "{at}: a command that no test runs: {command:?}");
                 }
-                other => panic!("{at}: a block is `sh`, `text` or `yaml`, not {other:?}"),
+                other => panic!("{at}: a block is `sh`, `text`, `yaml` or `toml`, not {other:?}"),
             }
         }
     }
