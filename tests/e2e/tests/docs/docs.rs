@@ -15,7 +15,7 @@ use tests_e2e::ports::Ports;
 /// Pages that begin with `./x up`.
 const FROM_THE_START: [&str; 3] = ["README.md", "docs/LOCAL.md", "docs/MEMBERSHIP.md"];
 /// Pages whose commands need a cluster.
-const WITH_A_CLUSTER: [&str; 9] = [
+const WITH_A_CLUSTER: [&str; 10] = [
     "docs/ADMISSION.md",
     "docs/BACKUPS.md",
     "docs/CLIENTS.md",
@@ -23,6 +23,7 @@ const WITH_A_CLUSTER: [&str; 9] = [
     "docs/ENVTEST.md",
     "docs/ETCD.md",
     "docs/INSTALL.md",
+    "docs/KUBELET.md",
     "docs/MONITORING.md",
     "docs/SECURITY.md",
 ];
@@ -57,7 +58,7 @@ fn has(need: &str) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-/// A working folder like the tree's: links to docs and deploy, the binary on the path, and an `./x` for local clusters.
+/// A working folder like the tree's: links to docs, deploy and server, the binary on the path, and an `./x` for local clusters.
 struct WorkingFolder {
     folder: tempfile::TempDir,
 }
@@ -66,7 +67,7 @@ impl WorkingFolder {
     fn new(base_port: Option<u16>) -> Self {
         let folder = tempfile::Builder::new().prefix("trireme-docs-").tempdir().expect("a folder");
         let at = |name: &str| folder.path().join(name);
-        for name in ["docs", "deploy"] {
+        for name in ["docs", "deploy", "server"] {
             std::os::unix::fs::symlink(root().join(name), at(name)).expect("a link");
         }
         std::fs::create_dir_all(at("target/release")).expect("a folder");
