@@ -149,7 +149,11 @@ impl Process {
     }
 
     fn holds_resources(&self) -> bool {
-        let ProcessState::Dying = self.state() else { return matches!(self.state(), ProcessState::Running(_)) };
+        match self.state() {
+            ProcessState::Running(_) => return true,
+            ProcessState::Absent | ProcessState::Stale => return false,
+            ProcessState::Dying => {}
+        }
         let pid = fs::read_to_string(self.pid_path()).unwrap_or_default();
         let folder = PathBuf::from("/proc").join(pid.trim());
         let Ok(stat) = fs::read_to_string(folder.join("stat")) else { return false };
@@ -159,21 +163,22 @@ impl Process {
         !is_zombie || threads > 1
     }
 
-    /// Stops it: SIGTERM, and SIGKILL when that is not heeded within `limit`. False when it did not run.
+    /// Stops it: SIGTERM, and SIGKILL when that is not heeded within `limit`. Its ports and locks are free afterwards. False
+    /// when it did not run.
     pub async fn stop(&self, limit: Duration) -> Result<bool> {
-        let ProcessState::Running(pid) = self.state() else {
-            let _ = fs::remove_file(self.pid_path());
-            return Ok(false);
-        };
-        self.signal(pid, Signal::TERM)?;
-        if !self.exits_within(limit).await {
-            self.signal(pid, Signal::KILL)?;
-            if !self.exits_within(limit).await {
-                bail!("{} (pid {pid}) does not die", self.name);
+        let state = self.state();
+        if let ProcessState::Running(pid) = state {
+            self.signal(pid, Signal::TERM)?;
+            if !self.released(limit).await {
+                self.signal(pid, Signal::KILL)?;
             }
         }
+        // The pid file is all that tells the next start to wait.
+        if !self.released(limit).await {
+            bail!("{} does not die", self.name);
+        }
         let _ = fs::remove_file(self.pid_path());
-        Ok(true)
+        Ok(matches!(state, ProcessState::Running(_)))
     }
 
     fn signal(&self, pid: i32, signal: Signal) -> Result<()> {
@@ -182,17 +187,6 @@ impl Process {
             Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
             Err(error) => Err(error).with_context(|| format!("signalling {}", self.name)),
         }
-    }
-
-    async fn exits_within(&self, limit: Duration) -> bool {
-        let mut tick = tokio::time::interval(Duration::from_millis(10));
-        tokio::time::timeout(limit, async {
-            while matches!(self.state(), ProcessState::Running(_)) {
-                tick.tick().await;
-            }
-        })
-        .await
-        .is_ok()
     }
 }
 
@@ -279,6 +273,33 @@ mod tests {
             assert_eq!(process.state(), ProcessState::Dying);
             child.wait().unwrap();
             assert_eq!(process.state(), ProcessState::Stale);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_ports_of_a_stopped_process_are_free() {
+        for is_killed_before in [false, true] {
+            let folder = tempfile::tempdir().unwrap();
+            let listener = std::net::TcpListener::bind(loopback(0)).unwrap();
+            let ports = vec![("API", listener.local_addr().unwrap().port())];
+            // The kernel frees memory before it closes files, so this one holds its socket for long after its command line.
+            let script = "import signal; memory = b'x' * (400 << 20); print(flush=True); signal.pause()";
+            let mut child = Command::new("python3")
+                .args(["-c", script])
+                .stdin(std::os::fd::OwnedFd::from(listener))
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+            std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+            fs::write(folder.path().join("pid"), child.id().to_string()).unwrap();
+            let args = vec![script.to_owned()];
+            let process = Process { name: "m1".to_owned(), folder: folder.path().to_owned(), args, ports };
+            if is_killed_before {
+                child.kill().unwrap();
+            }
+            assert_eq!(process.stop(Duration::from_secs(60)).await.unwrap(), !is_killed_before);
+            process.check_ports().unwrap();
+            child.wait().unwrap();
         }
     }
 

@@ -114,7 +114,8 @@ async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
     let level = cluster.standing(0).await?["level"].as_u64().context("a level")?;
     // Killed, so that the log has entries which the state on disk lacks.
     cluster.kill("m1")?;
-    cluster.local_by(&release.binary, &[], &["down"])?;
+    // By this build: a release's `down` returns while the ports are still taken.
+    cluster.local(&["down"])?;
     Ok((cluster, level))
 }
 
