@@ -23,6 +23,8 @@ LAN = "172.31.0.1"
 NODES = {"n1": "172.31.0.11", "n2": "172.31.0.12"}
 FRONT_DOOR = (LAN, 6440)
 REGISTRY_PORT = 5000
+# Nodes share this machine's disk. The defaults are shares of it, and would refuse every pod with gigabytes still free.
+DISK_SETTINGS = ["eviction-hard=memory.available<100Mi,nodefs.available<8Mi", "image-gc-high-threshold=100"]
 # The first process of a machine. It reaps orphans, and all processes end with it.
 BOOT = """set -e
 hostname "$0"
@@ -73,10 +75,10 @@ class Cluster:
                 hosts, url = self.folder / node / "var/lib/kubelet/certs.d" / registry / "hosts.toml", f'"http://{server}"'
                 hosts.parent.mkdir(parents=True)
                 hosts.write_text(f'server = {url}\n[host.{url}]\ncapabilities = ["pull", "resolve"]\n')
-            cgroup = [f"--cgroup-root=/{self.cgroup}-{node}"] if agent == "agent" else []
+            kubelet = [f"cgroup-root=/{self.cgroup}-{node}", *DISK_SETTINGS] if agent == "agent" else []
             self.define(node, node, binary, agent, *(f"--api={endpoint}" for endpoint in endpoints),
                         f"--ca={self.folder}/trust/ca.crt", f"--tls-dir={self.folder}/{node}/tls", f"--node={node}",
-                        f"--node-ip={address}", *cgroup, *agent_flags)
+                        f"--node-ip={address}", *(f"--{setting}" for setting in kubelet), *agent_flags)
 
     def boot(self, machine):
         (self.folder / machine).mkdir()

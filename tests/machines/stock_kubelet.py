@@ -2,7 +2,7 @@
 
 import json
 
-from cluster import BINARY, FRONT_DOOR, NODES
+from cluster import BINARY, DISK_SETTINGS, FRONT_DOOR, NODES
 from node_api import holds
 
 
@@ -26,7 +26,7 @@ def use_stock_kubelet(nodes, node, kubelet):
         show() {{ echo $2 >/run/sysctl-$2; mount --bind /run/sysctl-$2 /proc/sys/$1; }}
         show vm/overcommit_memory 1; show kernel/panic 10; show kernel/panic_on_oops 1
         for hierarchy in $(findmnt -nlo TARGET -t cgroup,cgroup2); do mkdir -p $hierarchy/{cgroup}; done""")
-    nodes.restart(node, lambda command: [BINARY, "network", *(word for word in command[2:] if "cgroup" not in word)])
+    nodes.restart(node, lambda command: [BINARY, "network", *(it for it in command[2:] if "cgroup" not in it and it[2:] not in DISK_SETTINGS)])
     nodes.define(f"kubelet-{node}", node, kubelet, f"--config={at}/kubelet.json", f"--kubeconfig={at}/kubeconfig")
     found = nodes.until(f"/api/v1/nodes/{node}", lambda found: holds(found) and "trireme" not in found["status"]["nodeInfo"]["kubeletVersion"])
     # A kubelet opens no tunnel, so masters need a route to its pods.

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import shlex
 import shutil
 import tempfile
 import time
@@ -11,11 +12,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import images
-from cluster import LAN, REGISTRY_PORT, wait_for
+from cluster import DISK_SETTINGS, LAN, REGISTRY_PORT, wait_for
 from systemd_machines import SystemdMachines
 
 VIRTUAL = "172.31.0.100"
-RUNTIME = "--runtime-dir=/media/runtime"
+RUNTIME = shlex.join(["--runtime-dir=/media/runtime", *(f"--node-setting={setting}" for setting in DISK_SETTINGS)])
 REGISTRIES = f"mirrors: {{'*': {{endpoint: ['http://{LAN}:{REGISTRY_PORT}']}}}}"
 # Everything that an installation may have touched.
 TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/trireme /usr/local/lib/trireme \

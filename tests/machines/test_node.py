@@ -523,7 +523,9 @@ class Node(Case):
         self.assertEqual(nodes.shell("lan", f"{curl}/healthz"), "Unauthorized")
 
     def test_a_local_cluster_runs_containers_and_leaves_none(self):
-        folder = nodes.folder / "local"
+        # Its node has the default thresholds, so it gets a disk that is empty whatever this machine's holds.
+        nodes.shell("lan", "mkdir /run/disk; mount -t tmpfs disk /run/disk")
+        folder = "/run/disk/local"
         local = f"{BINARY} local --dir {folder}"
         # On the last machine that is no node yet, in a network of its own.
         script = f"""ip link set lo up; export KUBECONFIG={folder}/kubeconfig; trap '{local} reset' EXIT
@@ -533,7 +535,7 @@ class Node(Case):
             kubectl get pod/real -o jsonpath={{..containerID}}"""
         self.assertIn("containerd://", nodes.shell("lan", "unshare --net sh -e", input=script))
         self.assertNotRegex(nodes.shell("lan", "ps -e; cat /proc/mounts"), f" pause\n| containerd\n|{folder}")
-        self.assertFalse(folder.exists())
+        self.assertEqual(nodes.shell("lan", "ls /run/disk"), "")
 
 
 class Upgrade(Case):
