@@ -5,6 +5,7 @@ import json
 import os
 import pty
 import re
+import shlex
 import shutil
 import subprocess
 import termios
@@ -262,6 +263,14 @@ class Lifecycle(Case):
             quota = self.exec("resize", "cd /sys/fs/cgroup; cat cpu.max || cat cpu/cpu.cfs_quota_us").split()[0]
             self.assertEqual((int(quota), first(found)["restartCount"]), (cpu * 100, 0))
 
+    def test_a_pod_that_was_resized_while_its_agent_was_down_gets_its_limit(self):
+        self.start("resized", nodeName="n1", resources={"requests": {"cpu": "10m"}, "limits": {"cpu": "500m"}})
+        nodes.kill("n1")
+        nodes.call("PATCH", "pods/resized/resize", {"spec": {"resources": {"limits": {"cpu": "700m"}}}})
+        nodes.start("n1")
+        nodes.until("pods/resized", lambda found: found["status"]["resources"]["limits"]["cpu"] == "700m")
+        self.assertEqual(self.exec("resized", "cd /sys/fs/cgroup; cat cpu.max || cat cpu/cpu.cfs_quota_us").split()[0], "70000")
+
 
 class Volumes(Case):
     def test_an_update_reaches_a_volume_but_no_subpath(self):
@@ -456,7 +465,7 @@ class Node(Case):
     def test_a_full_disk_takes_finished_containers_before_running_pods(self):
         def renew(script):
             nodes.kill("n2")
-            nodes.shell("n2", f"{' '.join(json.loads(nodes.file('n2', 'json').read_text())[1:])} --cleanup; {script}")
+            nodes.shell("n2", f"{shlex.join(json.loads(nodes.file('n2', 'json').read_text())[1:])} --cleanup; {script}")
             nodes.restart("n2", list)
 
         nodes.restart("n2", lambda command: [*command, "--eviction-pressure-transition-seconds=0"])

@@ -181,8 +181,9 @@ impl Worker {
 
     /// One round. Returns when the next is due, if nothing happens before.
     async fn sync(&mut self, pod: Pod) -> Result<Option<i64>> {
-        self.accept(pod);
+        // Instances that are seen for the first time were started with the version before, perhaps by an earlier agent.
         observe::refresh(&self.context, &self.pod, &mut self.observed).await?;
+        self.accept(pod);
         self.observed.recall(&self.pod, &self.status);
         let now_us = now_us();
         let deadline_us = self.notice_end(now_us);

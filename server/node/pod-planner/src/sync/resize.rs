@@ -1,7 +1,7 @@
 //! In-place resize: a pod's desired resources, those that the node has granted, and those in force.
 
 use api_json::{Value, json};
-use api_kinds::pod::requests::{self, Options, ResourceList};
+use api_kinds::pod::requests::{self, Options, ResourceList, Resources};
 use api_types::View;
 use api_types::core::{Pod, PodSpec, PodStatus, ResourceRequirements};
 
@@ -30,9 +30,20 @@ pub fn in_force(pod: &Pod, status: &PodStatus) -> Pod {
     let (own, reported) = (pod.spec().resources(), status.resources());
     for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
         if own.has(list) && reported.is_present() {
-            // The status also has the sums of what only containers name.
-            let amounts = reported.get(list).iter().filter(|(name, _)| own.get(list).contains_key(name));
-            in_force.spec_mut().resources_mut().set(list, amounts.collect::<ResourceList>());
+            // The status also has the sums of what only containers name, and the overhead.
+            let overhead = Resources::from(pod.spec().overhead());
+            let amounts: Resources = Resources::from(reported.get(list))
+                .iter()
+                .filter(|(name, _)| own.get(list).contains_key(name))
+                .map(|(name, amount)| match overhead.get(name) {
+                    Some(overhead) if amount >= overhead => (name, amount.minus(overhead)),
+                    _ => (name, amount),
+                })
+                .collect();
+            // An equal amount can have another text: 1Gi, 1073741824.
+            if amounts != Resources::from(own.get(list)) {
+                in_force.spec_mut().resources_mut().set(list, amounts.to_list());
+            }
         }
     }
     in_force

@@ -233,6 +233,21 @@ fn a_pods_limit_resizes_the_containers_without_their_own() {
 }
 
 #[test]
+fn the_overhead_is_no_part_of_a_pods_own_resources_in_force() {
+    let resources = |memory: &str| json!({"requests": {"memory": memory}, "limits": {"memory": memory}});
+    let spec = json!({"resources": resources("1Gi"), "overhead": {"memory": "64Mi"}, "containers": [{"name": "a"}]});
+    let mut world = World::new(spec);
+    world.settle();
+    let status = world.status();
+    assert_eq!(status["resources"], resources("1088Mi"));
+    for desired in ["1Gi", "2Gi"] {
+        world.pod["spec"]["resources"] = resources(desired);
+        let in_force = resize::in_force(Pod::of(&world.pod), PodStatus::of(&status));
+        assert_eq!(in_force.spec().resources().json(), &resources("1Gi"), "{desired}");
+    }
+}
+
+#[test]
 fn a_new_image_restarts_what_runs_whatever_the_policy_but_not_what_has_finished() {
     for policy in ["Never", "OnFailure"] {
         let mut world = World::new(json!({"restartPolicy": policy, "containers": [{"name": "a"}, {"name": "b"}]}));
