@@ -560,6 +560,20 @@ class Upgrade(Case):
             with self.subTest(previous):
                 self.adopt(previous, f"adopted-{number}")
 
+    def test_the_archived_folder_of_a_pod_opens(self):
+        """`fixtures` has the folder of a pod with these volumes, as the release in its name wrote it."""
+        nodes.call("POST", "configmaps", {"metadata": {"name": "fixture"}, "data": {"k": "new"}})
+        volumes = [{"name": "scratch", "emptyDir": {}}, {"name": "settings", "configMap": {"name": "fixture"}}]
+        [archive] = Path(__file__).with_name("fixtures").glob("pod-*.tar.gz")
+        nodes.kill("n1")
+        created = self.start("archived", container(volumeMounts=[mount("scratch"), mount("settings")]), volumes=volumes, nodeName="n1", until=bool)
+        nodes.shell("n1", f"tar -xzf {archive} --one-top-level=/var/lib/kubelet/pods/{created['metadata']['uid']}")
+        nodes.start("n1")
+        found = nodes.until("pods/archived", holds)
+        self.assertEqual(self.exec("archived", "cat /scratch/f /settings/k").split(), ["kept", "new"])
+        nodes.call("DELETE", "pods/archived")
+        self.wait_until_gone(found)
+
     def adopt(self, previous, name):
         self.csi_driver(name, Csi.STAGE, Csi.MULTI_WRITER)
         nodes.restart("n1", lambda command: [previous, *command[1:]])
