@@ -11,7 +11,7 @@
 #   docker compose run --rm cluster status
 #   docker compose run --rm cluster remove m5     and out again, one by one: then its container and its volume may go
 #
-# With `--profile containers` two more workers run real containers, and pods prefer them (docs/NODES.md):
+# With `--profile containers` two more workers run real containers, and pods prefer them (docs/start/compose.md):
 #
 #   docker compose --profile containers up -d
 #

@@ -1,4 +1,4 @@
-# A node with real containers: Trireme's image with containerd, runc and nft. docs/NODES.md names its privileges.
+# A node with real containers: Trireme's image with containerd, runc and nft. docs/start/compose.md names its privileges.
 ARG BASE
 FROM $BASE
 COPY image/ /

@@ -20,23 +20,23 @@ tests:
         alertname: TriremeNoLeader
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: 'No master leads, so nothing can be written', runbook: 'docs/TROUBLESHOOTING.md#triremenoleader'}
+            exp_annotations: {summary: 'No master leads, so nothing can be written', runbook: 'docs/operate/alerts.md#triremenoleader'}
       - eval_time: 6m
         alertname: TriremeLastQuorum
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: 'One more lost master stops all writes', runbook: 'docs/TROUBLESHOOTING.md#triremelastquorum'}
+            exp_annotations: {summary: 'One more lost master stops all writes', runbook: 'docs/operate/alerts.md#triremelastquorum'}
       - {eval_time: 12m, alertname: TriremeBackupOld, exp_alerts: []}
       - eval_time: 14m
         alertname: TriremeBackupOld
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: 'The last good backup is 13m 0s old', runbook: 'docs/TROUBLESHOOTING.md#triremebackupold'}
+            exp_annotations: {summary: 'The last good backup is 13m 0s old', runbook: 'docs/operate/alerts.md#triremebackupold'}
       - eval_time: 11m
         alertname: TriremeCertificateExpires
         exp_alerts:
           - exp_labels: {severity: warning, instance: m1, certificate: peer}
-            exp_annotations: {summary: 'Certificate peer of m1 expires in 9d 23h 49m 0s', runbook: 'docs/TROUBLESHOOTING.md#triremecertificateexpires'}
+            exp_annotations: {summary: 'Certificate peer of m1 expires in 9d 23h 49m 0s', runbook: 'docs/operate/alerts.md#triremecertificateexpires'}
   # A cluster that is well: nothing of this is an alert.
   - interval: 1m
     input_series:
@@ -143,103 +143,103 @@ tests:
         alertname: TriremeMasterDown
         exp_alerts:
           - exp_labels: {severity: warning, instance: m3, job: trireme-masters}
-            exp_annotations: {summary: 'Master m3 does not answer', runbook: 'docs/TROUBLESHOOTING.md#trirememasterdown'}
+            exp_annotations: {summary: 'Master m3 does not answer', runbook: 'docs/operate/alerts.md#trirememasterdown'}
       - eval_time: 35m
         alertname: TriremeMasterNotReady
         exp_alerts:
           - exp_labels: {severity: warning, instance: m3}
-            exp_annotations: {summary: 'Master m3 runs but does not serve', runbook: 'docs/TROUBLESHOOTING.md#trirememasternotready'}
+            exp_annotations: {summary: 'Master m3 runs but does not serve', runbook: 'docs/operate/alerts.md#trirememasternotready'}
       - eval_time: 35m
         alertname: TriremeLeaderChanges
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: 'The leader changed 15 times within a quarter of an hour', runbook: 'docs/TROUBLESHOOTING.md#triremeleaderchanges'}
+            exp_annotations: {summary: 'The leader changed 15 times within a quarter of an hour', runbook: 'docs/operate/alerts.md#triremeleaderchanges'}
       - eval_time: 35m
         alertname: TriremeReplicationLag
         exp_alerts:
           - exp_labels: {severity: warning, peer: m3}
-            exp_annotations: {summary: 'm3 lacks 20k entries of the log', runbook: 'docs/TROUBLESHOOTING.md#triremereplicationlag'}
+            exp_annotations: {summary: 'm3 lacks 20k entries of the log', runbook: 'docs/operate/alerts.md#triremereplicationlag'}
       - eval_time: 35m
         alertname: TriremeDamage
         exp_alerts:
           - exp_labels: {severity: critical, instance: m3}
-            exp_annotations: {summary: 'Damage on a disk, found at m3', runbook: 'docs/TROUBLESHOOTING.md#triremedamage'}
+            exp_annotations: {summary: 'Damage on a disk, found at m3', runbook: 'docs/operate/alerts.md#triremedamage'}
           - exp_labels: {severity: critical, instance: m2}
-            exp_annotations: {summary: 'Damage on a disk, found at m2', runbook: 'docs/TROUBLESHOOTING.md#triremedamage'}
+            exp_annotations: {summary: 'Damage on a disk, found at m2', runbook: 'docs/operate/alerts.md#triremedamage'}
       - eval_time: 35m
         alertname: TriremeSlowDisk
         exp_alerts:
           - exp_labels: {severity: warning, instance: m3}
-            exp_annotations: {summary: 'One in a hundred syncs at m3 takes longer than 497.5ms', runbook: 'docs/TROUBLESHOOTING.md#triremeslowdisk'}
+            exp_annotations: {summary: 'One in a hundred syncs at m3 takes longer than 497.5ms', runbook: 'docs/operate/alerts.md#triremeslowdisk'}
       - eval_time: 35m
         alertname: TriremeSlowCommits
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: 'One in a hundred writes takes longer than 995ms to commit', runbook: 'docs/TROUBLESHOOTING.md#triremeslowcommits'}
+            exp_annotations: {summary: 'One in a hundred writes takes longer than 995ms to commit', runbook: 'docs/operate/alerts.md#triremeslowcommits'}
       - eval_time: 35m
         alertname: TriremeProposalTimeouts
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: 'Writes missed their deadline', runbook: 'docs/TROUBLESHOOTING.md#triremeproposaltimeouts'}
+            exp_annotations: {summary: 'Writes missed their deadline', runbook: 'docs/operate/alerts.md#triremeproposaltimeouts'}
       - eval_time: 35m
         alertname: TriremeDiskFilling
         exp_alerts:
           - exp_labels: {severity: warning, instance: m1}
-            exp_annotations: {summary: 'The data disk of m1 is filling up', runbook: 'docs/TROUBLESHOOTING.md#triremediskfilling'}
+            exp_annotations: {summary: 'The data disk of m1 is filling up', runbook: 'docs/operate/alerts.md#triremediskfilling'}
           - exp_labels: {severity: warning, instance: m2}
-            exp_annotations: {summary: 'The data disk of m2 is filling up', runbook: 'docs/TROUBLESHOOTING.md#triremediskfilling'}
+            exp_annotations: {summary: 'The data disk of m2 is filling up', runbook: 'docs/operate/alerts.md#triremediskfilling'}
       - eval_time: 35m
         alertname: TriremeApiErrors
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: '2% of the requests end in a 5xx', runbook: 'docs/TROUBLESHOOTING.md#triremeapierrors'}
+            exp_annotations: {summary: '2% of the requests end in a 5xx', runbook: 'docs/operate/alerts.md#triremeapierrors'}
       - eval_time: 35m
         alertname: TriremeApiSlow
         exp_alerts:
           - exp_labels: {severity: warning, verb: GET}
-            exp_annotations: {summary: 'One in a hundred GET requests takes longer than 1.99s', runbook: 'docs/TROUBLESHOOTING.md#triremeapislow'}
+            exp_annotations: {summary: 'One in a hundred GET requests takes longer than 1.99s', runbook: 'docs/operate/alerts.md#triremeapislow'}
       - eval_time: 35m
         alertname: TriremeWatchLag
         exp_alerts:
           - exp_labels: {severity: warning, instance: m1, resource: pods}
-            exp_annotations: {summary: 'A watch of pods at m1 is 6k revisions behind', runbook: 'docs/TROUBLESHOOTING.md#triremewatchlag'}
+            exp_annotations: {summary: 'A watch of pods at m1 is 6k revisions behind', runbook: 'docs/operate/alerts.md#triremewatchlag'}
       - eval_time: 35m
         alertname: TriremeNoManager
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: 'No manager runs, so controllers and scheduler stand still', runbook: 'docs/TROUBLESHOOTING.md#triremenomanager'}
+            exp_annotations: {summary: 'No manager runs, so controllers and scheduler stand still', runbook: 'docs/operate/alerts.md#triremenomanager'}
       - eval_time: 35m
         alertname: TriremeControllerFailing
         exp_alerts:
           - exp_labels: {severity: warning, name: deployment-controller}
-            exp_annotations: {summary: 'deployment-controller cannot carry out 3 of its plans', runbook: 'docs/TROUBLESHOOTING.md#triremecontrollerfailing'}
+            exp_annotations: {summary: 'deployment-controller cannot carry out 3 of its plans', runbook: 'docs/operate/alerts.md#triremecontrollerfailing'}
       - eval_time: 35m
         alertname: TriremePodsPending
         exp_alerts:
           - exp_labels: {severity: info}
-            exp_annotations: {summary: '7 pods fit on no node', runbook: 'docs/TROUBLESHOOTING.md#triremepodspending'}
+            exp_annotations: {summary: '7 pods fit on no node', runbook: 'docs/operate/alerts.md#triremepodspending'}
       - eval_time: 35m
         alertname: TriremeBackupFailing
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: 'Backups cannot be made', runbook: 'docs/TROUBLESHOOTING.md#triremebackupfailing'}
+            exp_annotations: {summary: 'Backups cannot be made', runbook: 'docs/operate/alerts.md#triremebackupfailing'}
       - eval_time: 35m
         alertname: TriremePanics
         exp_alerts:
           - exp_labels: {severity: warning, instance: m1, part: request}
-            exp_annotations: {summary: 'm1 has contained a panic in the part request', runbook: 'docs/TROUBLESHOOTING.md#triremepanics'}
+            exp_annotations: {summary: 'm1 has contained a panic in the part request', runbook: 'docs/operate/alerts.md#triremepanics'}
       - eval_time: 35m
         alertname: TriremeDescriptorsRunOut
         exp_alerts:
           - exp_labels: {severity: warning, instance: m1, job: trireme-masters}
-            exp_annotations: {summary: 'm1 has used 90% of its descriptors', runbook: 'docs/TROUBLESHOOTING.md#triremedescriptorsrunout'}
+            exp_annotations: {summary: 'm1 has used 90% of its descriptors', runbook: 'docs/operate/alerts.md#triremedescriptorsrunout'}
       - eval_time: 35m
         alertname: TriremeFrontDoorTurnsAway
         exp_alerts:
           - exp_labels: {severity: warning, instance: front}
-            exp_annotations: {summary: 'The front door found no master for 4 connections', runbook: 'docs/TROUBLESHOOTING.md#triremefrontdoorturnsaway'}
+            exp_annotations: {summary: 'The front door found no master for 4 connections', runbook: 'docs/operate/alerts.md#triremefrontdoorturnsaway'}
       - eval_time: 35m
         alertname: TriremeNodeLeasesFail
         exp_alerts:
           - exp_labels: {severity: warning, instance: nodes}
-            exp_annotations: {summary: 'Nodes at nodes cannot renew their leases', runbook: 'docs/TROUBLESHOOTING.md#triremenodeleasesfail'}
+            exp_annotations: {summary: 'Nodes at nodes cannot renew their leases', runbook: 'docs/operate/alerts.md#triremenodeleasesfail'}

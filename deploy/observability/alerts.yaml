@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each names the part of docs/TROUBLESHOOTING.md that says what to do.
+# Alert rules for Prometheus. Each names the part of docs/operate/alerts.md that says what to do.
 groups:
   - name: trireme
     rules:
@@ -8,161 +8,161 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No master leads, so nothing can be written
-          runbook: docs/TROUBLESHOOTING.md#triremenoleader
+          runbook: docs/operate/alerts.md#triremenoleader
       - alert: TriremeMasterDown
         expr: up{job="trireme-masters"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: Master {{ $labels.instance }} does not answer
-          runbook: docs/TROUBLESHOOTING.md#trirememasterdown
+          runbook: docs/operate/alerts.md#trirememasterdown
       - alert: TriremeMasterNotReady
         expr: trireme_ready == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: Master {{ $labels.instance }} runs but does not serve
-          runbook: docs/TROUBLESHOOTING.md#trirememasternotready
+          runbook: docs/operate/alerts.md#trirememasternotready
       - alert: TriremeLastQuorum
         expr: count(trireme_ready == 1) <= floor(max(trireme_raft_voters) / 2) + 1 and max(trireme_raft_voters) > 1 and count(trireme_ready == 1) < max(trireme_raft_voters)
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: One more lost master stops all writes
-          runbook: docs/TROUBLESHOOTING.md#triremelastquorum
+          runbook: docs/operate/alerts.md#triremelastquorum
       - alert: TriremeLeaderChanges
         expr: max(increase(trireme_raft_leader_changes_total[15m])) > 6
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: The leader changed {{ $value | humanize }} times within a quarter of an hour
-          runbook: docs/TROUBLESHOOTING.md#triremeleaderchanges
+          runbook: docs/operate/alerts.md#triremeleaderchanges
       - alert: TriremeReplicationLag
         expr: max by (peer) (trireme_raft_replication_lag_entries) > 10000
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.peer }} lacks {{ $value | humanize }} entries of the log'
-          runbook: docs/TROUBLESHOOTING.md#triremereplicationlag
+          runbook: docs/operate/alerts.md#triremereplicationlag
       - alert: TriremeDamage
         expr: increase(trireme_scrub_failures_total[1h]) > 0 or increase(trireme_raft_snapshots_refused_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: Damage on a disk, found at {{ $labels.instance }}
-          runbook: docs/TROUBLESHOOTING.md#triremedamage
+          runbook: docs/operate/alerts.md#triremedamage
       - alert: TriremeSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(trireme_raft_fsync_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: One in a hundred syncs at {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}
-          runbook: docs/TROUBLESHOOTING.md#triremeslowdisk
+          runbook: docs/operate/alerts.md#triremeslowdisk
       - alert: TriremeSlowCommits
         expr: histogram_quantile(0.99, sum by (le) (rate(trireme_raft_commit_seconds_bucket[5m]))) > 0.25
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: One in a hundred writes takes longer than {{ $value | humanizeDuration }} to commit
-          runbook: docs/TROUBLESHOOTING.md#triremeslowcommits
+          runbook: docs/operate/alerts.md#triremeslowcommits
       - alert: TriremeProposalTimeouts
         expr: sum(increase(trireme_raft_propose_timeouts_total[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Writes missed their deadline
-          runbook: docs/TROUBLESHOOTING.md#triremeproposaltimeouts
+          runbook: docs/operate/alerts.md#triremeproposaltimeouts
       - alert: TriremeDiskFilling
         expr: trireme_data_disk_free_bytes / trireme_data_disk_size_bytes < 0.1 or predict_linear(trireme_data_disk_free_bytes[1h], 6 * 3600) < 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The data disk of {{ $labels.instance }} is filling up
-          runbook: docs/TROUBLESHOOTING.md#triremediskfilling
+          runbook: docs/operate/alerts.md#triremediskfilling
       - alert: TriremeApiErrors
         expr: sum(rate(apiserver_request_total{code=~"5.."}[5m])) / sum(rate(apiserver_request_total[5m])) > 0.01
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | humanizePercentage }} of the requests end in a 5xx'
-          runbook: docs/TROUBLESHOOTING.md#triremeapierrors
+          runbook: docs/operate/alerts.md#triremeapierrors
       - alert: TriremeApiSlow
         expr: histogram_quantile(0.99, sum by (verb, le) (rate(apiserver_request_duration_seconds_bucket{verb!~"LIST|DELETECOLLECTION"}[5m]))) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: One in a hundred {{ $labels.verb }} requests takes longer than {{ $value | humanizeDuration }}
-          runbook: docs/TROUBLESHOOTING.md#triremeapislow
+          runbook: docs/operate/alerts.md#triremeapislow
       - alert: TriremeWatchLag
         expr: max by (instance, resource) (trireme_watch_lag_revisions) > 5000
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: A watch of {{ $labels.resource }} at {{ $labels.instance }} is {{ $value | humanize }} revisions behind
-          runbook: docs/TROUBLESHOOTING.md#triremewatchlag
+          runbook: docs/operate/alerts.md#triremewatchlag
       - alert: TriremeNoManager
         expr: max(trireme_manager_in_office) < 1
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: No manager runs, so controllers and scheduler stand still
-          runbook: docs/TROUBLESHOOTING.md#triremenomanager
+          runbook: docs/operate/alerts.md#triremenomanager
       - alert: TriremeControllerFailing
         expr: max by (name) (workqueue_depth{state="failing"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.name }} cannot carry out {{ $value | humanize }} of its plans'
-          runbook: docs/TROUBLESHOOTING.md#triremecontrollerfailing
+          runbook: docs/operate/alerts.md#triremecontrollerfailing
       - alert: TriremePodsPending
         expr: max(scheduler_pending_pods{queue="unschedulable"}) > 0
         for: 15m
         labels: {severity: info}
         annotations:
           summary: '{{ $value | humanize }} pods fit on no node'
-          runbook: docs/TROUBLESHOOTING.md#triremepodspending
+          runbook: docs/operate/alerts.md#triremepodspending
       - alert: TriremeBackupFailing
         expr: max(trireme_backup_failing) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: Backups cannot be made
-          runbook: docs/TROUBLESHOOTING.md#triremebackupfailing
+          runbook: docs/operate/alerts.md#triremebackupfailing
       - alert: TriremeBackupOld
         expr: time() - max(trireme_backup_last_success_timestamp_seconds) > 2 * max(trireme_backup_interval_seconds) and max(trireme_backup_interval_seconds) > 0
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: The last good backup is {{ $value | humanizeDuration }} old
-          runbook: docs/TROUBLESHOOTING.md#triremebackupold
+          runbook: docs/operate/alerts.md#triremebackupold
       - alert: TriremeCertificateExpires
         expr: trireme_certificate_expiration_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Certificate {{ $labels.certificate }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
-          runbook: docs/TROUBLESHOOTING.md#triremecertificateexpires
+          runbook: docs/operate/alerts.md#triremecertificateexpires
       - alert: TriremePanics
         expr: increase(trireme_panics_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has contained a panic in the part {{ $labels.part }}'
-          runbook: docs/TROUBLESHOOTING.md#triremepanics
+          runbook: docs/operate/alerts.md#triremepanics
       - alert: TriremeDescriptorsRunOut
         expr: process_open_fds{job=~"trireme-.*"} / process_max_fds > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its descriptors'
-          runbook: docs/TROUBLESHOOTING.md#triremedescriptorsrunout
+          runbook: docs/operate/alerts.md#triremedescriptorsrunout
       - alert: TriremeFrontDoorTurnsAway
         expr: increase(trireme_front_turned_away_connections_total[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: The front door found no master for {{ $value | humanize }} connections
-          runbook: docs/TROUBLESHOOTING.md#triremefrontdoorturnsaway
+          runbook: docs/operate/alerts.md#triremefrontdoorturnsaway
       - alert: TriremeNodeLeasesFail
         expr: sum by (instance) (rate(trireme_agent_lease_renewals_total{result="failed"}[5m])) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: Nodes at {{ $labels.instance }} cannot renew their leases
-          runbook: docs/TROUBLESHOOTING.md#triremenodeleasesfail
+          runbook: docs/operate/alerts.md#triremenodeleasesfail

@@ -85,7 +85,7 @@ def observed(nodes: Nodes, case: str, node: str) -> list[str]:
     for pattern, placeholder in [
         (rf"\b{node}\b", "NODE"), (re.escape(NODES[node]), "NODE-IP"), (r"10\.42\.\d+\.\d+", "POD-IP"), (r"\b[0-9a-f]{64}\b", "ID"),
         (r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME"), (r"kube-api-access-\w+", "TOKEN"),
-        # The differences that docs/NODES.md names.
+        # The differences that docs/reference/differences.md names.
         (r'"image": "[^"]*/', '"image": "'), (r"(?m)^(mount /v/downward \S+) .*", r"\1"), (r"(/v/downward directory) \d+", r"\1"),
     ]:
         text = re.sub(pattern, placeholder, text)

@@ -11,7 +11,7 @@ pub fn root() -> &'static Path {
 }
 
 /// The page that shows containers; `tests/docs/compose.rs` runs its blocks marked `docker`.
-pub const CONTAINERS: &str = "docs/INSTALL.md";
+pub const CONTAINERS: &str = "docs/start/compose.md";
 
 /// README, CONTRIBUTING, and every page of docs: paths from the tree's folder.
 ///

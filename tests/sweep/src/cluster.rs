@@ -31,7 +31,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(if cfg!(debug_assertions) { 1
 const CALL_TIME: Duration = Duration::from_millis(5);
 /// Twenty such requests, one after the other.
 const STEP_TIME: Duration = Duration::from_millis(100);
-/// The messages of the 500s that kube-apiserver gives too (docs/LIMITS.md).
+/// The messages of the 500s that kube-apiserver gives too (docs/reference/limits.md).
 const KUBERNETES_500S: [&str; 2] = ["failed to create typed patch object", "resourceVersion should not be set"];
 
 thread_local! {

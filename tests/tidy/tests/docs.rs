@@ -96,10 +96,20 @@ fn every_decision_is_in_the_index() {
     }
 }
 
+#[test]
+fn every_page_is_in_the_index() {
+    let index = fs::read_to_string(tests_tidy::root().join("docs/README.md")).expect("the index");
+    for (page, _) in pages() {
+        let Some(path) = page.to_str().and_then(|page| page.strip_prefix("docs/")) else { continue };
+        let is_exempt = path == "README.md" || path.starts_with("decisions/");
+        assert!(is_exempt || index.contains(&format!("]({path})")), "{path} is not in docs/README.md");
+    }
+}
+
 /// Whoever looks a log line up finds it only if the page has its words.
 #[test]
 fn troubleshooting_quotes_what_the_log_says() {
-    let page = fs::read_to_string(tests_tidy::root().join("docs/TROUBLESHOOTING.md")).expect("the page");
+    let page = fs::read_to_string(tests_tidy::root().join("docs/operate/troubleshooting.md")).expect("the page");
     let (_, table) = page.split_once("\n## Log lines\n").expect("the part on log lines");
     let rows = table.lines().take_while(|line| !line.starts_with("## ")).filter(|line| line.starts_with("| `"));
     let quoted: Vec<&str> =

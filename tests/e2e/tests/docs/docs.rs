@@ -13,22 +13,26 @@ use tests_e2e::pages::{self, Block, root};
 use tests_e2e::ports::Ports;
 
 /// Pages that begin with `./x up`.
-const FROM_THE_START: [&str; 3] = ["README.md", "docs/LOCAL.md", "docs/MEMBERSHIP.md"];
+const FROM_THE_START: &[&str] = &["README.md", "docs/start/local.md", "docs/operate/membership.md"];
 /// Pages whose commands need a cluster.
-const WITH_A_CLUSTER: [&str; 10] = [
-    "docs/ADMISSION.md",
-    "docs/BACKUPS.md",
-    "docs/CLIENTS.md",
-    "docs/CONFIGURATION.md",
-    "docs/ENVTEST.md",
-    "docs/ETCD.md",
-    "docs/INSTALL.md",
-    "docs/KUBELET.md",
-    "docs/MONITORING.md",
-    "docs/SECURITY.md",
+const WITH_A_CLUSTER: &[&str] = &[
+    "docs/operate/authentication.md",
+    "docs/operate/authorization.md",
+    "docs/operate/backups.md",
+    "docs/operate/certificates.md",
+    "docs/operate/manual-install.md",
+    "docs/operate/monitoring.md",
+    "docs/reference/admission.md",
+    "docs/reference/configuration.md",
+    "docs/reference/etcd.md",
+    "docs/reference/kubelet.md",
+    "docs/start/clients.md",
+    "docs/start/envtest.md",
 ];
 /// Pages that also start clusters beside the first, in blocks marked `apart`.
-const APART: [&str; 2] = ["docs/BACKUPS.md", "docs/ETCD.md"];
+const APART: [&str; 2] = ["docs/operate/backups.md", "docs/reference/etcd.md"];
+/// Pages with blocks marked `systemd`: tests/machines/test_install.py has their commands, with its own addresses and names.
+const WITH_SYSTEMD: &[&str] = &["README.md", "docs/start/one-machine.md", "docs/start/three-machines.md"];
 /// Folders of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 
@@ -139,12 +143,12 @@ fn readme_commands_work() {
 
 #[test]
 fn local_cluster_commands_work() {
-    check_page("docs/LOCAL.md");
+    check_page("docs/start/local.md");
 }
 
 #[test]
 fn membership_commands_work() {
-    check_page("docs/MEMBERSHIP.md");
+    check_page("docs/operate/membership.md");
 }
 
 fn check_page(page: &str) {
@@ -200,16 +204,16 @@ fn every_command_block_is_run_by_a_test() {
             let at = format!("{page}:{}", block.line);
             match block.language.as_str() {
                 "sh" => {
-                    let runs = FROM_THE_START.iter().chain(&WITH_A_CLUSTER).any(|known| page == *known);
+                    let runs = FROM_THE_START.iter().chain(WITH_A_CLUSTER).any(|known| page == *known)
+                        || ["docker", "systemd"].iter().any(|need| block.needs(need));
                     assert!(runs, "{at}: no test runs the blocks of this page");
                     for need in &block.needs {
                         let is_run = match need.as_str() {
                             "apart" => APART.contains(&page.as_str()),
                             "docker" => page == pages::CONTAINERS,
                             // tests/machines/test_node.py has these commands, with an image that is made there.
-                            "containers" => page == "README.md",
-                            // tests/machines/test_install.py has these commands, with its own addresses and names.
-                            "systemd" => ["README.md", "docs/INSTALL.md"].contains(&page.as_str()),
+                            "containers" => page == "docs/start/local.md",
+                            "systemd" => WITH_SYSTEMD.contains(&page.as_str()),
                             need => known.contains(&need),
                         };
                         assert!(is_run, "{at}: no test runs what needs {need}");

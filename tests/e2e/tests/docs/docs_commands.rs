@@ -86,10 +86,15 @@ fn check(at: &str, line: &str) {
     }
 }
 
+/// All pages but the one that is generated from the binary's help.
+fn written_pages() -> impl Iterator<Item = String> {
+    pages::all().into_iter().filter(|page| page != "docs/reference/flags.md")
+}
+
 #[test]
 fn every_command_line_in_the_text_exists() {
     let mut found = 0;
-    for page in pages::all() {
+    for page in written_pages() {
         for (line, words) in pages::spans(&page) {
             for part in words.split(" && ") {
                 found += usize::from(part.starts_with("./x ") || part.starts_with("trireme "));
@@ -119,8 +124,8 @@ fn options() -> BTreeSet<String> {
 fn every_option_in_the_text_exists() {
     let options = options();
     // Decisions and CONTRIBUTING name options of other programs.
-    let manual = pages::all().into_iter().filter(|page| page.starts_with("docs/") && !page.contains("decisions/"));
-    let of_others = ["docs/FAULTS.md", "docs/PERFORMANCE.md"];
+    let manual = written_pages().filter(|page| page.starts_with("docs/") && !page.contains("decisions/"));
+    let of_others = ["docs/internals/faults.md", "docs/PERFORMANCE.md"];
     for page in manual.filter(|page| !of_others.contains(&page.as_str())) {
         for (line, words) in pages::spans(&page) {
             let named = words.split([' ', '=']).next().unwrap_or_default();

@@ -111,14 +111,14 @@ async fn dashboard_and_alerts_use_existing_metrics() {
 fn every_alert_has_a_test_and_a_runbook() {
     let read = |name: &str| std::fs::read_to_string(observability().join(name)).expect("the rules");
     let (rules, tries) = (read("alerts.yaml"), read("alerts.test.yaml"));
-    let advice = std::fs::read_to_string(observability().join("../../docs/TROUBLESHOOTING.md")).expect("the page");
+    let advice = std::fs::read_to_string(observability().join("../../docs/operate/alerts.md")).expect("the page");
     let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(alerts.len() > 20, "the alerts are found: {alerts:?}");
     for alert in alerts {
-        let page = format!("runbook: docs/TROUBLESHOOTING.md#{}\n", alert.to_lowercase());
+        let page = format!("runbook: docs/operate/alerts.md#{}\n", alert.to_lowercase());
         assert!(rules.contains(&page) && advice.contains(&format!("\n### {alert}\n")), "{alert}: what is to be done?");
         // promtool compares annotations too, so a tested alert names its runbook.
-        let goes_off = format!("runbook: 'docs/TROUBLESHOOTING.md#{}'", alert.to_lowercase());
+        let goes_off = format!("runbook: 'docs/operate/alerts.md#{}'", alert.to_lowercase());
         assert!(tries.contains(&goes_off), "{alert} never goes off in alerts.test.yaml");
     }
 }
