@@ -1,6 +1,7 @@
-//! The command line: help, completion, man pages, configuration, `trireme top`.
+//! The command line: help, completion, man pages, configuration, `trireme top`, and the generated reference.
 
 mod envtest;
+mod reference;
 
 use std::path::Path;
 use std::process::{Command, Output};
