@@ -36,6 +36,7 @@ mod router;
 mod service_allocator;
 mod status;
 mod storage;
+pub mod stored;
 mod subresources;
 pub mod token;
 

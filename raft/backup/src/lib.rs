@@ -15,11 +15,13 @@ mod error;
 pub mod etcd;
 mod frame;
 mod read;
+mod spool;
 mod write;
 
 pub use contents::{Contents, RevisionBump, Version};
 pub use error::Error;
 pub use read::{BackupSummary, Reader, is_backup};
+pub use spool::Spool;
 pub use write::{Backup, Origin};
 
 pub use api_proto::backup::{Header, WrappedKeys};

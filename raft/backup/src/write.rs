@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use crate::frame::{self, FrameKind, MAGIC};
 
 /// Approximate size of a frame of entries: large enough to make its header negligible. One entry may be larger.
-const FRAME_BYTES: usize = 256 << 10;
+pub(crate) const FRAME_BYTES: usize = 256 << 10;
 /// Number of leases in a frame.
 const FRAME_LEASES: usize = 10_000;
 

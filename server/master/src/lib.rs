@@ -11,6 +11,8 @@ mod etcd_member;
 mod exit;
 mod features;
 mod identity;
+mod isolated;
+mod kubeconfig_client;
 mod machine_duties;
 mod manager_metrics;
 mod manager_runtime;
@@ -36,7 +38,7 @@ use raft_state::store::MemberKind;
 use rustls::ServerConfig;
 use server_manager::selection::Selection;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use trireme_api_port::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
 use trireme_api_port::{https_server, middleware};
 use trireme_endpoints::monitoring::MasterStatus;
@@ -55,6 +57,8 @@ pub use self::admission::Admission;
 pub use self::args::Args;
 pub use self::exit::Removed;
 pub use self::features::Features;
+pub use self::isolated::Isolated;
+pub use self::kubeconfig_client::KubeconfigClient;
 pub use self::network::Args as NetworkArgs;
 pub use self::router::Mode;
 
@@ -116,6 +120,8 @@ pub struct Options {
     pub admission: Admission,
     /// Feature gates, and the kinds that are served.
     pub features: Features,
+    /// Set for the master of a copy: its API dials nothing, and it sends a handle here before its controllers start.
+    pub isolated: Option<oneshot::Sender<Isolated>>,
 }
 
 /// Runs `trireme server`.
@@ -224,6 +230,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             external_token_keys,
             admission,
             features,
+            isolated: None,
         })
     })
 }
@@ -255,6 +262,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             external_token_keys,
             admission,
             features,
+            isolated,
         } = options;
         std::fs::create_dir_all(&node.data_dir).with_context(|| format!("making {}", node.data_dir.display()))?;
         let (data_dir, name) = (node.data_dir.clone(), node.name.clone());
@@ -280,6 +288,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             applies_need_declared_fields,
             controllers,
             scheduler,
+            is_isolated: isolated.is_some(),
             network: &network,
             credentials: &credentials,
             certificates: certificates.clone(),
@@ -326,6 +335,10 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));
         }
         if let Some(manager) = api.manager {
+            if let Some(starter) = isolated {
+                // An error: the starter no longer waits.
+                let _ = starter.send(Isolated::of(&manager));
+            }
             tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));
             tasks.spawn_manager(|stop| server_manager::run(manager, stop))?;
         }

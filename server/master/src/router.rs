@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use api_rest::Api;
 use api_rest::access::AccessOptions;
+use api_rest::outbound::NoNetwork;
 use api_rest::token::Issuer;
 use axum::Router;
 use raft_node::{Feature, Node};
@@ -53,6 +54,8 @@ pub(super) struct Parts<'a> {
     pub(super) applies_need_declared_fields: bool,
     pub(super) controllers: Selection,
     pub(super) scheduler: server_manager::SchedulerOptions,
+    /// Whether the API has no network: see [`crate::Options::isolated`].
+    pub(super) is_isolated: bool,
     pub(super) network: &'a super::network::Args,
     pub(super) credentials: &'a MasterCredentials,
     pub(super) certificates: Arc<ActiveCertificates>,
@@ -84,6 +87,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         applies_need_declared_fields,
         controllers,
         scheduler,
+        is_isolated,
         network,
         credentials,
         certificates,
@@ -127,7 +131,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     runtime_config: features.runtime_config,
                     all_know_atomic_writes,
                     access,
-                    dialer: Arc::new(dialer.clone()),
+                    dialer: if is_isolated { Arc::new(NoNetwork) } else { Arc::new(dialer.clone()) },
                     service_ranges: network.service_cluster_ip_range.clone(),
                     pod_ranges: network.cluster_cidr.clone(),
                     awaits_default_account: controllers.includes(selection::SERVICE_ACCOUNTS),

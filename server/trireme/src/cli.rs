@@ -50,6 +50,8 @@ enum Command {
     Health(trireme_admin::health::Args),
     /// Save a backup of a cluster, look into one, restore a cluster from one.
     Snapshot(trireme_admin::snapshot::Args),
+    /// Read a Kubernetes cluster: check it, rehearse it on this machine, or write a backup of it.
+    Import(trireme_import::Args),
     /// Print completions for a shell: `source <(trireme completion bash)`.
     Completion {
         /// bash, zsh, fish, elvish or powershell.
@@ -97,6 +99,7 @@ pub fn run() -> Result<()> {
             Command::Top(args) => trireme_admin::top::run(args).await,
             Command::Health(args) => trireme_admin::health::run(args).await,
             Command::Snapshot(args) => trireme_admin::snapshot::run(args).await,
+            Command::Import(args) => trireme_import::run(args).await,
             Command::Completion { shell } => {
                 clap_complete::generate(shell, &mut Cli::command(), "trireme", &mut std::io::stdout());
                 Ok(())
@@ -172,6 +175,7 @@ mod tests {
         ("cluster add --ttl-s", SECOND),
         ("cluster add-node --ttl-s", SECOND),
         ("health --timeout-ms", MILLISECOND),
+        ("import --quiet-period", None),
         ("install --timeout", None),
         ("kubeconfig --valid-days", Some(Duration::from_hours(24))),
         ("server --authentication-token-webhook-cache-ttl", None),

@@ -116,6 +116,7 @@ pub async fn run(args: Args) -> Result<()> {
         external_token_keys: Default::default(),
         admission: Default::default(),
         features: Default::default(),
+        isolated: None,
     };
     let mut master = tokio::spawn(trireme_master::start(options, stop.clone()));
     let tls = tls::anonymous_client(&ca_pem)?;

@@ -10,6 +10,7 @@ use api_kinds::path::{items, text};
 use api_kinds::{Cause, Reason};
 use api_types::View;
 use api_types::core::Service;
+use raft_state::Payload;
 
 use super::allocations::Allocations;
 use super::ranges::{default_ranges, usable_ranges};
@@ -105,17 +106,22 @@ async fn add(
     address: IpAddr,
     allocations: &mut Allocations,
 ) -> Result<bool, Status> {
-    let key = key(address);
+    let payload = payload(service, address, &api.config.uid(), &api_kinds::time::rfc3339(api.now_us()))?;
+    allocations.add(api, context, key(address), payload).await
+}
+
+/// The IPAddress of a Service, as it is stored.
+pub(super) fn payload(service: &Value, address: IpAddr, uid: &str, created: &str) -> Result<Payload, Status> {
     let metadata = &service["metadata"];
     let object = json!({
         "metadata": {
-            "name": address.to_string(), "uid": api.config.uid(), "creationTimestamp": api_kinds::time::rfc3339(api.now_us()),
+            "name": address.to_string(), "uid": uid, "creationTimestamp": created,
             "labels": {"ipaddress.kubernetes.io/ip-family": Family::of(address).name(), MANAGED_BY: ALLOCATOR},
         },
         "spec": {"parentRef": {"resource": "services", "namespace": metadata["namespace"], "name": metadata["name"]}},
     });
-    let payload = encode(&IP_ADDRESS, &object)?.payload(&IP_ADDRESS, key.as_bytes(), &*api.config.keyring);
-    allocations.add(api, context, key, payload).await
+    let encoded = encode(&IP_ADDRESS, &object)?;
+    Ok(Payload::Object { json: encoded.json, splice_at: encoded.splice_at })
 }
 
 /// The keys allocated to the cluster IPs of a Service.
@@ -128,10 +134,10 @@ pub(crate) fn is_cluster_ip(stored: &[u8]) -> bool {
     api_json::from_slice::<Value>(stored).is_ok_and(|address| address["metadata"]["labels"][MANAGED_BY] == ALLOCATOR)
 }
 
-fn addresses(service: &Value) -> Vec<IpAddr> {
+pub(super) fn addresses(service: &Value) -> Vec<IpAddr> {
     parse_all(Service::of(service).spec().cluster_ips())
 }
 
-fn key(address: IpAddr) -> String {
+pub(super) fn key(address: IpAddr) -> String {
     IP_ADDRESS.key("", &address.to_string())
 }

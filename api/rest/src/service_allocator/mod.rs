@@ -14,6 +14,8 @@ pub(crate) use node_port::NODE_PORTS;
 pub(crate) use ranges::{api_address, default_service_cidr};
 
 use api_json::Value;
+use api_kinds::path::text;
+use raft_state::Payload;
 
 use crate::request::Context;
 use crate::{Api, Status};
@@ -58,6 +60,16 @@ pub(crate) async fn release_unused(api: &Api, context: &Context, old: Option<&Va
     for key in had.into_iter().filter(|key| !has.contains(key)) {
         allocations::release(api, context, key).await;
     }
+}
+
+/// The keys allocated to a Service, with their values. An IPAddress is as old as its Service.
+pub(crate) fn entries_of(service: &Value, uid: &dyn Fn() -> String) -> Result<Vec<(String, Payload)>, Status> {
+    let ports = node_port::keys(service).into_iter().map(|key| Ok((key, node_port::payload(service))));
+    let created = text(&service["metadata"], "creationTimestamp");
+    let addresses = cluster_ip::addresses(service)
+        .into_iter()
+        .map(|address| Ok((cluster_ip::key(address), cluster_ip::payload(service, address, &uid(), created)?)));
+    addresses.chain(ports).collect()
 }
 
 /// The keys allocated to a Service.

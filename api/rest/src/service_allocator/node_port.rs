@@ -138,11 +138,15 @@ async fn allocate_number(
     if allocations.contains(&key) {
         return Ok(None);
     }
+    let is_free = allocations.add(api, context, key, payload(service)).await?;
+    Ok((!is_free).then(|| "provided port is already allocated".to_owned()))
+}
+
+/// The value of a port's key: the name of its Service.
+pub(super) fn payload(service: &Value) -> raft_state::Payload {
     let metadata = &service["metadata"];
     let owner = json!({"namespace": metadata["namespace"], "name": metadata["name"]});
-    let payload = raft_state::Payload::Opaque(owner.to_string().into());
-    let is_free = allocations.add(api, context, key, payload).await?;
-    Ok((!is_free).then(|| "provided port is already allocated".to_owned()))
+    raft_state::Payload::Opaque(owner.to_string().into())
 }
 
 #[cfg(test)]

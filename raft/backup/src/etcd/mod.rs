@@ -3,11 +3,13 @@
 
 mod export;
 mod import;
+mod live_keys;
 mod users;
 
 pub use crate::bbolt::read::ReadAt;
 pub use export::Export;
 pub use import::{import, is_snapshot};
+pub use live_keys::LiveKeys;
 
 /// Names of buckets, as in etcd 3.6.
 mod bucket {

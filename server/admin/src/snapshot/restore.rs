@@ -61,6 +61,9 @@ pub(super) fn run(args: &Args, mut backup: CheckedBackup, output: Output) -> Res
     if target.exists() {
         bail!("{} exists: a restore never overwrites anything; name a folder that is not there yet", target.display());
     }
+    if holds_kubernetes(&backup.contents) {
+        eprintln!("{}", two_ways(&args.file));
+    }
     backup.contents.bump_revisions(RevisionBump(args.raise_revisions_by))?;
     let keyring = keyring(args, &backup)?;
     let keyring = seal(&mut backup.contents, keyring)?;
@@ -89,6 +92,19 @@ pub(super) fn run(args: &Args, mut backup: CheckedBackup, output: Output) -> Res
         }
     }
     Ok(())
+}
+
+/// Whether a kube-apiserver has written into the store: every cluster has this namespace, and Trireme keeps it under another key.
+fn holds_kubernetes(contents: &Contents) -> bool {
+    contents.versions.iter().any(|(_, record)| record.key == "/registry/namespaces/default")
+}
+
+fn two_ways(file: &str) -> String {
+    format!(
+        "warning: {file} holds the objects of a kube-apiserver under /registry/, and Trireme's own API will not show them.\n  \
+         To keep kube-apiserver and replace only etcd, start the restored masters with --store-only.\n  \
+         To replace the whole control plane, restore what this writes: trireme import --etcd-snapshot {file} --output BACKUP"
+    )
 }
 
 /// The keys of the new cluster, which are those of the old one.

@@ -35,8 +35,16 @@ impl ConfigFiles for FilesBeside {
 
 /// Reads the current context. Files that it names lie relative to it.
 pub(super) fn read(path: &Path) -> Result<Webhook> {
+    read_context(path, None)
+}
+
+/// Reads a context by its name, or the current one.
+pub(super) fn read_context(path: &Path, name: Option<&str>) -> Result<Webhook> {
     let config = parse(path)?;
-    let context = named(&config, "context", text(&config, "current-context"));
+    let context = named(&config, "context", name.unwrap_or(text(&config, "current-context")));
+    if let Some(name) = name.filter(|_| context.is_null()) {
+        bail!("it has no context {name}");
+    }
     let [cluster, user] = ["cluster", "user"].map(|field| named(&config, field, text(&context, field)));
     let url = cluster["server"].as_str().context("its current context has no server")?;
     Endpoint::from_url(url)?;

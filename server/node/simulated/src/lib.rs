@@ -7,6 +7,7 @@ mod metrics;
 mod node;
 mod pods;
 mod runtime;
+mod stand_in;
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,6 +17,7 @@ use futures::future::BoxFuture;
 
 pub use behaviour::Behaviour;
 pub use metrics::AgentMetrics;
+pub use stand_in::stand_in;
 
 /// Runs a node until the future is dropped. Its `number` among the nodes of the process gives it its addresses.
 ///

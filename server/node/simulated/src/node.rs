@@ -39,7 +39,8 @@ pub(crate) async fn run(name: String, number: u32, client: Client, behaviour: Be
     let uid = register(&machine, number, &client).await;
     tracing::info!(node = machine.name, "registered");
     counts.registered.inc();
-    tokio::join!(heartbeat(&machine, number, &uid, &client, &counts), pods::run(&machine, number, &client, &behaviour));
+    let pods = pods::run(&machine, number, &client, &behaviour, |_| false);
+    tokio::join!(heartbeat(&machine, number, &uid, &client, &counts), pods);
 }
 
 /// Registers, for as long as it takes, and returns the Node's uid.
@@ -117,7 +118,7 @@ fn extended_resources(node: &Node) -> Option<Node> {
     (!changes.is_empty()).then(|| typed!(Node { status: { allocatable: changes } }))
 }
 
-async fn renew(machine: &Machine, uid: &str, client: &Client) -> Result<Value, Error> {
+pub(crate) async fn renew(machine: &Machine, uid: &str, client: &Client) -> Result<Value, Error> {
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases");
     let lease = lease(&machine.name, uid, now_us());
     match client.merge(&format!("{leases}/{}", machine.name), typed!(Lease { spec: lease.spec() }).json()).await {

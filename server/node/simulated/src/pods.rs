@@ -39,8 +39,14 @@ struct Node {
 /// The way to each pod's task, by UID. A task ends when its sender is dropped.
 type Tasks = HashMap<String, watch::Sender<Pod>>;
 
-/// Runs the node's pods, for ever.
-pub(crate) async fn run(machine: &Machine, number: u32, client: &Client, behaviour: &Behaviour) {
+/// Runs the node's pods, for ever, except those that are `left_alone`.
+pub(crate) async fn run(
+    machine: &Machine,
+    number: u32,
+    client: &Client,
+    behaviour: &Behaviour,
+    left_alone: impl Fn(&Pod) -> bool,
+) {
     let node = Arc::new(Node {
         machine: machine.clone(),
         number,
@@ -56,8 +62,10 @@ pub(crate) async fn run(machine: &Machine, number: u32, client: &Client, behavio
             Change::Replaced(all) => {
                 let present: HashSet<_> = all.iter().map(|pod| Pod::of(pod).metadata().uid()).collect();
                 tasks.retain(|uid, _| present.contains(uid.as_str()));
-                all.iter().for_each(|pod| dispatch(&node, &mut tasks, Pod::of(pod)));
+                let pods = all.iter().map(Pod::of).filter(|pod| !left_alone(pod));
+                pods.for_each(|pod| dispatch(&node, &mut tasks, pod));
             }
+            Change::Applied(pod) if left_alone(Pod::of(&pod)) => {}
             Change::Applied(pod) => dispatch(&node, &mut tasks, Pod::of(&pod)),
             Change::Deleted(pod) => drop(tasks.remove(Pod::of(&pod).metadata().uid())),
         }

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use api_json::Value;
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
 use api_types::apps::{ControllerRevision, DaemonSet, DaemonSetStatus, StatefulSet, StatefulSetStatus};
 use api_types::core::PodTemplateSpec;
-use api_types::meta::PartialObjectMetadata;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::{Field, View as _, typed};
 
 use crate::controllers::ownership::{Workload, managed_by};
@@ -103,6 +104,8 @@ pub(super) fn history<K: Revisioned>(
         if let Some(fields) = template.json_mut().as_object_mut() {
             fields.remove(DIRECTIVE);
         }
+        // Kubernetes up to 1.33 wrote `creationTimestamp: null` into every template.
+        drop_null_creation_times(template.json_mut());
         let is_current = template == *workload.template();
         Some(Revision { meta, number: object.revision().unwrap_or(0), template, is_current })
     };
@@ -130,6 +133,17 @@ pub(super) fn history<K: Revisioned>(
         _ => revisions[last].is_current = true,
     }
     Some(History { revisions, newest: last })
+}
+
+fn drop_null_creation_times(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.retain(|name, field| {
+            drop_null_creation_times(field);
+            !(field.is_null() && name == ObjectMeta::CREATION_TIMESTAMP.name())
+        }),
+        Value::Array(items) => items.iter_mut().for_each(drop_null_creation_times),
+        _ => {}
+    }
 }
 
 /// Whether a revision differs from the workload's template only in what is filled in by default: a build that fills in more than

@@ -1,0 +1,139 @@
+//! The command line of `trireme import`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::LocalBoxFuture;
+use trireme_pki::keyring::Keyring;
+use trireme_process::{say, shutdown};
+
+use crate::options::{Options, Source};
+use crate::rehearsal::{self, Cause, Rehearsal};
+use crate::{backup_file, source};
+
+/// `trireme import`
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+#[command(group = clap::ArgGroup::new("source").required(true), group = clap::ArgGroup::new("use").required(true))]
+pub struct Args {
+    /// Read a snapshot of kube-apiserver's etcd, from `etcdctl snapshot save`.
+    #[arg(long, value_name = "FILE", group = "source")]
+    etcd_snapshot: Option<PathBuf>,
+    /// kube-apiserver's EncryptionConfiguration, whose keys open the snapshot's Secrets.
+    #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig")]
+    encryption_provider_config: Option<PathBuf>,
+    /// Read a running cluster through its API. Nothing is written to it.
+    #[arg(long, value_name = "FILE", group = "source")]
+    kubeconfig: Option<PathBuf>,
+    /// The kubeconfig's context. [default: its current one]
+    #[arg(long, value_name = "NAME", conflicts_with = "etcd_snapshot")]
+    context: Option<String>,
+    /// Leave Secrets out.
+    #[arg(long)]
+    without_secrets: bool,
+    /// Only say what would not work here; exit code 1 when there are errors.
+    #[arg(long, group = "use")]
+    check: bool,
+    /// Run a local copy with simulated nodes, and say what the controllers change; exit code 1 when a change is unexpected.
+    #[arg(long, group = "use")]
+    rehearse: bool,
+    /// End the rehearsal when nothing has changed for this long.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = api_duration::flag::duration, conflicts_with_all = ["check", "output"])]
+    quiet_period: Duration,
+    /// Keep the rehearsal's copy running until Ctrl-C, and print its kubeconfig.
+    #[arg(long, conflicts_with_all = ["check", "output"])]
+    keep: bool,
+    /// Write a backup for `trireme snapshot restore`. A file that exists is kept, and refused.
+    #[arg(long, value_name = "BACKUP", group = "use")]
+    output: Option<PathBuf>,
+    /// The keys that encrypt the backup's Secrets; made when the file is missing. [default: BACKUP.key]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["check", "rehearse"])]
+    secrets_key: Option<PathBuf>,
+    /// Write the backup although the check finds errors.
+    #[arg(long, conflicts_with_all = ["check", "rehearse"])]
+    force: bool,
+}
+
+/// Runs the command.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let source = match (args.etcd_snapshot, args.kubeconfig) {
+            (Some(file), _) => Source::EtcdSnapshot { file, encryption_config: args.encryption_provider_config },
+            (_, file) => Source::Kubeconfig { file: file.unwrap_or_default(), context: args.context, revision: None },
+        };
+        let options = Options { secrets: !args.without_secrets, force: args.force, ..Options::new(source) };
+        match args.output {
+            Some(output) => {
+                let key = args.secrets_key.unwrap_or_else(|| output.with_added_extension("key"));
+                write(&options, &output, &key).await
+            }
+            None if args.rehearse => rehearse(&options, args.quiet_period, args.keep).await,
+            None => {
+                let report = source::check(&options).await?;
+                say!("{report}");
+                ensure!(!report.has_errors(), "this cluster cannot move as it is");
+                Ok(())
+            }
+        }
+    })
+}
+
+async fn write(options: &Options, output: &Path, key: &Path) -> Result<()> {
+    ensure!(output != key, "--output and --secrets-key name the same file");
+    let has_key = key.exists();
+    let keyring = if has_key { Keyring::open(key) } else { Keyring::generate() }?;
+    let (report, file) = backup_file::write(options, output, &keyring).await?;
+    if !has_key {
+        keyring.write(key)?;
+    }
+    file.publish()?;
+    say!("{report}");
+    let (output, key) = (output.display(), key.display());
+    say!("wrote {output}; make a cluster of it: trireme snapshot restore {output} --secrets-key {key} --dir DIRECTORY");
+    Ok(())
+}
+
+async fn rehearse(options: &Options, quiet: Duration, keep: bool) -> Result<()> {
+    let dir =
+        tempfile::Builder::new().prefix("trireme-rehearsal-").tempdir().context("making a directory for the copy")?;
+    // A signal must not leave a copy of the Secrets behind.
+    let mut stop = shutdown::on_signal()?;
+    let started = async {
+        let (report, rehearsal) = rehearsal::create(options, dir.path(), 0).await?;
+        say!("{report}");
+        rehearsal.settle(quiet).await?;
+        anyhow::Ok((report, rehearsal))
+    };
+    let (report, rehearsal) = tokio::select! {
+        started = Box::pin(started) => started?,
+        () = shutdown::requested(&mut stop) => anyhow::bail!("the rehearsal was stopped"),
+    };
+    let unexpected = show_changes(&rehearsal);
+    if keep {
+        say!("the copy runs until Ctrl-C: export KUBECONFIG={}", rehearsal.kubeconfig().display());
+        shutdown::requested(&mut stop).await;
+    }
+    rehearsal.stop().await?;
+    ensure!(!report.has_errors(), "this cluster cannot move as it is");
+    ensure!(unexpected == 0, "the controllers would change this cluster");
+    Ok(())
+}
+
+/// Counts the expected changes by their cause, and lists the others. Returns the number of those.
+fn show_changes(rehearsal: &Rehearsal) -> usize {
+    let (changes, failing) = (rehearsal.changes(), rehearsal.failing());
+    for cause in Cause::ALL {
+        match changes.iter().filter(|change| change.cause == Some(cause)).count() {
+            0 => {}
+            count => say!("expected: {count} {cause}"),
+        }
+    }
+    let unexpected: Vec<_> = changes.iter().filter(|change| change.cause.is_none()).collect();
+    unexpected.iter().for_each(|change| say!("{change}"));
+    failing.iter().for_each(|(name, count)| say!("the writes of {name} for {count} objects are refused"));
+    if unexpected.is_empty() && failing.is_empty() {
+        say!("the controllers change nothing else");
+    }
+    unexpected.len() + failing.len()
+}

@@ -1,0 +1,177 @@
+//! What the controllers of a copy have changed, and which of it any new control plane would change.
+
+use std::fmt;
+
+use api_json::Value;
+use api_types::View;
+use api_types::batch::CronJob;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use raft_state::{Entry, Revision, Snapshot};
+
+use crate::difference;
+use crate::report::resource_name;
+
+const REGISTRY: &str = "/registry/";
+/// What changes in any cluster at rest.
+const IGNORED: [&str; 2] = ["/registry/core/events/", "/registry/coordination.k8s.io/leases/kube-node-lease/"];
+/// What every write changes.
+const BOOKKEEPING: [&str; 3] = ["metadata.resourceVersion", "metadata.managedFields", "metadata.generation"];
+/// The fields of a change that are shown.
+const FIELDS_SHOWN: usize = 6;
+
+/// What happened to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// It is new.
+    Created,
+    /// Some of its fields differ.
+    Updated,
+    /// It is gone.
+    Deleted,
+}
+
+/// Why a change is expected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The copy has its own address, CA and ranges to publish.
+    Identity,
+    /// The masters bring the default objects up to their version, as an upgraded kube-apiserver does.
+    Defaults,
+    /// The copy reaches no aggregated API and no metrics.
+    NoNetwork,
+    /// A CronJob was due.
+    Schedule,
+}
+
+impl Cause {
+    /// All causes.
+    pub const ALL: [Self; 4] = [Self::Identity, Self::Defaults, Self::NoNetwork, Self::Schedule];
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Identity => "objects publish the copy's own address and CA",
+            Self::Defaults => "default roles, flow control objects and API versions become those of this version",
+            Self::NoNetwork => "statuses say that the copy reaches no aggregated API and no metrics",
+            Self::Schedule => "objects belong to CronJobs that were due",
+        })
+    }
+}
+
+/// One object that differs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// What happened to it.
+    pub action: Action,
+    /// `pods`, `deployments.apps`
+    pub resource: String,
+    /// `<namespace>/<name>`, or the name alone.
+    pub name: String,
+    /// The fields of an update.
+    pub fields: Vec<String>,
+    /// Why it is expected; `None` when it is not.
+    pub cause: Option<Cause>,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (resource, name, fields) = (&self.resource, &self.name, &self.fields);
+        match self.action {
+            Action::Created => write!(f, "created {resource} {name}"),
+            Action::Deleted => write!(f, "deleted {resource} {name}"),
+            Action::Updated if fields.len() <= FIELDS_SHOWN => {
+                write!(f, "updated {resource} {name}: {}", fields.join(", "))
+            }
+            Action::Updated => write!(f, "updated {resource} {name}: {}, …", fields[..FIELDS_SHOWN].join(", ")),
+        }
+    }
+}
+
+fn entries(snapshot: &Snapshot) -> impl Iterator<Item = &Entry> {
+    let all = snapshot.range(REGISTRY.as_bytes(), None).map(|entry| &**entry);
+    all.filter(|entry| !IGNORED.iter().any(|prefix| entry.key.starts_with(prefix.as_bytes())))
+}
+
+/// Whether an object was written after a revision.
+pub(super) fn any_since(snapshot: &Snapshot, revision: Revision) -> bool {
+    snapshot.revision() > revision && entries(snapshot).any(|entry| entry.mod_revision > revision)
+}
+
+/// The objects that differ between two snapshots.
+pub(super) fn between(old: &Snapshot, new: &Snapshot) -> Vec<Change> {
+    let written = entries(new).filter(|entry| entry.mod_revision > old.revision());
+    let deleted = entries(old).filter(|entry| new.get(&entry.key).is_none());
+    let change = |entry: &Entry| {
+        let key = String::from_utf8_lossy(&entry.key);
+        let [_, _, group, plural, name] = key.splitn(5, '/').collect::<Vec<_>>()[..] else { return None };
+        let (before, after) = (object(old, &key), object(new, &key));
+        let (action, mut fields) = match (before.is_null(), after.is_null()) {
+            (true, _) => (Action::Created, Vec::new()),
+            (_, true) => (Action::Deleted, Vec::new()),
+            _ => (Action::Updated, difference::fields(&before, &after)),
+        };
+        fields.retain(|field| !BOOKKEEPING.iter().any(|path| field.starts_with(path)));
+        let resource = resource_name(if group == "core" { "" } else { group }, plural);
+        let change = Change { action, resource, name: name.to_owned(), fields, cause: None };
+        let object = if after.is_null() { &before } else { &after };
+        let cause = cause(&change, object).or_else(|| was_due(object, old, new).then_some(Cause::Schedule));
+        (action != Action::Updated || !change.fields.is_empty()).then_some(Change { cause, ..change })
+    };
+    written.chain(deleted).filter_map(change).collect()
+}
+
+fn object(snapshot: &Snapshot, key: &str) -> Value {
+    snapshot.get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value).ok()).unwrap_or_default()
+}
+
+fn metadata(object: &Value) -> &ObjectMeta {
+    PartialObjectMetadata::of(object).metadata()
+}
+
+fn cause(change: &Change, object: &Value) -> Option<Cause> {
+    let only =
+        |start: &str| change.action == Action::Updated && change.fields.iter().all(|field| field.starts_with(start));
+    let (labels, annotations, name) =
+        (metadata(object).labels(), metadata(object).annotations(), metadata(object).name());
+    Some(match (change.resource.as_str(), change.name.as_str()) {
+        ("services" | "endpoints" | "endpointslices.discovery.k8s.io", "default/kubernetes")
+        | ("configmaps", "kube-system/extension-apiserver-authentication") => Cause::Identity,
+        ("configmaps", _) if name == "kube-root-ca.crt" && only("data.ca.crt") => Cause::Identity,
+        ("secrets", _) if only("data.ca.crt") => Cause::Identity,
+        ("clustertrustbundles.certificates.k8s.io", _) if name.starts_with("kubernetes.io:kube-apiserver-serving:") => {
+            Cause::Identity
+        }
+        ("servicecidrs.networking.k8s.io", "kubernetes")
+            if change.action == Action::Created || only("metadata.annotations") =>
+        {
+            Cause::Identity
+        }
+        _ if labels.get("kubernetes.io/bootstrapping") == Some("rbac-defaults") => Cause::Defaults,
+        _ if annotations.get("apf.kubernetes.io/autoupdate-spec") == Some("true") => Cause::Defaults,
+        _ if labels.get("kube-aggregator.kubernetes.io/automanaged") == Some("onstart") => Cause::Defaults,
+        ("apiservices.apiregistration.k8s.io" | "horizontalpodautoscalers.autoscaling", _) if only("status") => {
+            Cause::NoNetwork
+        }
+        _ => return None,
+    })
+}
+
+/// Whether an object is a CronJob that has started a Job, one of its Jobs, or a pod of one.
+fn was_due(of: &Value, old: &Snapshot, new: &Snapshot) -> bool {
+    let key = |plural: &str, name: &str| format!("{REGISTRY}batch/{plural}/{}/{name}", metadata(of).namespace());
+    let owner = |of: &Value, kind: &str| {
+        metadata(of).owner_references().iter().find(|owner| owner.kind() == kind).map(|owner| owner.name().to_owned())
+    };
+    let name = match of["kind"].as_str() {
+        Some("CronJob") => Some(metadata(of).name().to_owned()),
+        Some("Job") => owner(of, "CronJob"),
+        Some("Pod") => owner(of, "Job")
+            .and_then(|job| [new, old].into_iter().find_map(|it| owner(&object(it, &key("jobs", &job)), "CronJob"))),
+        _ => None,
+    };
+    let scheduled = |snapshot, name: &str| {
+        CronJob::of(&object(snapshot, &key("cronjobs", name))).status().last_schedule_time().us()
+    };
+    name.is_some_and(|name| scheduled(new, &name) > scheduled(old, &name))
+}

@@ -1,0 +1,257 @@
+//! A rehearsal: a copy of a cluster in this process, with one master and simulated nodes.
+//!
+//! The copy has its own CA and keys, so no credential of the original works in it, nor one of it in the original. Its API has no
+//! network: webhooks are left out, and aggregated APIs and kubelets are unreachable.
+
+mod changes;
+
+use std::collections::HashMap;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use api_kinds::Kind;
+use api_kinds::core::node::NODE;
+use api_kinds::pod::POD;
+use api_types::View;
+use api_types::core::{Node, Pod};
+use clap::{Args as _, FromArgMatches};
+use futures::future::LocalBoxFuture;
+use raft_backup::{Contents, RevisionBump};
+use raft_state::Snapshot;
+use raft_state::store::Member;
+use tokio::sync::{oneshot, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use trireme_master::Isolated;
+use trireme_pki::keyring::Keyring;
+use trireme_pki::{CertificateAuthority, Subject, kubeconfig};
+
+pub use self::changes::{Action, Cause, Change};
+use crate::options::Options;
+use crate::report::Report;
+use crate::source;
+
+const NAME: &str = "copy";
+/// The flags of the report that the copy's master takes. The others name files, servers and users of the original.
+const CARRIED_FLAGS: [&str; 4] =
+    ["--cluster-cidr=", "--controllers=", "--feature-gates=", "--service-cluster-ip-range="];
+/// Nodes that share a connection: each holds one of its streams for a watch.
+const NODES_PER_CLIENT: usize = 50;
+/// Between two looks at the controllers. They publish their queues twice a second.
+const POLL: Duration = Duration::from_millis(250);
+/// A copy that is still changing so long after the quiet period is reported as it is.
+const SETTLE_LIMIT: Duration = Duration::from_secs(120);
+
+/// A running copy. Dropping it stops the nodes, and tells the master to stop.
+pub struct Rehearsal {
+    kubeconfig: PathBuf,
+    master: JoinHandle<Result<()>>,
+    handle: Isolated,
+    nodes: JoinSet<()>,
+    stop: StopOnDrop,
+}
+
+struct StopOnDrop(watch::Sender<bool>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.send_replace(true);
+    }
+}
+
+/// Reads the source into a new copy in `dir`, and starts it.
+pub(crate) async fn create(options: &Options, dir: &Path, port: u16) -> Result<(Report, Rehearsal)> {
+    let is_empty = std::fs::read_dir(dir).map_or(true, |mut entries| entries.next().is_none());
+    ensure!(is_empty, "{} is not empty: name a new directory for the copy", dir.display());
+    let (keyring, mut contents) = (Arc::new(Keyring::generate()?), Contents::default());
+    let mut keep = |version| {
+        contents.versions.push(version);
+        Ok(())
+    };
+    let report = source::read(options, &keyring, &mut keep).await?;
+    contents.scalars.revision = report.revision;
+    contents.versions.sort_by_key(|(at, _)| *at);
+    contents.bump_revisions(RevisionBump::default())?;
+    let making = || format!("making {}", dir.display());
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir.join("tls")).with_context(making)?;
+    keyring.write(&dir.join("tls/secrets.key"))?;
+    let mut flags: Vec<&str> = CARRIED_FLAGS
+        .iter()
+        .filter_map(|name| report.flags.iter().find(|flag| flag.starts_with(name)))
+        .map(String::as_str)
+        .collect();
+    flags.push("");
+    std::fs::write(dir.join("flags"), flags.join("\n")).with_context(making)?;
+    // The master corrects its addresses at each start.
+    let address = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port)).to_string();
+    let member = Member {
+        id: 1,
+        name: NAME.to_owned(),
+        peer_address: address(2380),
+        api_address: address(6443),
+        voter: true,
+        ..Member::default()
+    };
+    let state =
+        raft_node::RestoredState { scalars: contents.scalars, versions: contents.versions, ..Default::default() };
+    raft_node::restore(&dir.join("data"), &[member], keyring, &state)?;
+    drop(state);
+    Ok((report, Rehearsal::resume(dir, port).await?))
+}
+
+impl Rehearsal {
+    /// Starts the copy that is in `dir`, and waits until its API is ready. With `port` 0 the API takes a free one.
+    ///
+    /// # Errors
+    /// When there is no copy, or its master does not start.
+    pub fn resume(dir: &Path, port: u16) -> LocalBoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let flags = std::fs::read_to_string(dir.join("flags"))
+                .with_context(|| format!("{} holds no copy", dir.display()))?;
+            let tls = dir.join("tls");
+            let authority = CertificateAuthority::open_or_generate(&tls.join("ca.crt"), &tls.join("ca.key"))?;
+            authority.read_or_issue(&tls.join("apiserver"), &Subject::api_server(&[]))?;
+            authority.read_or_issue(&tls.join("peer"), &Subject::master(NAME))?;
+            let admin = authority.read_or_issue(&dir.join("admin"), &Subject::client("admin", "system:masters"))?;
+            let api = free_address(port)?;
+            let (api_address, peer) = (api.local_addr()?, free_address(0)?.local_addr()?);
+            drop(api);
+            let options = trireme_master::prepare(master_args(dir, api_address, peer, &flags)?).await?;
+            let ((starter, started), (stop, stopped)) = (oneshot::channel(), watch::channel(false));
+            let stop = StopOnDrop(stop);
+            let mut master = tokio::spawn(trireme_master::start(
+                trireme_master::Options { isolated: Some(starter), ..options },
+                stopped,
+            ));
+            let ready = async {
+                let handle = started.await.ok()?;
+                handle.ready().await;
+                Some(handle)
+            };
+            let handle = tokio::select! {
+                Some(handle) = Box::pin(ready) => handle,
+                ended = &mut master => {
+                    ended??;
+                    bail!("the copy's master has stopped");
+                }
+            };
+            let (kubeconfig, ca_pem) = (dir.join("kubeconfig"), authority.cert_pem);
+            trireme_pki::write_private(
+                &kubeconfig,
+                kubeconfig::administrator(&format!("https://{api_address}"), &ca_pem, &admin).as_bytes(),
+            )?;
+            let access = api_kube::Options::new(vec![api_address.to_string()], ca_pem, admin.cert_pem, admin.key_pem);
+            let nodes = start_nodes(handle.first(), &access)?;
+            Ok(Self { kubeconfig, master, handle, nodes, stop })
+        })
+    }
+
+    /// The kubeconfig of the copy's administrator.
+    pub fn kubeconfig(&self) -> &Path {
+        &self.kubeconfig
+    }
+
+    /// Waits until the controllers are idle and no object has changed for `quiet`, and two minutes longer at most.
+    ///
+    /// # Errors
+    /// When the master has stopped.
+    pub fn settle(&self, quiet: Duration) -> LocalBoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let (begun, mut since, mut seen) = (Instant::now(), Instant::now(), self.handle.first().revision());
+            while begun.elapsed() < quiet.saturating_add(SETTLE_LIMIT) {
+                tokio::time::sleep(POLL).await;
+                ensure!(!self.master.is_finished(), "the copy's master has stopped");
+                let snapshot = self.handle.snapshot();
+                if !self.handle.is_idle()
+                    || changes::any_since(&snapshot, std::mem::replace(&mut seen, snapshot.revision()))
+                {
+                    since = Instant::now();
+                } else if since.elapsed() >= quiet {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// How the objects differ from those with which the copy started, but for Events and the Leases of nodes.
+    pub fn changes(&self) -> Vec<Change> {
+        changes::between(self.handle.first(), &self.handle.snapshot())
+    }
+
+    /// The controllers whose writes the API refuses, each with the number of objects.
+    pub fn failing(&self) -> Vec<(&'static str, usize)> {
+        self.handle.failing()
+    }
+
+    /// Stops the copy. Its directory stays.
+    ///
+    /// # Errors
+    /// When the master has failed.
+    pub fn stop(mut self) -> LocalBoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            self.nodes.shutdown().await;
+            drop((self.stop, self.handle));
+            self.master.await?
+        })
+    }
+}
+
+fn free_address(port: u16) -> Result<TcpListener> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).with_context(|| format!("listening on port {port}"))
+}
+
+/// The master's flags. The environment has no say: on a master's machine it may name the original's backups and collectors.
+fn master_args(dir: &Path, api: SocketAddr, peer: SocketAddr, carried: &str) -> Result<trireme_master::Args> {
+    let flags = [
+        format!("--name={NAME}"),
+        format!("--cluster-id={NAME}"),
+        format!("--data-dir={}", dir.join("data").display()),
+        format!("--tls-dir={}", dir.join("tls").display()),
+        format!("--api-listen={api}"),
+        format!("--peer-listen={peer}"),
+        format!("--member=1={NAME},{peer},{api}"),
+        "--cloud-provider=external".to_owned(),
+        "--disable-admission-plugins=MutatingAdmissionWebhook,ValidatingAdmissionWebhook".to_owned(),
+        // Other users of this machine must not get in by a token or a binding of the original.
+        "--anonymous-auth=false".to_owned(),
+        "--enable-bootstrap-token-auth=false".to_owned(),
+    ];
+    let command = trireme_master::Args::augment_args(clap::Command::new(NAME).no_binary_name(true))
+        .mut_args(|flag| flag.env(None));
+    let matches = command.try_get_matches_from(flags.iter().map(String::as_str).chain(carried.lines()));
+    matches
+        .and_then(|matches| trireme_master::Args::from_arg_matches(&matches))
+        .context("the flags of the copy's master")
+}
+
+/// Starts a simulated node for each node that is ready.
+fn start_nodes(first: &Snapshot, access: &api_kube::Options) -> Result<JoinSet<()>> {
+    let mut pods: HashMap<String, HashMap<String, Option<i64>>> = HashMap::new();
+    for_each(first, &POD, |pod: &Pod| {
+        let (node, metadata) = (pod.spec().node_name().to_owned(), pod.metadata());
+        pods.entry(node).or_default().insert(metadata.uid().to_owned(), metadata.generation());
+    });
+    let mut ready = Vec::new();
+    for_each(first, &NODE, |node: &Node| {
+        ready.extend(node.status().conditions().is_true("Ready").then(|| node.clone()))
+    });
+    let (mut tasks, mut numbers) = (JoinSet::new(), 0..);
+    for some in ready.chunks(NODES_PER_CLIENT) {
+        let client = api_kube::Client::new(access.clone())?;
+        for (node, number) in some.iter().zip(&mut numbers) {
+            let inherited = pods.remove(node.metadata().name()).unwrap_or_default();
+            tasks.spawn(trireme_simulated_node::stand_in(node, number, client.clone(), inherited));
+        }
+    }
+    Ok(tasks)
+}
+
+fn for_each<V: View>(snapshot: &Snapshot, kind: &Kind, mut visit: impl FnMut(&V)) {
+    for entry in snapshot.range(kind.key_prefix().as_bytes(), None) {
+        visit(V::of(&api_json::from_slice(&entry.value).unwrap_or_default()));
+    }
+}

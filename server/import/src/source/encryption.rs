@@ -1,0 +1,159 @@
+//! Decrypts values that kube-apiserver encrypted at rest: `k8s:enc:<provider>:v1:<key name>:`, then the provider's bytes.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use aes::cipher::{BlockDecrypt, KeyInit, KeyIvInit, StreamCipher};
+use anyhow::{Context, Result, bail, ensure};
+use api_json::Value;
+use api_kinds::path::{items, text};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+
+const ENCRYPTED: &[u8] = b"k8s:enc:";
+/// Of AES, and of Poly1305's tag.
+const BLOCK_BYTES: usize = 16;
+
+/// Opens a value, given the secret and the value's key in etcd. `None` when it does not open.
+type Open = fn(secret: &[u8], key: &[u8], value: &[u8]) -> Option<Vec<u8>>;
+
+const PROVIDERS: [(&str, Open); 3] = [("aescbc", open_cbc), ("aesgcm", open_gcm), ("secretbox", open_secretbox)];
+
+/// The keys of an EncryptionConfiguration, each with the prefix of its values.
+#[derive(Default)]
+pub(super) struct Keys(Vec<(String, Open, Vec<u8>)>);
+
+impl Keys {
+    /// Reads the configuration, if there is one.
+    pub(super) fn read(path: Option<&Path>) -> Result<Self> {
+        let Some(path) = path else { return Ok(Self::default()) };
+        let read = || Self::parse(&api_schema::parse::yaml(&std::fs::read(path)?).map_err(anyhow::Error::msg)?.value);
+        read().with_context(|| path.display().to_string())
+    }
+
+    fn parse(config: &Value) -> Result<Self> {
+        ensure!(text(config, "kind") == "EncryptionConfiguration", "this is no EncryptionConfiguration");
+        let mut keys = Vec::new();
+        for provider in items(config, "resources").iter().flat_map(|resources| items(resources, "providers")) {
+            for (name, open) in PROVIDERS {
+                for key in items(&provider[name], "keys") {
+                    let label = text(key, "name");
+                    let secret = STANDARD
+                        .decode(text(key, "secret").trim())
+                        .ok()
+                        .with_context(|| format!("the key {label} is not base64"))?;
+                    ensure!(
+                        (name, secret.len()) != ("aesgcm", 24),
+                        "aesgcm with a key of 24 bytes is not supported: import through --kubeconfig"
+                    );
+                    keys.push((format!("k8s:enc:{name}:v1:{label}:"), open, secret));
+                }
+            }
+        }
+        Ok(Self(keys))
+    }
+
+    /// The plain text of a value, encrypted or not.
+    pub(super) fn decrypt<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Cow<'v, [u8]>> {
+        let Some(rest) = value.strip_prefix(ENCRYPTED) else { return Ok(value.into()) };
+        // Names may repeat between resources, and CBC has no tag: a wrong key shows only in what comes out.
+        let opened = self
+            .0
+            .iter()
+            .filter_map(|(prefix, open, secret)| open(secret, key, value.strip_prefix(prefix.as_bytes())?));
+        if let Some(plain) = opened
+            .into_iter()
+            .find(|plain| [&b"k8s\0"[..], b"{\"", b"\xd9\xd9\xf7"].iter().any(|start| plain.starts_with(start)))
+        {
+            return Ok(plain.into());
+        }
+        let mut parts = rest.split(|byte| *byte == b':').map(String::from_utf8_lossy);
+        match (parts.next().unwrap_or_default(), parts.nth(1).unwrap_or_default()) {
+            (provider, name) if provider == "kms" => {
+                bail!(
+                    "it is encrypted by the KMS plugin {name}, which only kube-apiserver can ask: import through --kubeconfig"
+                )
+            }
+            (provider, name) if self.0.is_empty() => {
+                bail!(
+                    "it is encrypted with the {provider} key {name}: give kube-apiserver's --encryption-provider-config"
+                )
+            }
+            (provider, name) => {
+                bail!("it is encrypted with the {provider} key {name}, and no key of the configuration opens it")
+            }
+        }
+    }
+}
+
+fn open_cbc(secret: &[u8], _: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    match secret.len() {
+        16 => cbc(&aes::Aes128::new_from_slice(secret).ok()?, value),
+        24 => cbc(&aes::Aes192::new_from_slice(secret).ok()?, value),
+        _ => cbc(&aes::Aes256::new_from_slice(secret).ok()?, value),
+    }
+}
+
+/// The IV, then blocks with the padding of PKCS #7.
+fn cbc(cipher: &impl BlockDecrypt<BlockSize = aes::cipher::consts::U16>, value: &[u8]) -> Option<Vec<u8>> {
+    let mut plain = value.get(BLOCK_BYTES..).filter(|blocks| blocks.len().is_multiple_of(BLOCK_BYTES))?.to_vec();
+    for (block, previous) in plain.chunks_exact_mut(BLOCK_BYTES).zip(value.chunks_exact(BLOCK_BYTES)) {
+        cipher.decrypt_block(aes::Block::from_mut_slice(block));
+        block.iter_mut().zip(previous).for_each(|(byte, mask)| *byte ^= mask);
+    }
+    let padding = *plain.last().filter(|padding| (1..=BLOCK_BYTES).contains(&usize::from(**padding)))?;
+    plain.split_off(plain.len() - usize::from(padding)).iter().all(|byte| *byte == padding).then_some(plain)
+}
+
+/// The nonce, the text, the tag. The key in etcd is the associated data.
+fn open_gcm(secret: &[u8], key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    let cipher = UnboundKey::new(if secret.len() == 16 { &AES_128_GCM } else { &AES_256_GCM }, secret).ok()?;
+    let (nonce, sealed) = value.split_first_chunk()?;
+    let mut sealed = sealed.to_vec();
+    Some(
+        LessSafeKey::new(cipher)
+            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(key), &mut sealed)
+            .ok()?
+            .to_vec(),
+    )
+}
+
+/// The nonce, the tag, the text: NaCl's XSalsa20 and Poly1305. The start of the key stream is the tag's key.
+fn open_secretbox(secret: &[u8], _: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    let (nonce, sealed) = value.split_first_chunk::<24>()?;
+    let (tag, sealed) = sealed.split_at_checked(BLOCK_BYTES)?;
+    let mut cipher = salsa20::XSalsa20::new_from_slices(secret, nonce).ok()?;
+    let (mut tag_key, mut plain) = (poly1305::Key::default(), sealed.to_vec());
+    cipher.apply_keystream(&mut tag_key);
+    cipher.apply_keystream(&mut plain);
+    (poly1305::Poly1305::new(&tag_key).compute_unpadded(sealed)[..] == *tag).then_some(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    /// That the right key opens a value, `tests/e2e` shows with those of a kube-apiserver.
+    #[test]
+    fn a_value_that_does_not_open_says_why() {
+        let key = json!({"keys": [{"name": "k", "secret": STANDARD.encode([7; 32])}]});
+        let providers =
+            PROVIDERS.map(|(name, _)| api_json::Value::Object([(name.to_owned(), key.clone())].into_iter().collect()));
+        let keys =
+            Keys::parse(&json!({"kind": "EncryptionConfiguration", "resources": [{"providers": providers.to_vec()}]}))
+                .unwrap();
+        let why = |keys: &Keys, value: &str| keys.decrypt(b"key", value.as_bytes()).unwrap_err().to_string();
+        for (provider, _) in PROVIDERS {
+            for length in 0..70 {
+                let value = format!("k8s:enc:{provider}:v1:k:{}", "x".repeat(length));
+                assert!(why(&keys, &value).ends_with("no key of the configuration opens it"), "{value}");
+            }
+        }
+        assert!(why(&keys, "k8s:enc:kms:v2:vault:x").contains("the KMS plugin vault"));
+        assert!(why(&Keys::default(), "k8s:enc:aescbc:v1:k:x").ends_with("--encryption-provider-config"));
+        assert_eq!(keys.decrypt(b"key", b"plain").unwrap(), &b"plain"[..]);
+    }
+}

@@ -1,0 +1,91 @@
+//! The flags of the old control plane, where it runs as static pods whose mirrors show them (kubeadm, RKE2).
+
+use std::sync::LazyLock;
+
+use api_kinds::FeatureGates;
+use api_types::core::Pod;
+use clap::Args as _;
+
+use crate::report::Report;
+
+const PROGRAMS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
+/// The beginnings of flags that wire the stock programs to each other, to etcd and to their certificates.
+const WIRING: [&str; 24] = [
+    "advertise-address",
+    "allocate-node-cidrs",
+    "allow-privileged",
+    "authentication-kubeconfig",
+    "authorization-kubeconfig",
+    "bind-address",
+    "cert-dir",
+    "client-ca-file",
+    "cluster-name",
+    "cluster-signing-",
+    "encryption-provider-",
+    "etcd-",
+    "kubeconfig",
+    "kubelet-",
+    "leader-elect",
+    "profiling",
+    "proxy-client-",
+    "requestheader-",
+    "root-ca-file",
+    "secure-port",
+    "service-account-private-key-file",
+    "service-account-signing-key-file",
+    "tls-",
+    "use-service-account-credentials",
+];
+
+/// Flags that say what Trireme does by default.
+const DEFAULTS: [(&str, &str); 5] = [
+    ("authorization-mode", "Node,RBAC"),
+    ("controllers", "*,bootstrapsigner,tokencleaner"),
+    ("enable-admission-plugins", "NodeRestriction"),
+    ("enable-bootstrap-token-auth", "true"),
+    ("service-node-port-range", "30000-32767"),
+];
+
+/// The flags of `trireme server`.
+static OURS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let command = trireme_master::Args::augment_args(clap::Command::new("server"));
+    command.get_arguments().filter_map(|flag| flag.get_long().map(str::to_owned)).collect()
+});
+
+/// The program, name and value of each flag, if the pod is one of the control plane.
+pub(super) fn of_control_plane(pod: &Pod) -> impl Iterator<Item = (&str, &str, &str)> {
+    let containers = pod
+        .spec()
+        .containers()
+        .iter()
+        .filter(|it| pod.metadata().namespace() == "kube-system" && PROGRAMS.contains(&it.name()));
+    containers.flat_map(|container| {
+        let flags =
+            container.command().iter().chain(container.args().iter()).filter_map(|word| word.strip_prefix("--"));
+        flags
+            .map(|flag| flag.split_once('=').unwrap_or((flag, "true")))
+            .map(|(name, value)| (container.name(), name, value))
+    })
+}
+
+/// Reports a flag as one for the masters, or as one that they lack.
+pub(super) fn inspect(program: &str, name: &str, value: &str, report: &mut Report) {
+    if name == "v" || WIRING.iter().any(|start| name.starts_with(start)) || DEFAULTS.contains(&(name, value)) {
+        return;
+    }
+    let name = if (program, name) == ("kube-scheduler", "config") { "scheduler-config" } else { name };
+    let flag = format!("--{name}={value}");
+    if !OURS.iter().any(|ours| ours == name) {
+        return report.warn(format!("the masters lack a flag of {program}: {flag}"), "");
+    }
+    if name == "feature-gates" {
+        match FeatureGates::default().set(value) {
+            Ok(gates) => {
+                gates.iter().for_each(|gate| report.warn(format!("the feature gate {gate} has no effect here"), ""))
+            }
+            Err(why) => return report.warn(format!("the masters refuse {flag}: {why}"), ""),
+        }
+    }
+    report.flags.push(flag);
+}

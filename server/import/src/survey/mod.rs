@@ -1,0 +1,146 @@
+//! The survey of a cluster's objects: what would not work here, and which flags the masters need.
+
+mod flags;
+mod network;
+
+use api_json::Value;
+use api_kinds::{FeatureGates, Kind};
+use api_types::View;
+use api_types::apiregistration::APIService;
+use api_types::core::{Node, PersistentVolume, Pod, Service};
+use api_types::networking::ServiceCIDR;
+use api_types::storage::StorageClass;
+
+use self::network::Network;
+use crate::difference::{self, without_indexes};
+use crate::report::Report;
+
+/// The minor version of Kubernetes that Trireme is.
+const MINOR: u32 = 37;
+/// By how many minor versions a kubelet may be older than the API (Kubernetes' version skew policy).
+const SKEW_MAX: u32 = 3;
+
+/// The volume plugins that the controllers neither attach nor translate to CSI, and the agent does not mount.
+const IN_TREE: [&str; 18] = [
+    "awsElasticBlockStore",
+    "azureDisk",
+    "azureFile",
+    "cephfs",
+    "cinder",
+    "fc",
+    "flexVolume",
+    "flocker",
+    "gcePersistentDisk",
+    "glusterfs",
+    "iscsi",
+    "photonPersistentDisk",
+    "portworxVolume",
+    "quobyte",
+    "rbd",
+    "scaleIO",
+    "storageos",
+    "vsphereVolume",
+];
+
+/// What was seen so far.
+#[derive(Default)]
+pub(crate) struct Survey {
+    network: Network,
+}
+
+impl Survey {
+    /// Looks at an object in its stored version.
+    pub(crate) fn inspect(&mut self, kind: &Kind, object: &Value, place: &str, report: &mut Report) {
+        if kind.is_custom() {
+            return;
+        }
+        let mut kept = object.clone();
+        (kind.strategy.drop_disabled)(&mut kept, None, &FeatureGates::default());
+        for field in difference::fields(object, &kept) {
+            let field = without_indexes(&field);
+            report.warn(format!("{field} of {} needs --feature-gates: without, new objects lose it", kind.kind), place);
+        }
+        match kind.builtin_name() {
+            "Pod" => self.inspect_pod(Pod::of(object), place, report),
+            "PersistentVolume" => inspect_volume(PersistentVolume::of(object).spec().json(), place, report),
+            "StorageClass" => inspect_class(StorageClass::of(object), place, report),
+            "Node" => self.inspect_node(Node::of(object), place, report),
+            "Service" => self.network.add_service(Service::of(object), place, report),
+            "ServiceCIDR" => self.network.add_range(ServiceCIDR::of(object)),
+            "CustomResourceDefinition" => {
+                if let Some(cause) = api_crd::validate_schemas(object, None).first() {
+                    report.warn(
+                        "a definition has a schema that would be refused if it were new",
+                        &format!("{place} ({cause})"),
+                    );
+                }
+            }
+            "APIService" if APIService::of(object).spec().service().is_present() => {
+                report
+                    .warn("an aggregated API keeps its objects itself, and must trust the masters' front proxy", place);
+            }
+            _ => {}
+        }
+    }
+
+    fn inspect_pod(&mut self, pod: &Pod, place: &str, report: &mut Report) {
+        for volume in pod.spec().volumes().iter() {
+            inspect_volume(volume.json(), place, report);
+            if volume.git_repo().is_present() {
+                report.warn("Trireme's agent does not mount gitRepo volumes", place);
+            }
+        }
+        for (program, flag, value) in flags::of_control_plane(pod) {
+            if !self.network.add_flag(flag, value) {
+                flags::inspect(program, flag, value, report);
+            }
+        }
+    }
+
+    fn inspect_node(&mut self, node: &Node, place: &str, report: &mut Report) {
+        if minor(node.status().node_info().kubelet_version())
+            .is_some_and(|minor| !(MINOR - SKEW_MAX..=MINOR).contains(&minor))
+        {
+            report.warn(
+                format!(
+                    "the API is that of 1.{MINOR}, which supports kubelets from 1.{} to 1.{MINOR}",
+                    MINOR - SKEW_MAX
+                ),
+                place,
+            );
+        }
+        self.network.add_node(node);
+    }
+
+    /// Adds what follows from all objects together.
+    pub(crate) fn conclude(self, report: &mut Report) {
+        if minor(&report.version).is_some_and(|minor| minor > MINOR) {
+            report
+                .warn(format!("the source is newer than 1.{MINOR}: objects lose the fields that were added since"), "");
+        }
+        self.network.conclude(report);
+        report.flags.sort();
+        report.flags.dedup();
+    }
+}
+
+/// 34 of `v1.34.3+k3s1`.
+fn minor(version: &str) -> Option<u32> {
+    version.strip_prefix("v1.")?.split('.').next()?.parse().ok()
+}
+
+fn inspect_volume(source: &Value, place: &str, report: &mut Report) {
+    for plugin in IN_TREE.iter().filter(|plugin| !source[**plugin].is_null()) {
+        report.error(
+            format!("volumes of the in-tree plugin {plugin} do not work here: move them to a CSI driver"),
+            place,
+        );
+    }
+}
+
+fn inspect_class(class: &StorageClass, place: &str, report: &mut Report) {
+    let provisioner = class.provisioner();
+    if provisioner.starts_with("kubernetes.io/") && provisioner != "kubernetes.io/no-provisioner" {
+        report.warn(format!("the in-tree provisioner {provisioner} makes no volumes here"), place);
+    }
+}

@@ -1,0 +1,79 @@
+//! A client that only reads, for any Kubernetes that a kubeconfig names: with tokens, credential plugins and proxies.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use api_rest::access::Webhook;
+use api_rest::outbound::{Dialer, Peer, Tls};
+use axum::body::{Body, to_bytes};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http::{Request, StatusCode, Uri, header};
+use trireme_outbound::{AgentTunnels, NetworkDialer};
+use trireme_pki::CertifiedKey;
+use trireme_pki::credentials::MasterIdentity;
+use trireme_pki::keyring::Keyring;
+
+use crate::webhook_config;
+
+/// The longest answer: a page of 500 objects of the largest size.
+const ANSWER_BYTES_MAX: usize = 1 << 30;
+
+/// The client.
+pub struct KubeconfigClient {
+    server: Webhook,
+    dialer: NetworkDialer,
+}
+
+impl KubeconfigClient {
+    /// The client of a context, or of the current one. It connects with its first request.
+    ///
+    /// # Errors
+    /// When the kubeconfig cannot be read, or names no server.
+    pub fn open(kubeconfig: &Path, context: Option<&str>) -> Result<Self> {
+        let server =
+            webhook_config::read_context(kubeconfig, context).with_context(|| kubeconfig.display().to_string())?;
+        // A master's own certificates are never shown: the kubeconfig names what is.
+        let none = MasterIdentity {
+            ca_pem: String::new(),
+            pair: CertifiedKey { cert_pem: String::new(), key_pem: String::new() },
+        };
+        let dialer = NetworkDialer::new(none, &Keyring::generate()?, Arc::new(AgentTunnels::default()))?;
+        Ok(Self { server, dialer })
+    }
+
+    /// The server's URL.
+    pub fn url(&self) -> &str {
+        &self.server.url
+    }
+
+    /// The status and the body of the answer to a GET, in JSON.
+    pub fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(u16, Bytes)>> {
+        Box::pin(async move {
+            let (server, url) = (&self.server, self.server.url.parse::<Uri>()?);
+            let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+            let is_tls = url.scheme_str() == Some("https");
+            let credentials = server.credentials.credentials().await?;
+            let tls = is_tls.then(|| Tls {
+                server_name: server.server_name.clone().unwrap_or_else(|| host.clone()),
+                trust: server.trust.clone(),
+                certificate: credentials.certificate,
+            });
+            let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+            let peer = Peer { host, port, node: None, is_claimed: false, tls, proxy: server.proxy.clone() };
+            // Rancher and other proxies serve a cluster below a path.
+            let mut request = Request::get(format!("{}{path}", url.path().trim_end_matches('/')))
+                .header(header::ACCEPT, "application/json")
+                .header(header::USER_AGENT, "trireme-import");
+            if let Some(authorization) = credentials.authorization {
+                request = request.header(header::AUTHORIZATION, authorization);
+            }
+            let response = self.dialer.send(peer, request.body(Body::empty())?).await?;
+            if response.status() == StatusCode::UNAUTHORIZED {
+                server.credentials.refused();
+            }
+            Ok((response.status().as_u16(), to_bytes(response.into_body(), ANSWER_BYTES_MAX).await?))
+        })
+    }
+}
