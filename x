@@ -175,6 +175,59 @@ need_binary() { if [ -x "$dev_binary" ]; then binary=$dev_binary; elif [ ! -x "$
 cmd_build() { ## build: the release binary, target/release/trireme
   build; say "built $binary"; }
 
+# The compiler of releases.
+release_rust=1.95.0
+
+# link_static [arguments of cargo] -- [arguments of rustc]: links the binary statically. Only its own crate is compiled for that.
+link_static() { cargo rustc --locked --quiet --release -p trireme --bin trireme "$@" -C target-feature=+crt-static; }
+
+cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages, images and offline archives of this commit, in target/dist
+  [ $# -gt 0 ] || set -- x86_64 aarch64
+  local architecture commit order arm=aarch64-unknown-linux-gnu out=target/dist
+  for architecture; do [[ $architecture =~ ^(x86_64|aarch64)$ ]] || die "no such architecture: $architecture"; done
+  [ "$(uname -m)" = x86_64 ] || die "a release is built on x86-64"
+  commit=$(git rev-parse HEAD)
+  [ -z "$(git status --porcelain)" ] || die "commit first: a release names its commit"
+  ensure_toolchain
+  if [[ $(rustc --version) != "rustc $release_rust "* ]]; then
+    has rustup || die "a release is built with Rust $release_rust: see https://rustup.rs"
+    rustup toolchain install "$release_rust" --no-self-update --profile minimal >&2
+    export RUSTUP_TOOLCHAIN=$release_rust
+  fi
+  ensure_packages python3:python3 valgrind:valgrind readelf:binutils dpkg-deb:dpkg
+  build
+  rm -rf "$out"
+  mkdir -p "$out"
+  { echo "commit $commit"; rustc --version; g++ --version | sed -n 1p; getconf GNU_LIBC_VERSION; } >"$out/BUILD"
+  for architecture; do
+    local linked=target/static/trireme-$architecture
+    mkdir -p target/static
+    if [ "$architecture" = x86_64 ]; then
+      # Named by the commit, for cargo does not look into the file.
+      order=$here/target/static/code-order-$commit.ld
+      if [ ! -s "$order" ]; then
+        say "finding the functions that a master runs (some minutes)"
+        # As in `./x test`, whose build it shares.
+        (wrap_rustc; compile "${tested[@]}" --bins --tests; TRIREME_BIN=$here/$binary target/debug/tests-bench code-order "$order")
+      fi
+      TRIREME_COMMIT=$commit link_static -- -C "link-arg=-T$order"
+      cp "$binary" "$linked"
+      build
+    else
+      ensure_packages aarch64-linux-gnu-g++:g++-aarch64-linux-gnu
+      [ -d "$(rustc --print target-libdir --target $arm)" ] || rustup target add $arm >&2
+      say "compiling for ARM64, which takes as long as the first build"
+      # jemalloc works with pages up to the size that it is built for, and ARM's kernels have up to 64 KiB.
+      TRIREME_COMMIT=$commit CXX=aarch64-linux-gnu-g++ CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
+        BINDGEN_EXTRA_CLANG_ARGS=-I/usr/aarch64-linux-gnu/include JEMALLOC_SYS_WITH_LG_PAGE=16 link_static --target $arm --
+      cp "target/$arm/release/trireme" "$linked"
+    fi
+    [[ $(readelf --dynamic "$linked") != *NEEDED* ]] || die "$linked needs shared libraries"
+    SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) deploy/release.py "$linked" "$out" --architecture "$architecture" --native "$binary"
+  done
+  say "the release is in $out"
+}
+
 cmd_vendor() { ## vendor [DIRECTORY]: `cargo vendor`, with RocksDB's sources: all that a build without a network needs
   ensure_toolchain; cargo vendor --locked --sync raft/rocksdb/sources/Cargo.toml "$@"; }
 
@@ -259,7 +312,7 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
   cargo fmt --all
 }
 
-cmd_bench() { ## bench failover|crash|rolling|api|instructions|code-order|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
+cmd_bench() { ## bench failover|crash|rolling|api|instructions|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
   if [ "${1:-}" = node ]; then build; exec tests/machines/node_bench.py "${@:2}"; fi
   build
@@ -267,10 +320,11 @@ cmd_bench() { ## bench failover|crash|rolling|api|instructions|code-order|store|
   target/release/tests-bench "$@"
 }
 
-cmd_machines() { ## machines test|conformance|compare|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
+cmd_machines() { ## machines test|lifecycle|conformance|compare|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
-  case ${1:-} in test | conformance | up | bench) build ;; esac
+  case ${1:-} in test | lifecycle | conformance | up | bench) build ;; esac
   if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi
+  if [ "${1:-}" = lifecycle ]; then test_tools "${test_packages[@]}"; fi
   tests/machines/main.py "$@"
 }
 

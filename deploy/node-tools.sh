@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# node-tools.sh FOLDER: unpacks containerd, runc and nft from the distribution's packages; FOLDER/bin is for PATH.
+# node-tools.sh FOLDER [ARCHITECTURE]: unpacks containerd, runc and nft from the distribution's packages; FOLDER/bin is for PATH.
 # Nothing is installed and no service is started, so the machine's own containerd and docker stay as they are.
 set -euo pipefail
 folder=$(realpath -m "$1")
@@ -10,10 +10,19 @@ mkdir -p "$folder"
 work=$(mktemp -d "$folder/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work"
-download() { apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${packages[@]}"; }
-download 2>/dev/null || { apt-get update -qq && download; }
-for package in *.deb; do dpkg-deb -x "$package" unpacked; done
-mkdir -p bin "$folder/lib"
+apt=(apt-get -qq -o APT::Sandbox::User="$(id -un)")
+if [ -n "${2:-}" ] && [ "$2" != "$(dpkg --print-architecture)" ]; then
+  # With lists of its own, so that this machine gets no second architecture.
+  mkdir -p lists/partial cache
+  touch status
+  apt+=(-o APT::Architecture="$2" -o APT::Architectures="$2" -o Dir::State::Lists="$work/lists" -o Dir::State::status="$work/status"
+    -o Dir::Cache="$work/cache")
+fi
+download() { "${apt[@]}" download "${packages[@]}"; }
+download 2>/dev/null || { "${apt[@]}" update && download; }
+mkdir -p bin "$folder/lib" "$folder/licenses"
+for package in *.deb; do dpkg-deb -x "$package" unpacked; dpkg-deb --show "$package"; done >"$folder/licenses/packages"
+for file in unpacked/usr/share/doc/*/copyright; do cp "$file" "$folder/licenses/$(basename "${file%/*}")"; done
 for program in containerd containerd-shim-runc-v2 ctr runc; do find unpacked -path "*bin/$program" -type f -exec mv {} bin \;; done
 find unpacked \( -name '*.so.*' -o -path '*bin/nft' \) -exec mv {} "$folder/lib" \;
 # shellcheck disable=SC2016

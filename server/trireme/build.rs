@@ -1,7 +1,8 @@
-//! How the binary is linked.
+//! How the binary is linked, and its commit where cargo knows that. `./x release` passes the commit itself.
 
 use std::env;
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 
 /// The first glibc that loads packed relocations.
 const GLIBC_WITH_RELR: (u32, u32) = (2, 36);
@@ -13,30 +14,16 @@ fn main() {
     if glibc().is_some_and(|version| version >= GLIBC_WITH_RELR) {
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
-    // The functions that a master runs, side by side: docs/decisions/project/idle-memory-and-binary-size.md
-    println!("cargo::rerun-if-changed=code_order.ld");
-    let script = format!("-T{}/code_order.ld", cargo_variable("CARGO_MANIFEST_DIR"));
-    if cargo_variable("PROFILE") == "release" && links_with(&script) {
-        println!("cargo::rustc-link-arg-bins={script}");
+    if let Some(commit) = commit_of_cargo_checkout() {
+        println!("cargo::rustc-env=TRIREME_COMMIT={commit}");
     }
 }
 
-fn cargo_variable(name: &str) -> String {
-    env::var(name).unwrap_or_default()
-}
-
-/// Whether this build's linker takes an argument, tried on an empty program. gold cannot add to its own layout.
-fn links_with(argument: &str) -> bool {
-    let source = format!("{}/empty.rs", cargo_variable("OUT_DIR"));
-    std::fs::write(&source, "fn main() {}").expect("a file in cargo's folder");
-    Command::new(cargo_variable("RUSTC"))
-        .args([&source, "--out-dir", &cargo_variable("OUT_DIR"), "--target", &cargo_variable("TARGET")])
-        .args(cargo_variable("CARGO_ENCODED_RUSTFLAGS").split_terminator('\x1f'))
-        .args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")))
-        .arg(format!("-Clink-arg={argument}"))
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success())
+/// The commit of `cargo install --git`. Cargo keeps a directory for each commit, so this cannot become outdated.
+fn commit_of_cargo_checkout() -> Option<String> {
+    let root = Path::new(&env::var_os("CARGO_MANIFEST_DIR")?).ancestors().nth(2)?.to_owned();
+    let is_cargos = root.ancestors().nth(2)?.ends_with("git/checkouts") && root.join(".cargo-ok").exists();
+    Some(root.file_name()?.to_str()?.to_owned()).filter(|_| is_cargos)
 }
 
 /// The version of this machine's glibc, when it compiles for itself.

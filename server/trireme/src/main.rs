@@ -8,6 +8,8 @@ mod cli;
 mod dev;
 mod front_door;
 mod settings;
+#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+mod static_glibc;
 
 use std::process::ExitCode;
 
@@ -17,6 +19,8 @@ fn main() -> ExitCode {
     }
     #[cfg(target_env = "gnu")]
     allocators::configure_glibc();
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    static_glibc::use_builtin_name_services();
     trireme_pki::tls::install_provider();
     panic_boundary::install_hook();
     let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {

@@ -36,7 +36,10 @@ enum Benchmark {
     /// The instructions of each stage of a create, counted by callgrind and held to the recorded ones.
     Instructions(api::instructions::Args),
     /// Find the functions that a master runs, and write the linker script that puts them side by side.
-    CodeOrder,
+    CodeOrder {
+        /// The file to write.
+        script: std::path::PathBuf,
+    },
     /// 50,000 pods onto 5,000 nodes: plain, spread and with affinity; compared with kube-scheduler.
     Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
@@ -53,7 +56,7 @@ fn main() -> anyhow::Result<()> {
             Benchmark::Crash(args) => crash::run(args).await,
             Benchmark::Rolling(args) => rolling::run(args).await,
             Benchmark::Instructions(args) => api::instructions::run(args).await,
-            Benchmark::CodeOrder => code_order::run().await,
+            Benchmark::CodeOrder { script } => code_order::run(&script).await,
             Benchmark::Api(args) => api::run(args).await,
             Benchmark::Schedule(args) => cluster::schedule::run(args).await,
             Benchmark::Scale(args) => scale::run(args).await,

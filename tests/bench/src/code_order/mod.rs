@@ -1,4 +1,4 @@
-//! `./x bench code-order`: finds the functions that a master runs, and writes the linker script that puts them side by side.
+//! For `./x release`: finds the functions that a master runs, and writes the linker script that puts them side by side.
 
 mod patterns;
 mod symbols;
@@ -17,8 +17,7 @@ use crate::api;
 use crate::programs::{output, tell_callgrind};
 use symbols::Function;
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../server/trireme/code_order.ld");
-const HEAD: &str = "/* Written by `./x bench code-order`: docs/decisions/project/idle-memory-and-binary-size.md */
+const HEAD: &str = "/* Written by `./x release`: docs/decisions/project/idle-memory-and-binary-size.md */
 SECTIONS { .text : {
 /* Assembly, of which the processor chooses; constructors; slow paths, which are few. */
 *(.text .text.startup .text.startup.* .text.unlikely.*)
@@ -28,11 +27,11 @@ const TAIL: &str = "/* The rest. */\n*(.text.*)\n} } INSERT BEFORE .fini;\n";
 const LOAD: [&str; 7] =
     ["api", "--pods=600", "--gets=400", "--workers=16", "--watchers=4", "--watched=20", "--deployed=100"];
 
-/// Writes the script. The next build uses it.
+/// Writes the script.
 ///
 /// # Errors
 /// Without valgrind or readelf, and when the cluster fails.
-pub async fn run() -> Result<()> {
+pub async fn run(file: &Path) -> Result<()> {
     output("valgrind", &["--version"]).await?;
     let (binary, folder) = (cluster::binary(), tempfile::tempdir()?);
     let table = output("readelf", &["--syms", "--wide", &binary.to_string_lossy()]).await?;
@@ -55,7 +54,7 @@ pub async fn run() -> Result<()> {
         script += &format!("/* {phase}. */\n{}", patterns::take(&mut rest, &run));
         println!("{phase}: {} of {before} KB", before - kilobytes(&rest));
     }
-    Ok(fs::write(SCRIPT, script + TAIL)?)
+    Ok(fs::write(file, script + TAIL)?)
 }
 
 /// A cluster whose profiles go into a folder.
