@@ -20,7 +20,7 @@ RUNTIME = shlex.join(["--runtime-dir=/media/runtime", *(f"--node-setting={settin
 REGISTRIES = f"mirrors: {{'*': {{endpoint: ['http://{LAN}:{REGISTRY_PORT}']}}}}"
 # Everything that an installation may have touched.
 TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/trireme /usr/local/lib/trireme \
-  /var/backups/trireme /run/trireme /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers \
+  /var/backups/trireme /run/trireme /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers /var/lib/trireme-upgrade \
   ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
 grep trireme /etc/passwd /etc/group || true
 ip -brief link | grep -o '^[^ @]*'; /media/runtime/bin/nft list tables; pgrep -l 'trireme|containerd|pause|nginx' || true"""
@@ -107,6 +107,8 @@ class Install(unittest.TestCase):
         before = [self.on("m1", f"pgrep {name}") for name in ("nginx", "trireme")]
         self.on("m1", "cp /media/trireme/trireme /var/lib/new; echo >>/var/lib/new; /var/lib/new install")
         self.on("m1", "cmp /var/lib/new /usr/local/bin/trireme; trireme snapshot inspect /var/backups/trireme/before-upgrade-*")
+        self.on("m1", "rm /var/backups/trireme/before-upgrade-*; trireme upgrade /media/trireme/trireme")
+        self.on("m1", "cmp /media/trireme/trireme /usr/local/bin/trireme; cmp /var/lib/new /usr/local/lib/trireme/before-upgrade")
         self.assertEqual(self.on("m1", "pgrep nginx"), before[0])
         self.assertFalse(set(self.on("m1", "pgrep trireme").split()) & set(before[1].split()))
 

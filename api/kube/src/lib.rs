@@ -124,6 +124,14 @@ impl Client {
         self.call(Method::POST, path, JSON, object.to_string().into()).await
     }
 
+    /// POST of bytes.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn upload(&self, path: &str, bytes: Vec<u8>) -> Result<Value, Error> {
+        self.call(Method::POST, path, "application/octet-stream", bytes.into()).await
+    }
+
     /// PATCH with a JSON merge patch (RFC 7386).
     ///
     /// # Errors

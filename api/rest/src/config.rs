@@ -24,8 +24,8 @@ pub struct Config {
     pub issuer: Issuer,
     /// Authentication, authorization, audit and flow control.
     pub access: AccessOptions,
-    /// The cluster's authority, PEM.
-    pub ca_pem: String,
+    /// Gives the cluster's CAs, PEM. They change in a rotation.
+    pub ca_pem: Arc<dyn Fn() -> String + Send + Sync>,
     /// The feature gates.
     pub gates: FeatureGates,
     /// The built-in versions and resources that clients are served. Controllers in process reach all of them.
@@ -67,7 +67,7 @@ impl Config {
             tokens,
             issuer: Issuer::default(),
             access: AccessOptions::default(),
-            ca_pem,
+            ca_pem: Arc::new(move || ca_pem.clone()),
             gates: FeatureGates::default(),
             runtime_config: RuntimeConfig::default(),
             admission: api_admission::Chain::default(),

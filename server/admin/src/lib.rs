@@ -10,3 +10,4 @@ mod output;
 pub mod snapshot;
 pub mod top;
 pub mod user_kubeconfig;
+pub mod version;

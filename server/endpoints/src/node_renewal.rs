@@ -1,7 +1,8 @@
 //! Renewal of an expired node certificate: a machine that was off for longer than its certificate lasts comes back by itself.
 //!
 //! The expired certificate is good for this call alone, while it is not revoked and its Node exists. The new one lasts only until
-//! the node has asked for a regular one by a CertificateSigningRequest.
+//! the node has asked for a regular one by a CertificateSigningRequest. The same holds for a certificate of a retired CA, if it has
+//! the key that the node has recorded in its Node: a thief of that CA's key can make certificates, but none with this key.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +14,10 @@ use axum::{Json, Router};
 use raft_node::Node;
 use raft_state::store::{ReadLevel, Store};
 use trireme_api_port::connection_identity::ExpiredNodeCertificate;
-use trireme_pki::{CertificateAuthority, Subject};
+use trireme_pki::Subject;
+use trireme_pki::rotation::CaWatch;
+
+use crate::ca_rotation::NodeCredentials;
 
 /// The path. The body is a certificate request and the answer a certificate, each PEM in a JSON string.
 pub const PATH: &str = "/trireme/node-certificate";
@@ -25,15 +29,16 @@ const BODY_BYTES_MAX: usize = 16 << 10;
 /// For the body to arrive, and for a leader to confirm the read: longer than an election.
 const LIMIT: Duration = Duration::from_secs(10);
 
-type Signer = (Arc<Node>, Option<Arc<CertificateAuthority>>);
+type Signer = (Arc<Node>, CaWatch);
 
 /// A master's route.
-pub fn router(node: Arc<Node>, authority: Option<Arc<CertificateAuthority>>) -> Router {
-    Router::new().route(PATH, post(renew)).with_state((node, authority))
+pub fn router(node: Arc<Node>, ca: CaWatch) -> Router {
+    Router::new().route(PATH, post(renew)).with_state((node, ca))
 }
 
-async fn renew(State((node, authority)): State<Signer>, request: Request) -> Result<Json<String>, Status> {
-    let ExpiredNodeCertificate(expired) = request.extensions().get().cloned().ok_or_else(Status::unauthorized)?;
+async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Json<String>, Status> {
+    let ExpiredNodeCertificate { certificate: expired, is_of_retired_ca } =
+        request.extensions().get().cloned().ok_or_else(Status::unauthorized)?;
     let name = expired.user.strip_prefix("system:node:").ok_or_else(Status::unauthorized)?;
     let body = tokio::time::timeout(LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
     let body = body.map_err(|_| Status::timeout("the request's body did not arrive"))?;
@@ -46,9 +51,14 @@ async fn renew(State((node, authority)): State<Signer>, request: Request) -> Res
     if node.revocations().find(&expired).is_some() {
         return Err(Status::unauthorized());
     }
-    if state.get(format!("/registry/core/nodes/{name}").as_bytes()).is_none() {
+    let Some(stored) = state.get(format!("/registry/core/nodes/{name}").as_bytes()) else {
         return Err(Status::not_authorized(format!("there is no Node {name}: it needs a token to join again")));
+    };
+    let recorded = NodeCredentials::of(&api_json::from_slice(&stored.value).unwrap_or_default());
+    if is_of_retired_ca && recorded.is_none_or(|recorded| recorded.key != crate::upgrade::hex(&expired.key_hash)) {
+        return Err(Status::not_authorized(format!("the CA of {name} is retired: it needs a token to join again")));
     }
+    let authority = ca.borrow().authority.clone();
     let authority = authority.ok_or_else(|| Status::unavailable("this master has no ca.key in its --tls-dir"))?;
     let signed = authority.sign(&request, &Subject::node(name), VALIDITY);
     let signed = signed.map_err(|error| Status::bad_request(format!("{error:#}")))?;

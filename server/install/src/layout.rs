@@ -14,11 +14,14 @@ pub const BINARY: &str = "/usr/local/bin/trireme";
 pub const LIB: &str = "/usr/local/lib/trireme";
 /// Settings, certificates and manifests.
 pub const ETC: &str = "/etc/trireme";
+/// A master's certificates and keys.
 pub const TLS: &str = "/etc/trireme/tls";
 pub const MANIFESTS: &str = "/etc/trireme/manifests";
 pub const RECORD: &str = "/etc/trireme/installation.json";
 pub const SERVER_SETTINGS: &str = "/etc/trireme/server.yaml";
 pub const NODE_SETTINGS: &str = "/etc/trireme/node.yaml";
+/// On the first master, and readable by root alone.
+pub const UPGRADE_KEY: &str = "/etc/trireme/upgrade.key";
 pub const STATE: &str = "/var/lib/trireme";
 pub const BACKUPS: &str = "/var/backups/trireme";
 /// A link to the administrator's kubeconfig, where root has none.
@@ -87,7 +90,7 @@ impl Installation {
     }
 
     /// Of this machine's own API.
-    pub(crate) fn api(&self) -> SocketAddr {
+    pub fn api(&self) -> SocketAddr {
         SocketAddr::new(self.address, API_PORT)
     }
 

@@ -12,6 +12,7 @@ mod settings;
 mod steps;
 pub mod uninstall;
 mod units;
+pub mod upgrade;
 
 use std::fs;
 use std::path::Path;
@@ -23,8 +24,10 @@ use trireme_process::say;
 pub use self::args::Args;
 use self::args::JoinToken;
 use self::layout::{BINARY, LIB};
-pub use self::layout::{ETC, Installation};
+pub use self::layout::{ETC, Installation, TLS};
+pub use self::master::access as administrator_access;
 use self::steps::Steps;
+pub use self::steps::wait_until;
 pub use self::units::{MASTER as MASTER_UNIT, NODE as NODE_UNIT};
 
 /// Runs `trireme install`.
@@ -45,6 +48,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         if installation.is_node {
             node::install(&steps, &args, &installation, is_upgrade).await?;
         }
+        upgrade::set_up(&steps, &installation).await?;
         if args.dry_run {
             say!("Nothing was changed (--dry-run).");
             return Ok(());

@@ -92,15 +92,15 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
     Ok(())
 }
 
-/// Takes a backup, before another build opens the data.
-pub fn back_up(steps: &Steps, installation: &Installation) -> Result<()> {
+/// Takes a backup, before another build opens the data. Returns its file.
+pub fn back_up(steps: &Steps, installation: &Installation) -> Result<String> {
     let (program, file) = (own_program(), format!("{BACKUPS}/before-upgrade-{}", now_us() / 1_000_000));
     let flags =
         [format!("--master={}", installation.api()), format!("--ca={TLS}/ca.crt"), format!("--identity={TLS}/admin")];
     if steps.begin(format_args!("save a backup as {file}")) {
         output(&[&program, "snapshot", "save", &file, &flags[0], &flags[1], &flags[2]])?;
     }
-    Ok(())
+    Ok(file)
 }
 
 /// Joins here and not in the master's process, for its settings and its certificate's names come from the cluster.
@@ -236,5 +236,6 @@ pub async fn print_next_steps(installation: &Installation) -> Result<()> {
     Client::new(access)?.create("/api/v1/namespaces/kube-system/secrets", &token.secret(&expiration)).await?;
     say!("\nAnd on any number of nodes:\n\n  trireme install --join {api} --token {token}\n");
     say!("`trireme cluster add` and `trireme cluster add-node` make further tokens. Backups go to {BACKUPS}.");
+    say!("Keep copies of {TLS}/secrets.key and {} on another machine.", crate::layout::UPGRADE_KEY);
     Ok(())
 }

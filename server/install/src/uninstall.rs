@@ -51,6 +51,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             installation.has_left = true;
             steps.save(&installation)?;
         }
+        stop(&steps, units::UPGRADE_TRIGGER)?;
+        stop(&steps, units::UPGRADE)?;
         stop(&steps, units::NODE)?;
         if units::path(units::NODE).exists() && steps.begin("remove containers, mounts, cgroups, links and rules") {
             let path = runtime::search_path().or_else(|| std::env::var("PATH").ok()).unwrap_or_default();
@@ -111,8 +113,11 @@ async fn leave(steps: &Steps, installation: &Installation) -> Result<()> {
 
 /// The record is last, so that a removal that has failed can be repeated.
 fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> =
-        [units::NODE, units::MASTER].iter().flat_map(|it| [units::path(it), units::drop_ins(it)]).collect();
+    let mut paths: Vec<PathBuf> = [units::NODE, units::MASTER, units::UPGRADE, units::UPGRADE_TRIGGER]
+        .iter()
+        .flat_map(|it| [units::path(it), units::drop_ins(it)])
+        .collect();
+    paths.push(trireme_endpoints::upgrade::DIRECTORY.into());
     if fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED)) {
         paths.push(ROOT_KUBECONFIG.into());
     }

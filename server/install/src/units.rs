@@ -12,6 +12,11 @@ pub const MASTER: &str = "trireme-server.service";
 /// The node's unit.
 pub const NODE: &str = "trireme-node.service";
 
+/// Watches the inbox of upgrades.
+pub const UPGRADE_TRIGGER: &str = "trireme-upgrade.path";
+/// Installs what the inbox has.
+pub const UPGRADE: &str = "trireme-upgrade.service";
+
 pub fn path(unit: &str) -> PathBuf {
     Path::new("/etc/systemd/system").join(unit)
 }
@@ -25,16 +30,21 @@ pub fn is_active(unit: &str) -> bool {
     output(&["systemctl", "is-active", "--quiet", unit]).is_ok()
 }
 
-/// As after an upgrade that was interrupted.
+/// "0" when it does not run.
+pub fn main_pid(unit: &str) -> String {
+    output(&["systemctl", "show", "--property=MainPID", "--value", unit]).map_or("0".into(), |pid| pid.trim().into())
+}
+
+/// As in an upgrade.
 fn runs_a_replaced_binary(unit: &str) -> bool {
-    let pid = output(&["systemctl", "show", "--property=MainPID", "--value", unit]).unwrap_or_default();
-    std::fs::metadata(format!("/proc/{}/exe", pid.trim())).is_ok_and(|binary| binary.nlink() == 0)
+    std::fs::metadata(format!("/proc/{}/exe", main_pid(unit))).is_ok_and(|binary| binary.nlink() == 0)
 }
 
 /// Writes, enables and starts a unit. `service` has further lines of its section `[Service]`.
 pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Result<()> {
     let text = match unit {
         MASTER => include_str!("../../../deploy/systemd/trireme-server.service"),
+        UPGRADE_TRIGGER => include_str!("../../../deploy/systemd/trireme-upgrade.path"),
         _ => include_str!("../../../deploy/systemd/trireme-node.service"),
     };
     let mut has_changed = steps.write(&path(unit), text.as_bytes(), 0o644)?;
@@ -54,10 +64,11 @@ pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Re
     Ok(())
 }
 
+/// The last line of [`with_log`].
+pub const ADVICE: &str = "Run this command again when that is fixed; `trireme uninstall` removes everything.";
+
 /// An error with the end of a unit's log, where the reason is.
 pub fn with_log(unit: &str, error: &anyhow::Error) -> anyhow::Error {
     let log = output(&["journalctl", "--unit", unit, "--lines=15", "--output=cat", "--no-pager"]).unwrap_or_default();
-    anyhow!(
-        "{unit}: {error:#}\n\n{log}\nRun this command again when that is fixed; `trireme uninstall` removes everything."
-    )
+    anyhow!("{unit}: {error:#}\n\n{log}\n{ADVICE}")
 }

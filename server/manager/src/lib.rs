@@ -68,7 +68,7 @@ pub fn run(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'stat
                 _ = status.wait_for(|status| !status.leads) => {
                     tracing::info!(epoch, reason = "this member no longer leads", "the manager's epoch ended");
                 }
-                () = stopped(&mut stop) => return,
+                () = stopped(&mut stop) => return options.metrics.epoch_ends(),
             }
             options.metrics.epoch_ends();
             tokio::select! {

@@ -125,6 +125,7 @@ impl AccessArgs {
             ..AccessOptions::default()
         };
         let authorities = ClientAuthorities {
+            retired: String::new(),
             users: load(errors, &self.client_ca_file, certificates).unwrap_or_default(),
             proxies: load(errors, &self.requestheader_client_ca_file, certificates),
             proxy_names: self.requestheader_allowed_names.clone(),

@@ -49,6 +49,7 @@ use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
 use trireme_pki::keyring::Keyring;
 use trireme_pki::public_keys::PublicKeys;
+use trireme_pki::rotation::ActiveCa;
 use trireme_pki::{CertificateAuthority, CertifiedKey, reload, renewal, tls};
 use trireme_process::config_errors::ConfigErrors;
 use trireme_process::{shutdown, systemd};
@@ -275,6 +276,8 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
         if let Some(file) = access.authorization_file {
             tokio::spawn(file.follow(access.options.authorizers.clone()));
         }
+        let active_ca = watch::Sender::new(credentials.active_ca(authority.map(Arc::new)));
+        let ca = active_ca.subscribe();
         let parts = router::Parts {
             name,
             data_dir: data_dir.clone(),
@@ -284,7 +287,8 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             external_token_keys,
             admission,
             features,
-            authority,
+            ca: ca.clone(),
+            tls_dir: files.ca.with_file_name(""),
             applies_need_declared_fields,
             controllers,
             scheduler,
@@ -294,7 +298,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             certificates: certificates.clone(),
         };
         let api = router::build(&node, parts, mode)?;
-        let api_tls = watch::Sender::new(ApiTls::build(&credentials.ca_pem, &credentials.api, &access.authorities)?);
+        let api_tls = watch::Sender::new(api_tls(&ca.borrow(), &credentials.api, &access.authorities)?);
         let tls = api_tls.subscribe();
         let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);
         let reloader = Reloader {
@@ -305,8 +309,9 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             status: api.status,
             dialer: api.dialer,
             certificates,
+            active_ca,
         };
-        tokio::spawn(reload::watch_files(files.all(), move || reloader.reload(&files.read()?)));
+        tokio::spawn(reload::watch_files(files.all(), move || reloader.reload(&files)));
         let kubernetes = api.manager.as_ref().map(|manager| manager.api.clone());
         tokio::spawn(readiness::notify_systemd(node.clone(), kubernetes.clone()));
         let mut tasks = Tasks::default();
@@ -340,7 +345,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
                 let _ = starter.send(Isolated::of(&manager));
             }
             tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));
-            tasks.spawn_manager(|stop| server_manager::run(manager, stop))?;
+            tasks.spawn_manager(|stop| manager_runtime::run(manager, ca, stop))?;
         }
         let reason = tokio::select! {
             () = shutdown::requested(&mut stop) => ExitReason::Signal,
@@ -373,11 +378,21 @@ struct Reloader {
     status: Arc<MasterStatus>,
     dialer: NetworkDialer,
     certificates: Arc<ActiveCertificates>,
+    active_ca: watch::Sender<ActiveCa>,
+}
+
+fn api_tls(ca: &ActiveCa, pair: &CertifiedKey, others: &ClientAuthorities) -> Result<Arc<dyn ServerTls>> {
+    let retired = ca.authority.iter().flat_map(|it| it.predecessors()).map(|earlier| earlier.pem).collect();
+    ApiTls::build(&ca.ca_pem, pair, &ClientAuthorities { retired, ..others.clone() })
 }
 
 impl Reloader {
-    fn reload(&self, new: &MasterCredentials) -> Result<()> {
-        let api = ApiTls::build(&new.ca_pem, &new.api, &self.authorities)?;
+    fn reload(&self, files: &CredentialFiles) -> Result<()> {
+        let new = files.read()?;
+        let authority = CertificateAuthority::open(&files.ca, &files.ca.with_extension("key"))?.map(Arc::new);
+        // `trireme dev` keeps the key elsewhere.
+        let ca = new.active_ca(authority.or_else(|| self.active_ca.borrow().authority.clone()));
+        let api = api_tls(&ca, &new.api, &self.authorities)?;
         if let Some(etcd) = &self.etcd {
             etcd.send_replace(tls::mutual_server(&new.ca_pem, &new.api)?);
         }
@@ -386,6 +401,8 @@ impl Reloader {
         self.status.set_identity(new.identity());
         self.dialer.set_identity(new.identity());
         new.publish(&self.certificates);
+        // Last: a rotation goes on when it sees this.
+        self.active_ca.send_replace(ca);
         Ok(())
     }
 }

@@ -7,14 +7,41 @@ use api_json::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use raft_state::store::BoxFuture;
-use server_manager::Runtime;
+use server_manager::{Options, Runtime};
+use tokio::sync::watch;
+use trireme_pki::rotation::CaWatch;
+use trireme_process::shutdown;
 
 use crate::request_signer::RequestSigner;
 
+/// Runs the manager until `stop` turns true. Other CAs begin another epoch, in which the controllers publish them.
+pub async fn run(options: Options, mut ca: CaWatch, mut stop: watch::Receiver<bool>) {
+    while !*stop.borrow() {
+        let (ca_pem, end) = (ca.borrow().ca_pem.clone(), watch::Sender::new(false));
+        let manager = server_manager::run(Options { ca_pem: ca_pem.clone(), ..options.clone() }, end.subscribe());
+        let ends = async {
+            tokio::select! {
+                () = shutdown::requested(&mut stop) => {}
+                Ok(_) = ca.wait_for(|active| active.ca_pem != ca_pem) => {}
+            }
+            end.send_replace(true);
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = manager => {}
+            () = ends => {}
+        }
+        // The store has ended.
+        if !*end.borrow() {
+            return;
+        }
+    }
+}
+
 /// Runs the manager in this process. The simulator has a runtime of its own.
 pub struct TokioRuntime {
-    /// `None` on a master without the authority's key.
-    pub signer: Option<RequestSigner>,
+    /// Signs certificates.
+    pub ca: CaWatch,
 }
 
 impl Runtime for TokioRuntime {
@@ -35,7 +62,9 @@ impl Runtime for TokioRuntime {
     }
 
     fn sign(&self, request: &Value, validity_s: Range<i64>) -> Result<String, String> {
-        let signer = self.signer.as_ref().ok_or("this master cannot sign certificates: its --tls-dir has no ca.key")?;
-        signer.sign(request, validity_s).map(|pem| STANDARD.encode(pem)).map_err(|error| format!("{error:#}"))
+        let authority = self.ca.borrow().authority.clone();
+        let authority = authority.ok_or("this master cannot sign certificates: its --tls-dir has no ca.key")?;
+        let signed = RequestSigner::of(&authority).and_then(|signer| signer.sign(request, validity_s));
+        signed.map(|pem| STANDARD.encode(pem)).map_err(|error| format!("{error:#}"))
     }
 }

@@ -27,8 +27,8 @@ impl RequestSigner {
     /// The signer with an authority's key.
     pub fn of(authority: &CertificateAuthority) -> Result<Self> {
         Ok(Self {
-            issuer: Issuer::from_ca_cert_pem(&authority.cert_pem, key_formats::key_pair(authority.key_pem())?)?,
-            not_after_s: CertificateInfo::read("", &authority.cert_pem)?.not_after,
+            issuer: Issuer::from_ca_cert_pem(&authority.own.pem, key_formats::key_pair(authority.key_pem())?)?,
+            not_after_s: CertificateInfo::read("", &authority.own.pem)?.not_after,
         })
     }
 

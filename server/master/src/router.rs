@@ -15,19 +15,18 @@ use server_manager::selection::{self, Selection};
 use trireme_api_port::middleware;
 use trireme_backup::{BackupSource, BackupStatus};
 use trireme_endpoints::monitoring::{self, MasterStatus};
-use trireme_endpoints::{master_discovery, node_renewal, reencryption, revocation_check};
+use trireme_endpoints::{ca_rotation, master_discovery, node_renewal, reencryption, revocation_check, upgrade};
 use trireme_outbound::{AgentTunnels, NetworkDialer};
-use trireme_pki::CertificateAuthority;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterCredentials;
 use trireme_pki::keyring::Keyring;
 use trireme_pki::public_keys::PublicKeys;
+use trireme_pki::rotation::CaWatch;
 
 use crate::admission::Admission;
 use crate::features::Features;
 use crate::manager_metrics::LocalManager;
 use crate::manager_runtime::TokioRuntime;
-use crate::request_signer::RequestSigner;
 use crate::token_keys::DerivedTokenKeys;
 
 /// What a master serves.
@@ -50,7 +49,8 @@ pub(super) struct Parts<'a> {
     pub(super) external_token_keys: PublicKeys,
     pub(super) admission: Admission,
     pub(super) features: Features,
-    pub(super) authority: Option<CertificateAuthority>,
+    pub(super) ca: CaWatch,
+    pub(super) tls_dir: PathBuf,
     pub(super) applies_need_declared_fields: bool,
     pub(super) controllers: Selection,
     pub(super) scheduler: server_manager::SchedulerOptions,
@@ -83,7 +83,8 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         external_token_keys,
         admission,
         features,
-        authority,
+        ca,
+        tls_dir,
         applies_need_declared_fields,
         controllers,
         scheduler,
@@ -96,13 +97,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let source = BackupSource { cluster: node.cluster_id().to_owned(), member: name, keyring: keyring.clone() };
     let (backup_status, backup_source) = (Arc::<BackupStatus>::default(), source.clone());
     let ca_pem = credentials.ca_pem.clone();
-    let signer = authority.as_ref().map(RequestSigner::of).transpose()?;
-    let authority = authority.map(Arc::new);
-    let for_joiners = trireme_grpc::JoinCredentials {
-        ca_pem: ca_pem.clone(),
-        authority: authority.clone(),
-        secrets_key: keyring.text(),
-    };
+    let for_joiners = trireme_grpc::JoinCredentials { ca: ca.clone(), secrets_key: keyring.text() };
     let grpc = trireme_grpc::router(&trireme_grpc::Options {
         node: node.clone(),
         registry_is_free: mode == Mode::StoreOnly,
@@ -121,9 +116,11 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             let members = node.clone();
             let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
+            let active = ca.clone();
             Some(Api::new(
                 store.clone(),
                 api_rest::Config {
+                    ca_pem: Arc::new(move || active.borrow().ca_pem.clone()),
                     issuer,
                     admission: admission.chain,
                     admission_settings: Arc::new(admission.settings),
@@ -150,7 +147,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         manager: Box::new(LocalManager(metrics.clone())),
         certificates,
         keyring: backup_source.keyring.fingerprint(),
-        has_ca_key: authority.is_some(),
+        has_ca_key: ca.borrow().authority.is_some(),
         backups: backup_status.clone(),
         data_dir,
         identity: credentials.identity(),
@@ -163,11 +160,12 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
     let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
     let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
-    let router = router.merge(node_renewal::router(node.clone(), authority));
+    let router = router.merge(node_renewal::router(node.clone(), ca.clone()));
+    let router = upgrade::with_inbox(router.merge(ca_rotation::router(ca.clone(), tls_dir)));
     let router =
         router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
     let router = middleware::refuse_cross_site(router);
-    let (runtime, boot_id) = (Arc::new(TokioRuntime { signer }), node.boot_id());
+    let (runtime, boot_id) = (Arc::new(TokioRuntime { ca }), node.boot_id());
     let manager =
         Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, scheduler, metrics });
     Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })

@@ -14,7 +14,7 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
 
-use crate::certificates::CertificateInfo;
+use crate::certificates::{BundleEntry, CertificateInfo, entries};
 use crate::certified_key::{CertifiedKey, write_private};
 
 /// How long certificates are valid: a year, as kubeadm's.
@@ -124,26 +124,38 @@ impl Subject {
 
 /// The certificate authority of a cluster.
 pub struct CertificateAuthority {
-    issuer: Issuer<'static, KeyPair>,
-    /// Its certificate, PEM.
+    pub(crate) issuer: Issuer<'static, KeyPair>,
+    /// Its certificate, and the others that are trusted with it, PEM.
     pub cert_pem: String,
+    /// Its certificate alone.
+    pub own: BundleEntry,
     key_pem: String,
+}
+
+/// The certificate of a CA before it is signed.
+pub(crate) fn ca_certificate(common_name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+    set_validity(&mut params, CA_VALIDITY);
+    params
 }
 
 impl CertificateAuthority {
     /// A new authority, valid for [`CA_VALIDITY`].
     pub fn generate() -> Result<Self> {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, "trireme-ca");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages =
-            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-        set_validity(&mut params, CA_VALIDITY);
-        let cert_pem = params.self_signed(&key)?.pem();
-        let key_pem = key.serialize_pem();
-        Ok(Self { issuer: Issuer::new(params, key), cert_pem, key_pem })
+        Self::from_pem(ca_certificate("trireme-ca").self_signed(&key)?.pem(), key.serialize_pem())
+    }
+
+    /// The authority whose `ca.crt` and `ca.key` have these texts. The first key signs.
+    pub fn from_pem(cert_pem: String, key_pem: String) -> Result<Self> {
+        let key = super::key_formats::key_pair(&key_pem)?;
+        let own = entries(&cert_pem).into_iter().min_by_key(|entry| entry.public_key != key.public_key_raw());
+        let own = own.context("no PEM certificate")?;
+        Ok(Self { issuer: Issuer::from_ca_cert_pem(&own.pem, key)?, cert_pem, own, key_pem })
     }
 
     /// Reads the authority where its key is at hand; `None` where it is not.
@@ -156,9 +168,8 @@ impl CertificateAuthority {
         if key.exists() {
             let cert_pem = fs::read_to_string(cert).with_context(|| format!("reading {}", cert.display()))?;
             let key_pem = fs::read_to_string(key).with_context(|| format!("reading {}", key.display()))?;
-            let issuer = Issuer::from_ca_cert_pem(&cert_pem, super::key_formats::key_pair(&key_pem)?)
-                .with_context(|| format!("{} is no certificate authority", cert.display()))?;
-            return Ok(Self { issuer, cert_pem, key_pem });
+            return Self::from_pem(cert_pem, key_pem)
+                .with_context(|| format!("{} and its key are no certificate authority", cert.display()));
         }
         let authority = Self::generate()?;
         for folder in [cert.parent(), key.parent()].into_iter().flatten() {
@@ -183,7 +194,7 @@ impl CertificateAuthority {
     pub fn certify(&self, key_pem: &str, subject: &Subject, validity: Duration) -> Result<CertifiedKey> {
         let key = super::key_formats::key_pair(key_pem)?;
         let certificate = subject.certificate(validity)?.signed_by(&key, &self.issuer)?;
-        Ok(CertifiedKey { cert_pem: certificate.pem(), key_pem: key_pem.to_owned() })
+        Ok(CertifiedKey { cert_pem: certificate.pem() + &self.chain_for(subject), key_pem: key_pem.to_owned() })
     }
 
     /// Signs a certificate request (PKCS#10, PEM) for `subject`, whatever subject the request names. Returns the certificate, PEM.
@@ -191,10 +202,16 @@ impl CertificateAuthority {
         let mut request =
             CertificateSigningRequestParams::from_pem(request_pem).context("reading the certificate request")?;
         request.params = subject.certificate(validity)?;
-        Ok(request.signed_by(&self.issuer)?.pem())
+        Ok(request.signed_by(&self.issuer)?.pem() + &self.chain_for(subject))
     }
 
-    /// Its key, PEM.
+    /// A server shows the cross certificates, so that clients that trust only an earlier CA accept it.
+    fn chain_for(&self, subject: &Subject) -> String {
+        let cross = entries(&self.key_pem).into_iter().filter(|entry| entry.issuer != entry.subject);
+        cross.filter(|_| subject.server && !subject.client).map(|entry| entry.pem).collect()
+    }
+
+    /// The text of its key's file, with what a [rotation](crate::rotation) has added.
     pub fn key_pem(&self) -> &str {
         &self.key_pem
     }

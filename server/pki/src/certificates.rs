@@ -53,6 +53,40 @@ pub fn parse(pem: &str) -> Result<Certificate> {
     Certificate::parse(&der).context("no X.509 certificate")
 }
 
+/// The blocks of a PEM text whose labels end with `label`, each as a text of its own.
+pub(crate) fn blocks(pem: &str, label: &str) -> Vec<String> {
+    let ending = format!("{label}-----");
+    let whole = |rest: &str| {
+        let end = rest.find("-----END ")?;
+        let block = &rest[..end + rest[end..].find(&ending)? + ending.len()];
+        Some(format!("-----BEGIN {block}\n"))
+    };
+    pem.split("-----BEGIN ").skip(1).filter_map(whole).collect()
+}
+
+/// A certificate of a bundle.
+#[derive(Clone, Debug)]
+pub struct BundleEntry {
+    /// The certificate, PEM.
+    pub pem: String,
+    /// Its subject: `CN=trireme-ca`.
+    pub subject: String,
+    /// The subject of its issuer.
+    pub issuer: String,
+    pub(crate) public_key: Vec<u8>,
+}
+
+/// The certificates of a PEM text that can be read.
+pub fn entries(pem: &str) -> Vec<BundleEntry> {
+    let entry = |pem: String| {
+        let (_, block) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?;
+        let parsed = block.parse_x509().ok()?;
+        let (subject, issuer) = (parsed.subject().to_string(), parsed.issuer().to_string());
+        Some(BundleEntry { subject, issuer, public_key: parsed.public_key().subject_public_key.data.to_vec(), pem })
+    };
+    blocks(pem, "CERTIFICATE").into_iter().filter_map(entry).collect()
+}
+
 /// The certificates in use, which may be replaced while the process runs.
 #[derive(Debug, Default)]
 pub struct ActiveCertificates {

@@ -33,7 +33,7 @@ impl CertifiedKey {
         }
         // Each file is whole; a process that reads between the two writes finds that they do not fit, and reads again.
         write_private(&stem.with_extension("key"), self.key_pem.as_bytes())?;
-        write_whole(&stem.with_extension("crt"), self.cert_pem.as_bytes(), 0o644)
+        write_public(&stem.with_extension("crt"), self.cert_pem.as_bytes())
     }
 }
 
@@ -42,8 +42,15 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
     write_whole(path, bytes, 0o600)
 }
 
+/// Writes a file that everybody may read, replacing it whole.
+pub fn write_public(path: &Path, bytes: &[u8]) -> Result<()> {
+    write_whole(path, bytes, 0o644)
+}
+
 fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let partial = path.with_extension("partial");
+    // What a crash has left may have the mode of a certificate.
+    let _ = fs::remove_file(&partial);
     let mut file = fs::OpenOptions::new()
         .write(true)
         .create(true)

@@ -1,13 +1,15 @@
 //! A master's credentials: the certificates and keys of its ports, and the files that hold them.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use raft_node::PeerTls;
 use trireme_process::config_errors::ConfigErrors;
 
-use crate::certificates::{ActiveCertificates, CertificateInfo};
-use crate::{CertifiedKey, reload, tls};
+use crate::certificates::{ActiveCertificates, CertificateInfo, entries};
+use crate::rotation::ActiveCa;
+use crate::{CertificateAuthority, CertifiedKey, reload, tls};
 
 /// The files of a master's certificates and keys.
 #[derive(Clone, Debug)]
@@ -49,7 +51,7 @@ impl CredentialFiles {
     /// The paths of all files.
     pub fn all(&self) -> Vec<PathBuf> {
         let pairs = [&self.api, &self.peer].into_iter().flat_map(|stem| reload::key_files(stem));
-        std::iter::once(self.ca.clone()).chain(pairs).collect()
+        [self.ca.clone(), self.ca.with_extension("key")].into_iter().chain(pairs).collect()
     }
 
     /// Reads the files, and checks that certificates and keys fit and have not expired.
@@ -95,6 +97,12 @@ impl MasterCredentials {
     /// What this master asks the API of others with.
     pub fn identity(&self) -> MasterIdentity {
         MasterIdentity { ca_pem: self.ca_pem.clone(), pair: self.peer.clone() }
+    }
+
+    /// The CA of a master that runs with them.
+    pub fn active_ca(&self, authority: Option<Arc<CertificateAuthority>>) -> ActiveCa {
+        let leaves = [&self.api, &self.peer].into_iter().filter_map(|pair| entries(&pair.cert_pem).into_iter().next());
+        ActiveCa { ca_pem: self.ca_pem.clone(), authority, port_issuers: leaves.map(|leaf| leaf.issuer).collect() }
     }
 
     /// Has metrics and reports show them.

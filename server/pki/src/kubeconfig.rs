@@ -11,8 +11,12 @@ pub const INSTALLED: &str = "/etc/trireme/kubeconfig";
 
 /// A kubeconfig with another certificate. All else stays, for kubectl may have edited it.
 pub(crate) fn renewed(text: &str, old: &CertifiedKey, new: &CertifiedKey) -> String {
-    let swap = |text: &str, old: &str, new: &str| text.replace(&STANDARD.encode(old), &STANDARD.encode(new));
-    swap(&swap(text, &old.cert_pem, &new.cert_pem), &old.key_pem, &new.key_pem)
+    swapped(&swapped(text, &old.cert_pem, &new.cert_pem), &old.key_pem, &new.key_pem)
+}
+
+/// A kubeconfig with one embedded PEM text in place of another.
+pub(crate) fn swapped(text: &str, old: &str, new: &str) -> String {
+    text.replace(&STANDARD.encode(old), &STANDARD.encode(new))
 }
 
 /// Whether a kubeconfig has this certificate in it.

@@ -10,7 +10,9 @@ pub mod kubeconfig;
 pub mod public_keys;
 pub mod reload;
 pub mod renewal;
+pub mod rotation;
 pub mod tls;
+pub mod upgrade_key;
 
 pub use authority::{CertificateAuthority, RenewalPolicy, Subject, VALIDITY};
-pub use certified_key::{CertifiedKey, write_private};
+pub use certified_key::{CertifiedKey, write_private, write_public};

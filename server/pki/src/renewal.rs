@@ -9,15 +9,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
 use crate::authority::{BACKDATING, is_due};
-use crate::certificates::CertificateInfo;
+use crate::certificates::{CertificateInfo, entries};
 use crate::{CertificateAuthority, CertifiedKey, Subject, kubeconfig, write_private};
 
 /// Between two checks. A third of a certificate's life is left when it is due.
 const PERIOD: Duration = Duration::from_mins(10);
+
+/// Held while a task writes into the directory.
+pub(crate) static WRITING: Mutex<()> = Mutex::new(());
 
 /// Checks for ever. A failure is logged, and the next check tries again.
 pub async fn keep_renewed(tls_dir: PathBuf) {
@@ -29,16 +33,17 @@ pub async fn keep_renewed(tls_dir: PathBuf) {
 
 /// Renews what is due. A failure is logged: the directory may be read-only, and the certificates good for months.
 pub fn renew_due(tls_dir: &Path) {
+    let _writing = WRITING.lock();
     if let Err(error) = renew_at(tls_dir, trireme_process::clock::now_us() / 1_000_000) {
         tracing::warn!("certificates were not renewed: {error:#}");
     }
 }
 
-fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
+pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
     let Some(authority) = CertificateAuthority::open(&tls_dir.join("ca.crt"), &tls_dir.join("ca.key"))? else {
         return Ok(());
     };
-    let ca = CertificateInfo::read("", &authority.cert_pem)?;
+    let ca = CertificateInfo::read("", &authority.own.pem)?;
     // The clock is wrong, as after a boot in 1970, or no new certificate would be valid.
     if !(ca.not_before..ca.not_after).contains(&now_s) {
         return Ok(());
@@ -46,7 +51,11 @@ fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
     for name in ["apiserver", "peer", "admin"] {
         let stem = tls_dir.join(name);
         let Ok(old) = CertifiedKey::read(&stem) else { continue };
-        let Some((subject, validity)) = due(&old.cert_pem, &ca.subject, now_s)? else { continue };
+        // What an earlier CA has issued is due at once.
+        let issuer = entries(&old.cert_pem).into_iter().next().map(|leaf| leaf.issuer);
+        let earlier = issuer.filter(|issuer| authority.predecessors().iter().any(|known| known.subject == *issuer));
+        let (issuer, at_s) = earlier.map_or((ca.subject.clone(), now_s), |issuer| (issuer, i64::MAX));
+        let Some((subject, validity)) = due(&old.cert_pem, &issuer, at_s)? else { continue };
         let new = match name {
             "admin" => authority.issue_for(&subject, validity)?,
             _ => authority.certify(&old.key_pem, &subject, validity)?,

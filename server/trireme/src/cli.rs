@@ -28,6 +28,10 @@ enum Command {
     Install(Box<trireme_install::Args>),
     /// Take this machine out of its cluster, and remove what `install` has made.
     Uninstall(trireme_install::uninstall::Args),
+    /// Give all machines of an installation a new binary, one after the other.
+    Upgrade(trireme_install::upgrade::Args),
+    /// Print version and commit.
+    Version(trireme_admin::version::Args),
     /// Check this machine and its cluster, and say what to do about each problem.
     Doctor(trireme_admin::doctor::Args),
     /// Print a kubeconfig for a person, whose rights come from RBAC.
@@ -88,6 +92,11 @@ pub fn run() -> Result<()> {
         match cli.command {
             Command::Install(args) => trireme_install::run(*args).await,
             Command::Uninstall(args) => trireme_install::uninstall::run(args).await,
+            Command::Upgrade(args) => trireme_install::upgrade::run(args).await,
+            Command::Version(args) => {
+                trireme_admin::version::run(&args, option_env!("TRIREME_COMMIT"));
+                Ok(())
+            }
             Command::Doctor(args) => trireme_admin::doctor::run(args).await,
             Command::Kubeconfig(args) => trireme_admin::user_kubeconfig::run(args).await,
             Command::Server(args) => trireme_master::run(*args).await,
@@ -171,6 +180,8 @@ mod tests {
         ("certs client --valid-days", Some(Duration::from_hours(24))),
         ("certs issue --every-hours", Some(Duration::from_hours(1))),
         ("certs issue --valid-days", Some(Duration::from_hours(24))),
+        ("certs retire-ca --timeout", None),
+        ("certs rotate-ca --timeout", None),
         ("cluster --timeout-s", SECOND),
         ("cluster add --ttl-s", SECOND),
         ("cluster add-node --ttl-s", SECOND),
@@ -185,6 +196,7 @@ mod tests {
         ("server --backup-keep-for", None),
         ("server --scrub-every", SECOND),
         ("top --every-ms", MILLISECOND),
+        ("upgrade --timeout", None),
     ];
 
     /// The flags of a command and of those below it, each with the words that lead to it.

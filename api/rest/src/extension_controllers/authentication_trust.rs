@@ -17,10 +17,11 @@ pub(super) const CONTROLLER: Controller =
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
     let (config, list) = (&pass.api.config, |item: &str| Value::from([item]).to_string());
+    let ca_pem = (config.ca_pem)();
     let wanted = typed!(ConfigMap {
         metadata: { namespace: "kube-system", name: "extension-apiserver-authentication" },
         data: {
-            "client-ca-file" => config.ca_pem,
+            "client-ca-file" => ca_pem,
             "requestheader-client-ca-file" => config.dialer.front_proxy_ca().unwrap_or_default(),
             "requestheader-allowed-names" => list(ClientCertificate::FRONT_PROXY_NAME),
             "requestheader-username-headers" => list("X-Remote-User"),

@@ -1,6 +1,7 @@
 //! `trireme certs`: the certificates of a cluster whose masters do not share a folder (docker compose, machines).
 
 mod revocations;
+mod rotation;
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -34,6 +35,10 @@ enum Command {
     Revoke(revocations::Revoke),
     /// List the revocations that are in force.
     Revocations(revocations::List),
+    /// Replace the cluster's CA while it serves; the old one stays trusted. As root on a master of `trireme install`.
+    RotateCa(rotation::Args),
+    /// Stop trusting the CA that `rotate-ca` has replaced.
+    RetireCa(rotation::Args),
     /// Print when certificates expire, and their serial numbers.
     Show {
         /// PEM files.
@@ -152,6 +157,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             Command::Client(client) => client.run(),
             Command::Revoke(revoke) => revoke.run().await,
             Command::Revocations(list) => list.run().await,
+            Command::RotateCa(args) => rotation::rotate(&args).await,
+            Command::RetireCa(args) => rotation::retire(&args).await,
             Command::Show { files } => show(&files),
             Command::Kubeconfig { admin } => {
                 let path = admin.join("kubeconfig");

@@ -125,10 +125,11 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
 }
 
 async fn receive(mut backup: Backup, path: &Path) -> Result<u64> {
+    // Root saves into the master's directory, and must not follow a link in it.
+    let _ = fs::remove_file(path);
     let mut file = OpenOptions::new()
         .write(true)
-        .create(true)
-        .truncate(true)
+        .create_new(true)
         .open(path)
         .with_context(|| format!("writing {}", path.display()))?;
     let mut bytes = 0;

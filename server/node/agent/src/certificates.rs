@@ -21,10 +21,11 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use trireme_endpoints::node_renewal;
 use trireme_join::NodeToken;
-use trireme_pki::certificates::CertificateInfo;
+use trireme_pki::certificates::{CertificateInfo, entries};
 use trireme_pki::{CertifiedKey, reload, tls, write_private};
 use trireme_process::clock::now_us;
 
+use crate::ca_rotation::CaFollower;
 use crate::known_masters;
 use crate::process_metrics::{CLIENT_RENEWAL_ERRORS, SERVER_RENEWAL_ERRORS};
 
@@ -98,6 +99,8 @@ impl NodeCertificates {
         let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
         let this = Self { node, api, ca: ca.to_owned(), ca_pem, tls_dir, flags };
         let is_refused = token.is_none() && this.flags.token.is_some() && this.is_refused().await?;
+        // Its CA may have been retired while the node was off.
+        let is_refused = is_refused && renew_expired(&this.api, ca, &stem).await.is_err();
         if let Some(token) = token.or_else(|| this.flags.token.clone().filter(|_| is_refused)) {
             let client =
                 Client::new(api_kube::Options::with_token(this.api.clone(), this.ca_pem.clone(), token.bearer()))?;
@@ -130,38 +133,76 @@ impl NodeCertificates {
         let names = vec![self.node.clone(), address.to_string()];
         let pair = if is_past(&serving, 100) { self_signed(names.clone())? } else { CertifiedKey::read(&serving)? };
         let (reloaded, config) = watch::channel(tls::api_server(&self.ca_pem, &pair)?);
-        tokio::spawn(self.clone().renew(client.clone(), own.clone(), Vec::new()));
-        tokio::spawn(known_masters::record(client.clone(), self.tls_dir.clone()));
-        tokio::spawn(super::simulated::renew(client.clone(), self.ca_pem.clone(), own));
-        if self.flags.rotate_server_certificates {
-            tokio::spawn(self.clone().renew(client.clone(), serving.clone(), names));
-        }
-        tokio::spawn(reload::watch_files(reload::key_files(&serving).to_vec(), move || {
-            reloaded.send_replace(tls::api_server(&self.ca_pem, &CertifiedKey::read(&serving)?)?);
+        let (ca, stem) = (self.ca.clone(), serving.clone());
+        let reload_port = move || {
+            let pair = if is_past(&stem, 100) { pair.clone() } else { CertifiedKey::read(&stem)? };
+            reloaded.send_replace(tls::api_server(&std::fs::read_to_string(&ca)?, &pair)?);
             Ok(())
-        }));
+        };
+        let (ca, stem, masters) = (self.ca.clone(), own.clone(), client.clone());
+        let reload_client = move || {
+            let (ca_pem, pair, client) = (std::fs::read_to_string(&ca)?, CertifiedKey::read(&stem)?, masters.clone());
+            // The two files were read whole and fit, or the client keeps what it has.
+            tls::api_server(&ca_pem, &pair)?;
+            tokio::spawn(async move {
+                if let Err(error) = client.renew(&ca_pem, &pair.cert_pem, &pair.key_pem).await {
+                    tracing::warn!(%error, "a node's new certificate cannot be used");
+                }
+            });
+            Ok(())
+        };
+        tokio::spawn(reload::watch_files(reload::key_files(&serving).to_vec(), reload_port.clone()));
+        tokio::spawn(reload::watch_files(reload::key_files(&own).to_vec(), reload_client.clone()));
+        let follower = CaFollower {
+            client: client.clone(),
+            node: self.node.clone(),
+            ca: self.ca.clone(),
+            certificate: own.with_extension("crt"),
+            reload: Box::new(move || reload_port().and_then(|()| reload_client())),
+            signer: watch::Sender::new(None),
+        };
+        tokio::spawn(self.clone().renew(client.clone(), own, Vec::new(), follower.signer.subscribe()));
+        if self.flags.rotate_server_certificates {
+            tokio::spawn(self.clone().renew(client.clone(), serving, names, follower.signer.subscribe()));
+        }
+        tokio::spawn(follower.run());
+        tokio::spawn(known_masters::record(client.clone(), self.tls_dir.clone()));
         Ok(config)
     }
 
-    async fn renew(self: Arc<Self>, client: Client, stem: PathBuf, names: Vec<String>) {
+    /// `signer` is the subject of the CA that signs, when there has been another.
+    async fn renew(
+        self: Arc<Self>,
+        client: Client,
+        stem: PathBuf,
+        names: Vec<String>,
+        mut signer: watch::Receiver<Option<String>>,
+    ) {
         let errors = if names.is_empty() { &CLIENT_RENEWAL_ERRORS } else { &SERVER_RENEWAL_ERRORS };
         errors.add([], 0);
+        let read = |path: &Path| entries(&std::fs::read_to_string(path).unwrap_or_default());
         loop {
+            let issuer = read(&stem.with_extension("crt")).into_iter().next().map(|leaf| leaf.issuer);
+            let is_of_earlier_ca = signer.borrow_and_update().as_ref().is_some_and(|it| Some(it) != issuer.as_ref());
+            let is_of_retired_ca = is_of_earlier_ca && read(&self.ca).into_iter().all(|ca| Some(ca.subject) != issuer);
             let renewal = async {
-                if names.is_empty() && is_past(&stem, 100) {
+                if names.is_empty() && (is_of_retired_ca || is_past(&stem, 100)) {
                     return renew_expired(&self.api, &self.ca, &stem).await;
                 }
                 let pair = CertifiedKey::read(&stem);
                 let key = pair.map_or_else(|_| KeyPair::generate(), |pair| KeyPair::from_pem(&pair.key_pem))?;
                 self.request(&client, &stem, key, &names).await
             };
-            if is_past(&stem, RENEW_AT_PERCENT)
+            if (is_of_earlier_ca || is_past(&stem, RENEW_AT_PERCENT))
                 && let Err(error) = renewal.await
             {
                 errors.add([], 1);
                 tracing::warn!("cannot renew {}.crt: {error:#}", stem.display());
             }
-            sleep(CHECK_PERIOD).await;
+            tokio::select! {
+                () = sleep(CHECK_PERIOD) => {}
+                Ok(()) = signer.changed() => {}
+            }
         }
     }
 
@@ -190,7 +231,7 @@ fn connect(api: &[String], ca_pem: String, pair: CertifiedKey, tls_dir: &Path) -
     Ok(client)
 }
 
-/// Exchanges the node's expired certificate for a short one, which is due for a regular renewal.
+/// Exchanges the node's certificate, which has expired or is of a retired CA, for a short one, which is due for a regular renewal.
 async fn renew_expired(api: &[String], ca: &Path, stem: &Path) -> Result<()> {
     let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("reading {}", ca.display()))?;
     let expired = CertifiedKey::read(stem)?;

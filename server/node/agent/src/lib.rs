@@ -1,5 +1,6 @@
 //! `trireme agent`: a node that runs containers, or many simulated ones.
 
+mod ca_rotation;
 mod certificates;
 pub mod known_masters;
 pub mod kubelet_config;

@@ -75,7 +75,7 @@ pub fn run(options: Options) -> BoxFuture<'static, Result<()>> {
 }
 
 /// Reloads a node's certificate whenever it is replaced, for ever.
-pub(super) async fn renew(client: Client, ca_pem: String, stem: PathBuf) {
+async fn renew(client: Client, ca_pem: String, stem: PathBuf) {
     reload::watch_files(reload::key_files(&stem).to_vec(), move || {
         let pair = CertifiedKey::read(&stem)?;
         let (client, ca_pem) = (client.clone(), ca_pem.clone());

@@ -25,6 +25,8 @@ pub enum CertifiedClient {
     ForeignUser(Identity),
     /// A node whose certificate of the cluster's own CA has expired. It is anonymous, but may ask for a new one.
     ExpiredNode,
+    /// A node whose certificate is of a CA that the cluster has retired. It is anonymous too, and may ask for a new one.
+    NodeOfRetiredCa,
     /// A proxy that names users in headers.
     FrontProxy,
 }
@@ -55,6 +57,8 @@ impl ServerTls for ServerConfig {
 pub struct ClientAuthorities {
     /// Those of users, PEM.
     pub users: String,
+    /// The cluster's earlier ones, PEM.
+    pub retired: String,
     /// Those of front proxies, PEM.
     pub proxies: Option<String>,
     /// The common names of front proxies; any when empty.
@@ -65,6 +69,7 @@ pub struct ClientAuthorities {
 pub struct ApiTls {
     config: Arc<ServerConfig>,
     own: Arc<dyn ClientCertVerifier>,
+    retired: Option<Arc<dyn ClientCertVerifier>>,
     users: Arc<dyn ClientCertVerifier>,
     proxies: Option<Arc<dyn ClientCertVerifier>>,
     proxy_names: Vec<String>,
@@ -78,6 +83,7 @@ impl ApiTls {
         Ok(Arc::new(Self {
             config: tls::server(Arc::new(ProofOfPossession(all)), pair)?,
             own: verifier(ca_pem)?,
+            retired: (!others.retired.is_empty()).then(|| verifier(&others.retired)).transpose()?,
             users: verifier(&users)?,
             proxies: others.proxies.as_deref().map(verifier).transpose()?,
             proxy_names: others.proxy_names.clone(),
@@ -100,8 +106,11 @@ impl ServerTls for ApiTls {
         if !is_user && !is_proxy {
             let node = Certificate::parse(own).filter(|found| found.is_in("system:nodes"))?;
             let last_second = UnixTime::since_unix_epoch(Duration::from_secs(node.not_after_s.try_into().ok()?));
-            let was_valid = last_second < UnixTime::now() && self.own.verify_client_cert(own, &[], last_second).is_ok();
-            return was_valid.then_some(CertifiedClient::ExpiredNode);
+            let was_valid = |ca: &Arc<dyn ClientCertVerifier>| ca.verify_client_cert(own, &[], last_second).is_ok();
+            if was_valid(&self.own) {
+                return (last_second < UnixTime::now()).then_some(CertifiedClient::ExpiredNode);
+            }
+            return self.retired.as_ref().is_some_and(was_valid).then_some(CertifiedClient::NodeOfRetiredCa);
         }
         let (name, groups) = tls::subject(own)?;
         // Where one authority signs both, a proxy must be named: else every user could be anybody.
@@ -191,6 +200,7 @@ mod tests {
         {
             let others = ClientAuthorities {
                 users: people.cert_pem.clone(),
+                retired: foreign.cert_pem.clone(),
                 proxies: Some(of_proxies.cert_pem.clone()),
                 proxy_names: allowed.into_iter().map(str::to_owned).collect(),
             };
@@ -200,7 +210,7 @@ mod tests {
                 Some(CertifiedClient::User(_)) => "user",
                 Some(CertifiedClient::ForeignUser(_)) => "foreign user",
                 Some(CertifiedClient::FrontProxy) => "proxy",
-                Some(CertifiedClient::ExpiredNode) | None => "nobody",
+                Some(CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa) | None => "nobody",
             };
             assert_eq!(found, expected, "row {row}");
         }

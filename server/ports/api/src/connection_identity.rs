@@ -20,9 +20,14 @@ pub struct ClusterCertificate {
     pub is_valid: bool,
 }
 
-/// A request extension: the connection's certificate is a node's, of the cluster's CA, and has expired. It may be revoked.
+/// A request extension: the connection's certificate is a node's, and has expired, or its CA is retired. It may be revoked.
 #[derive(Clone)]
-pub struct ExpiredNodeCertificate(pub Arc<Certificate>);
+pub struct ExpiredNodeCertificate {
+    /// The certificate.
+    pub certificate: Arc<Certificate>,
+    /// Whether its CA is retired. The key of that CA may be in other hands.
+    pub is_of_retired_ca: bool,
+}
 
 /// The client of a connection. Without a good certificate it is anonymous.
 #[derive(Clone)]
@@ -39,8 +44,8 @@ impl ConnectionIdentity {
         let known = chain.and_then(|chain| Some((tls.client(chain)?, Certificate::parse(chain.first()?)?)));
         let Some((client, certificate)) = known else { return (Guarded::anonymous(stream), Self(None)) };
         // The guard would end the connection of an expired certificate at once.
-        let not_after_s =
-            if matches!(client, CertifiedClient::ExpiredNode) { i64::MAX } else { certificate.not_after_s };
+        let is_for_renewal = matches!(client, CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa);
+        let not_after_s = if is_for_renewal { i64::MAX } else { certificate.not_after_s };
         let (stream, validity) = revocations.guard(stream, &Certificate { not_after_s, ..certificate.clone() });
         (stream, Self(Some((client, Arc::new(certificate), validity))))
     }
@@ -55,7 +60,10 @@ impl ConnectionIdentity {
         match client {
             _ if !is_valid => {}
             CertifiedClient::User(user) | CertifiedClient::ForeignUser(user) => _ = extensions.insert(user.clone()),
-            CertifiedClient::ExpiredNode => _ = extensions.insert(ExpiredNodeCertificate(certificate.clone())),
+            CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa => {
+                let is_of_retired_ca = matches!(client, CertifiedClient::NodeOfRetiredCa);
+                extensions.insert(ExpiredNodeCertificate { certificate: certificate.clone(), is_of_retired_ca });
+            }
             CertifiedClient::FrontProxy => _ = extensions.insert(FrontProxy),
         }
     }

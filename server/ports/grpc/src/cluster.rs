@@ -103,7 +103,8 @@ impl v1::cluster_server::Cluster for Service {
         if ttl_s > TTL_MAX_S {
             return Err(Status::invalid_argument(format!("a token lasts {TTL_MAX_S} s at most")));
         }
-        let token = Token::generate(&self.credentials.ca_pem).map_err(|e| Status::internal(e.to_string()))?;
+        let token =
+            Token::generate(&self.credentials.ca.borrow().ca_pem).map_err(|e| Status::internal(e.to_string()))?;
         annotate("token-id", &token.id);
         let expires_s = now_s() + ttl_s;
         let name = Some(wish.name).filter(|name| !name.is_empty());
@@ -125,7 +126,7 @@ impl v1::cluster_server::Cluster for Service {
     }
 
     async fn authority(&self, _: Request<v1::AuthorityRequest>) -> Result<Response<v1::AuthorityResponse>, Status> {
-        Ok(Response::new(v1::AuthorityResponse { ca_pem: self.credentials.ca_pem.clone() }))
+        Ok(Response::new(v1::AuthorityResponse { ca_pem: self.credentials.ca.borrow().ca_pem.clone() }))
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {

@@ -3,7 +3,6 @@
 //! Two things make a member: a member's certificate of the cluster's CA on the connection itself, and a join token. The group of
 //! an identity does not, for other authenticators can name any group.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use api_proto::v1;
@@ -13,6 +12,7 @@ use raft_state::{ClusterMetadata, Command, JoinToken, Outcome, Revocation, Revoc
 use tonic::{Request, Status};
 use trireme_api_port::connection_identity::ClusterCertificate;
 use trireme_join::Token;
+use trireme_pki::rotation::CaWatch;
 use trireme_pki::{CertificateAuthority, Subject, VALIDITY, certificates};
 use trireme_process::clock::now_us;
 
@@ -22,10 +22,8 @@ use crate::status;
 
 /// What a master gives to those that join.
 pub struct JoinCredentials {
-    /// The cluster's authority, PEM.
-    pub ca_pem: String,
-    /// Its key, where this master holds it.
-    pub authority: Option<Arc<CertificateAuthority>>,
+    /// The cluster's CA.
+    pub ca: CaWatch,
     /// The Secrets keys, as their file reads.
     pub secrets_key: String,
 }
@@ -58,7 +56,8 @@ pub(super) async fn join(
         true => Some(CheckedToken::read(node, &request, until).await?),
         false => None,
     };
-    let (api_cert_pem, peer_cert_pem) = certify(credentials, &request)?;
+    let authority = credentials.ca.borrow().authority.clone();
+    let (api_cert_pem, peer_cert_pem) = certify(authority.as_deref(), &request)?;
     let member = Member {
         name: request.name.clone(),
         peer_address: request.peer_address.clone(),
@@ -74,7 +73,7 @@ pub(super) async fn join(
         }
         None => node.add_member(&member, until).await.map_err(|e| status::from_admin_error(&e))?,
     };
-    let ca_key = credentials.authority.as_ref().filter(|_| !request.replica && !peer_cert_pem.is_empty());
+    let ca_key = authority.filter(|_| !request.replica && !peer_cert_pem.is_empty());
     annotate("member-id", &id.to_string());
     annotate("keys", if ca_key.is_some() { "ca.key,secrets.key" } else { "secrets.key" });
     Ok(v1::JoinResponse {
@@ -192,11 +191,11 @@ impl CheckedToken {
 }
 
 /// Signs the certificate requests of a joining master: API port, peer port.
-fn certify(credentials: &JoinCredentials, request: &v1::JoinRequest) -> Result<(String, String), Status> {
+fn certify(authority: Option<&CertificateAuthority>, request: &v1::JoinRequest) -> Result<(String, String), Status> {
     if request.api_csr_pem.is_empty() && request.peer_csr_pem.is_empty() {
         return Ok((String::new(), String::new()));
     }
-    let authority = credentials.authority.as_ref().ok_or_else(|| {
+    let authority = authority.ok_or_else(|| {
         Status::unavailable(
             "this master does not hold the authority's key (ca.key in --tls-dir), so it cannot certify anybody: join through one that does, or issue certificates with `trireme certs issue`",
         )

@@ -84,7 +84,14 @@ fn systemd_analyze_accepts_the_units() {
         return;
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/systemd");
-    for unit in ["trireme-server.service", "trireme-front.service", "trireme-agent.service", "trireme-node.service"] {
+    for unit in [
+        "trireme-server.service",
+        "trireme-front.service",
+        "trireme-agent.service",
+        "trireme-node.service",
+        "trireme-upgrade.service",
+        "trireme-upgrade.path",
+    ] {
         let output = Command::new("systemd-analyze")
             .args(["verify", "--man=no"])
             .arg(folder.join(unit))

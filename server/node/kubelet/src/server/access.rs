@@ -33,7 +33,7 @@ pub async fn check(
         "pods" | "healthz" | "configz" => ("get", &[first, "proxy"]),
         "runningpods" => ("get", &["pods", "proxy"]),
         // Whatever the method: a WebSocket begins with GET.
-        "exec" | "attach" | "portForward" => ("create", &["proxy"]),
+        "exec" | "attach" | "portForward" | "trireme" => ("create", &["proxy"]),
         _ => ("get", &["proxy"]),
     };
     let mut review =

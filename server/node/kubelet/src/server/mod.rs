@@ -44,12 +44,14 @@ const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// A user's name and groups.
 type Identity = (String, Vec<String>);
 
-/// TLS of the node's port.
+/// What the agent brings to the node's port: TLS, and routes of its own.
 pub struct ServerTls {
     /// The present configuration. It verifies client certificates.
     pub config: watch::Receiver<Arc<ServerConfig>>,
     /// Finds out who the client of a connection is.
     pub identify: Box<dyn Fn(TlsStream<TcpStream>) -> BoxFuture<'static, PortClient> + Send + Sync>,
+    /// Answers authorized requests below `/trireme`.
+    pub routes: fn(Request<Body>) -> BoxFuture<'static, Response>,
 }
 
 /// A client of the node's port.
@@ -125,6 +127,7 @@ impl Server {
             ["logs", ..] => {
                 return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "logs endpoint is disabled.".to_owned()));
             }
+            ["trireme", ..] => return Ok((self.tls.routes)(request.map(Body::new)).await),
             _ => return self.document(&path).await,
         };
         streaming::serve(&context.runtime, &handle, call, &query, request).await

@@ -1,0 +1,145 @@
+//! One machine's upgrade, by root: it checks the order, installs the binary, and goes back unless the command confirms.
+//!
+//! This process is the old build, and outlives the restart of master and node. So the way back needs neither the new build nor
+//! the network.
+
+use std::fs::{self, OpenOptions};
+use std::io::Read;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use api_json::Value;
+use api_kube::Client;
+use raft_node::FEATURE_LEVEL;
+use rustix::fs::OFlags;
+use trireme_endpoints::monitoring::report::{self, MasterReport};
+use trireme_endpoints::upgrade::{
+    self, BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, MachineState, ORDER, Order, Phase, STATE, SignedOrder,
+    TRUSTED_KEYS, digest,
+};
+
+use crate::layout::{BINARY, Installation, LIB};
+use crate::steps::{Steps, output, wait_until};
+use crate::{master, units};
+
+/// For a binary to print its version, on a slow disk.
+const VERSION_LIMIT_S: &str = "60";
+/// For a master that runs to answer.
+const REPORT_LIMIT: Duration = Duration::from_secs(5);
+
+pub fn new_challenge() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+pub async fn run(installation: &Installation) -> Result<()> {
+    let signed: SignedOrder = api_json::from_slice(&take(ORDER, CHUNK_BYTES as u64)?).context(ORDER)?;
+    let state = MachineState::read()?;
+    let order = signed.verify(&state, &fs::read_to_string(TRUSTED_KEYS).context(TRUSTED_KEYS)?)?;
+    let (steps, state) = (Steps::new(false), MachineState { challenge: new_challenge(), ..state });
+    let record = |phase| {
+        let state = MachineState { latest: Some((order.challenge.clone(), phase)), ..state.clone() };
+        steps.write(Path::new(STATE), &api_json::to_vec(&state)?, 0o644).map(drop)
+    };
+    record(Phase::Installing)?;
+    let outcome = match stage(&steps, &order) {
+        Err(error) => Err(anyhow!("{error:#}\nIts binary was not replaced.")),
+        Ok(()) => match switch(installation, &order, &record).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(anyhow!("{error:#}\n{}", go_back(&steps, installation, &order).await)),
+        },
+    };
+    let said = outcome.as_ref().err().map(|error| error.to_string().replace(units::ADVICE, ""));
+    record(said.map_or(Phase::Done, Phase::Failed))?;
+    outcome
+}
+
+/// Reads and removes a file of the inbox, whose owner may have made it a link or a pipe.
+fn take(path: &str, bytes_max: u64) -> Result<Vec<u8>> {
+    let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
+    let file = OpenOptions::new().read(true).custom_flags(flags).open(path);
+    let _ = fs::remove_file(path);
+    let (file, mut content) = (file.with_context(|| path.to_owned())?, Vec::new());
+    ensure!(file.metadata()?.is_file(), "{path} is no file");
+    file.take(bytes_max).read_to_end(&mut content)?;
+    Ok(content)
+}
+
+fn in_lib(name: &str) -> String {
+    format!("{LIB}/{name}")
+}
+
+/// Checks the binary and puts it in place. The bytes that are checked are the bytes that are written.
+fn stage(steps: &Steps, order: &Order) -> Result<()> {
+    let binary = take(upgrade::BINARY, BINARY_BYTES_MAX)?;
+    ensure!(digest(&binary[..])? == order.digest, "the binary that has arrived is not the one in the order");
+    // Beside the binary, for it is renamed.
+    let candidate = format!("{BINARY}.new");
+    steps.write(Path::new(&candidate), &binary, 0o755)?;
+    drop(binary);
+    let checked = (|| {
+        let said = output(&["timeout", VERSION_LIMIT_S, &candidate, "version", "--output=json"])
+            .unwrap_or_else(|it| it.to_string());
+        let level = api_json::from_slice::<Value>(said.as_bytes()).ok().and_then(|it| it["featureLevel"].as_u64());
+        let level = level
+            .with_context(|| format!("the binary is no build of Trireme that runs here and has `upgrade`: {said}"))?;
+        ensure!(
+            level >= u64::from(order.level),
+            "the cluster works at feature level {}, and this build at most at {level}: restart a master with --level={level} first",
+            order.level
+        );
+        steps.write(Path::new(&in_lib("previous")), &fs::read(BINARY)?, 0o755)?;
+        Ok(fs::rename(&candidate, BINARY)?)
+    })();
+    let _ = fs::remove_file(&candidate);
+    checked
+}
+
+/// The installed binary writes its own units, restarts those that run another one, and waits until they serve.
+fn restart(order: &Order) -> Result<()> {
+    // The limit is for a build that hangs: it waits for two units, and for each of them twice.
+    let (limit_s, flag) = (order.timeout_s.saturating_mul(4).to_string(), format!("--timeout={}s", order.timeout_s));
+    output(&["timeout", &limit_s, BINARY, "install", &flag]).map(drop)
+}
+
+async fn switch(installation: &Installation, order: &Order, record: &dyn Fn(Phase) -> Result<()>) -> Result<()> {
+    restart(order)?;
+    let own = [(units::MASTER, installation.is_master), (units::NODE, installation.is_node)];
+    let started: Vec<_> =
+        own.into_iter().filter(|(_, runs)| *runs).map(|(unit, _)| (unit, units::main_pid(unit))).collect();
+    record(Phase::AwaitingConfirmation)?;
+    let is_confirmed = async || {
+        let found = take(CONFIRMATION, CHUNK_BYTES as u64).unwrap_or_default();
+        ensure!(found == order.challenge.as_bytes(), "`trireme upgrade` has not confirmed that the machine serves");
+        Ok(())
+    };
+    wait_until(Duration::from_secs(order.timeout_s), is_confirmed).await?;
+    match started.into_iter().find(|(unit, pid)| pid == "0" || *pid != units::main_pid(unit)) {
+        Some((unit, _)) => Err(units::with_log(unit, &anyhow!("it has ended since its start"))),
+        None => Ok(()),
+    }
+}
+
+/// Returns what the machine runs afterwards, in words.
+async fn go_back(steps: &Steps, installation: &Installation, order: &Order) -> String {
+    // With the last master the cluster's level rises, and this build cannot read what is written from then on.
+    if let Some(level) = cluster_level(installation).await.filter(|level| *level > FEATURE_LEVEL) {
+        return format!(
+            "It keeps the new binary: the cluster has risen to feature level {level}, which the previous one does not have."
+        );
+    }
+    let previous = in_lib("previous");
+    let restored = fs::rename(&previous, BINARY)
+        .or_else(|_| steps.write(Path::new(BINARY), &fs::read(&previous)?, 0o755).map(drop));
+    match restored.and_then(|()| restart(order)) {
+        Ok(()) => "It runs its previous binary again.".to_owned(),
+        Err(error) => format!("It does not serve with its previous binary either: {error:#}"),
+    }
+}
+
+async fn cluster_level(installation: &Installation) -> Option<u32> {
+    let client = Client::new(master::access(vec![installation.api().to_string()]).ok()?).ok()?;
+    let answer = tokio::time::timeout(REPORT_LIMIT, client.get(report::PATH)).await.ok()?.ok()?;
+    api_json::from_value::<MasterReport>(answer).ok().map(|report| report.cluster_level)
+}

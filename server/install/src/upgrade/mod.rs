@@ -1,0 +1,43 @@
+//! `trireme upgrade`: a rolling upgrade of all machines of an installation. `trireme_endpoints::upgrade` has the protocol.
+
+mod apply;
+mod rollout;
+mod setup;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::LocalBoxFuture;
+
+pub(crate) use self::setup::set_up;
+use crate::layout::{Installation, UPGRADE_KEY};
+
+/// `trireme upgrade`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The new binary; one for each architecture of the cluster's machines.
+    #[arg(value_name = "FILE", required_unless_present = "apply")]
+    files: Vec<PathBuf>,
+    /// The private key that admits binaries. `trireme install` has made it on the first master.
+    #[arg(long, value_name = "FILE", default_value = UPGRADE_KEY)]
+    key: PathBuf,
+    /// How long a master or a node may take until it serves again.
+    #[arg(long, value_name = "TIME", default_value = "3m", value_parser = api_duration::flag::period)]
+    timeout: Duration,
+    /// Check the cluster and print the steps, but change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Carry out the order in this machine's inbox, as trireme-upgrade.service does.
+    #[arg(long, hide = true, conflicts_with_all = ["files", "dry_run"])]
+    apply: bool,
+}
+
+/// Runs the command.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        ensure!(rustix::process::geteuid().is_root(), "run this as root");
+        let installation = Installation::read()?.context("`trireme install` has installed nothing on this machine")?;
+        if args.apply { apply::run(&installation).await } else { rollout::run(&args, &installation).await }
+    })
+}

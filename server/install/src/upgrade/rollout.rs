@@ -1,0 +1,282 @@
+//! The administrator's side of an upgrade: it checks all machines, takes a backup, and gives one after the other its order.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use api_kube::Client;
+use api_types::View;
+use api_types::core::Node;
+use trireme_endpoints::monitoring::cluster::{self, ClusterReport, MemberReport};
+use trireme_endpoints::upgrade::{
+    self, BINARY_BYTES_MAX, CHUNK_BYTES, MachineStatus, Order, Phase, SignedOrder, TRUSTED_KEYS, digest,
+};
+use trireme_pki::upgrade_key::{UpgradeKey, is_signed};
+use trireme_process::config_errors::ConfigErrors;
+use trireme_process::say;
+
+use super::Args;
+use crate::layout::{BINARY, Installation, LIB};
+use crate::master;
+use crate::steps::{Steps, wait_until};
+
+/// A machine may need four timeouts to install, one to wait for the confirmation, and four to go back.
+const TIMEOUTS_PER_MACHINE: u32 = 10;
+/// Between two questions to a machine that restarts.
+const POLL: Duration = Duration::from_millis(200);
+/// For a machine's status. Its first one takes the time to read the binary.
+const STATUS_LIMIT: Duration = Duration::from_secs(20);
+
+struct Binary {
+    content: Vec<u8>,
+    digest: String,
+    architecture: &'static str,
+}
+
+impl Binary {
+    fn read(path: &Path) -> Result<Self> {
+        ensure!(fs::metadata(path)?.len() < BINARY_BYTES_MAX, "it is too large for a binary");
+        let content = fs::read(path)?;
+        // The field `e_machine` of the ELF header.
+        let architecture = match content.strip_prefix(b"\x7fELF").and_then(|header| header.get(14..16)) {
+            Some([0x3e, 0]) => "x86_64",
+            Some([0xb7, 0]) => "aarch64",
+            _ => bail!("it is no binary for Linux on x86-64 or ARM64"),
+        };
+        Ok(Self { digest: digest(&content[..])?, content, architecture })
+    }
+}
+
+/// A master or a node, and the way to its inbox.
+struct Inbox {
+    client: Client,
+    path: String,
+}
+
+impl Inbox {
+    fn of_node(client: &Client, name: &str) -> Self {
+        Self { client: client.clone(), path: format!("/api/v1/nodes/{name}/proxy{}", upgrade::PATH) }
+    }
+
+    async fn status(&self) -> Result<MachineStatus> {
+        let answer = tokio::time::timeout(STATUS_LIMIT, self.client.get(&self.path)).await;
+        Ok(api_json::from_value(answer.context("it does not answer")??)?)
+    }
+}
+
+struct Machine<'a> {
+    name: String,
+    inbox: Inbox,
+    /// The node on a master's machine.
+    node: Option<Inbox>,
+    binary: &'a Binary,
+}
+
+struct Rollout {
+    /// Of all masters.
+    client: Client,
+    key: UpgradeKey,
+    binaries: Vec<Binary>,
+    timeout: Duration,
+}
+
+pub async fn run(args: &Args, installation: &Installation) -> Result<()> {
+    ensure!(installation.is_master, "run this on a master");
+    let read = |path: &Path| Binary::read(path).with_context(|| path.display().to_string());
+    let binaries = args.files.iter().map(|path| read(path)).collect::<Result<Vec<_>>>()?;
+    let is_twice = |it: &Binary| binaries.iter().filter(|other| other.architecture == it.architecture).count() > 1;
+    ensure!(!binaries.iter().any(is_twice), "two of the files are for the same architecture");
+    let key = fs::read_to_string(&args.key).map_err(Into::into).and_then(|pem| UpgradeKey::from_pem(&pem));
+    let key = key.with_context(|| {
+        format!("the upgrade key {} (the first master has it; --key names a copy)", args.key.display())
+    })?;
+    let client = Client::new(master::access(vec![installation.api().to_string()])?)?;
+    client.set_fallbacks(api_json::from_value(client.get("/trireme/masters").await?)?);
+    let rollout = Rollout { client, key, binaries, timeout: args.timeout };
+
+    let (machines, left_out) = rollout.plan().await.context("nothing was changed")?;
+    let (steps, way_back) = (Steps::new(args.dry_run), Path::new(LIB).join("before-upgrade"));
+    if !machines.is_empty() {
+        let backup = master::back_up(&steps, installation)?;
+        // Neither a run that goes on nor a run that goes back replaces it.
+        let is_given = |path: &Path| {
+            let found = fs::File::open(path).and_then(digest);
+            found.is_ok_and(|found| rollout.binaries.iter().any(|it| it.digest == found))
+        };
+        if !is_given(Path::new(BINARY)) && !is_given(&way_back) {
+            steps.write(&way_back, &fs::read(BINARY)?, 0o755)?;
+        }
+        for (done, machine) in machines.iter().enumerate() {
+            if steps.begin(format_args!("upgrade {} ({} of {})", machine.name, done + 1, machines.len()))
+                && let Err(error) = rollout.upgrade(machine).await
+            {
+                let names: Vec<&str> = machines[..done].iter().map(|it| it.name.as_str()).collect();
+                bail!(
+                    "{}: {error:#}\n\nThe upgrade has stopped. It has upgraded: {}.\n\
+                     To go on, run this command again. To go back: trireme upgrade {}\nThe backup is {backup}.",
+                    machine.name,
+                    if names.is_empty() { "no machine".to_owned() } else { names.join(", ") },
+                    way_back.display()
+                );
+            }
+        }
+    }
+    ensure!(
+        left_out.is_empty(),
+        "these nodes were left out; run this command again for them:\n  {}",
+        left_out.join("\n  ")
+    );
+    match (args.dry_run, machines.len()) {
+        (_, 0) => say!("Nothing to do: every machine runs this binary."),
+        (true, _) => say!("Nothing was changed (--dry-run)."),
+        (false, _) => say!("Every machine runs the new binary."),
+    }
+    Ok(())
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status().conditions().is_true("Ready")
+}
+
+impl Rollout {
+    /// The members, if every one serves: only then one may restart.
+    async fn members(&self) -> Result<Vec<MemberReport>> {
+        let ClusterReport { members, .. } = api_json::from_value(self.client.get(cluster::PATH).await?)?;
+        let serves = |member: &MemberReport| member.report.as_ref().is_some_and(|it| it.ready && it.leader.is_some());
+        match members.iter().find(|member| !serves(member)) {
+            Some(member) => bail!("the master {} does not serve: `trireme cluster status` says more", member.name),
+            None => Ok(members),
+        }
+    }
+
+    /// The machines to upgrade, in their order, and the nodes that cannot be, each with the reason.
+    async fn plan(&self) -> Result<(Vec<Machine<'_>>, Vec<String>)> {
+        let mut members = Vec::new();
+        let all_serve = async || self.members().await.map(|found| members = found);
+        wait_until(self.timeout.min(STATUS_LIMIT), all_serve).await?;
+        // The leader is last, so that leadership moves once.
+        members.sort_by_key(|member| member.report.as_ref().is_some_and(|report| report.leads));
+        let list = self.client.get("/api/v1/nodes").await?;
+        let nodes: Vec<&Node> = list["items"].as_array().into_iter().flatten().map(Node::of).collect();
+        let (mut machines, mut left_out, mut errors) = (Vec::new(), Vec::new(), ConfigErrors::default());
+        for MemberReport { name, api_address, .. } in &members {
+            let client = Client::new(master::access(vec![api_address.clone()])?)?;
+            let node = nodes.iter().any(|node| node.metadata().name() == name && is_ready(node));
+            let (inbox, node) =
+                (Inbox { client, path: upgrade::PATH.to_owned() }, node.then(|| Inbox::of_node(&self.client, name)));
+            machines
+                .extend(errors.collect(self.check(name, inbox, node).await.with_context(|| name.clone())).flatten());
+        }
+        errors.into_result()?;
+        for node in nodes.into_iter().filter(|node| members.iter().all(|it| it.name != node.metadata().name())) {
+            let name = node.metadata().name();
+            let checked = match is_ready(node) {
+                true => self.check(name, Inbox::of_node(&self.client, name), None).await,
+                false => Err(anyhow!("it is not ready")),
+            };
+            match checked {
+                Ok(machine) => machines.extend(machine),
+                Err(error) => left_out.push(format!("{name}: {error:#}")),
+            }
+        }
+        Ok((machines, left_out))
+    }
+
+    /// `None` for a machine that runs its binary already.
+    async fn check(&self, name: &str, inbox: Inbox, node: Option<Inbox>) -> Result<Option<Machine<'_>>> {
+        let status = inbox.status().await.map_err(|error| match error.downcast_ref().map(api_kube::Error::code) {
+            Some(404) => anyhow!("it takes no upgrades: run `trireme install` of the new binary on it"),
+            _ => error,
+        })?;
+        let binary = self.binaries.iter().find(|binary| binary.architecture == status.architecture);
+        let binary = binary.with_context(|| format!("none of the files is for {}", status.architecture))?;
+        let machine = Machine { name: name.to_owned(), inbox, node, binary };
+        if machine.runs_its_binary(&status).await.is_ok() {
+            return Ok(None);
+        }
+        let is_trusted = is_signed(&status.trusted_keys, "", &self.key.sign("")?);
+        ensure!(is_trusted, "its {TRUSTED_KEYS} does not have this upgrade key");
+        Ok(Some(machine))
+    }
+
+    async fn upgrade(&self, machine: &Machine<'_>) -> Result<()> {
+        let Machine { name, inbox, binary, .. } = machine;
+        // The way to a node breaks for a moment when a master has just restarted.
+        for (index, chunk) in binary.content.chunks(CHUNK_BYTES).enumerate() {
+            let path = format!("{}/binary/{}", inbox.path, index * CHUNK_BYTES);
+            let send = async || Ok(inbox.client.upload(&path, chunk.to_vec()).await.map(drop)?);
+            wait_until(self.timeout, send).await.context("sending the binary")?;
+        }
+        let mut level = 0;
+        let all_serve = async || {
+            let reports = self.members().await?.into_iter().filter_map(|member| member.report);
+            level = reports.map(|report| report.cluster_level).max().unwrap_or_default();
+            Ok(())
+        };
+        wait_until(self.timeout, all_serve).await?;
+        let challenge = inbox.status().await?.state.challenge;
+        let (digest, timeout_s) = (binary.digest.clone(), self.timeout.as_secs().max(1));
+        let order = api_json::to_string(&Order {
+            machine: name.clone(),
+            challenge: challenge.clone(),
+            digest,
+            level,
+            timeout_s,
+        })?;
+        let signed = api_json::to_value(&SignedOrder { signature: self.key.sign(&order)?, order })?;
+        match inbox.client.create(&format!("{}/order", inbox.path), &signed).await {
+            Err(error) if (400..500).contains(&error.code()) => return Err(error.into()),
+            // The restart may have broken the connection: the machine's state says whether the order has arrived.
+            _ => self.follow(machine, &challenge).await,
+        }
+    }
+
+    /// Waits for the end of an order, and confirms it when the machine and all masters serve.
+    async fn follow(&self, machine: &Machine<'_>, challenge: &str) -> Result<()> {
+        let (begun, mut limit, inbox) = (Instant::now(), self.timeout, &machine.inbox);
+        let (mut last, mut objection) = (anyhow!("no answer"), None);
+        while begun.elapsed() < limit {
+            match inbox.status().await {
+                Ok(status) => match status.state.phase_of(challenge) {
+                    Some(Phase::Done) => return Ok(()),
+                    Some(Phase::Failed(why)) => {
+                        return Err(objection.map_or_else(|| anyhow!("{why}"), |it| anyhow!("{it:#}; {why}")));
+                    }
+                    Some(phase) => {
+                        (last, limit) =
+                            (anyhow!("it has not finished"), self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE));
+                        if *phase == Phase::AwaitingConfirmation {
+                            objection = self.confirm(machine, &status, challenge).await.err();
+                        }
+                    }
+                    None => last = anyhow!("it has not taken the order"),
+                },
+                Err(error) => (last, limit) = (error, self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE)),
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        bail!("{last:#}; `journalctl -u trireme-upgrade` on it says more")
+    }
+
+    async fn confirm(&self, machine: &Machine<'_>, status: &MachineStatus, challenge: &str) -> Result<()> {
+        machine.runs_its_binary(status).await?;
+        self.members().await?;
+        let Inbox { client, path } = &machine.inbox;
+        Ok(client.upload(&format!("{path}/confirmation"), challenge.into()).await.map(drop)?)
+    }
+}
+
+impl Machine<'_> {
+    /// A node's answer has come through a master, so the node has its connection to the masters too.
+    async fn runs_its_binary(&self, status: &MachineStatus) -> Result<()> {
+        ensure!(status.running == self.binary.digest, "it runs another binary");
+        if let Some(node) = &self.node {
+            ensure!(
+                node.status().await.context("its node")?.running == self.binary.digest,
+                "its node runs another binary"
+            );
+        }
+        Ok(())
+    }
+}

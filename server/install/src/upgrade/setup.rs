@@ -1,0 +1,59 @@
+//! What an installation needs to take upgrades: the keys that it trusts, an inbox, and root's units.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use api_kube::Client;
+use trireme_endpoints::upgrade::{INBOX, KEYS_PATH, MachineState, STATE, TRUSTED_KEYS};
+use trireme_pki::upgrade_key::UpgradeKey;
+use trireme_process::say;
+
+use super::apply::new_challenge;
+use crate::layout::{Installation, UPGRADE_KEY, USER};
+use crate::steps::Steps;
+use crate::{master, units};
+
+pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
+    // Only once: afterwards the file is the administrator's, and nothing from the cluster changes it.
+    if !installation.is_complete
+        && !Path::new(TRUSTED_KEYS).exists()
+        && steps.begin("choose the keys that admit upgrades")
+    {
+        match trusted_keys(steps, installation).await? {
+            keys if keys.is_empty() => {
+                say!("  the cluster has no upgrade key, so `trireme upgrade` leaves this machine out")
+            }
+            keys => _ = steps.write(Path::new(TRUSTED_KEYS), keys.as_bytes(), 0o644)?,
+        }
+    }
+    if !Path::new(STATE).exists() {
+        let state = MachineState { name: installation.name.clone(), challenge: new_challenge(), latest: None };
+        steps.write(Path::new(STATE), &api_json::to_vec(&state)?, 0o644)?;
+    }
+    if !Path::new(INBOX).exists() {
+        let owner = if installation.is_master { USER } else { "root" };
+        steps.run(&["install", "--directory", "--mode=700", "--owner", owner, INBOX])?;
+    }
+    let service = include_str!("../../../../deploy/systemd/trireme-upgrade.service");
+    if steps.write(&units::path(units::UPGRADE), service.as_bytes(), 0o644)? && units::is_active(units::UPGRADE_TRIGGER)
+    {
+        steps.run(&["systemctl", "daemon-reload"])?;
+    }
+    units::start(steps, units::UPGRADE_TRIGGER, "", false)
+}
+
+/// A new cluster gets a new key. A machine that joins trusts the keys of the master by which it joins.
+async fn trusted_keys(steps: &Steps, installation: &Installation) -> Result<String> {
+    if installation.join.is_empty() {
+        let key = UpgradeKey::generate()?;
+        steps.write(Path::new(UPGRADE_KEY), key.private_pem().as_bytes(), 0o600)?;
+        return Ok(key.public_pem());
+    }
+    let access = if installation.is_master { master::access(Vec::new())? } else { installation.node_access()? };
+    match Client::new(api_kube::Options { endpoints: installation.join.clone(), ..access })?.get(KEYS_PATH).await {
+        Ok(keys) => Ok(api_json::from_value(keys)?),
+        // A master of an earlier build.
+        Err(error) if matches!(error.code(), 403 | 404) => Ok(String::new()),
+        Err(error) => Err(error).context("reading the keys that admit upgrades"),
+    }
+}
