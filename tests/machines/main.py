@@ -40,6 +40,8 @@ def arguments():
     test.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
     # Tests mostly wait: for a probe's period, a back-off, a packet that is dropped.
     test.add_argument("--jobs", type=int, default=3, help="how many classes of tests run at a time")
+    lifecycle = verbs.add_parser("lifecycle", help="run the long tests of installations: upgrade, CA rotation, package, faults")
+    lifecycle.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
     measure = verbs.add_parser("bench", help="measure the service proxy")
     measure.add_argument("--services", type=int, nargs="+", default=[10, 10_000])
     measure.add_argument("--changes", type=int, default=300)
@@ -78,6 +80,9 @@ def main():
             cluster.start(args.process)
         case "test":
             sys.exit(0 if unittests.run(TREE / "tests/machines", args.names, args.jobs) else 1)
+        case "lifecycle":
+            os.environ["PYTHONPATH"] = str(TREE / "tests/machines")
+            sys.exit(0 if unittests.run(TREE / "tests/machines/lifecycle", args.names, jobs=1) else 1)
         case "bench":
             bench.main(sorted(args.services), args.changes)
         case "conformance":

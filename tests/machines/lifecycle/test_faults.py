@@ -1,0 +1,71 @@
+"""Small machines' faults: a clock that starts in 1970, and a disk whose syncs take ten seconds. Needs a binary that is not static."""
+
+import time
+from pathlib import Path
+
+from cluster import wait_for
+from installation import InstallationCase
+from packages import run
+
+FAKETIME = "FAKETIME_TIMESTAMP_FILE=/etc/clock FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1"
+FAKETIME += " FAKETIME_FORCE_MONOTONIC_FIX=0 FAKETIME_DISABLE_SHM=1"
+STATE = "kubectl get pod web -o jsonpath='{.metadata.uid} {.metadata.deletionTimestamp} {.status.containerStatuses[0].restartCount}'"
+
+
+class Faults(InstallationCase):
+    def preload(self, machine, library, variables=""):
+        for unit in ("server", "node"):
+            folder = f"/etc/systemd/system/trireme-{unit}.service.d"
+            self.on(machine, f"mkdir -p {folder}; cat >{folder}/fault.conf", f"[Service]\nEnvironment=LD_PRELOAD={library} {variables}\n")
+        self.on(machine, "systemctl daemon-reload")
+
+    def slow_down(self, machine):
+        run("gcc", "-shared", "-fPIC", "-o", self.machines.folder / "media/slow_sync.so", Path(__file__).with_name("slow_sync.c"))
+        self.preload(machine, "/media/trireme/slow_sync.so")
+        self.on(machine, "systemctl restart trireme-server; systemctl try-restart trireme-node")
+
+    def test_a_machine_that_boots_in_1970_serves_when_its_clock_is_set(self):
+        self.power_on("m1")
+        self.install()
+        files = f"cat /etc/trireme/tls/*.crt /var/lib/kubelet/pki/*.crt; {STATE} | cut -d' ' -f1,2"
+        before = self.on("m1", files)
+        self.preload("m1", next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), FAKETIME)
+        self.on("m1", f"echo -{int(time.time()) - 10} >/etc/clock")
+        self.machines.cut_power("m1")
+        self.machines.boot_systemd("m1")
+        self.passes("m1", "journalctl --boot --unit=trireme-server | grep '1970-01-01T.*epoch began'")
+        self.passes("m1", "journalctl --boot --unit=trireme-node | grep 1970-01-01T")
+        # Past the time after which the leader takes a silent node for dead.
+        self.passes("m1", "test $(($(date +%s) - $(stat -c %Y /etc/clock))) -gt 60")
+        self.on("m1", "echo +0 >/etc/clock")
+        self.passes("m1", f"curl --fail --max-time 1 {self.web}")
+        self.passes("m1", "kubectl wait node m1 --for=condition=Ready --timeout=0; kubectl logs web")
+        self.assertEqual(self.on("m1", files), before)
+
+    def test_a_single_master_goes_on_with_slow_syncs(self):
+        self.power_on("m1")
+        self.install()
+        self.slow_down("m1")
+        before = self.on("m1", f"pgrep 'nginx|trireme'; {STATE}")
+        self.on("m1", "touch /run/slow-disk")
+        for index in range(4):
+            begun = time.monotonic()
+            self.on("m1", f"kubectl create configmap slow-{index}")
+            self.assertGreater(time.monotonic() - begun, 9)
+            self.on("m1", f"curl --fail --max-time 5 {self.web}; kubectl wait node m1 --for=condition=Ready --timeout=0")
+        self.assertEqual(self.on("m1", f"pgrep 'nginx|trireme'; {STATE}"), before)
+        self.on("m1", "systemctl restart trireme-server")
+        self.passes("m1", "kubectl create configmap after", seconds=300)
+        self.on("m1", f"curl --fail --max-time 5 {self.web}; kubectl get configmap slow-3")
+
+    def test_three_masters_go_on_with_a_leader_whose_syncs_are_slow(self):
+        self.power_on("m1", "m2", "m3")
+        self.install()
+        self.slow_down("m3")
+        self.passes("m1", "trireme cluster transfer m3")
+        with self.undisturbed():
+            self.on("m3", "touch /run/slow-disk")
+            answers = lambda: int(self.on("m1", "wc -l </var/lib/client/log"))  # noqa: E731
+            # With ten seconds a write, these would take more than eight minutes.
+            enough = answers() + 100
+            wait_for("fifty writes", lambda: answers() >= enough, pause=1)
