@@ -2,7 +2,7 @@
 """Faults on real nodes, while pods come and go. What runs is read from the kernel's cgroups.
 
 Always: no ordinal of a StatefulSet runs twice. After each fault: within 10 s nothing runs that no pod asks for; every pod
-runs or says why not; no container has restarted.
+runs or says why not; no container has restarted. The faults of node_failover.py follow, on a cluster of their own.
 """
 
 import argparse
@@ -17,6 +17,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
 
+import node_failover
 import results
 from cluster import NODES
 from node_api import Nodes, container, holds, pod
@@ -136,20 +137,28 @@ class Run:
                 sys.exit(f"VIOLATION: {name} runs {count} times")
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="./x chaos nodes", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=1, help="how often each fault comes")
-    parser.add_argument("--seed", type=int, default=random.randrange(10**6))
-    parser.add_argument("--nemesis", action="append", choices=FAULTS)
-    args = parser.parse_args()
-    print(f"seed {args.seed}")
+def run_faults(names, seed):
     with Nodes.running(masters=3, agent_flags=["--eviction-pressure-transition-seconds=0"]) as nodes:
-        run = Run(nodes, args.seed)
-        for name in list(args.nemesis or FAULTS) * args.rounds:
+        run = Run(nodes, seed)
+        for name in names:
             if name == "clock_jumps" and not FAKETIME:
                 results.skip(f"nemesis {name}", "faketime is not installed")
             else:
                 print(f"{name}: no violation; orphans gone after {run.inject(FAULTS[name]):.1f} s", flush=True)
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="./x chaos nodes", description=__doc__)
+    parser.add_argument("--rounds", type=int, default=1, help="how often each fault comes")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6))
+    parser.add_argument("--nemesis", action="append", choices=[*FAULTS, *node_failover.FAULTS])
+    args = parser.parse_args()
+    print(f"seed {args.seed}")
+    names = list(args.nemesis or [*FAULTS, *node_failover.FAULTS]) * args.rounds
+    if ours := [name for name in names if name in FAULTS]:
+        run_faults(ours, args.seed)
+    if failovers := [name for name in names if name not in FAULTS]:
+        node_failover.run(failovers, masters=3)
 
 
 if __name__ == "__main__":

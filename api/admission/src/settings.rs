@@ -21,6 +21,24 @@ pub struct PluginSettings {
     pub tolerations: Tolerations,
     /// ResourceQuota
     pub quota: Quota,
+    /// DefaultTolerationSeconds
+    pub outages: OutageSeconds,
+}
+
+/// How long pods stay on a failed node, unless they say otherwise. Flags set these, not the file.
+#[derive(Clone, Copy, Debug)]
+pub struct OutageSeconds {
+    /// On a node that is not ready.
+    pub not_ready: u32,
+    /// On a node that is silent.
+    pub unreachable: u32,
+}
+
+impl Default for OutageSeconds {
+    /// kube-apiserver's defaults.
+    fn default() -> Self {
+        Self { not_ready: 300, unreachable: 300 }
+    }
 }
 
 /// `PodSecurityConfiguration`

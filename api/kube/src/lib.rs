@@ -298,7 +298,7 @@ impl Client {
     }
 
     /// Gives the connection up: the next request goes to the next master.
-    async fn disconnect(&self) {
+    pub async fn disconnect(&self) {
         let mut connection = self.inner.connection.lock().await;
         connection.0 = None;
         connection.1 += 1;

@@ -48,9 +48,10 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
     if !informer.catch_up(&options.store, snapshot.revision()).await {
         informer = Informer::new(options);
     }
-    let Informer { view, scheduler, cursor: Some(mut cursor), .. } = informer else {
+    let Informer { mut view, scheduler, cursor: Some(mut cursor), .. } = informer else {
         return "the snapshot was compacted";
     };
+    view.node_settings = options.nodes;
     let mut runner = Runner::with_controllers(view, &options.controllers.controllers());
     let mut bootstrap_controller = BootstrapController::new(options, &executor, members);
     drop(snapshot);

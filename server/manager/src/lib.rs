@@ -28,7 +28,8 @@ pub use metrics::{ManagerStatus, Metrics};
 pub use options::Options;
 pub use runtime::Runtime;
 pub use scheduler_options::SchedulerOptions;
-pub use server_controllers::controllers::selection;
+pub use server_controllers::NodeSettings;
+pub use server_controllers::controllers::{selection, unknown_conditions};
 pub use server_controllers::runner::QueueDepth;
 
 /// How long opening an epoch may take. Then the leadership is checked again: it may have moved.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api_rest::Api;
 use raft_state::store::Store;
+use server_controllers::NodeSettings;
 use server_controllers::controllers::selection::Selection;
 
 use super::{Metrics, Runtime, SchedulerOptions};
@@ -23,6 +24,8 @@ pub struct Options {
     pub ca_pem: String,
     /// The controllers that run.
     pub controllers: Selection,
+    /// The flags about nodes that fail.
+    pub nodes: NodeSettings,
     /// The scheduler's configuration.
     pub scheduler: SchedulerOptions,
     /// The manager's metrics.

@@ -27,6 +27,12 @@ pub struct Args {
     /// The settings of plugins: an AdmissionConfiguration of apiserver.config.k8s.io/v1.
     #[arg(long, value_name = "FILE")]
     admission_control_config_file: Option<PathBuf>,
+    /// How long new pods tolerate a node that is not ready, unless they say otherwise: 5m, or seconds.
+    #[arg(long, default_value_t = 300, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
+    default_not_ready_toleration_seconds: u32,
+    /// How long new pods tolerate a node that is unreachable, unless they say otherwise: 5m, or seconds.
+    #[arg(long, default_value_t = 300, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
+    default_unreachable_toleration_seconds: u32,
 }
 
 /// The admission plugins that are enabled, and their settings.
@@ -43,7 +49,7 @@ impl Args {
             .context("--enable-admission-plugins, --disable-admission-plugins")?;
         let chain =
             GATED.iter().filter(|(_, gate)| !gates.enabled(*gate)).fold(chain, |chain, (name, _)| chain.without(name));
-        let settings = match &self.admission_control_config_file {
+        let mut settings = match &self.admission_control_config_file {
             Some(path) => {
                 let files = FilesBeside(path.clone());
                 let read = || AdmissionSettings::read(&std::fs::read(path)?, &chain, &files).map_err(Error::msg);
@@ -51,6 +57,10 @@ impl Args {
             }
             None => AdmissionSettings::default(),
         };
+        settings.set_toleration_seconds(
+            self.default_not_ready_toleration_seconds,
+            self.default_unreachable_toleration_seconds,
+        );
         settings.check(&chain).map_err(Error::msg).context("--admission-control-config-file")?;
         Ok(Admission { chain, settings })
     }

@@ -102,6 +102,8 @@ pub struct Args {
     #[command(flatten)]
     pub(super) network: super::network::Args,
     #[command(flatten)]
+    pub(super) nodes: super::nodes::Args,
+    #[command(flatten)]
     pub(super) duties: super::machine_duties::Args,
     #[command(flatten)]
     pub(super) backups: trireme_backup::Args,

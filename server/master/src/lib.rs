@@ -17,6 +17,7 @@ mod machine_duties;
 mod manager_metrics;
 mod manager_runtime;
 mod network;
+mod nodes;
 mod readiness;
 mod request_signer;
 mod router;
@@ -109,6 +110,8 @@ pub struct Options {
     pub applies_need_declared_fields: bool,
     /// The controllers that run.
     pub controllers: Selection,
+    /// The flags about nodes that fail.
+    pub nodes: server_manager::NodeSettings,
     /// The scheduler's configuration.
     pub scheduler: server_manager::SchedulerOptions,
     /// Chooses which requests are traced.
@@ -225,6 +228,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             backups,
             applies_need_declared_fields: false,
             controllers: Selection(args.controllers),
+            nodes: args.nodes.settings(),
             scheduler,
             tracing,
             issuer,
@@ -257,6 +261,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             backups,
             applies_need_declared_fields,
             controllers,
+            nodes,
             scheduler,
             tracing,
             issuer,
@@ -291,6 +296,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             tls_dir: files.ca.with_file_name(""),
             applies_need_declared_fields,
             controllers,
+            nodes,
             scheduler,
             is_isolated: isolated.is_some(),
             network: &network,
@@ -338,6 +344,9 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             let etcd_api =
                 etcd_member::api(node.clone(), member, node.cluster_id().to_owned(), mode == Mode::StoreOnly);
             tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));
+        }
+        if let Some(monitor) = api.node_monitor {
+            tasks.spawn_background(monitor);
         }
         if let Some(manager) = api.manager {
             if let Some(starter) = isolated {

@@ -9,6 +9,7 @@ use api_rest::access::AccessOptions;
 use api_rest::outbound::NoNetwork;
 use api_rest::token::Issuer;
 use axum::Router;
+use futures::future::{BoxFuture, FutureExt};
 use raft_node::{Feature, Node};
 use raft_state::store::Store;
 use server_manager::selection::{self, Selection};
@@ -27,6 +28,7 @@ use crate::admission::Admission;
 use crate::features::Features;
 use crate::manager_metrics::LocalManager;
 use crate::manager_runtime::TokioRuntime;
+use crate::nodes::monitor::Monitor;
 use crate::token_keys::DerivedTokenKeys;
 
 /// What a master serves.
@@ -53,6 +55,7 @@ pub(super) struct Parts<'a> {
     pub(super) tls_dir: PathBuf,
     pub(super) applies_need_declared_fields: bool,
     pub(super) controllers: Selection,
+    pub(super) nodes: server_manager::NodeSettings,
     pub(super) scheduler: server_manager::SchedulerOptions,
     /// Whether the API has no network: see [`crate::Options::isolated`].
     pub(super) is_isolated: bool,
@@ -68,6 +71,8 @@ pub(super) struct ApiPort {
     pub(super) dialer: NetworkDialer,
     pub(super) backup_source: BackupSource,
     pub(super) backup_status: Arc<BackupStatus>,
+    /// The task that finds dead nodes; `None` without the node lifecycle controller.
+    pub(super) node_monitor: Option<BoxFuture<'static, ()>>,
     /// Options of the manager; `None` without Kubernetes.
     pub(super) manager: Option<server_manager::Options>,
 }
@@ -87,6 +92,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         tls_dir,
         applies_need_declared_fields,
         controllers,
+        nodes,
         scheduler,
         is_isolated,
         network,
@@ -104,7 +110,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         source,
         credentials: Arc::new(for_joiners),
     })?;
-    let tunnels = AgentTunnels::default();
+    let (tunnels, opened_tunnels) = AgentTunnels::new();
     let dialer = NetworkDialer::new(credentials.identity(), &keyring, Arc::new(tunnels.clone()))?;
     let api = match mode {
         Mode::Kubernetes => {
@@ -155,11 +161,13 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = monitoring::router(status.clone()).merge(master_discovery::router(store.clone())).merge(grpc);
     let Some(api) = api else {
         let router = middleware::impersonate(router).merge(monitoring::health_router(store));
-        return Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager: None });
+        return Ok(ApiPort { router, status, dialer, backup_source, backup_status, node_monitor: None, manager: None });
     };
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
     let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
     let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
+    let monitor = Monitor { store: store.clone(), api: api.clone(), tunnels: tunnels.clone(), masters: status.clone() };
+    let node_monitor = controllers.includes(selection::NODE_LIFECYCLE).then(|| monitor.run(opened_tunnels).boxed());
     let router = router.merge(node_renewal::router(node.clone(), ca.clone()));
     let router = upgrade::with_inbox(router.merge(ca_rotation::router(ca.clone(), tls_dir)));
     let router =
@@ -167,6 +175,6 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = middleware::refuse_cross_site(router);
     let (runtime, boot_id) = (Arc::new(TokioRuntime { ca }), node.boot_id());
     let manager =
-        Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, scheduler, metrics });
-    Ok(ApiPort { router, status, dialer, backup_source, backup_status, manager })
+        Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, nodes, scheduler, metrics });
+    Ok(ApiPort { router, status, dialer, backup_source, backup_status, node_monitor, manager })
 }

@@ -1,26 +1,31 @@
 //! The master's end of the tunnels that agents keep open.
 //!
 //! An agent upgrades a request for `/trireme/tunnel`. Then the roles change: the agent serves HTTP/2 on that connection, and the
-//! master asks it with `CONNECT` for connections to the node and its pods.
+//! master asks it with `CONNECT` for connections to the node and its pods. An agent that adds the query `heartbeats` also
+//! serves `/heartbeats` and `/probe/ADDRESS:PORT`, by which the leader finds dead nodes.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api_rest::{Identity, Status};
-use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::{Path, Request, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use http::{StatusCode, header};
+use axum::{Extension, Json, Router};
+use http::{Response, StatusCode, header};
+use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use raft_node::{MASTERS_GROUP, REPLICAS_GROUP};
 use raft_state::store::BoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::tunnel::{Stream, Tunnel};
@@ -35,28 +40,92 @@ const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
 /// An agent refuses in one line.
 const REFUSAL_BYTES_MAX: usize = 1024;
+/// A master that is asked whether it hears a node waits so long for the agent: less than the leader waits for the master.
+const ANSWER_LIMIT: Duration = Duration::from_millis(700);
+
+/// The tunnel of one node.
+pub struct AgentTunnel {
+    /// The name of the node.
+    pub node: String,
+    sender: SendRequest<Body>,
+    has_heartbeats: bool,
+    is_suspected: AtomicBool,
+}
+
+impl AgentTunnel {
+    /// Whether its connection has not ended. That of a dead machine ends only after half a minute.
+    pub fn is_open(&self) -> bool {
+        !self.sender.is_closed()
+    }
+
+    /// Says whether the node has fallen silent. Such a node is nobody's peer.
+    pub fn set_suspected(&self, is_suspected: bool) {
+        self.is_suspected.store(is_suspected, Ordering::Relaxed);
+    }
+
+    /// Asks for a stream of one byte a second.
+    pub async fn heartbeats(&self) -> Option<Body> {
+        Some(Body::new(self.get("/heartbeats").await.filter(|response| response.status().is_success())?.into_body()))
+    }
+
+    /// Whether the node reaches the machine at an address; `None` when it cannot tell.
+    pub async fn reaches(&self, address: SocketAddr) -> Option<bool> {
+        match self.get(&format!("/probe/{address}")).await?.status() {
+            StatusCode::OK => Some(true),
+            StatusCode::GATEWAY_TIMEOUT => Some(false),
+            _ => None,
+        }
+    }
+
+    async fn get(&self, path: &str) -> Option<Response<Incoming>> {
+        let request = Request::get(format!("http://agent{path}")).body(Body::empty()).ok()?;
+        self.sender.clone().send_request(request).await.ok()
+    }
+}
 
 /// The open tunnels. Clones share them.
 #[derive(Clone)]
 pub struct AgentTunnels {
-    by_node: watch::Sender<HashMap<String, Arc<SendRequest<Body>>>>,
+    by_node: watch::Sender<BTreeMap<String, Arc<AgentTunnel>>>,
+    /// Gets each new tunnel with heartbeats.
+    opened: mpsc::UnboundedSender<Arc<AgentTunnel>>,
     started: Instant,
 }
 
 impl Default for AgentTunnels {
     fn default() -> Self {
-        Self { by_node: watch::Sender::default(), started: Instant::now() }
+        Self::new().0
     }
 }
 
 impl AgentTunnels {
-    /// The route that agents dial.
+    /// No tunnels yet, and a receiver of those with heartbeats as they open.
+    pub fn new() -> (Self, mpsc::UnboundedReceiver<Arc<AgentTunnel>>) {
+        let (opened, receiver) = mpsc::unbounded_channel();
+        (Self { by_node: watch::Sender::default(), opened, started: Instant::now() }, receiver)
+    }
+
+    /// The route that agents dial, and that of [`AgentTunnels::path_of`].
     pub fn router(self) -> Router {
-        Router::new().route("/trireme/tunnel", get(accept)).with_state(self)
+        Router::new().route("/trireme/tunnel", get(accept)).route(&Self::path_of("{node}"), get(hears)).with_state(self)
+    }
+
+    /// The path at which a master tells another whether a node's agent answers through its tunnel.
+    pub fn path_of(node: &str) -> String {
+        format!("/trireme/tunnel/{node}")
+    }
+
+    /// The next nodes after one, by name, that can probe it.
+    pub fn peers_of(&self, node: &str, max: usize) -> Vec<Arc<AgentTunnel>> {
+        let all = self.by_node.borrow();
+        let ring =
+            all.range::<str, _>((Excluded(node), Unbounded)).chain(all.range::<str, _>((Unbounded, Excluded(node))));
+        let can_probe = |peer: &&Arc<AgentTunnel>| peer.has_heartbeats && !peer.is_suspected.load(Ordering::Relaxed);
+        ring.map(|(_, peer)| peer).filter(can_probe).take(max).cloned().collect()
     }
 
     /// Offers a tunnel until it closes, or the node opens another.
-    async fn hold(self, node: String, upgrade: OnUpgrade) -> hyper::Result<()> {
+    async fn hold(self, node: String, has_heartbeats: bool, upgrade: OnUpgrade) -> hyper::Result<()> {
         let mut http = http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
@@ -64,11 +133,17 @@ impl AgentTunnels {
             .keep_alive_while_idle(true);
         http.initial_stream_window_size(STREAM_WINDOW_BYTES).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let (sender, connection) = http.handshake(upgrade.await?).await?;
-        let sender = Arc::new(sender);
-        let current = Arc::downgrade(&sender);
-        self.by_node.send_modify(|tunnels| drop(tunnels.insert(node.clone(), sender)));
+        let tunnel = Arc::new(AgentTunnel { node: node.clone(), sender, has_heartbeats, is_suspected: false.into() });
+        let own = Arc::downgrade(&tunnel);
+        self.by_node.send_modify(|tunnels| {
+            // Under the lock, so that the receiver gets a node's tunnels in their order. There may be no receiver.
+            drop(has_heartbeats.then(|| self.opened.send(tunnel.clone())));
+            tunnels.insert(node.clone(), tunnel);
+        });
         let ended = connection.await;
-        self.by_node.send_if_modified(|tunnels| current.strong_count() > 0 && tunnels.remove(&node).is_some());
+        let is_own = |tunnel: &Arc<AgentTunnel>| Arc::as_ptr(tunnel) == own.as_ptr();
+        self.by_node
+            .send_if_modified(|tunnels| tunnels.get(&node).is_some_and(is_own) && tunnels.remove(&node).is_some());
         ended
     }
 
@@ -76,7 +151,7 @@ impl AgentTunnels {
         let mut tunnels = self.by_node.subscribe();
         let opened = tunnels.wait_for(|tunnels| tunnels.contains_key(node));
         let found = tokio::time::timeout_at(self.started + STARTUP_GRACE, opened).await.ok()?.ok()?;
-        found.get(node).map(|sender| SendRequest::clone(sender))
+        found.get(node).map(|tunnel| tunnel.sender.clone())
     }
 }
 
@@ -106,6 +181,21 @@ async fn accept(State(tunnels): State<AgentTunnels>, request: Request) -> Result
     if request.headers().get(header::UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         return Err(Status::bad_request(format!("an upgrade to {PROTOCOL} is required")));
     }
-    tokio::spawn(tunnels.hold(node.to_owned(), hyper::upgrade::on(request)));
+    let (node, has_heartbeats) = (node.to_owned(), request.uri().query() == Some("heartbeats"));
+    tokio::spawn(tunnels.hold(node, has_heartbeats, hyper::upgrade::on(request)));
     Ok((StatusCode::SWITCHING_PROTOCOLS, [(header::CONNECTION, "Upgrade"), (header::UPGRADE, PROTOCOL)]))
+}
+
+async fn hears(
+    State(tunnels): State<AgentTunnels>,
+    identity: Option<Extension<Identity>>,
+    Path(node): Path<String>,
+) -> Result<Json<bool>, Status> {
+    let identity = identity.ok_or_else(Status::unauthorized)?;
+    if !identity.is_in(MASTERS_GROUP) && !identity.is_in(REPLICAS_GROUP) {
+        return Err(Status::not_authorized("only masters ask about tunnels".to_owned()));
+    }
+    let Some(tunnel) = tunnels.by_node.borrow().get(&node).cloned() else { return Ok(Json(false)) };
+    // Any answer will do: an older agent refuses the request.
+    Ok(Json(tokio::time::timeout(ANSWER_LIMIT, tunnel.get("/heartbeats")).await.is_ok_and(|answer| answer.is_some())))
 }

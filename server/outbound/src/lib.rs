@@ -13,5 +13,5 @@ mod tests;
 mod tls;
 mod tunnel;
 
-pub use agent_tunnels::AgentTunnels;
+pub use agent_tunnels::{AgentTunnel, AgentTunnels};
 pub use dialer::NetworkDialer;

@@ -110,6 +110,7 @@ pub async fn run(args: Args) -> Result<()> {
         backups: None,
         applies_need_declared_fields: false,
         controllers: Default::default(),
+        nodes: Default::default(),
         scheduler: Default::default(),
         tracing: None,
         issuer: Default::default(),

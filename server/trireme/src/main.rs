@@ -14,7 +14,7 @@ mod static_glibc;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    if let Some(code) = server_network::run_cni_plugin() {
+    if let Some(code) = server_network::run_cni_plugin().or_else(trireme_agent::run_watchdog) {
         return code;
     }
     #[cfg(target_env = "gnu")]

@@ -142,6 +142,7 @@ impl Cluster {
             boot_id: 1,
             ca_pem: "an authority".to_owned(),
             controllers: Default::default(),
+            nodes: Default::default(),
             scheduler: SchedulerOptions::default(),
             metrics: Arc::default(),
         };

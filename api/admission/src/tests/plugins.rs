@@ -143,3 +143,12 @@ fn optional_plugins_act_once_they_are_enabled() {
         scene.admitted("pods/p", pod(json!({}), json!({"resources": {"requests": {"example.com/gpu": "1"}}})));
     assert_eq!(admitted["spec"]["tolerations"][2]["key"], "example.com/gpu");
 }
+
+#[test]
+fn default_tolerations_have_the_seconds_of_the_flags() {
+    let mut scene = Scene::new();
+    scene.settings.outages = crate::settings::OutageSeconds { not_ready: 20, unreachable: 0 };
+    let admitted = scene.admitted("pods/p", pod(json!({}), json!({})));
+    let seconds = |index: usize| admitted["spec"]["tolerations"][index]["tolerationSeconds"].as_i64();
+    assert_eq!([seconds(0), seconds(1)], [Some(20), Some(0)]);
+}

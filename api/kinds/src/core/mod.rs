@@ -4,6 +4,7 @@ pub mod component_status;
 pub mod config_map;
 pub mod endpoints;
 pub mod event;
+pub mod failover;
 pub mod lease;
 pub mod limit_range;
 pub mod namespace;

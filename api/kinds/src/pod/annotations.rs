@@ -12,6 +12,7 @@ use api_types::{MapOf, View, typed};
 
 use super::field_formats::{CONTAINER_LISTS, all_containers, each_container};
 use super::{scheduling, security};
+use crate::core::failover::{self, Failover};
 use crate::defaults::Defaults;
 use crate::findings::{Findings, quoted};
 use crate::path::Path;
@@ -47,6 +48,8 @@ pub(crate) fn validate(annotations: Annotations<'_>, spec: &PodSpec, findings: &
             tolerations(value.text(), annotations.at, findings);
         } else if key == DELETION_COST && !is_deletion_cost(value.text()) {
             value.invalid("must be a 32bit integer", findings);
+        } else if key == failover::WITHIN && Failover::parse(value.text()).is_none() {
+            value.invalid(Failover::EXPECTED, findings);
         } else if key == SECCOMP_OF_POD || key.starts_with(SECCOMP_OF_CONTAINER) {
             seccomp(value.shown_at(annotations.at.field(key)), findings);
         } else if let Some(name) = key.strip_prefix(APPARMOR_OF_CONTAINER) {
@@ -93,6 +96,8 @@ pub(super) fn validate_update(new: Annotations<'_>, old: &MapOf<String>, finding
             findings.forbidden(new.at.key(key), &format!("may not {verb} AppArmor annotations"));
         } else if key == MIRROR {
             findings.forbidden(new.at.key(key), &format!("may not {verb} mirror pod annotation"));
+        } else if key == failover::WITHIN {
+            findings.forbidden(new.at.key(key), &format!("may not {verb} the failover time of a pod that exists"));
         }
     }
 }

@@ -89,6 +89,11 @@ struct WebhookEntry {
 struct PolicyEntry {}
 
 impl AdmissionSettings {
+    /// Sets the seconds of the tolerations that DefaultTolerationSeconds adds.
+    pub fn set_toleration_seconds(&mut self, not_ready: u32, unreachable: u32) {
+        self.plugins.outages = api_admission::settings::OutageSeconds { not_ready, unreachable };
+    }
+
     /// Reads an AdmissionConfiguration. Only the settings of enabled plugins are looked at.
     ///
     /// # Errors

@@ -22,6 +22,7 @@ pub mod selection;
 mod storage;
 mod unreadable;
 
+pub use self::nodes::lifecycle::unknown_conditions;
 use crate::Controller;
 
 /// One row each.
@@ -63,6 +64,7 @@ pub static ALL: &[&Controller] = &[
     &nodes::lifecycle::CONTROLLER,
     &nodes::lifecycle::POD_READINESS,
     &nodes::zones::CONTROLLER,
+    &nodes::failover::CONTROLLER,
     &nodes::ttl::CONTROLLER,
     &nodes::taint_eviction::CONTROLLER,
     &nodes::pod_gc::CONTROLLER,

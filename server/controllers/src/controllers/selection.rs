@@ -12,6 +12,8 @@ use crate::Controller;
 pub const SERVICE_ACCOUNTS: &str = "serviceaccount-controller";
 /// Type-checks ValidatingAdmissionPolicies. It is in `api/rest`.
 pub const POLICY_STATUS: &str = "validatingadmissionpolicy-status-controller";
+/// Marks silent nodes. A master's own detection of dead ones is turned off with it.
+pub const NODE_LIFECYCLE: &str = "node-lifecycle-controller";
 const ENDPOINTS: &str = "endpoints-controller";
 const ENDPOINT_SLICES: &str = "endpointslice-controller";
 
@@ -42,7 +44,7 @@ static NAMES: &[Row] = &[
     ("legacy-serviceaccount-token-cleaner-controller", Some("legacy-service-account-token-cleaner"), &[]),
     ("namespace-controller", Some("namespace"), &[&namespaces::deletion::CONTROLLER]),
     ("node-ipam-controller", Some("nodeipam"), &[&network::node_ipam::CONTROLLER]),
-    ("node-lifecycle-controller", Some("nodelifecycle"), &[&nodes::lifecycle::CONTROLLER, &nodes::lifecycle::POD_READINESS, &nodes::zones::CONTROLLER]),
+    (NODE_LIFECYCLE, Some("nodelifecycle"), &[&nodes::lifecycle::CONTROLLER, &nodes::lifecycle::POD_READINESS, &nodes::zones::CONTROLLER]),
     ("persistentvolume-attach-detach-controller", Some("attachdetach"), &[&storage::attach_detach::CONTROLLER, &storage::attach_detach::NODE_STATUS]),
     ("persistentvolume-binder-controller", Some("persistentvolume-binder"), &[&storage::binder::CONTROLLER, &storage::volume_phase::CONTROLLER]),
     ("persistentvolume-expander-controller", Some("persistentvolume-expander"), &[&storage::expansion::CONTROLLER]),

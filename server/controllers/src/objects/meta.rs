@@ -105,6 +105,8 @@ pub(super) struct MetaJson<'a> {
 pub(super) struct Annotations {
     #[serde(rename = "controller.kubernetes.io/pod-deletion-cost")]
     pub(super) pod_deletion_cost: Option<String>,
+    #[serde(rename = "trireme.io/failover-within")]
+    pub(super) failover_within: Option<String>,
 }
 
 /// An object, reduced to its metadata.

@@ -18,7 +18,7 @@ pub use labels::{Label, Labels};
 pub use meta::{FOREGROUND, Meta, ORPHAN, Owner};
 pub use node::NodeExt;
 pub use object::Object;
-pub use pod::{NamedPort, Phase, Pod};
+pub use pod::{Fencing, NamedPort, Phase, Pod};
 pub use pod_claims::PodClaims;
 pub use resource::{HasStatus, Resource};
 pub use storage::VolumeOrClaim;

@@ -1,5 +1,6 @@
 //! The fields of a Node that several controllers read.
 
+use api_kinds::core::failover;
 use api_types::ConditionStatus;
 use api_types::core::Node;
 
@@ -19,6 +20,9 @@ pub trait NodeExt {
     /// Whether an administrator has declared that it is shut down: nothing has to wait for its kubelet.
     fn is_out_of_service(&self) -> bool;
 
+    /// Whether it has been silent for so long that pods of it were failed over.
+    fn is_lease_expired(&self) -> bool;
+
     /// The region and zone within which evictions are limited.
     fn failure_domain(&self) -> String;
 }
@@ -30,6 +34,10 @@ impl NodeExt for Node {
 
     fn is_out_of_service(&self) -> bool {
         self.spec().taints().iter().any(|taint| taint.key() == "node.kubernetes.io/out-of-service")
+    }
+
+    fn is_lease_expired(&self) -> bool {
+        self.spec().taints().iter().any(|taint| taint.key() == failover::TAINT)
     }
 
     fn failure_domain(&self) -> String {

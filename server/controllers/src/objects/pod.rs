@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use api_kinds::core::failover::{self, Failover};
 use api_kinds::time;
 use raft_state::Revision;
 use serde::Deserialize;
@@ -25,6 +26,19 @@ pub enum Phase {
     Succeeded,
     /// All containers have terminated, one at least in failure.
     Failed,
+}
+
+/// What the node of a pod that asks for a failover has said about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fencing {
+    /// Nothing: it has not reported on the pod.
+    NotStarted,
+    /// It stops the pod when it cannot renew its Lease.
+    Promised,
+    /// It cannot do so.
+    Refused,
+    /// It has taken the pod, and does not know the annotation.
+    Ignored,
 }
 
 /// A pod, reduced to what controllers read.
@@ -62,6 +76,8 @@ pub struct Pod {
     pub ports: Arc<[NamedPort]>,
     /// `spec.tolerations`, for evictions.
     pub tolerations: Arc<[Toleration]>,
+    /// The failover that it asks for.
+    pub failover: Option<(Failover, Fencing)>,
     /// How it fared, if it counts for a Job.
     pub job: Option<Box<JobPod>>,
 }
@@ -180,6 +196,7 @@ struct Status<'a> {
     pod_ip: Cow<'a, str>,
     #[serde(borrow, rename = "podIPs")]
     pod_ips: Vec<PodIp<'a>>,
+    start_time: Option<serde::de::IgnoredAny>,
     resource_claim_statuses: Vec<ResourceClaimJson>,
     extended_resource_claim_status: Option<ResourceClaimJson>,
     #[serde(borrow)]
@@ -220,6 +237,14 @@ impl Pod {
         let ports =
             spec.containers.into_iter().chain(sidecars).flat_map(|c| c.ports).filter(|port| !port.name.is_empty());
         let cost = metadata.annotations.pod_deletion_cost.as_deref().and_then(|cost| cost.parse().ok());
+        let failover = metadata.annotations.failover_within.as_deref().and_then(Failover::parse).map(|within| {
+            match status.conditions.iter().find(|c| c.kind == failover::CONDITION) {
+                Some(condition) if condition.status == "True" => (within, Fencing::Promised),
+                Some(_) => (within, Fencing::Refused),
+                None if status.start_time.is_some() => (within, Fencing::Ignored),
+                None => (within, Fencing::NotStarted),
+            }
+        });
         let is_force_deleted = metadata.deletion_grace_period_seconds == Some(0);
         let meta = Meta::of(metadata, revision);
         let is_of_job = meta.controller().is_some_and(|owner| owner.kind == "Job") || meta.has_finalizer(JOB_TRACKING);
@@ -243,6 +268,7 @@ impl Pod {
             deletion_cost: cost.unwrap_or(0),
             ports: ports.collect(),
             tolerations: spec.tolerations.into(),
+            failover,
             job: if is_of_job { JobPod::read(bytes).map(Box::new) } else { None },
             meta: Arc::new(meta),
         })
@@ -336,7 +362,8 @@ mod tests {
             metadata: {
                 namespace: "n", name: "a", uid: "u", generation: 4, labels: { "x" => "y" }, finalizers: ["f"],
                 creation_timestamp: Time::at(1_000_000), deletion_timestamp: Time::at(9_000_000),
-                deletion_grace_period_seconds: 0, annotations: { "controller.kubernetes.io/pod-deletion-cost" => "-5" },
+                deletion_grace_period_seconds: 0,
+                annotations: { "controller.kubernetes.io/pod-deletion-cost" => "-5", failover::WITHIN => "20s" },
                 owner_references: [
                     { api_version: "v1", kind: "K", name: "r", uid: "o", controller: true, block_owner_deletion: true }
                 ],
@@ -367,7 +394,7 @@ mod tests {
                     { type: "Ready", status: yes, last_transition_time: Time::at(2_000_000) },
                     { type: "DisruptionTarget", status: yes },
                 ],
-                container_statuses: [{ restart_count: 2 }],
+                container_statuses: [{ restart_count: 2 }], start_time: Time::at(1_000_000),
             },
         });
         let read = |pod: &core::Pod| Pod::read(pod.json().to_string().as_bytes(), 7).unwrap();
@@ -411,6 +438,7 @@ mod tests {
             deletion_cost: -5,
             ports: [port("http", 80, "TCP"), port("side", 81, "")].into(),
             tolerations: [Toleration { key, operator, value, effect, seconds: Some(300) }].into(),
+            failover: Failover::parse("20s").map(|within| (within, Fencing::Ignored)),
             job: None,
         };
         assert_eq!(read(&stored), expected);

@@ -50,6 +50,8 @@ pub enum Index {
     UnreadyNodes,
     /// The pods that have succeeded or failed, and are not being deleted.
     FinishedPods,
+    /// The pods of a node that ask for a failover, and that still wait for the node: to end, or to be removed.
+    FailoverPods(String),
 }
 
 /// The keys in each index.
@@ -67,7 +69,12 @@ impl Indexes {
         let resources = pod.resource_claims().map(Index::PodsOfResourceClaim);
         let finished = (pod.finished() && !pod.meta.deleting).then_some(Index::FinishedPods);
         let labels = service::labels_of(pod).filter(|label| self.is_selected(label)).map(Index::PodsOfLabel);
-        volumes.chain(resources).chain(finished).chain(labels).chain(pod.group().map(Index::PodsOfGroup)).collect()
+        let failover = pod
+            .failover
+            .filter(|_| !pod.finished() || (pod.meta.deleting && !pod.is_force_deleted))
+            .map(|_| Index::FailoverPods((*pod.node).to_owned()));
+        let group = pod.group().map(Index::PodsOfGroup);
+        volumes.chain(resources).chain(finished).chain(labels).chain(group).chain(failover).collect()
     }
 
     /// Whether a Service is listed under a label.

@@ -33,7 +33,7 @@ use self::groups::Groups;
 use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
 use crate::objects::{Deployment, Meta, Owner, Pod, ReplicaSet, service};
-use crate::{Change, Key};
+use crate::{Change, Key, NodeSettings};
 
 /// Kind and key of an object.
 pub type ObjectRef = (KindId, Key);
@@ -56,6 +56,8 @@ pub struct View {
     snapshot: Snapshot,
     /// The cluster's CA certificate, PEM, for the ConfigMaps `kube-root-ca.crt`.
     pub ca_pem: String,
+    /// The flags about nodes that fail.
+    pub node_settings: NodeSettings,
     /// Pods.
     pub pods: Pods,
     /// ReplicaSets.

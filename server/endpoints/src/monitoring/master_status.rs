@@ -142,7 +142,10 @@ impl MasterStatus {
     }
 
     /// A client of another master's API. Its connection is kept.
-    pub(super) fn client(&self, address: &str) -> Result<Client, api_kube::Error> {
+    ///
+    /// # Errors
+    /// When this master's certificate cannot be read.
+    pub fn client(&self, address: &str) -> Result<Client, api_kube::Error> {
         let mut clients = self.clients.lock();
         if let Some((_, client)) = clients.iter().find(|(known, _)| known == address) {
             return Ok(client.clone());

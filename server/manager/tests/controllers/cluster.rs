@@ -64,7 +64,7 @@ impl TokenKeys for NoTokens {
     }
 }
 
-/// Objects are named `plural/name`. They live in the namespace `test`, and `widgets` are those of `example.com`.
+/// Objects are named `plural/name`. They live in the namespace `test`, Leases are those of nodes, and `widgets` are those of `example.com`.
 pub(crate) struct Cluster {
     runtime: tokio::runtime::Runtime,
     options: Options,
@@ -80,6 +80,7 @@ impl Drop for Cluster {
 fn address(path: &str) -> Address {
     let (plural, name) = path.split_once('/').unwrap_or((path, ""));
     let (group, plural, namespace) = match registry::KINDS.iter().find(|kind| kind.plural == plural) {
+        Some(kind) if plural == "leases" => (kind.group, kind.plural, "kube-node-lease"),
         Some(kind) => (kind.stored().group, kind.plural, if kind.namespaced() { "test" } else { "" }),
         None if plural == "widgets" => ("example.com", "widgets", "test"),
         None => panic!("no resource {plural}"),
@@ -103,6 +104,7 @@ impl Cluster {
             boot_id: 1,
             ca_pem: "the authority's certificate".to_owned(),
             controllers: Default::default(),
+            nodes: Default::default(),
             scheduler,
             metrics: Arc::default(),
         };
@@ -135,9 +137,8 @@ impl Cluster {
     }
 
     /// Sends a request, and runs the controllers until they write no more.
-    #[track_caller]
-    fn call(&self, path: &str, verb: Verb) {
-        let is_at_rest = self.runtime.block_on(async {
+    fn try_call(&self, path: &str, verb: Verb) -> Result<(), String> {
+        self.runtime.block_on(async {
             let caller = Caller {
                 identity: Identity::new("admin", vec!["system:masters".to_owned()]),
                 manager: "test".to_owned(),
@@ -154,8 +155,23 @@ impl Cluster {
                 }
             }
             Err("the controllers do not come to rest".to_owned())
-        });
-        assert_eq!(is_at_rest, Ok(()), "{path}");
+        })
+    }
+
+    #[track_caller]
+    fn call(&self, path: &str, verb: Verb) {
+        assert_eq!(self.try_call(path, verb), Ok(()), "{path}");
+    }
+
+    /// The message with which a patch is refused.
+    pub(crate) fn try_patch(&self, path: &str, patch: Value) -> Result<(), String> {
+        self.try_call(path, Verb::Merge { subresource: "", patch, at: None })
+    }
+
+    /// Replaces the manager by one with other flags about nodes.
+    pub(crate) fn restart_with_nodes(&mut self, nodes: server_manager::NodeSettings) {
+        self.options.nodes = nodes;
+        self.fail_over();
     }
 
     #[track_caller]

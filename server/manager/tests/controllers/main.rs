@@ -6,6 +6,7 @@ mod cluster;
 mod custom_kinds;
 mod devices;
 mod endpoints;
+mod failover;
 mod network;
 mod nodes;
 mod quotas;

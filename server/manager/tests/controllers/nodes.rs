@@ -2,6 +2,7 @@
 
 use api_json::{Value, json};
 use api_kinds::path::items;
+use server_manager::NodeSettings;
 
 use crate::cluster::Cluster;
 
@@ -38,6 +39,26 @@ fn a_node_that_never_reports_is_unknown_after_a_minute() {
     assert_eq!(cluster.get("nodes/mute")["status"]["conditions"], Value::Null);
     cluster.pass(10);
     assert_eq!(cluster.condition("nodes/mute", "Ready"), "Unknown NodeStatusNeverUpdated");
+}
+
+#[test]
+fn flags_set_the_grace_periods_and_the_eviction_rate() {
+    let mut cluster = cluster_of(&["a1", "a2"]);
+    let (grace_us, startup_grace_us) = (20_000_000, 5_000_000);
+    cluster.restart_with_nodes(NodeSettings {
+        grace_us,
+        startup_grace_us,
+        eviction_rate: 0.0,
+        ..NodeSettings::default()
+    });
+    cluster.create("nodes/mute", json!({}));
+    cluster.create("leases/a1", json!({}));
+    let readiness = || ["nodes/mute", "nodes/a1"].map(|node| cluster.condition(node, "Ready"));
+    cluster.pass(18);
+    assert_eq!(readiness(), ["Unknown NodeStatusNeverUpdated", "True"]);
+    cluster.pass(3);
+    assert_eq!(readiness()[1], "Unknown NodeStatusUnknown");
+    assert_eq!(evicting(&cluster).len(), 0);
 }
 
 #[test]

@@ -20,6 +20,8 @@ use prometheus_client::registry::Registry;
 use trireme_pki::CertifiedKey;
 use trireme_process::shutdown;
 
+pub use server_kubelet::run_watchdog;
+
 use self::certificates::NodeCertificates;
 
 /// `trireme agent`

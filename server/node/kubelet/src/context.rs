@@ -21,6 +21,7 @@ use crate::cluster::events::Recorder;
 use crate::cluster::services::Services;
 use crate::cluster::sources::SourceCache;
 use crate::cri::Runtime;
+use crate::fence::Fence;
 use crate::flags::Flags;
 use crate::grpc::Connection;
 use crate::host::cgroups::Cgroups;
@@ -78,6 +79,7 @@ pub struct Context {
     pub sources: SourceCache,
     pub services: Services,
     pub pods: PodTable,
+    pub fence: Fence,
     pub allocations: Mutex<Allocations>,
     /// Devices, claims and exclusive CPUs.
     pub resources: Store,
@@ -114,6 +116,7 @@ impl Context {
             sources: SourceCache::new(client.clone()),
             services: Services::new(&client, tasks),
             pods: PodTable::default(),
+            fence: Fence::open(&name),
             allocations: Mutex::default(),
             resources: Store::new(&flags.root_dir),
             node: watch::Sender::default(),

@@ -9,6 +9,7 @@ mod containerd;
 mod context;
 mod counters;
 mod cri;
+mod fence;
 mod flags;
 mod grpc;
 mod host;
@@ -33,6 +34,7 @@ use tokio::task::JoinSet;
 
 pub use context::Options;
 pub use counters::LEASE_RENEWALS;
+pub use fence::watchdog::run_if_called as run_watchdog;
 pub use flags::Flags;
 pub use host::machine::{default_address, hostname};
 pub use host::preflight::machine_problems;
@@ -114,6 +116,7 @@ pub async fn clean_up(flags: &Flags) -> Result<()> {
     if let Some(containerd) = own {
         containerd.stop().await?;
     }
+    fence::Fence::remove_all()?;
     host::mounts::unmount_below(&flags.pods_dir()).await?;
     context::cgroups(flags, &runtime).remove_all()
 }

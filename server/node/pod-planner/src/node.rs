@@ -1,8 +1,9 @@
 //! The Node object of a node, and its Lease.
 
+use api_kinds::core::failover;
 use api_types::coordination::Lease;
 use api_types::core::{Node, NodeCondition, NodeStatus};
-use api_types::{Amount, AnyCondition, ConditionStatus, MapOf, Time, typed};
+use api_types::{Amount, AnyCondition, ConditionStatus, MapOf, Time, fill, typed};
 
 /// How often a node renews its Lease: a quarter of its duration, as the kubelet.
 pub const LEASE_RENEW_US: i64 = 10_000_000;
@@ -89,4 +90,11 @@ pub fn lease(name: &str, uid: &str, now_us: i64) -> Lease {
         metadata: { name, namespace: LEASE_NAMESPACE, owner_references: [{ api_version: "v1", kind: "Node", name, uid }] },
         spec: { holder_identity: name, lease_duration_seconds: LEASE_DURATION_S, renew_time: Time::micro_at(now_us) },
     })
+}
+
+/// The merge patch that renews the Lease of a node that fences its pods.
+pub fn fencing_renewal(name: &str, uid: &str, now_us: i64) -> Lease {
+    let (mut patch, renewed) = (lease(name, uid, now_us), api_types::time::rfc3339_micro(now_us));
+    fill!(patch, metadata: { annotations: { failover::RENEWED => renewed, failover::SILENT_US => null } });
+    patch
 }

@@ -45,6 +45,7 @@ pub static ALL: &[Property] = &[
     },
     Property { name: "garbage goes, and nothing else", make: || Box::<kube::garbage::Garbage>::default() },
     Property { name: "an ordinal has at most one pod", make: || Box::<kube::ordinals::Ordinals>::default() },
+    Property { name: "a fenced pod never runs twice", make: || Box::<kube::pod_runs::PodRuns>::default() },
     Property { name: "claims are bound once", make: || Box::<kube::claims::Claims>::default() },
     Property { name: "jobs count exactly", make: || Box::<kube::job_counts::JobCounts>::default() },
     Property { name: "evictions keep to budgets", make: || Box::<kube::budgets::Budgets>::default() },

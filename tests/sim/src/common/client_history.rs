@@ -71,6 +71,17 @@ pub struct LeaseRenewal {
     pub ttl_us: u64,
 }
 
+/// The time in which the containers of a fenced pod can have run, microseconds.
+#[derive(Clone, Debug)]
+pub struct PodRun {
+    /// The pod's name.
+    pub name: String,
+    /// When the first one started.
+    pub from_us: u64,
+    /// When the last one has ended at the latest.
+    pub until_us: u64,
+}
+
 /// The calls of all clients.
 #[derive(Debug, Default)]
 pub struct ClientHistory {
@@ -84,6 +95,8 @@ pub struct ClientHistory {
     pub watches: Vec<Watch>,
     /// In the order in which they were made.
     pub lease_renewals: Vec<LeaseRenewal>,
+    /// By the pod's UID.
+    pub pod_runs: BTreeMap<String, PodRun>,
     /// What clients that are still busy wait for.
     pub waits_for: BTreeMap<String, String>,
     /// Clients that are still busy.

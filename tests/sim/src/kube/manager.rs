@@ -71,6 +71,7 @@ pub fn start(store: Arc<dyn Store>, boot_id: u64, runtime: Arc<dyn Runtime>) {
         boot_id,
         ca_pem: AUTHORITY.to_owned(),
         controllers: Default::default(),
+        nodes: Default::default(),
         scheduler: server_manager::SchedulerOptions::default(),
         metrics: Arc::default(),
     };

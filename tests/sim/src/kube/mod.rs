@@ -1,6 +1,7 @@
 //! Kubernetes over a world's store: the API in process, the manager that ships on every member, and nodes with simulated
 //! containers. All of them take the time and random bits from the world.
 
+mod fence;
 pub mod manager;
 pub mod node;
 pub mod objects;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use api_json::{Value, json};
 use api_kinds::path::text;
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use raft_state::{Revision, Snapshot};
 use server_pod_planner::node::Machine;
 
+use super::fence::Fence;
 use super::objects::PODS;
 use super::pod_worker::PodWorker;
 use super::user::{NAMESPACE, User, address};
@@ -42,6 +44,8 @@ struct Node {
     read: BTreeMap<Bytes, (Revision, Option<String>)>,
     /// The newest revision that was read: older snapshots are skipped.
     seen: Revision,
+    /// Only a node with a fence has a Lease.
+    fence: Option<Fence>,
 }
 
 /// Starts a node.
@@ -51,6 +55,18 @@ pub fn start(cluster: &Arc<Cluster>, rng: Rng, number: u64) {
 
 /// Starts a node, perhaps for the pods of one scenario.
 pub fn start_in_pool(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option<&'static str>) {
+    spawn(cluster, rng, number, pool, None);
+}
+
+/// Starts a node that fences its pods. Returns the switch that stops its agent.
+pub fn start_fencing(cluster: &Arc<Cluster>, mut rng: Rng, number: u64, pool: &'static str) -> Arc<AtomicBool> {
+    let is_stopped = Arc::<AtomicBool>::default();
+    let fence = Fence::new(is_stopped.clone(), rng.between(90, 110));
+    spawn(cluster, rng, number, Some(pool), Some(fence));
+    is_stopped
+}
+
+fn spawn(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option<&'static str>, fence: Option<Fence>) {
     let machine = Machine {
         name: format!("{}{number}", pool.unwrap_or("n")),
         address: format!("10.1.0.{number}"),
@@ -60,7 +76,7 @@ pub fn start_in_pool(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option
         version: "simulated".to_owned(),
     };
     let user = User::new(cluster.clone(), rng, "node");
-    let node = Node { user, machine, pool, pods: BTreeMap::new(), read: BTreeMap::new(), seen: 0 };
+    let node = Node { user, machine, pool, pods: BTreeMap::new(), read: BTreeMap::new(), seen: 0, fence };
     cluster.spawner.spawn(WORLD, node.run());
 }
 
@@ -68,10 +84,14 @@ impl Node {
     async fn run(mut self) {
         loop {
             self.user.pause(READ_INTERVAL_US).await;
+            if self.fence.as_ref().is_some_and(Fence::is_stopped) {
+                continue;
+            }
             let Some(snapshot) = self.user.read().filter(|snapshot| snapshot.revision() >= self.seen) else { continue };
             self.seen = snapshot.revision();
             self.report_itself(&snapshot).await;
             self.update_pods(&snapshot);
+            self.renew_lease(&snapshot).await;
             let uids: Vec<String> = self.pods.keys().cloned().collect();
             for uid in uids {
                 self.advance(&uid).await;
@@ -97,6 +117,14 @@ impl Node {
         };
         // Retried at the next read.
         drop(self.user.call(&target, verb).await);
+    }
+
+    async fn renew_lease(&mut self, snapshot: &Snapshot) {
+        let (Some(fence), name) = (&mut self.fence, &self.machine.name) else { return };
+        let Some(entry) = snapshot.get(format!("/registry/core/nodes/{name}").as_bytes()) else { return };
+        let node: Value = api_json::from_slice(&entry.value).unwrap_or_default();
+        fence.renew(&mut self.user, name, text(&node["metadata"], "uid"), &mut self.pods).await;
+        self.pods.iter().for_each(|(uid, pod)| fence.record(&self.user.cluster, uid, pod));
     }
 
     fn object(&self) -> Value {
@@ -133,7 +161,11 @@ impl Node {
     async fn advance(&mut self, uid: &str) {
         let now_us = self.user.cluster.clock.now_us();
         let Some(pod) = self.pods.get_mut(uid) else { return };
+        if self.fence.as_ref().is_some_and(|fence| !fence.check(&self.user.cluster, uid, pod)) {
+            return;
+        }
         pod.advance(now_us, &mut self.user.rng);
+        self.fence.iter().for_each(|fence| fence.record(&self.user.cluster, uid, pod));
         let namespace = self.pool.unwrap_or(NAMESPACE).to_owned();
         let target = Address { namespace, ..address("", "pods", pod.pod.metadata().name()) };
         let status = pod.status(&self.machine.address);

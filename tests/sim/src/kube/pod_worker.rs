@@ -27,7 +27,8 @@ pub struct PodWorker {
     pub pod: Pod,
     /// The status that was written last.
     pub reported: PodStatus,
-    observed: Observed,
+    /// What the runtime shows, and what the agent has decided.
+    pub observed: Observed,
     pending: Vec<(u64, Outcome)>,
 }
 

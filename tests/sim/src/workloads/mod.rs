@@ -7,6 +7,7 @@ mod daemon_sets;
 pub mod deployments;
 mod epochs;
 pub(crate) mod evictions;
+mod failover;
 mod holders;
 pub(crate) mod jobs;
 mod leases;
@@ -77,6 +78,8 @@ pub static ALL: &[Workload] = &[
     scenario!(evictions, 4),
     scenario!(quotas, 4),
     scenario!(cron_jobs, 1),
+    // It outlasts other worlds by far, and runs only when it is named.
+    Workload { name: "failover", chance_permille: 0, most: 1, needs: Needs::Managers, start: failover::start },
 ];
 
 /// Whether one of these rows needs managers.
@@ -88,7 +91,7 @@ pub fn need_managers(rows: &[(usize, u64)]) -> bool {
 pub(crate) fn draw(rng: &mut Rng, is_met: fn(Needs) -> bool) -> Vec<(usize, u64)> {
     let mut drawn = Vec::new();
     for (row, workload) in ALL.iter().enumerate().filter(|(_, workload)| is_met(workload.needs)) {
-        if rng.permille(workload.chance_permille) {
+        if workload.chance_permille > 0 && rng.permille(workload.chance_permille) {
             drawn.push((row, rng.between(1, workload.most)));
         }
     }

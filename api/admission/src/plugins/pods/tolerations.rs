@@ -1,7 +1,5 @@
-//! DefaultTolerationSeconds: pods stay for five minutes on a node that is not ready or not reachable.
+//! DefaultTolerationSeconds: pods stay for a limited time on a node that is not ready or not reachable.
 //! ExtendedResourceToleration: a pod that asks for an extended resource tolerates the taint of that name.
-
-use std::sync::LazyLock;
 
 use api_kinds::pod::is_extended_resource;
 use api_kinds::pod::requests::container_requests;
@@ -10,6 +8,7 @@ use api_types::core::{Pod, TaintEffect, Toleration, TolerationOperator};
 use api_types::typed;
 
 use crate::review::{Plugin, Refusal, Review, mutating};
+use crate::settings::OutageSeconds;
 
 pub(crate) const DEFAULT_SECONDS: Plugin =
     Plugin { mutate: mutating!(tolerate_outages), ..Plugin::new("DefaultTolerationSeconds", &["Pod"]) };
@@ -19,25 +18,19 @@ pub(crate) const EXTENDED_RESOURCES: Plugin = Plugin {
     ..Plugin::new("ExtendedResourceToleration", &["Pod"])
 };
 
-/// kube-apiserver's default for both taints.
-const OUTAGE_S: i64 = 300;
-
-static OUTAGES: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
-    let (operator, effect) = (TolerationOperator::Exists, TaintEffect::NoExecute);
-    ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"]
-        .map(|key| typed!(Toleration { key, operator, effect, toleration_seconds: OUTAGE_S }))
-});
-
 fn tolerate_outages(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
     // At updates too: pods cannot lose tolerations, so a client that leaves them out would be refused.
     if !review.writes() {
         return Ok(());
     }
-    for default in &*OUTAGES {
+    let OutageSeconds { not_ready, unreachable } = review.settings.outages;
+    for (key, seconds) in [("node.kubernetes.io/not-ready", not_ready), ("node.kubernetes.io/unreachable", unreachable)]
+    {
         // As in kube-apiserver, operator and value are not compared.
-        let wanted = default.pattern();
         let mut patterns = pod.spec().tolerations().iter().map(Toleration::pattern);
-        if !patterns.any(|own| ["", wanted.key].contains(&own.key) && ["", wanted.effect].contains(&own.effect)) {
+        if !patterns.any(|own| ["", key].contains(&own.key) && ["", "NoExecute"].contains(&own.effect)) {
+            let (operator, effect) = (TolerationOperator::Exists, TaintEffect::NoExecute);
+            let default = typed!(Toleration { key, operator, effect, toleration_seconds: i64::from(seconds) });
             pod.spec_mut().tolerations_mut().push(default);
         }
     }

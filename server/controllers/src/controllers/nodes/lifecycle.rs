@@ -19,13 +19,7 @@ pub(crate) static CONTROLLER: Controller = Controller::new("node-lifecycle-contr
 pub(crate) static POD_READINESS: Controller =
     Controller::new("node-controller", pods_of_unready_node, mark_unready).of(&POD);
 
-/// How long a node may be silent (`--node-monitor-grace-period`).
-const GRACE_US: i64 = 50_000_000;
-
-/// How long a new node may take to report for the first time (`--node-startup-grace-period`).
-const STARTUP_GRACE_US: i64 = 60_000_000;
-
-const LEASE_NAMESPACE: &str = "kube-node-lease";
+pub(super) const LEASE_NAMESPACE: &str = "kube-node-lease";
 
 /// The conditions that the kubelet reports. Others have writers of their own.
 const OF_KUBELET: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
@@ -41,7 +35,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(node) = view.find::<Node>(key) else { return plan };
     if is_silent(view, node, now, &mut plan) && node.readiness() != Some(ConditionStatus::Unknown) {
-        plan.push(node.patch_status(typed!(NodeStatus { conditions: unknown(&node, now.wall_us) })));
+        plan.push(node.patch_status(typed!(NodeStatus { conditions: unknown_conditions(&node, now.wall_us) })));
         plan.push(node.normal("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name)));
         return plan;
     }
@@ -60,8 +54,8 @@ fn is_silent(view: &View, node: Object<'_, Node>, now: &Now, plan: &mut Plan) ->
     let lease = view.body::<Lease>(&Key::new(LEASE_NAMESPACE, &node.meta.name));
     let ready = node.status().conditions().condition("Ready");
     let grace_us = match (lease, ready) {
-        (_, None) => STARTUP_GRACE_US,
-        (Some(_), _) => GRACE_US,
+        (_, None) => view.node_settings.startup_grace_us,
+        (Some(_), _) => view.node_settings.grace_us,
         (None, _) => return false,
     };
     let renewed = lease.and_then(|lease| lease.spec().renew_time().as_str());
@@ -74,7 +68,7 @@ fn is_silent(view: &View, node: Object<'_, Node>, now: &Now, plan: &mut Plan) ->
 }
 
 /// The conditions of a node whose kubelet does not report.
-fn unknown(node: &Node, now_us: i64) -> ListOf<NodeCondition> {
+pub fn unknown_conditions(node: &Node, now_us: i64) -> ListOf<NodeCondition> {
     let (mut all, status) = (node.status().conditions().clone(), ConditionStatus::Unknown);
     for condition in all.iter_mut().filter(|one| one.status() != Some(status) && OF_KUBELET.contains(&one.type_())) {
         fill!(condition, status, reason: "NodeStatusUnknown", message: "Kubelet stopped posting node status.");

@@ -87,7 +87,7 @@ fn trim_finished(view: &View, _: &Key, now: &Now) -> Plan {
     Plan::of(pods.into_iter().take(excess).map(|pod| force_delete(pod)))
 }
 
-fn force_delete(pod: &Pod) -> Intent {
+pub(super) fn force_delete(pod: &Pod) -> Intent {
     let deletion = Deletion { uid: Some(pod.meta.uid.clone()), grace_period_s: Some(0), ..Deletion::default() };
     Intent::Delete { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), deletion }
 }

@@ -9,18 +9,12 @@ use api_types::{ConditionStatus, typed};
 
 use super::taints;
 use crate::objects::{NodeExt, Object};
-use crate::{Change, Controller, Index, Key, Now, Plan, View};
+use crate::{Change, Controller, Index, Key, NodeSettings, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("node-zones-controller", wakes, reconcile);
 
-/// Between two nodes of a zone (`--node-eviction-rate` of 0.1).
-const INTERVAL_US: i64 = 10_000_000;
-/// Between two nodes of a large unhealthy zone (`--secondary-node-eviction-rate` of 0.01).
-const SLOW_INTERVAL_US: i64 = 100_000_000;
-/// An unhealthy zone of at most this many nodes evicts nothing (`--large-cluster-size-threshold`).
-const SMALL_ZONE: usize = 50;
-/// The share of nodes that are not ready from which a zone is unhealthy (`--unhealthy-zone-threshold`).
-const UNHEALTHY_PERCENT: usize = 55;
+/// The longest pause between two evictions, a year: a smaller rate must not overflow a time.
+const INTERVAL_MAX_US: f64 = 365.0 * 86_400.0 * 1e6;
 /// The label of nodes that do not count for the health of their zone.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-disruption";
 
@@ -35,10 +29,16 @@ struct Health {
 
 impl Health {
     /// The pause between two evictions; `None` when there are none. A zone that is down entirely is left at the normal rate.
-    fn interval_us(self) -> Option<i64> {
+    fn interval_us(self, settings: &NodeSettings) -> Option<i64> {
         let size = self.ready + self.unready;
-        let is_partly_down = self.ready > 0 && self.unready > 2 && self.unready * 100 >= size * UNHEALTHY_PERCENT;
-        if is_partly_down { (size > SMALL_ZONE).then_some(SLOW_INTERVAL_US) } else { Some(INTERVAL_US) }
+        let is_partly_down =
+            self.ready > 0 && self.unready > 2 && self.unready as f64 / size as f64 >= settings.unhealthy_share;
+        let rate = match is_partly_down {
+            false => settings.eviction_rate,
+            true if size > settings.small_zone => settings.secondary_eviction_rate,
+            true => 0.0,
+        };
+        (rate > 0.0).then(|| (1e6 / rate).min(INTERVAL_MAX_US).round() as i64)
     }
 }
 
@@ -66,7 +66,9 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
     let mut last = now.recall::<LastTainted>().cloned().unwrap_or_default();
     for node in waiting {
         let zone = node.failure_domain();
-        let Some(interval_us) = zones.get(&zone).copied().unwrap_or_default().interval_us() else { continue };
+        let Some(interval_us) = zones.get(&zone).copied().unwrap_or_default().interval_us(&view.node_settings) else {
+            continue;
+        };
         let wait_us = last.get(&zone).map_or(0, |last_us| last_us + interval_us - now.steady_us);
         if wait_us > 0 {
             plan.again_at(now.wall_us + wait_us);

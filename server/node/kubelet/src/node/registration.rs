@@ -7,13 +7,15 @@ use api_json::Value;
 use api_kube::{Error, Reflector};
 use api_types::core::{Node, NodeStatus};
 use api_types::{AnyCondition, Time, View, typed};
-use server_pod_planner::node::{LEASE_NAMESPACE, LEASE_RENEW_US, lease};
-use tokio::time::{Instant, sleep, timeout};
+use futures::stream::{FuturesUnordered, StreamExt};
+use server_pod_planner::node::{LEASE_NAMESPACE, LEASE_RENEW_US, fencing_renewal, lease};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::description;
 use crate::cluster::single;
 use crate::context::Context;
 use crate::counters::LEASE_RENEWALS;
+use crate::fence;
 use crate::host::clock::now_us;
 
 /// Between two looks at the runtime, and between two renewals of the Lease.
@@ -24,6 +26,8 @@ const RETRY: Duration = Duration::from_millis(500);
 const REPORT_PERIOD: Duration = Duration::from_secs(300);
 /// A runtime that restarts within this leaves the node ready, and its pods in their Services.
 const RUNTIME_GRACE: Duration = Duration::from_secs(30);
+/// A node with fenced pods goes to the next master when no renewal has succeeded for so long.
+const MASTER_PATIENCE: Duration = Duration::from_millis(1500);
 
 struct StatusWriter {
     /// The last status that this agent wrote, without times.
@@ -89,29 +93,59 @@ fn with_times(mut status: NodeStatus, stored: &NodeStatus) -> (NodeStatus, bool)
     (status, transition)
 }
 
+/// Renews the Lease. A renewal does not wait for the one before it: fenced pods depend on the first that succeeds.
 pub async fn keep_lease(context: Arc<Context>) {
     LEASE_RENEWALS.add(["failed"], 0);
     let _ = context.node.subscribe().wait_for(|node| !node.metadata().uid().is_empty()).await;
+    let period = || context.fence.period().map_or(PERIOD, |period| period.min(PERIOD));
+    let (mut renewals, mut next_at) =
+        (FuturesUnordered::from_iter([renew(&context, false)]), Instant::now() + period());
+    // Since when the master in use owes an answer.
+    let mut unanswered_since = Some(Instant::now());
     loop {
-        match timeout(PERIOD, renew_lease(&context)).await.unwrap_or_else(|late| Err(Error::Broken(late.to_string()))) {
-            Ok(_) => {
-                LEASE_RENEWALS.add(["ok"], 1);
-                sleep(PERIOD).await;
+        tokio::select! {
+            Some(is_renewed) = renewals.next() => {
+                unanswered_since = unanswered_since.filter(|_| !is_renewed);
+                next_at = if is_renewed { next_at } else { next_at.min(Instant::now() + RETRY) };
+                continue;
             }
-            Err(error) => {
-                LEASE_RENEWALS.add(["failed"], 1);
-                tracing::warn!(%error, "cannot renew the lease");
-                sleep(RETRY).await;
-            }
+            () = sleep_until(next_at) => {}
+            () = context.fence.renewal_wanted.notified() => {}
         }
+        // A master that has lost its power does not close its connections.
+        let is_stuck = unanswered_since.take_if(|since| since.elapsed() > MASTER_PATIENCE).is_some();
+        renewals.push(renew(&context, is_stuck && !context.fence.pods().is_empty()));
+        unanswered_since.get_or_insert_with(Instant::now);
+        next_at = Instant::now() + period();
     }
 }
 
-async fn renew_lease(context: &Context) -> Result<Value, Error> {
+async fn renew(context: &Context, at_next_master: bool) -> bool {
+    let renewal = async {
+        if at_next_master {
+            context.client.disconnect().await;
+        }
+        let sent_us = fence::uptime_us();
+        write_lease(context).await.map(|_| sent_us)
+    };
+    let outcome = timeout(PERIOD, renewal).await.unwrap_or_else(|late| Err(Error::Broken(late.to_string())));
+    LEASE_RENEWALS.add([if outcome.is_ok() { "ok" } else { "failed" }], 1);
+    match &outcome {
+        Ok(sent_us) => sent_us.iter().for_each(|sent_us| context.fence.renewed(*sent_us)),
+        Err(error) => tracing::warn!(%error, "cannot renew the lease"),
+    }
+    outcome.is_ok()
+}
+
+async fn write_lease(context: &Context) -> Result<Value, Error> {
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases");
-    let lease = lease(&context.name, context.node().metadata().uid(), now_us());
-    match context.client.merge(&format!("{leases}/{}", context.name), lease.json()).await {
-        Err(error) if error.code() == 404 => context.client.create(&leases, lease.json()).await,
+    let (name, uid) = (&context.name, context.node.borrow().metadata().uid().to_owned());
+    let (path, renewal) = (format!("{leases}/{name}"), fencing_renewal(name, &uid, now_us()));
+    match context.client.merge(&path, renewal.json()).await {
+        Err(error) if error.code() == 404 => {
+            context.client.create(&leases, lease(name, &uid, now_us()).json()).await?;
+            context.client.merge(&path, renewal.json()).await
+        }
         outcome => outcome,
     }
 }

@@ -269,6 +269,7 @@ impl Executor {
     async fn release(&self) -> Result<Done> {
         let (context, uid) = (&self.context, uid(&self.pod));
         self.stop_sandboxes().await?;
+        context.fence.release(uid)?;
         resources::release(context, uid);
         // Neither waits for a driver of the other.
         let unprepared = Box::pin(dra::unprepare(context, uid)).await;

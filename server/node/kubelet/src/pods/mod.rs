@@ -3,6 +3,7 @@
 mod actions;
 mod admission;
 mod config;
+mod fencing;
 mod handlers;
 mod images;
 mod observe;
@@ -129,6 +130,7 @@ impl Dispatcher {
             return;
         }
         self.context.allocations.lock().remove(uid(&handle.pod()));
+        self.context.fence.expire(uid(&handle.pod()));
         handle.stored.send_replace(None);
         handle.desired.send_modify(|pod| {
             pod.metadata_mut().set_default(ObjectMeta::DELETION_TIMESTAMP, Time::at(now_us()));
@@ -144,7 +146,8 @@ impl Dispatcher {
         let mut workers = self.replace(from_files, true);
         if self.listed {
             let folders = files::list(&self.context.flags.pods_dir());
-            let holders = self.context.resources.ledger().holders();
+            let mut holders = self.context.fence.pods();
+            holders.extend(self.context.resources.ledger().holders());
             let uids = folders.iter().map(|folder| files::name(folder)).chain(holders.iter().map(String::as_str));
             let on_disk = uids.map(|uid| typed!(Pod { metadata: { uid } }));
             let found: BTreeMap<_, _> =

@@ -12,13 +12,13 @@ use api_types::core::{Pod, PodPhase, PodStatus};
 use api_types::meta::ObjectMeta;
 use panic_boundary::{Backoff, EVENT_REASON, Part, contain, contain_future, restarting};
 use server_pod_planner::spec::limits::{Amounts, Limits};
-use server_pod_planner::sync::{self, Action, Failure, Kill, Observed, State, Target, report, resize};
+use server_pod_planner::sync::{self, Action, Failure, Fencing, Kill, Observed, State, Target, report, resize};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::actions::{Done, Executor, Failed, Warning, record_backoffs};
 use super::prober::Probers;
-use super::{admission, observe, status_writer};
+use super::{admission, fencing, observe, status_writer};
 use crate::cluster::{pod_path, uid};
 use crate::context::Context;
 use crate::counters::{POD_STARTS, POD_WORK};
@@ -160,8 +160,14 @@ impl Worker {
         Ok(())
     }
 
-    /// Takes a new pod or rejects it, after earlier pods of the same name have ended.
-    async fn admit(&self) {
+    /// Fences a pod that asks for it. Takes a new pod or rejects it, after earlier pods of the same name have ended.
+    async fn admit(&mut self) {
+        let mut desired = self.handle.desired.subscribe();
+        self.observed.fencing = tokio::select! {
+            biased;
+            answer = fencing::begin(&self.context, &self.pod) => answer,
+            _ = desired.wait_for(|pod| pod.metadata().deletion_timestamp().is_present()) => None,
+        };
         if self.status.start_time().is_present() || sync::is_ending(&self.pod, &self.observed) {
             return;
         }
@@ -186,6 +192,7 @@ impl Worker {
         self.accept(pod);
         self.observed.recall(&self.pod, &self.status);
         let now_us = now_us();
+        let expiry_us = self.check_lease(now_us);
         let deadline_us = self.notice_end(now_us);
         self.probers.update(&self.context, &self.handle, &mut self.observed, &self.status);
         if let Err(error) = self.apply_limits() {
@@ -203,7 +210,7 @@ impl Worker {
             self.is_resizing = false;
         }
         let shown = |failure: &Failure| failure.at_us + report::PULL_ERROR_SHOWN_US;
-        let times = [plan.again_at_us, deadline_us, self.resize_pending.as_ref().map(|_| now_us + RETRY_US)];
+        let times = [plan.again_at_us, expiry_us, deadline_us, self.resize_pending.as_ref().map(|_| now_us + RETRY_US)];
         Ok(times
             .into_iter()
             .flatten()
@@ -236,6 +243,18 @@ impl Worker {
         // An ephemeral container may mount a volume that no other does.
         self.observed.mounted &= self.volumes.suffice(&pod);
         self.pod = pod;
+    }
+
+    /// Ends a fenced pod whose lease has expired. Returns when it will, unless it is renewed.
+    fn check_lease(&self, now_us: i64) -> Option<i64> {
+        if self.observed.fencing != Some(Fencing::Promised) || self.observed.ending_since_us.is_some() {
+            return None;
+        }
+        let left_us = self.context.fence.left_us(uid(&self.pod));
+        if left_us.is_none() {
+            self.handle.end(sync::fencing::expired(sync::fencing::failover(&self.pod)?));
+        }
+        Some(now_us + left_us?)
     }
 
     /// Records that the pod begins to end. Returns its `activeDeadlineSeconds` as a time.

@@ -3,6 +3,7 @@
 mod access;
 mod container_logs;
 pub mod healthz;
+mod liveness;
 mod node_logs;
 mod request;
 mod streaming;

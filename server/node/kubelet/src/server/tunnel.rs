@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::liveness;
 use super::request::Refusal;
 use crate::context::Context;
 
@@ -55,15 +56,26 @@ async fn keep_open(context: Arc<Context>, master: String) {
 }
 
 async fn serve(context: Arc<Context>, master: &str) -> Result<()> {
-    let connection = context.client.upgrade(master, "/trireme/tunnel", "trireme-tunnel").await?;
+    let connection = context.client.upgrade(master, "/trireme/tunnel?heartbeats", "trireme-tunnel").await?;
     let service = hyper::service::service_fn(move |request| {
-        let connecting = contain_future(Part::Request, connect(context.clone(), request));
+        let connecting = contain_future(Part::Request, answer(context.clone(), request));
         async { Ok::<_, Infallible>(connecting.await.unwrap_or_else(|panic| Err(panic.into())).into_response()) }
     });
     let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new()).keep_alive_interval(PERIOD).keep_alive_timeout(PERIOD).max_concurrent_streams(None);
     http.initial_stream_window_size(STREAM_WINDOW_BYTES).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     Ok(http.serve_connection(connection, service).await?)
+}
+
+async fn answer(context: Arc<Context>, request: Request<Incoming>) -> Result<Response, Refusal> {
+    let path = request.uri().path();
+    if path == "/heartbeats" {
+        Ok(liveness::heartbeats().into_response())
+    } else if let Some(target) = path.strip_prefix("/probe/").and_then(|target| target.parse().ok()) {
+        Ok(liveness::probe(target).await.into_response())
+    } else {
+        connect(context, request).await.map(IntoResponse::into_response)
+    }
 }
 
 async fn connect(context: Arc<Context>, request: Request<Incoming>) -> Result<(), Refusal> {

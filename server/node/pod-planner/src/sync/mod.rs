@@ -3,6 +3,7 @@
 //! Both depend on what the runtime shows, not on a record of what the agent did. So an agent that restarts goes on where
 //! the last one stopped, and touches no running container.
 
+pub mod fencing;
 mod observed;
 mod plan;
 pub mod probe;
@@ -12,6 +13,6 @@ pub mod resize;
 #[cfg(test)]
 mod tests;
 
-pub use observed::{Failure, Instance, Kill, Observed, Sandbox, State, Target};
+pub use observed::{Failure, Fencing, Instance, Kill, Observed, Sandbox, State, Target};
 pub use plan::{Action, Plan, active_deadline_us, grace_s, is_ending, step};
 pub use probe::Health;

@@ -45,6 +45,17 @@ pub struct Observed {
     pub kill: Option<Kill>,
     /// When it began to end: its containers share one grace period.
     pub ending_since_us: Option<i64>,
+    /// The node's answer, if it asks for a failover.
+    pub fencing: Option<Fencing>,
+}
+
+/// Whether the node stops a pod when it cannot renew its Lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fencing {
+    /// It does.
+    Promised,
+    /// It cannot, for this reason.
+    Refused(&'static str),
 }
 
 /// What an action works on. Actions on different targets run at the same time.

@@ -6,7 +6,7 @@ use planted_bugs::planted_panic;
 
 use super::observed::{CRASH_BACKOFF_US, Instance, Observed, State, Target, doubled};
 use super::progress::Progress;
-use super::resize;
+use super::{fencing, resize};
 use crate::spec::containers::{self, Container, Role};
 
 /// Instances kept of each container: the last one, and the one for `kubectl logs --previous`.
@@ -188,6 +188,9 @@ impl Planner<'_> {
             }
         }
         if leftovers || observed.starting.is_some() || observed.busy.contains(&Target::Pod) {
+            return;
+        }
+        if observed.fencing.is_some_and(|answer| !fencing::is_announced(pod, answer)) {
             return;
         }
         if !observed.mounted {

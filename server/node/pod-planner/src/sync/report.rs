@@ -1,12 +1,13 @@
 //! The status of a pod, as its node reports it.
 
+use api_kinds::core::failover;
 use api_types::core::{
     ContainerState, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, Pod, PodCondition, PodIP,
     PodPhase, PodStatus, VolumeMount, VolumeMountStatus,
 };
 use api_types::{ConditionStatus, ListOf, Time, View, fill, typed};
 
-use super::observed::{Instance, Observed, State, Target};
+use super::observed::{Fencing, Instance, Observed, State, Target};
 use super::progress::{Progress, RESTART_ALL};
 use crate::spec::containers::{self, Container, Role};
 use crate::spec::limits::qos_class;
@@ -130,6 +131,13 @@ impl Reporter<'_> {
             self.condition("PodScheduled", true, "", ""),
         ];
         conditions.extend(self.all_restarting());
+        conditions.extend(observed.fencing.map(|fencing| match fencing {
+            Fencing::Promised => self.condition(failover::CONDITION, true, "", ""),
+            Fencing::Refused(why) => {
+                let message = format!("{why}. If the node fails, Kubernetes' rules apply.");
+                self.condition(failover::CONDITION, false, "NodeCannotFence", &message)
+            }
+        }));
         if let Some(kill) = observed.kill.as_ref().filter(|kill| kill.disruption) {
             conditions.push(self.condition("DisruptionTarget", true, "TerminationByKubelet", &kill.message));
         }

@@ -361,3 +361,16 @@ fn no_order_of_crashes_runs_a_container_twice_or_too_early() {
         assert!(world.observed.released && !world.observed.instances.iter().any(Instance::alive), "seed {seed}");
     }
 }
+
+#[test]
+fn pod_starts_only_after_the_api_shows_the_fencing() {
+    for (fencing, stale) in [(Fencing::Promised, "False"), (Fencing::Refused("No watchdog"), "True")] {
+        let mut world = World::new(json!({"containers": [{"name": "a"}]}));
+        world.observed.fencing = Some(fencing);
+        assert_eq!(world.settle(), "");
+        world.pod["status"] = json!({"conditions": [{"type": "trireme.io/SelfFencing", "status": stale}]});
+        assert_eq!(world.settle(), "");
+        world.pod["status"] = world.status();
+        assert_eq!(world.settle(), "mount sandbox0 +a0");
+    }
+}

@@ -8,5 +8,6 @@ pub mod deployments;
 pub mod garbage;
 pub mod job_counts;
 pub mod ordinals;
+pub mod pod_runs;
 pub mod quotas;
 pub mod replica_set;
