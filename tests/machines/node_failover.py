@@ -31,6 +31,12 @@ def send(pids: list[int], number: signal.Signals) -> None:
             os.kill(pid, number)
 
 
+def resume_agent(nodes: Nodes, node: str) -> None:
+    """The `nsenter` before a stopped agent stops too. Until it goes on, it reaps no child, and the machine cannot end."""
+    if pid := nodes.pid(node):
+        send([pid, int(Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()[1])], signal.SIGCONT)
+
+
 def processes(nodes: Nodes, node: str) -> list[int]:
     """Those of a machine but its first: the pods', then agent, runtime and watchdogs."""
     root, first = Path("/sys/fs/cgroup/pids"), nodes.pid(f"machine-{node}")
@@ -65,6 +71,7 @@ def paused(nodes: Nodes, node: str) -> Iterator[None]:
             send(processes(nodes, node), signal.SIGSTOP)
         yield
     send(processes(nodes, node), signal.SIGCONT)
+    resume_agent(nodes, node)
 
 
 def masters_lost(nodes: Nodes, node: str) -> Iterator[None]:
@@ -82,7 +89,7 @@ def agent_dead(nodes: Nodes, node: str) -> Iterator[None]:
 def agent_hung(nodes: Nodes, node: str) -> Iterator[None]:
     send([nodes.pid(node)], signal.SIGSTOP)
     yield
-    send([nodes.pid(node)], signal.SIGCONT)
+    resume_agent(nodes, node)
 
 
 def cut_off_and_hung(nodes: Nodes, node: str) -> Iterator[None]:
@@ -147,12 +154,14 @@ class Failover:
         self.woken: set[str] = set()
         labels = {"app": "db"}
         uid = {"name": "UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
+        probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1}
+        writer = container(WRITER, env=[uid], readinessProbe=probe, volumeMounts=[{"name": "writes", "mountPath": "/writes"}])
         apart = {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}}
         nodes.until("serviceaccounts/default", bool)
         nodes.call("POST", "/apis/apps/v1/namespaces/default/statefulsets", {"metadata": {"name": "db"}, "spec": {
             "replicas": len(ORDINALS), "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels},
             "template": {"metadata": {"labels": labels, "annotations": {"trireme.io/failover-within": "15s"}}, "spec": {
-                "containers": [container(WRITER, env=[uid], volumeMounts=[{"name": "writes", "mountPath": "/writes"}])],
+                "containers": [writer],
                 "volumes": [{"name": "writes", "hostPath": {"path": str(self.writes)}}],
                 "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [apart]}},
             }},
@@ -225,7 +234,9 @@ class Failover:
 
 def run(names: list[str], masters: int) -> None:
     """Injects faults one after the other, on a cluster of their own."""
-    with Nodes.running(masters=masters, server_flags=SERVER_FLAGS) as nodes:
+    with Nodes.running(masters=masters, server_flags=SERVER_FLAGS) as nodes, contextlib.ExitStack() as cleanup:
+        for node in NODES:
+            cleanup.callback(resume_agent, nodes, node)
         failover = Failover(nodes)
         for name in names:
             print(f"{name}: no ordinal ran twice; {failover.inject(FAULTS[name])}", flush=True)

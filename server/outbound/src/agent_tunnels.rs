@@ -47,8 +47,9 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(700);
 pub struct AgentTunnel {
     /// The name of the node.
     pub node: String,
+    /// Whether its agent sends heartbeats and probes other nodes.
+    pub has_heartbeats: bool,
     sender: SendRequest<Body>,
-    has_heartbeats: bool,
     is_suspected: AtomicBool,
 }
 
@@ -87,7 +88,7 @@ impl AgentTunnel {
 #[derive(Clone)]
 pub struct AgentTunnels {
     by_node: watch::Sender<BTreeMap<String, Arc<AgentTunnel>>>,
-    /// Gets each new tunnel with heartbeats.
+    /// Gets each new tunnel.
     opened: mpsc::UnboundedSender<Arc<AgentTunnel>>,
     started: Instant,
 }
@@ -99,7 +100,7 @@ impl Default for AgentTunnels {
 }
 
 impl AgentTunnels {
-    /// No tunnels yet, and a receiver of those with heartbeats as they open.
+    /// No tunnels yet, and a receiver of all that open.
     pub fn new() -> (Self, mpsc::UnboundedReceiver<Arc<AgentTunnel>>) {
         let (opened, receiver) = mpsc::unbounded_channel();
         (Self { by_node: watch::Sender::default(), opened, started: Instant::now() }, receiver)
@@ -137,7 +138,7 @@ impl AgentTunnels {
         let own = Arc::downgrade(&tunnel);
         self.by_node.send_modify(|tunnels| {
             // Under the lock, so that the receiver gets a node's tunnels in their order. There may be no receiver.
-            drop(has_heartbeats.then(|| self.opened.send(tunnel.clone())));
+            drop(self.opened.send(tunnel.clone()));
             tunnels.insert(node.clone(), tunnel);
         });
         let ended = connection.await;

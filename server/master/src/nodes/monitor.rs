@@ -32,6 +32,8 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(950);
 const PAUSE: Duration = Duration::from_millis(500);
 /// Between two looks at a node that its peers have never reached, and of a follower at a tunnel that may have ended.
 const LONG_PAUSE: Duration = Duration::from_secs(10);
+/// A node is monitored for so long after its tunnel has ended. A stock kubelet may have replaced its agent.
+const AFTER_END: Duration = Duration::from_secs(60);
 /// The most peers that are asked. One broken link does not decide.
 const PEERS_MAX: usize = 3;
 /// For the write of a Node: longer than an election.
@@ -71,6 +73,9 @@ impl Monitor {
     }
 
     async fn monitor(self: Arc<Self>, tunnel: Arc<AgentTunnel>, mut leads: watch::Receiver<bool>) {
+        if !tunnel.has_heartbeats {
+            return;
+        }
         // Behind a firewall between the nodes, every restart of an agent would look like a death.
         loop {
             let answers = self.ask_peers(&tunnel.node).await;
@@ -82,21 +87,20 @@ impl Monitor {
             sleep(if answers.is_empty() { PAUSE } else { LONG_PAUSE }).await;
         }
         tracing::info!(node = tunnel.node, "the node's peers reach it, and it is monitored");
-        loop {
+        let mut ended_at = None;
+        while tunnel.is_open() || ended_at.get_or_insert_with(Instant::now).elapsed() < AFTER_END {
             if timeout(LONG_PAUSE, leads.wait_for(|leads| *leads)).await.is_ok_and(|led| led.is_ok()) {
                 follow_heartbeats(&tunnel, &leads).await;
             }
             let is_suspected = *leads.borrow();
             tunnel.set_suspected(is_suspected);
-            if !is_suspected && tunnel.is_open() {
+            if !is_suspected {
                 continue;
             }
-            let is_unknown =
-                |node: &Node| node.status().conditions().status_of("Ready") == Some(ConditionStatus::Unknown);
-            match self.node(&tunnel.node).filter(|(node, _)| !is_unknown(node)) {
-                Some((node, revision)) if is_suspected => self.mark_if_dead(&node, revision).await,
-                None if !tunnel.is_open() => return,
-                _ => {}
+            if let Some((node, revision)) = self.node(&tunnel.node)
+                && node.status().conditions().status_of("Ready") != Some(ConditionStatus::Unknown)
+            {
+                self.mark_if_dead(&node, revision).await;
             }
             sleep(PAUSE).await;
         }
