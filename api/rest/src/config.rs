@@ -13,6 +13,44 @@ use crate::admission::settings::AdmissionSettings;
 use crate::dialer::{Dialer, NoNetwork};
 use crate::token::{Issuer, TokenKeys};
 
+/// What is kept of the past of objects.
+#[derive(Clone, Debug)]
+pub struct HistoryOptions {
+    /// How long changes are kept.
+    pub keep: Duration,
+    /// The size of all changes, before compression.
+    pub budget_bytes: u64,
+    /// The resources that are left out, as `plural` or `plural.group`.
+    pub excluded: Vec<String>,
+}
+
+impl Default for HistoryOptions {
+    fn default() -> Self {
+        // A new master is sent all of it with its first snapshot.
+        let budget_bytes = 2 << 30;
+        Self {
+            keep: Duration::from_hours(7 * 24),
+            budget_bytes,
+            excluded: vec!["leases.coordination.k8s.io".to_owned()],
+        }
+    }
+}
+
+impl HistoryOptions {
+    /// Whether anything is kept.
+    pub fn is_on(&self) -> bool {
+        !self.keep.is_zero() && self.budget_bytes > 0
+    }
+
+    /// Whether `plural` or `plural.group` names a built-in resource, or can name a custom one.
+    pub fn is_resource(name: &str) -> bool {
+        let (plural, group) = name.split_once('.').unwrap_or((name, ""));
+        let is_plain = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'));
+        api_kinds::registry::by_plural(group, plural).is_some()
+            || (is_plain && !plural.is_empty() && group.contains('.'))
+    }
+}
+
 /// Configuration. Time and randomness are functions, so that a simulation can replace them.
 #[derive(Clone)]
 pub struct Config {
@@ -36,6 +74,10 @@ pub struct Config {
     pub admission_settings: Arc<AdmissionSettings>,
     /// Whether every member can apply a command that writes several objects.
     pub all_know_atomic_writes: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// What is kept of the past of objects.
+    pub history: HistoryOptions,
+    /// Whether every member can apply the commands of the history.
+    pub all_keep_history: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Reaches webhooks, aggregated APIs, kubelets and pods.
     pub dialer: Arc<dyn Dialer>,
     /// Microseconds since the epoch.
@@ -73,6 +115,8 @@ impl Config {
             admission: api_admission::Chain::default(),
             admission_settings: Arc::default(),
             all_know_atomic_writes: Arc::new(|| true),
+            history: HistoryOptions::default(),
+            all_keep_history: Arc::new(|| false),
             dialer: Arc::new(NoNetwork),
             now_us: || {
                 let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

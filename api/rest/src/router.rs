@@ -15,14 +15,19 @@ use http::{Method, StatusCode, header};
 use panic_boundary::{Part, contain_future};
 
 use crate::access::filters::{self, Confirmed};
+use crate::authorization::request_info::RequestInfo;
 use crate::handlers::{review, watch_websocket};
+use crate::history::past::Past;
+use crate::history::{self, Moment};
 use crate::request::header::text;
 use crate::request::query::query_of;
 use crate::request::{Context, Query, RequestBody, Resource, info, write_options};
 use crate::response::negotiation::{self, Accept, Encoding, ResponseFormat};
 use crate::response::{accounted, compression, pretty, warning};
 use crate::status::RefusalWarnings;
-use crate::{Api, Identity, Status, aggregation, connect, custom, discovery, handlers, healthz, subresources};
+use crate::{
+    Api, Identity, Status, StatusReason, aggregation, connect, custom, discovery, handlers, healthz, subresources,
+};
 
 impl Api {
     /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are anonymous.
@@ -37,15 +42,16 @@ async fn counted(State(api): State<Arc<Api>>, request: Request) -> Response {
         Ok(path) => path.into_owned(),
         Err(refusal) => return refusal.into_response(),
     };
+    let (moment, path) = info::split_moment(&path);
     let custom_kind = |resource: &Resource<'_>| Some(custom::by_resource(&api.store.snapshot(), resource)?.kind());
-    let counted = api.metrics.begin(request.method(), &path, query_of(&request), &custom_kind);
-    let response = contain_future(Part::Request, pin!(serve(api.clone(), &path, request))).await;
+    let counted = api.metrics.begin(request.method(), path, query_of(&request), &custom_kind);
+    let response = contain_future(Part::Request, pin!(serve(api.clone(), moment, path, request))).await;
     let response = response.unwrap_or_else(|panic| Status::from(panic).into_response());
     counted.end(&response);
     response
 }
 
-async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
+async fn serve(api: Arc<Api>, moment: Option<&str>, path: &str, request: Request) -> Response {
     if let Some(answer) = healthz::answer(&api, path, query_of(&request)) {
         return answer;
     }
@@ -56,7 +62,7 @@ async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
     let compresses = api.config.gates.enabled(Gate::APIResponseCompression)
         && compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
     let indents = pretty::is_wanted(&request, path);
-    let route = |identity, request| dispatch(api.clone(), identity, path, accept, request);
+    let route = |identity, request| dispatch(api.clone(), identity, (moment, path), accept, request);
     let mut response = filters::apply(&api, path, request, route).await;
     if let Some(RefusalWarnings(warnings)) = response.extensions_mut().remove() {
         warning::write(response.headers_mut(), &warnings);
@@ -69,10 +75,22 @@ async fn serve(api: Arc<Api>, path: &str, request: Request) -> Response {
 async fn dispatch(
     api: Arc<Api>,
     identity: Identity,
-    path: &str,
+    (moment, path): (Option<&str>, &str),
     accept: Accept<'_>,
     request: Request,
 ) -> Result<Response, Status> {
+    // Reviews are about the present, and change nothing: clients ask them what to show.
+    if let Some(moment) = moment.filter(|_| !Resource::parse(path).is_some_and(|resource| review::serves(&resource))) {
+        return Box::pin(dispatch_past(&api, identity, (Moment::parse(moment)?, path), accept, request)).await;
+    }
+    if path == info::HISTORY_PATH {
+        let query = query_of(&request).to_owned();
+        return match request.method().clone() {
+            Method::GET => Box::pin(history::changes::serve(&api, &identity, &query)).await,
+            Method::DELETE => Box::pin(history::purge::serve(&api, &identity, &query)).await,
+            _ => Err(Status::method_not_allowed()),
+        };
+    }
     if let Some(remote) = aggregation::for_path(&api, path) {
         return Box::pin(remote.proxy(&api, &identity, request)).await;
     }
@@ -166,6 +184,52 @@ async fn dispatch(
     warning::add_kind_warning(answer, &context)
 }
 
+/// A request under `/trireme/at/`.
+async fn dispatch_past(
+    api: &Api,
+    identity: Identity,
+    (moment, path): (Moment, &str),
+    accept: Accept<'_>,
+    request: Request,
+) -> Result<Response, Status> {
+    if request.method() != Method::GET {
+        return Err(Status::new(405, StatusReason::MethodNotAllowed, "the past cannot be changed"));
+    }
+    let text = query_of(&request).to_owned();
+    let query = Query::parse(&text)?;
+    let past = Past::open(api, moment, &query).await?;
+    let Some(resource) = Resource::parse(path) else {
+        if !matches!(path.split('/').nth(1), Some("api" | "apis")) {
+            return document(api, path, request).await;
+        }
+        let headers = request.headers().clone();
+        let found = discovery::serve_at(api, &past.definitions("").await?, path, &headers).await;
+        return Ok(found.unwrap_or_else(no_such_page));
+    };
+    past.authorize(&identity, RequestInfo::new(&Method::GET, path, &text).attributes()).await?;
+    let (kind, custom) = match resource.kind() {
+        Some(kind) if api.config.serves(kind) => (kind, None),
+        _ => {
+            let definitions = past.definitions(&format!("{}.{}", resource.plural, resource.group)).await?;
+            let version = custom::by_resource(&definitions, &resource).ok_or_else(Status::no_such_path)?;
+            (version.kind(), Some(version))
+        }
+    };
+    if !matches!(resource.subresource, "" | "status") || (!resource.namespace.is_empty() && !kind.namespaced()) {
+        return Err(Status::no_such_path());
+    }
+    let verb = verb(&Method::GET, &resource, &query)?;
+    let format = ResponseFormat::of_kind(kind, accept, &query, verb == "watch")?;
+    format.form.check(&query)?;
+    check_address(&resource, kind, verb)?;
+    let context = Context { custom, ..context(api, identity, kind, resource.namespace, &query, "") };
+    match verb {
+        "get" => past.get(&context, resource.name, format).await,
+        "list" => past.list(&context, &query, format).await,
+        _ => past.watch(&query, format),
+    }
+}
+
 /// Refuses a body in CBOR. client-go answers that by going back to JSON.
 fn refuse_cbor(request: &Request) -> Result<(), Status> {
     let media_type = text(request.headers(), header::CONTENT_TYPE).split(';').next().unwrap_or_default().trim();
@@ -212,6 +276,7 @@ fn context(
         dry_run: query.dry_run(),
         epoch: None,
         manager: query.field_manager.clone().unwrap_or_else(|| default_manager.chars().take(128).collect()),
+        client: user_agent.split(' ').next().unwrap_or_default().chars().take(128).collect(),
         validation: query.field_validation,
         trusted: false,
     }

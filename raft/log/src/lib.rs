@@ -14,6 +14,7 @@ pub mod codec;
 mod data_folder;
 mod database;
 mod error;
+mod history_table;
 mod identity;
 mod log;
 mod log_format;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use raft_state::history::{History, StoredChange};
+use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
 use raft_state::{Keyring, Revision, RevisionKey, State, StateDelta};
 use rocksdb::checkpoint::Checkpoint;
@@ -15,11 +16,12 @@ use rocksdb::{
 
 use crate::codec::number;
 use crate::database::{self, Database};
+use crate::history_table::{self, StoredRows};
 use crate::retry_window::StoredWindow;
 use crate::state_format::{
-    APPLIED, AppliedMark, CLEARED, FAMILIES, FORMAT, LAYOUT, LEASES, LastApplied, META, ROSTER, VERSIONS, WINDOW,
-    encoded_size, family, lease_position, parse_version_key, read_applied_mark, read_cluster_metadata, read_lease,
-    read_record, read_version, version_key, write_cluster_metadata,
+    APPLIED, AppliedMark, CLEARED, FAMILIES, FORMAT, HISTORY, LAYOUT, LEASES, LastApplied, META, ROSTER, VERSIONS,
+    WINDOW, encoded_size, family, lease_position, parse_version_key, read_applied_mark, read_cluster_metadata,
+    read_lease, read_record, read_version, version_key, write_cluster_metadata,
 };
 use crate::{Error, codec, data_folder, wal};
 
@@ -66,7 +68,9 @@ fn unlogged() -> WriteOptions {
 }
 
 fn open_database(path: &Path) -> Result<Database, Error> {
-    let families = FAMILIES.map(|name| ColumnFamilyDescriptor::new(name, options()));
+    let families = FAMILIES.map(|name| {
+        ColumnFamilyDescriptor::new(name, if name == HISTORY { history_table::options(options()) } else { options() })
+    });
     wal::check_record_types(path)?;
     let db = DB::open_cf_descriptors(&options(), path, families)?;
     let meta = family(&db, META);
@@ -151,6 +155,7 @@ impl StateStore {
         for change in &delta.cluster_metadata {
             write_cluster_metadata(&mut batch, family(&db, ROSTER), change);
         }
+        self.report_damage(history_table::write(&db, &mut batch, delta))?;
         self.window.lock().unwrap_or_else(PoisonError::into_inner).write(&mut batch, family(&db, WINDOW), delta);
         let mark = AppliedMark { applied: applied.clone(), scalars: delta.scalars };
         batch.put_cf(meta, APPLIED, codec::add_checksum(0, &codec::encode(&mark)));
@@ -208,6 +213,22 @@ impl StateStore {
         Ok(db.write_opt(batch, &unlogged())?)
     }
 
+    /// Deletes the changes of the history up to its floor. With `erase` it then writes the table's files again, so that nothing
+    /// that was deleted stays in them. Other operations go on meanwhile.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn prune_history(&self, erase: bool) -> Result<(), Error> {
+        let db = self.db();
+        while let Some(batch) = history_table::expired(&db)? {
+            db.write_opt(batch, &unlogged())?;
+        }
+        if erase {
+            db.compact_range_cf(family(&db, HISTORY), None::<&[u8]>, None::<&[u8]>);
+        }
+        Ok(())
+    }
+
     /// Creates a checkpoint: a folder of hard links with the state at the returned applied index. Apply goes on meanwhile.
     ///
     /// # Errors
@@ -232,7 +253,9 @@ impl StateStore {
     /// # Errors
     /// When it is damaged, has another format, or is encrypted with other keys.
     pub fn verify(path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
-        Ok(VerifiedCheckpoint(load(&open_checkpoint(path)?, keyring)?))
+        let db = open_checkpoint(path)?;
+        StoredRows::of(&db).verify()?;
+        Ok(VerifiedCheckpoint(load(&db, keyring)?))
     }
 
     /// Replaces the state by a received checkpoint, whose folder is moved. A crash leaves the old or the new state.
@@ -381,7 +404,18 @@ fn load(db: &DB, keyring: Arc<dyn Keyring>) -> Result<Loaded, Error> {
         let detail = "the hash over the live entries is not the one that was stored".to_owned();
         return Err(Error::Damaged { what: "the state", detail });
     }
+    StoredRows::of(db).read(|rows| state.load_history(rows))?;
     Ok(Loaded { state, applied: mark.applied, window })
+}
+
+impl HistoryTable for StateStore {
+    fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
+        let db = self.db();
+        let mut rows = StoredRows::of(&db);
+        read(&mut rows);
+        // The reader has had the error.
+        let _ = self.report_damage(rows.failure.map_or(Ok(()), Err));
+    }
 }
 
 impl History for StateStore {

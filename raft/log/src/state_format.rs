@@ -17,7 +17,10 @@ pub(crate) const WINDOW: &str = "window";
 pub(crate) const ROSTER: &str = "roster";
 /// Column family of the marks below.
 pub(crate) const META: &str = "meta";
-pub(crate) const FAMILIES: [&str; 5] = [VERSIONS, LEASES, WINDOW, ROSTER, META];
+/// Column family of the objects' history. Every database has this one, so builds without history open it; they would refuse
+/// a family of another name.
+pub(crate) const HISTORY: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
+pub(crate) const FAMILIES: [&str; 6] = [VERSIONS, LEASES, WINDOW, ROSTER, META, HISTORY];
 
 // First bytes of the keys of the cluster metadata.
 const LAST_ID: u8 = b'i';
@@ -109,7 +112,7 @@ pub(crate) fn check_record(family: &str, key: &[u8], value: &[u8]) -> Result<(),
         WINDOW => retry_window::read(key, value).map(drop),
         ROSTER => read_cluster_metadata(key, value).map(drop),
         _ if key == APPLIED => decode_applied_mark(value).map(drop),
-        // Plain numbers, protected by the checksum of their block.
+        // Plain numbers and rows of the history, protected by the checksum of their block.
         _ => Ok(()),
     }
 }

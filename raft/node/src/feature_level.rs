@@ -26,25 +26,31 @@ pub enum Feature {
     AtomicObjects = 5,
     /// Revoked certificates are refused, and one command claims a join token.
     Revocations = 6,
+    /// Writes name their authors, and members keep the history of objects.
+    History = 7,
 }
 
 /// The highest level of this build.
-pub const FEATURE_LEVEL: u32 = Feature::Revocations as u32;
+pub const FEATURE_LEVEL: u32 = Feature::History as u32;
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]
 pub struct FeatureLevels {
     own: u32,
     cluster: AtomicU32,
-    /// The cluster's last level above the first, which also stands for a level that is not known.
+    /// The cluster's last level above the first, which also stands for a level that is not known; lowered to what a member
+    /// has reported since.
     reached: AtomicU32,
+    /// At the leader: the lowest level that a member has reported.
+    reported: AtomicU32,
 }
 
 impl FeatureLevels {
     /// `own` is the level of this member. The cluster's counts as the lowest until it is known.
     pub(crate) fn new(own: u32) -> Self {
         let first = Feature::Plain as u32;
-        Self { own: own.clamp(first, FEATURE_LEVEL), cluster: AtomicU32::new(first), reached: AtomicU32::new(first) }
+        let own = own.clamp(first, FEATURE_LEVEL);
+        Self { own, cluster: first.into(), reached: first.into(), reported: own.into() }
     }
 
     /// The level of this member.
@@ -71,7 +77,21 @@ impl FeatureLevels {
     /// At the leader: sets the cluster's level from what each other member reported last; `None` for one that never
     /// did.
     pub(crate) fn set_lowest(&self, others: &BTreeMap<u64, Option<u32>>) {
+        let reported = others.values().flatten().copied().fold(self.own, u32::min).max(Feature::Plain as u32);
+        self.reported.store(reported, Ordering::Relaxed);
         self.set_cluster(lowest(self.own, others));
+        self.lower_to(reported);
+    }
+
+    /// At the leader: the lowest level that a member has reported.
+    pub(crate) fn lowest_reported(&self) -> u32 {
+        self.reported.load(Ordering::Relaxed)
+    }
+
+    /// Takes note that a member is known to have this level. Leaders that say 0 are of a build below [`Feature::History`].
+    pub(crate) fn lower_to(&self, reported: u32) {
+        let reported = if reported == 0 { Feature::Revocations as u32 } else { reported };
+        self.reached.fetch_min(reported, Ordering::Relaxed);
     }
 
     /// Sets the cluster's level.
@@ -110,6 +130,21 @@ mod tests {
         check(2, &[Some(2), None], 1);
         check(2, &[Some(0)], 1);
         check(2, &[Some(9), Some(9)], 2);
+    }
+
+    #[test]
+    fn a_reached_level_outlasts_silence_and_no_lower_report() {
+        let check = |change: &dyn Fn(&FeatureLevels), expected: bool| {
+            let levels = FeatureLevels::new(FEATURE_LEVEL);
+            levels.set_cluster(FEATURE_LEVEL);
+            change(&levels);
+            assert_eq!(levels.have_reached(Feature::History), expected);
+        };
+        check(&|levels| levels.set_lowest(&[(2, None), (3, Some(FEATURE_LEVEL))].into()), true);
+        check(&|levels| levels.set_lowest(&[(2, None), (3, Some(5))].into()), false);
+        check(&|levels| levels.set_lowest(&[(2, Some(1))].into()), false);
+        check(&|levels| levels.lower_to(FEATURE_LEVEL), true);
+        check(&|levels| levels.lower_to(0), false);
     }
 
     #[test]

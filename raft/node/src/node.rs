@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use planted_bugs::planted;
+use raft_state::object_history::HistoryTable;
 use raft_state::store::{
     BoxFuture, Cursor, Interruption, LeaseTime, Member, MemberKind, ProposeError, ReadError, ReadLevel, Rejection,
     Store, StoreStatus, WatchError,
@@ -474,6 +475,10 @@ impl Store for Node {
 
     fn status(&self) -> watch::Receiver<StoreStatus> {
         self.context.status.clone()
+    }
+
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        self.context.reader.history_table()
     }
 }
 

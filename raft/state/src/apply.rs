@@ -12,6 +12,7 @@ use crate::entry::Entry;
 use crate::event::Event;
 use crate::keyring::Keyring;
 use crate::lease::Lease;
+use crate::object_history::{Recorder, Rows, Unreadable};
 use crate::outcome::{Outcome, Refusal};
 use crate::payload::Payload;
 use crate::retry_window::RetryWindow;
@@ -41,6 +42,7 @@ pub struct ApplyResult {
 pub struct State {
     live: Snapshot,
     window: RetryWindow,
+    history: Recorder,
     keyring: Arc<dyn Keyring>,
 }
 
@@ -50,7 +52,7 @@ impl State {
         let scalars = Scalars { revision: 1, ..Scalars::default() };
         let mut live = Snapshot::default();
         live.scalars = scalars;
-        Self { live, window: RetryWindow::default(), keyring }
+        Self { live, window: RetryWindow::default(), history: Recorder::default(), keyring }
     }
 
     /// Loads a stored version. Records must come in ascending order: a later version of a key replaces the earlier.
@@ -101,6 +103,15 @@ impl State {
         sound
     }
 
+    /// Loads what the history of objects keeps in memory, after [`State::finish_load`].
+    ///
+    /// # Errors
+    /// When the rows cannot be read.
+    pub fn load_history(&mut self, rows: &mut dyn Rows) -> Result<(), Unreadable> {
+        self.history = Recorder::load(rows, self.live.scalars.revision)?;
+        Ok(())
+    }
+
     /// A snapshot for readers.
     pub fn snapshot(&self) -> Snapshot {
         self.live.clone()
@@ -124,7 +135,13 @@ impl State {
             let outcome = match self.window.outcome(sequenced.id) {
                 Some(known) if !planted!(RetryAppliedTwice) => known,
                 _ => {
+                    let first_event = applied.events.len();
                     let outcome = self.apply_one(&sequenced.command, &mut applied);
+                    let attribution = match &sequenced.command {
+                        Command::Attributed(attribution, _) => Some(attribution),
+                        _ => None,
+                    };
+                    self.history.record(attribution, &applied.events[first_event..], &mut applied.delta.history);
                     let kept = outcome.without_responses();
                     self.window.remember(sequenced.id, kept.clone());
                     applied.delta.remembered.push((sequenced.id.boot, sequenced.id.sequence, kept));
@@ -137,6 +154,7 @@ impl State {
             applied.outcomes.push(outcome);
         }
         applied.delta.scalars = self.live.scalars;
+        self.history.finish(self.live.scalars.revision, &mut applied.delta.history);
         applied
     }
 
@@ -165,6 +183,12 @@ impl State {
             Command::ClaimJoinToken { id, unused, claimed } => self.claim_token(id, unused, claimed, applied),
             Command::BumpRevision { by } => Ok(self.bump_revision(*by, applied)),
             Command::Compact { revision } => self.compact(*revision, applied),
+            Command::Attributed(_, command) => Ok(self.apply_one(command, applied)),
+            Command::History(command) => {
+                let revision = self.live.scalars.revision;
+                self.history.apply(command, revision, &mut applied.delta.history);
+                Ok(Outcome::Done { revision })
+            }
         };
         outcome.unwrap_or_else(Outcome::Refused)
     }

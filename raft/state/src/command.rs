@@ -98,6 +98,68 @@ pub enum Command {
         /// The hash that it gets.
         claimed: [u8; 32],
     },
+    /// A write of objects, with what the history is to say of it. Builds of level 6 cannot read it.
+    Attributed(Attribution, Box<Command>),
+    /// Change what the history of objects holds. It takes no revision. Builds of level 6 cannot read it.
+    History(HistoryCommand),
+}
+
+impl Command {
+    /// The command without its attribution.
+    pub fn unattributed(&self) -> &Self {
+        match self {
+            Self::Attributed(_, command) => command,
+            other => other,
+        }
+    }
+}
+
+/// When a command was proposed, and for whom.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attribution {
+    /// Milliseconds since 1970, by the clock of the master that took the request.
+    pub time_ms: i64,
+    /// The author of each write, in order. The last one stands for all further writes.
+    pub authors: Vec<Author>,
+    /// The write is an update that changes nothing that anybody will ask for: history leaves it out.
+    pub is_heartbeat: bool,
+}
+
+/// Who made a write.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Author {
+    /// The user's name.
+    pub user: String,
+    /// The user's program.
+    pub client: String,
+}
+
+/// A command about the [history of objects](crate::object_history).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryCommand {
+    /// Record changes from here on, or go on with other resources left out.
+    Keep {
+        /// The time, milliseconds since 1970.
+        time_ms: i64,
+        /// The key prefixes of the resources that are left out.
+        excluded: Vec<Bytes>,
+    },
+    /// Record nothing, and drop all changes.
+    Stop,
+    /// Drop the oldest changes.
+    Prune {
+        /// The new floor.
+        through: Revision,
+        /// The time from which on all changes are kept.
+        time_ms: i64,
+    },
+    /// Drop the oldest changes of one key. The proposer has looked them up, so that apply reads no disk.
+    Purge {
+        /// The key.
+        key: Bytes,
+        /// The revisions of its changes from the first on, in ascending order.
+        revisions: Vec<Revision>,
+    },
 }
 
 /// A conditional write of one key. It touches no other key, so that a watch cut after any event resumes without a gap.

@@ -19,6 +19,7 @@ pub mod history;
 pub mod keyring;
 pub mod keys;
 pub mod lease;
+pub mod object_history;
 pub mod outcome;
 pub mod payload;
 pub mod resource_entries;
@@ -35,7 +36,9 @@ pub mod watch_cache;
 pub use apply::{ApplyResult, State};
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
-pub use command::{Action, Command, CommandId, Expect, ObjectCommand, SequencedCommand};
+pub use command::{
+    Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand, SequencedCommand,
+};
 pub use entry::Entry;
 pub use event::Event;
 pub use history::History;

@@ -54,6 +54,13 @@ pub fn partition(key: &[u8]) -> &[u8] {
 }
 
 impl Snapshot {
+    /// A view of some entries alone, as they were at a revision.
+    pub fn of(revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) -> Self {
+        let mut snapshot = Self { scalars: Scalars { revision, ..Scalars::default() }, ..Self::default() };
+        entries.into_iter().for_each(|entry| snapshot.put(entry));
+        snapshot
+    }
+
     /// The revision of this view.
     pub fn revision(&self) -> Revision {
         self.scalars.revision

@@ -3,6 +3,7 @@
 use crate::Revision;
 use crate::cluster_metadata::ClusterMetadataChange;
 use crate::lease::Lease;
+use crate::object_history::HistoryDelta;
 use crate::outcome::Outcome;
 use crate::scalars::Scalars;
 use crate::version_record::{RevisionKey, VersionRecord};
@@ -24,4 +25,6 @@ pub struct StateDelta {
     pub scalars: Scalars,
     /// The compaction floor before and after, when it rose.
     pub compacted: Option<(Revision, Revision)>,
+    /// What the history of objects gains and loses.
+    pub history: HistoryDelta,
 }

@@ -2,11 +2,13 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::object_history::HistoryTable;
 use crate::{Command, Epoch, Event, Outcome, Revision, Snapshot};
 
 /// A boxed future: it keeps the store usable as a trait object.
@@ -50,6 +52,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// The state of this member and its cluster; changes can be awaited.
     fn status(&self) -> watch::Receiver<StoreStatus>;
+
+    /// This member's history of objects; `None` when it has no table, or has stopped.
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        None
+    }
 }
 
 /// The time of a lease.

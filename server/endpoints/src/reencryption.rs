@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api_rest::{Identity, Status};
+use api_rest::{Api, Identity, Status};
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Extension, Json, Router};
@@ -30,13 +30,20 @@ pub struct Progress {
     pub count: usize,
 }
 
+#[derive(Clone)]
+struct Parts {
+    store: Arc<dyn Store>,
+    keyring: Arc<dyn Keyring>,
+    api: Arc<Api>,
+}
+
 /// The route.
-pub fn router(store: Arc<dyn Store>, keyring: Arc<dyn Keyring>) -> Router {
-    Router::new().route(PATH, post(next_page)).with_state((store, keyring))
+pub fn router(store: Arc<dyn Store>, keyring: Arc<dyn Keyring>, api: Arc<Api>) -> Router {
+    Router::new().route(PATH, post(next_page)).with_state(Parts { store, keyring, api })
 }
 
 async fn next_page(
-    State((store, keyring)): State<(Arc<dyn Store>, Arc<dyn Keyring>)>,
+    State(Parts { store, keyring, api }): State<Parts>,
     identity: Option<Extension<Identity>>,
     Json(mut progress): Json<Progress>,
 ) -> Result<Json<Progress>, Status> {
@@ -48,7 +55,8 @@ async fn next_page(
     let (after, mut commands, mut bytes) = (progress.after.clone(), Vec::new(), 0);
     let left = snapshot.range(b"/registry/", Some(after.as_bytes()).filter(|after| !after.is_empty()));
     for entry in left.filter(|entry| entry.sealed) {
-        commands.extend(rewrite(entry, &*keyring));
+        // The new version stands in for the old one in the history too, and stays readable when the old key is retired.
+        commands.extend(rewrite(entry, &*keyring).map(|command| api.as_heartbeat(command)));
         progress = Progress { after: String::from_utf8_lossy(&entry.key).into_owned(), count: progress.count + 1 };
         bytes += entry.value.len();
         if bytes >= PAGE_BYTES {

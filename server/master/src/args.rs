@@ -117,6 +117,8 @@ pub struct Args {
     pub(super) admission: admission::Args,
     #[command(flatten)]
     pub(super) features: features::Args,
+    #[command(flatten)]
+    pub(super) history: crate::history::Args,
 }
 
 impl Args {

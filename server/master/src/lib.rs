@@ -10,6 +10,7 @@ mod authorization;
 mod etcd_member;
 mod exit;
 mod features;
+mod history;
 mod identity;
 mod isolated;
 mod kubeconfig_client;
@@ -124,6 +125,8 @@ pub struct Options {
     pub admission: Admission,
     /// Feature gates, and the kinds that are served.
     pub features: Features,
+    /// What is kept of the past of objects.
+    pub history: api_rest::HistoryOptions,
     /// Set for the master of a copy: its API dials nothing, and it sends a handle here before its controllers start.
     pub isolated: Option<oneshot::Sender<Isolated>>,
 }
@@ -235,6 +238,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             external_token_keys,
             admission,
             features,
+            history: args.history.into(),
             isolated: None,
         })
     })
@@ -268,6 +272,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             external_token_keys,
             admission,
             features,
+            history,
             isolated,
         } = options;
         std::fs::create_dir_all(&node.data_dir).with_context(|| format!("making {}", node.data_dir.display()))?;
@@ -292,6 +297,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             external_token_keys,
             admission,
             features,
+            history,
             ca: ca.clone(),
             tls_dir: files.ca.with_file_name(""),
             applies_need_declared_fields,
@@ -354,6 +360,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
                 let _ = starter.send(Isolated::of(&manager));
             }
             tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));
+            tasks.spawn_background(manager.api.clone().keep_history());
             tasks.spawn_manager(|stop| manager_runtime::run(manager, ca, stop))?;
         }
         let reason = tokio::select! {

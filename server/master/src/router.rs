@@ -51,6 +51,7 @@ pub(super) struct Parts<'a> {
     pub(super) external_token_keys: PublicKeys,
     pub(super) admission: Admission,
     pub(super) features: Features,
+    pub(super) history: api_rest::HistoryOptions,
     pub(super) ca: CaWatch,
     pub(super) tls_dir: PathBuf,
     pub(super) applies_need_declared_fields: bool,
@@ -88,6 +89,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         external_token_keys,
         admission,
         features,
+        history,
         ca,
         tls_dir,
         applies_need_declared_fields,
@@ -121,6 +123,8 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             let access = AccessOptions { stores_defaults: true, ..access };
             let members = node.clone();
             let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));
+            let members = node.clone();
+            let all_keep_history = Arc::new(move || members.levels().have_reached(Feature::History));
             let config = api_rest::Config::new(keyring, tokens, ca_pem.clone());
             let active = ca.clone();
             Some(Api::new(
@@ -133,6 +137,8 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     gates: features.gates,
                     runtime_config: features.runtime_config,
                     all_know_atomic_writes,
+                    history,
+                    all_keep_history,
                     access,
                     dialer: if is_isolated { Arc::new(NoNetwork) } else { Arc::new(dialer.clone()) },
                     service_ranges: network.service_cluster_ip_range.clone(),
@@ -163,7 +169,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         let router = middleware::impersonate(router).merge(monitoring::health_router(store));
         return Ok(ApiPort { router, status, dialer, backup_source, backup_status, node_monitor: None, manager: None });
     };
-    let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone()));
+    let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone(), api.clone()));
     let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
     let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
     let monitor = Monitor { store: store.clone(), api: api.clone(), tunnels: tunnels.clone(), masters: status.clone() };

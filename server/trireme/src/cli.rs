@@ -194,6 +194,7 @@ mod tests {
         ("server --authorization-webhook-cache-unauthorized-ttl", None),
         ("server --backup-every", None),
         ("server --backup-keep-for", None),
+        ("server --history-keep", None),
         ("server --default-not-ready-toleration-seconds", SECOND),
         ("server --default-unreachable-toleration-seconds", SECOND),
         ("server --node-monitor-grace-period", None),

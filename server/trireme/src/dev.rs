@@ -117,6 +117,7 @@ pub async fn run(args: Args) -> Result<()> {
         external_token_keys: Default::default(),
         admission: Default::default(),
         features: Default::default(),
+        history: Default::default(),
         isolated: None,
     };
     let mut master = tokio::spawn(trireme_master::start(options, stop.clone()));

@@ -93,6 +93,8 @@ bugs! {
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
     MarkedObjectsPanic, JEPSEN, "a handler, a controller, a scheduler plugin, a view and a pod's worker panic on marked objects";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";
+    HistoryMissesWrite, MODEL, "the history leaves out a creation now and then";
+    HistoryKeepsNewVersion, MODEL, "a change in the history keeps the version that it wrote, not the one that it replaced";
     BindingTwice, DEPLOYMENTS, "a pod that is bound is placed and bound again now and then";
     AssumedPodForgotten, DEPLOYMENTS, "the scheduler forgets what it has placed until it sees it bound";
     AdoptedPodCountedTwice, DEPLOYMENTS, "a pod that a ReplicaSet adopts counts as two";

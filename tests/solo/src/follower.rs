@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use raft_state::object_history::HistoryTable;
 use raft_state::store::{
     BoxFuture, Cursor, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
 };
@@ -123,5 +124,9 @@ impl Store for FollowerStore {
 
     fn status(&self) -> watch::Receiver<StoreStatus> {
         self.store.status()
+    }
+
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        self.store.history_table()
     }
 }

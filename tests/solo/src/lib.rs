@@ -2,10 +2,12 @@
 
 mod events;
 mod follower;
+mod history_image;
 mod keyring;
 mod store;
 
 pub use events::event;
 pub use follower::FollowerStore;
+pub use history_image::HistoryImage;
 pub use keyring::TestKeyring;
 pub use store::Solo;

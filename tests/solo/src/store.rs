@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use raft_state::history::{History, StoredChange};
+use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::{
     BoxFuture, Cursor, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
 };
@@ -14,16 +15,29 @@ use raft_state::{
 };
 use tokio::sync::watch;
 
+use crate::history_image::HistoryImage;
 use crate::keyring::TestKeyring;
 
-/// Every version of every key, in memory.
+/// Every version of every key, and the history of objects, in memory.
 #[derive(Default)]
-struct Versions(Mutex<BTreeMap<RevisionKey, VersionRecord>>);
+struct Versions(Mutex<BTreeMap<RevisionKey, VersionRecord>>, Mutex<HistoryImage>);
 
 impl Versions {
     fn write(&self, delta: &StateDelta) {
         let mut versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         versions.extend(delta.records.iter().cloned());
+        let mut history = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        history.write(&delta.history, |at| versions[&at].clone());
+        if delta.history.coverage.is_some() {
+            history.delete_expired();
+        }
+    }
+}
+
+impl HistoryTable for Versions {
+    fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
+        let mut rows = self.1.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        read(&mut rows);
     }
 }
 
@@ -164,5 +178,9 @@ impl Store for Solo {
 
     fn status(&self) -> watch::Receiver<StoreStatus> {
         self.status.subscribe()
+    }
+
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        Some(self.versions.clone())
     }
 }

@@ -125,9 +125,13 @@ pub(crate) fn is_builtin_group(config: &Config, group: &str) -> bool {
 /// All groups, in the order in which clients resolve ambiguous names. Nothing is kept: the work is a pointer for each kind.
 pub(super) async fn groups(api: &Api) -> Vec<Group> {
     let newest = api.store.read(ReadLevel::Linearizable, Instant::now() + QUORUM_PATIENCE).await;
-    let snapshot = newest.unwrap_or_else(|_| api.store.snapshot());
-    let mut builder = local(&api.config, &snapshot);
-    for remote in remote_apis(&snapshot) {
+    groups_at(&api.config, &newest.unwrap_or_else(|_| api.store.snapshot()))
+}
+
+/// The groups by the definitions and APIServices of a snapshot.
+pub(super) fn groups_at(config: &Config, snapshot: &Snapshot) -> Vec<Group> {
+    let mut builder = local(config, snapshot);
+    for remote in remote_apis(snapshot) {
         let version = builder.version(&remote.group, &remote.version, remote.group_priority);
         *version = GroupVersion { name: remote.version.clone(), remote: Some(remote), ..GroupVersion::default() };
     }

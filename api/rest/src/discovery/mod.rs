@@ -12,6 +12,7 @@ pub(crate) use catalog::{REVIEWS, is_builtin_group, local_versions};
 use api_json::{Value, json};
 use axum::response::Response;
 use http::{HeaderMap, StatusCode, header};
+use raft_state::Snapshot;
 
 use crate::aggregation::RemoteDocument;
 use crate::request::header::text;
@@ -22,7 +23,7 @@ pub(crate) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
     let relative = path.strip_prefix('/').unwrap_or(path).trim_end_matches('/');
     let document = match relative.split_once('/').unwrap_or((relative, "")) {
         ("openapi", rest) if !rest.is_empty() => return openapi::serve(api, rest, query, headers).await.map(Some),
-        ("api" | "apis", _) => return Ok(discovery(api, relative, headers).await),
+        ("api" | "apis", _) => return Ok(discovery(api, catalog::groups(api).await, relative, headers).await),
         ("version", "") => version(),
         ("", "") => paths(&catalog::groups(api).await),
         _ => return Ok(openid::serve(api, path)),
@@ -30,8 +31,12 @@ pub(crate) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
     Ok(Some(response::json(StatusCode::OK, document.to_string(), &[])))
 }
 
-async fn discovery(api: &Api, path: &str, headers: &HeaderMap) -> Option<Response> {
-    let mut groups = catalog::groups(api).await;
+/// A document under `/api` or `/apis`, by the definitions of a snapshot.
+pub(crate) async fn serve_at(api: &Api, definitions: &Snapshot, path: &str, headers: &HeaderMap) -> Option<Response> {
+    discovery(api, catalog::groups_at(&api.config, definitions), path.trim_matches('/'), headers).await
+}
+
+async fn discovery(api: &Api, mut groups: Vec<catalog::Group>, path: &str, headers: &HeaderMap) -> Option<Response> {
     let Some((version, media_type)) =
         aggregated::negotiate(text(headers, header::ACCEPT)).filter(|_| !path.contains('/'))
     else {

@@ -1,8 +1,11 @@
 //! GET of one object.
 
+use std::sync::Arc;
+
 use axum::response::Response;
 use http::StatusCode;
 use planted_bugs::planted_panic;
+use raft_state::Entry;
 
 use crate::request::{Context, Query};
 use crate::response::negotiation::{Encoding, ResponseFormat};
@@ -22,10 +25,21 @@ pub(crate) async fn serve(
     planted_panic!("handler", name);
     let snapshot = read::fresh(api, context, query).await?;
     let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
+    respond(api, context, entry, format, api.now_us()).await
+}
+
+/// The response with a stored object. Tables count its age up to `now_us`.
+pub(crate) async fn respond(
+    api: &Api,
+    context: &Context,
+    entry: &Arc<Entry>,
+    format: ResponseFormat,
+    now_us: i64,
+) -> Result<Response, Status> {
     let entry = &custom::served(api, context, entry).await?;
     if format == (ResponseFormat { form: Form::Plain, encoding: Encoding::Protobuf }) {
         let body = enveloped(context.kind, entry);
         return Ok(typed(StatusCode::OK, Encoding::Protobuf.media_type(), body, &[]));
     }
-    Ok(json(StatusCode::OK, format.form.one(context, cached_forms::json(context.kind, entry), api.now_us())?, &[]))
+    Ok(json(StatusCode::OK, format.form.one(context, cached_forms::json(context.kind, entry), now_us)?, &[]))
 }

@@ -23,10 +23,11 @@ use crate::custom::Versions;
 use crate::request::{Context, RequestBody, allowance};
 use crate::response::table::Form;
 use crate::response::{json, warning};
+use crate::storage::attribution::is_heartbeat;
 use crate::storage::cached_forms;
 use crate::storage::codec::{self, EncodedObject};
 use crate::storage::retry::{self, AnswerBasis};
-use crate::storage::write::{WriteError, Written, metadata, propose};
+use crate::storage::write::{WriteError, Written, metadata, propose, put_heartbeat};
 use crate::{Api, Status, custom, service_allocator};
 
 /// An update, as a function from the old object to the new one.
@@ -192,6 +193,8 @@ async fn try_update(
     let expect = Expect::At(entry.mod_revision);
     let outcome = if completes_deletion(kind, &new) {
         propose(api, context, context.key(name), expect, Action::Delete).await
+    } else if is_heartbeat(context, change.subresource, &new, &old) {
+        put_heartbeat(api, context, name, expect, &encoded).await
     } else {
         admission::put(api, &request, &new, expect, &encoded).await
     };

@@ -208,6 +208,7 @@ impl Api {
             dry_run: false,
             epoch: caller.epoch,
             manager: caller.manager.clone(),
+            client: caller.manager.clone(),
             validation: FieldValidation::Ignore,
             trusted: caller.trusted,
         })

@@ -24,6 +24,8 @@ pub(crate) struct Context {
     /// Set for what the manager does.
     pub(crate) epoch: Option<Epoch>,
     pub(crate) manager: String,
+    /// The program with its version, for the history.
+    pub(crate) client: String,
     pub(crate) validation: FieldValidation,
     /// Skips validation by kind, for the objects that every cluster has: their endpoints may be loopback addresses, for example.
     pub(crate) trusted: bool,

@@ -9,6 +9,16 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 
 use crate::Status;
 
+/// The path of the list of changes. Its handler authorizes each of them.
+pub(crate) const HISTORY_PATH: &str = "/trireme/v1/history";
+
+/// Splits `/trireme/at/MOMENT/PATH` into the moment and `/PATH`. Other paths have no moment.
+pub(crate) fn split_moment(path: &str) -> (Option<&str>, &str) {
+    let Some(rest) = path.strip_prefix("/trireme/at/") else { return (None, path) };
+    let (moment, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
+    (Some(moment), path)
+}
+
 /// A path with its percent-encoded characters decoded once, as Go's servers do: an encoded character names the same resource as a
 /// plain one, an encoded slash included.
 pub(crate) fn decode(path: &str) -> Result<Cow<'_, str>, Status> {

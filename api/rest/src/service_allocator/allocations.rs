@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Payload, Refusal};
 
 use crate::request::Context;
+use crate::storage::attribution::api_server;
 use crate::{Api, Status};
 
 /// How many random ports are tried before the range counts as full.
@@ -49,7 +50,11 @@ impl Allocations {
 pub(super) async fn release(api: &Api, context: &Context, key: String) {
     let command = ObjectCommand { key: Bytes::from(key), epoch: None, expect: Expect::Any, action: Action::Delete };
     // A key that cannot be given back here is found by the manager's repair.
-    let _ = api.store.propose(vec![Command::Object(command)], context.deadline).await;
+    let _ = api.store.propose(by_api_server(api, command), context.deadline).await;
+}
+
+fn by_api_server(api: &Api, command: ObjectCommand) -> Vec<Command> {
+    vec![api.attributed(Command::Object(command), || vec![api_server()])]
 }
 
 async fn take(api: &Api, context: &Context, key: &str, payload: Payload) -> Result<bool, Status> {
@@ -62,7 +67,7 @@ async fn take(api: &Api, context: &Context, key: &str, payload: Payload) -> Resu
         expect: Expect::Absent,
         action: Action::Put(payload),
     };
-    let outcomes = api.store.propose(vec![Command::Object(command)], context.deadline).await;
+    let outcomes = api.store.propose(by_api_server(api, command), context.deadline).await;
     match outcomes.map_err(|error| Status::from_propose_error(&error))?.first() {
         Some(Outcome::Done { .. }) => Ok(true),
         Some(Outcome::Refused(Refusal::Exists { .. })) => Ok(false),

@@ -1,5 +1,6 @@
 //! Objects in the store: their encoding, reads at a resourceVersion, and writes that are retried when an object has changed.
 
+pub(crate) mod attribution;
 pub(crate) mod cached_forms;
 pub(crate) mod codec;
 pub(crate) mod lazy_index;

@@ -9,7 +9,7 @@ use api_kinds::Kind;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use raft_state::store::{ReadLevel, Store};
-use raft_state::{ObjectCommand, Revision};
+use raft_state::{Author, ObjectCommand, Revision};
 
 use super::write_error::WriteError;
 use crate::Status;
@@ -97,6 +97,7 @@ pub(crate) struct QueuedWrite {
     pub(crate) new: Value,
     pub(crate) old: Option<Value>,
     pub(crate) command: ObjectCommand,
+    pub(crate) author: Author,
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
     /// The last command that it was put into, and the number of writes before it there.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use raft_state::store::Store;
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Revision};
 
+use super::attribution::author;
 use super::codec::EncodedObject;
 pub(crate) use super::write_error::WriteError;
 use crate::request::Context;
@@ -34,7 +35,7 @@ pub(crate) async fn propose(
     action: Action,
 ) -> Result<Revision, WriteError> {
     let command = Command::Object(ObjectCommand { key: Bytes::from(key), epoch: context.epoch, expect, action });
-    commit(&*api.store, command, context.deadline).await
+    commit(&*api.store, api.attributed(command, || vec![author(context)]), context.deadline).await
 }
 
 /// Proposes a command on one object or several, and returns the revision of the first.
@@ -61,6 +62,20 @@ pub(crate) async fn put(
     let key = context.key(name);
     let payload = encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring);
     propose(api, context, key, expect, Action::Put(payload)).await
+}
+
+/// As [`put`], for an update that the history leaves out.
+pub(crate) async fn put_heartbeat(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    expect: Expect,
+    encoded: &EncodedObject,
+) -> Result<Revision, WriteError> {
+    let key = Bytes::from(context.key(name));
+    let action = Action::Put(encoded.payload(context.kind, &key, &*api.config.keyring));
+    let command = Command::Object(ObjectCommand { key, epoch: context.epoch, expect, action });
+    commit(&*api.store, api.as_heartbeat(command), context.deadline).await
 }
 
 /// `metadata` of an object, created when it is missing.

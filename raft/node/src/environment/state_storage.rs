@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use raft_log::{Error, LastApplied, OnUnreadable, StateStore, VerifiedCheckpoint};
 use raft_state::history::History;
+use raft_state::object_history::HistoryTable;
 use raft_state::{Keyring, Revision, State, StateDelta};
 
 /// The state on a disk. All methods except [`History::after`] may block. [`StateStore`] documents them.
 #[allow(missing_docs, reason = "as in StateStore")]
-pub trait StateStorage: History + Send + Sync {
+pub trait StateStorage: History + HistoryTable {
     fn on_unreadable(&self, callback: OnUnreadable);
     fn write(&self, delta: &StateDelta, applied: &LastApplied) -> Result<(), Error>;
     fn flush(&self) -> Result<(), Error>;
     fn compact(&self, to: Revision) -> Result<(), Error>;
+    fn prune_history(&self, erase: bool) -> Result<(), Error>;
     fn checkpoint(&self, path: &Path) -> Result<LastApplied, Error>;
     fn inspect(&self, path: &Path) -> Result<LastApplied, Error>;
     fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error>;
@@ -35,6 +37,10 @@ impl StateStorage for StateStore {
 
     fn compact(&self, to: Revision) -> Result<(), Error> {
         self.compact(to)
+    }
+
+    fn prune_history(&self, erase: bool) -> Result<(), Error> {
+        self.prune_history(erase)
     }
 
     fn checkpoint(&self, path: &Path) -> Result<LastApplied, Error> {

@@ -51,6 +51,7 @@ impl HashResponder {
     ) -> pb::CompareResponse {
         self.write_refusal.set(request.refusing.as_ref().map(convert::refusal_from_pb));
         self.levels.set_cluster(request.level);
+        self.levels.lower_to(request.lowest_reported_level);
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| applied.index >= request.index);
         // A member that lags further is compared in a later check.
@@ -141,12 +142,20 @@ impl ConsistencyChecker {
             if !leads {
                 refusal = None;
                 levels.clear();
+                // Members that have just started know no level, and their writes name no author, until the first checks.
+                if self.status.clone().wait_for(|status| status.leads).await.is_ok() {
+                    ticks.reset_immediately();
+                }
                 continue;
             }
             self.peers.stored_logs.update(stored_entries(&self.raft.metrics().borrow_watched()));
             let Some((index, own_hash)) = self.responder.hash_history.latest() else { continue };
             let mut reports = self.send(index, refusal.as_ref(), None).await;
+            let level = self.responder.levels.cluster();
             self.update_level(id, &reports, &mut levels);
+            if self.responder.levels.cluster() > level {
+                ticks.reset_immediately();
+            }
             let is_disk_low = self.responder.disk_space.free() != FreeSpace::Enough;
             let own = MemberReport { hash: Some(own_hash), is_disk_low, level: self.responder.levels.own() };
             reports.insert(id, own);
@@ -246,6 +255,7 @@ impl ConsistencyChecker {
                 refusing: refusal.map(convert::refusal_to_pb),
                 whole_majority: majority.clone().into(),
                 level: self.responder.levels.cluster(),
+                lowest_reported_level: self.responder.levels.lowest_reported(),
                 logs: self.peers.stored_logs.to_pb(),
             };
             async move {

@@ -35,10 +35,12 @@ impl CurrentRefusal {
 
 /// Whether a command needs no more space, or so little that it is accepted all the same.
 fn frees_space(command: &Command) -> bool {
-    match command {
+    match command.unattributed() {
         Command::Object(object) => object.action == Action::Delete,
         Command::EtcdTxn(txn) => has_no_put(txn),
-        Command::Compact { .. } | Command::LeaseRevoke { .. } | Command::LeaseExpire { .. } => true,
+        Command::Compact { .. } | Command::History(_) | Command::LeaseRevoke { .. } | Command::LeaseExpire { .. } => {
+            true
+        }
         // A new leader needs them, and a new member whose disk has space.
         Command::OpenEpoch { .. }
         | Command::OpenLeaseEpoch { .. }

@@ -23,7 +23,7 @@ impl ManagerWindow {
         commands: &[Command],
         deadline: Instant,
     ) -> Result<Option<SemaphorePermit<'_>>, ProposeError> {
-        let epoch = match commands.first() {
+        let epoch = match commands.first().map(Command::unattributed) {
             Some(Command::Object(command)) => command.epoch,
             Some(Command::Objects(commands)) => commands.first().and_then(|command| command.epoch),
             _ => None,

@@ -27,6 +27,7 @@ use crate::metrics::{Metrics, increment};
 use crate::state::applied::{AppliedState, decode_applied, encode_applied, membership_hash};
 use crate::state::checkpoint::{Checkpoint, Checkpoints};
 use crate::state::hash_history::HashHistory;
+use crate::state::history_pruner::HistoryPruner;
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::reader::StateReader;
 use crate::state::removed_ids::RemovedIds;
@@ -95,7 +96,7 @@ pub(crate) fn open(
     let ApplyListeners { metrics, pending, removed_ids, revocations, hash_history, fence, environment, is_skipped } =
         listeners;
     let (storage, state, applied) = loaded;
-    let fence_of_reads = fence.clone();
+    let (fence_of_reads, fence_of_pruner) = (fence.clone(), fence.clone());
     storage.on_unreadable(Box::new(move |error| fence_of_reads.unreadable(error)));
     let position = decode_applied(&applied)?;
     let checkpoints = Checkpoints::open(&folder.join("snapshots"), storage.clone(), purged, metrics.clone())?;
@@ -121,6 +122,7 @@ pub(crate) fn open(
         membership_hash: membership_hash(&position.last_membership),
         position: position_sender,
         to_compact: None,
+        pruner: HistoryPruner::new(storage.clone(), fence_of_pruner),
         applied: applied_sender,
     };
     applier.publish_members();
@@ -154,6 +156,7 @@ struct Applier {
     position: watch::Sender<SnapshotMeta>,
     /// The revision of a compaction that was applied, while the compacted versions are still on the disk.
     to_compact: Option<Revision>,
+    pruner: HistoryPruner,
     /// What the membership adds to the hash over the whole state.
     membership_hash: u128,
     applied: watch::Sender<AppliedState>,
@@ -264,6 +267,10 @@ impl Applier {
         if let Some((_, to)) = applied.delta.compacted {
             self.to_compact = Some(to);
         }
+        let history = &applied.delta.history;
+        if history.coverage.is_some() || history.erases() {
+            self.pruner.request(history.erases());
+        }
         self.hash_history.push(entry.log_id.index, self.hash());
         self.report(&entry.log_id, Some((&commands, &applied)));
         events.extend(applied.events);
@@ -271,12 +278,12 @@ impl Applier {
         Ok(ids.into_iter().map(|(id, count)| (id, outcomes.by_ref().take(count).collect())).collect())
     }
 
-    /// Deletes compacted versions from the disk, on a thread of its own.
+    /// Deletes compacted versions from the disk, on a thread of its own; and expired history that a crash has left.
     fn compact(&self, to: Revision) {
         let (storage, metrics, fence) = (self.storage.clone(), self.metrics.clone(), self.fence.clone());
         let spawned = spawn_thread("compact", move || {
             let started = Instant::now();
-            match storage.compact(to) {
+            match storage.compact(to).and_then(|()| storage.prune_history(false)) {
                 Ok(()) => metrics.compaction_us.record_elapsed(started),
                 Err(e) if e.is_damage() => fence.unreadable(&e),
                 Err(e) => tracing::warn!("deleting history up to revision {to}: {e}"),

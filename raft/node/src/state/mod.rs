@@ -3,6 +3,7 @@
 pub(crate) mod applied;
 pub(crate) mod checkpoint;
 pub(crate) mod hash_history;
+mod history_pruner;
 pub(crate) mod machine;
 pub(crate) mod pending_proposals;
 pub(crate) mod proposal;

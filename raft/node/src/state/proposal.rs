@@ -36,7 +36,7 @@ pub(crate) fn encode(ids: ProposalIds, commands: &[Command]) -> Bytes {
 
 /// About how many bytes a command takes.
 fn command_size(command: &Command) -> usize {
-    let value = match command {
+    let value = match command.unattributed() {
         Command::Object(ObjectCommand { action: Action::Put(payload), .. }) => payload.len(),
         _ => 0,
     };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use raft_state::history::{History, StoredChange};
+use raft_state::object_history::HistoryTable;
 use raft_state::store::{BoxFuture, Cursor, ReadError, WatchError};
 use raft_state::{Keyring, Revision, Snapshot, WatchCache};
 
@@ -59,6 +60,11 @@ impl StateReader {
 
     pub(crate) fn watch_from(&self, prefix: &[u8], first: Revision) -> Result<Box<dyn Cursor>, WatchError> {
         self.watch_cache.watch_from(prefix, first)
+    }
+
+    /// The history of objects, until the member stops.
+    pub(crate) fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        Some(self.history.0.read().clone()?)
     }
 
     /// Wakes all watchers, also those of resources without events, so that they learn the current revision.

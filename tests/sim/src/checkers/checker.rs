@@ -44,7 +44,7 @@ pub struct CommittedEntry<'a> {
 
 /// The writes of objects in a command. Each takes a revision; the outcome names the first.
 pub fn object_writes(command: &Command) -> &[ObjectCommand] {
-    match command {
+    match command.unattributed() {
         Command::Object(write) => std::slice::from_ref(write),
         Command::Objects(writes) => writes,
         _ => &[],

@@ -7,6 +7,7 @@ use raft_state::history::StoredChange;
 use raft_state::{
     ClusterMetadataChange, Keyring, Lease, Outcome, Revision, RevisionKey, Scalars, State, StateDelta, VersionRecord,
 };
+use tests_solo::HistoryImage;
 
 /// The applied state as files hold it. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +20,8 @@ pub struct StateImage {
     scalars: Scalars,
     /// Compaction has deleted unreadable versions up to this revision.
     cleared: Revision,
+    /// The history of objects.
+    pub history: HistoryImage,
 }
 
 impl StateImage {
@@ -32,6 +35,7 @@ impl StateImage {
         for (place, record) in &delta.records {
             self.records.insert(*place, record.clone());
         }
+        self.history.write(&delta.history, |place| self.records[&place].clone());
         for (id, lease) in &delta.leases {
             match lease {
                 Some(lease) => self.leases.insert(*id, *lease),
@@ -60,6 +64,7 @@ impl StateImage {
             return;
         }
         self.cleared = to;
+        self.history.delete_expired();
         let first = RevisionKey { revision: from, sub: 0 };
         let dead: Vec<(RevisionKey, Option<RevisionKey>, bool)> = self
             .records
@@ -94,7 +99,7 @@ impl StateImage {
         for (boot, mark) in &self.marks {
             state.load_low_water(*boot, *mark);
         }
-        state.finish_load(self.scalars).then_some(state)
+        (state.finish_load(self.scalars) && state.load_history(&mut self.history.clone()).is_ok()).then_some(state)
     }
 
     /// Versions after a revision, for readers of old revisions.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_state::Revision;
 use raft_state::history::{History, StoredChange};
+use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
 
 use super::raft::entry::{Config, MemberId};
@@ -41,6 +42,12 @@ impl History for StateFiles {
             self.clock.sleep(200).await;
             page
         })
+    }
+}
+
+impl HistoryTable for StateFiles {
+    fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
+        read(&mut self.with(|checkpoint| checkpoint.state.history.clone()));
     }
 }
 

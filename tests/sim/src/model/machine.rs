@@ -117,6 +117,7 @@ impl Process {
             process: id,
             boot,
             watch_cache: watch_cache.clone(),
+            files: files.clone(),
             registry: registry.clone(),
             status,
             requests,

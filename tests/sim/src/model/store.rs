@@ -5,12 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use planted_bugs::planted;
+use raft_state::object_history::HistoryTable;
 use raft_state::store::{
     BoxFuture, Cursor, Interruption, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
 };
 use raft_state::{Command, CommandId, Outcome, Revision, SequencedCommand, Snapshot, WatchCache};
 use tokio::sync::{oneshot, watch};
 
+use super::disk::StateFiles;
 use super::raft::entry::Proposal;
 use crate::common::clock::Clock;
 use crate::common::tasks::ProcessId;
@@ -86,6 +88,8 @@ pub struct ModelStore {
     pub boot: u64,
     /// Publishes the state and its events.
     pub watch_cache: Arc<WatchCache>,
+    /// The files of its state.
+    pub files: StateFiles,
     /// Its proposals that wait for outcomes.
     pub registry: Arc<Mutex<Registry>>,
     /// The member's status.
@@ -221,5 +225,9 @@ impl Store for ModelStore {
 
     fn status(&self) -> watch::Receiver<StoreStatus> {
         self.status.subscribe()
+    }
+
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        Some(Arc::new(self.files.clone()))
     }
 }

@@ -9,6 +9,7 @@ use planted_bugs::planted;
 use raft_log::{Error, LastApplied, OnUnreadable, VerifiedCheckpoint};
 use raft_node::environment::StateStorage;
 use raft_state::history::{History, StoredChange};
+use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::BoxFuture;
 use raft_state::{Keyring, Revision, State, StateDelta};
 
@@ -118,6 +119,13 @@ impl History for StateFiles {
     }
 }
 
+impl HistoryTable for StateFiles {
+    fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
+        let mut rows = lock(&self.written).image.history.clone();
+        read(&mut rows);
+    }
+}
+
 impl StateStorage for StateFiles {
     fn on_unreadable(&self, _told: OnUnreadable) {}
 
@@ -135,6 +143,11 @@ impl StateStorage for StateFiles {
 
     fn compact(&self, to: Revision) -> Result<(), Error> {
         lock(&self.written).image.compact(to);
+        Ok(())
+    }
+
+    fn prune_history(&self, _erase: bool) -> Result<(), Error> {
+        lock(&self.written).image.history.delete_expired();
         Ok(())
     }
 

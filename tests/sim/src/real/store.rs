@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft_node::Node;
+use raft_state::object_history::HistoryTable;
 use raft_state::store::{
     BoxFuture, Cursor, Interruption, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
 };
@@ -104,5 +105,9 @@ impl Store for RealStore {
 
     fn status(&self) -> watch::Receiver<StoreStatus> {
         self.node.status()
+    }
+
+    fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
+        self.node.history_table()
     }
 }

@@ -11,6 +11,7 @@ use raft_state::{Command, Expect, ObjectCommand, Revision, Snapshot};
 use super::ledger::Ledger;
 use crate::Api;
 use crate::admission::request::Request;
+use crate::storage::attribution::{api_server, author};
 use crate::storage::quota_queue::{Commit, QueuedWrite};
 use crate::storage::write::{WriteError, commit};
 
@@ -35,6 +36,7 @@ pub(super) async fn put(
         new: object.clone(),
         old: request.old.cloned(),
         command,
+        author: author(context),
         bytes,
         deadline: context.deadline,
         place: Default::default(),
@@ -99,6 +101,8 @@ fn is_expected(command: &ObjectCommand, snapshot: &Snapshot) -> bool {
 /// Proposes the writes and then their quotas, and gives each write its place.
 fn propose(api: &Api, writes: &[Arc<QueuedWrite>], quotas: Vec<ObjectCommand>) -> Commit {
     let command = Command::Objects(writes.iter().map(|write| write.command.clone()).chain(quotas).collect());
+    let authors = || writes.iter().map(|write| write.author.clone()).chain([api_server()]).collect();
+    let command = api.attributed(command, authors);
     let deadline = writes.iter().fold(writes[0].deadline, |latest, write| latest.max(write.deadline));
     let store = api.store.clone();
     let commit = async move { commit(&*store, command, deadline).await }.boxed().shared();

@@ -1,0 +1,51 @@
+//! Who may read the past: a user who may read the objects now, and has the verb `history` on them.
+
+use api_kinds::core::namespace::NAMESPACE;
+use raft_state::Revision;
+
+use super::table::{KeyParts, Table};
+use crate::authorization::{self, Attributes, chain};
+use crate::{Identity, Status};
+
+/// The attributes of an object's resource, and of its name if the request is about that name alone.
+pub(super) fn attributes(key: KeyParts<'_>, is_named: bool) -> Attributes<'_> {
+    let KeyParts { group, plural, namespace, name } = key;
+    // A namespace lies in itself, as in other requests.
+    let namespace = if (group, plural) == (NAMESPACE.group, NAMESPACE.plural) { name } else { namespace };
+    Attributes { group, plural, namespace, name: if is_named { name } else { "" }, ..Attributes::default() }
+}
+
+impl Table<'_> {
+    /// The first revision at which a user may see these objects. Rights in a namespace begin with its creation: an earlier one
+    /// of the same name was somebody else's.
+    pub(super) async fn first_visible(&self, identity: &Identity, of: Attributes<'_>) -> Result<Revision, Status> {
+        let cluster_wide = self.check_read(identity, Attributes { namespace: "", ..of }).await;
+        if cluster_wide.is_ok() || of.namespace.is_empty() {
+            return cluster_wide.map(|()| 0);
+        }
+        self.check_read(identity, of).await?;
+        let namespace = self.live.get(NAMESPACE.key("", of.namespace).as_bytes());
+        namespace.map(|entry| entry.create_revision).ok_or_else(|| earlier_namespace(identity, of))
+    }
+
+    /// `get` is enough for one name. Without a name the history tells which objects there are, as `list` does.
+    async fn check_read(&self, identity: &Identity, of: Attributes<'_>) -> Result<(), Status> {
+        self.check(identity, "history", of).await?;
+        if !of.name.is_empty() && self.check(identity, "get", of).await.is_ok() {
+            return Ok(());
+        }
+        self.check(identity, "list", of).await
+    }
+
+    pub(super) async fn check(&self, identity: &Identity, verb: &str, of: Attributes<'_>) -> Result<(), Status> {
+        let asked = Attributes { verb, ..of };
+        let decision = Box::pin(chain::authorize(self.api, identity, asked, self.deadline)).await;
+        if decision.allowed { Ok(()) } else { Err(authorization::forbidden(identity, asked, &decision.reason)) }
+    }
+}
+
+/// The refusal of a moment at which the present namespace did not exist.
+pub(super) fn earlier_namespace(identity: &Identity, of: Attributes<'_>) -> Status {
+    let reason = "the past of a deleted namespace needs rights at the cluster scope";
+    authorization::forbidden(identity, Attributes { verb: "history", namespace: "", ..of }, reason)
+}

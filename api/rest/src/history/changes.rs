@@ -1,0 +1,265 @@
+//! `GET /trireme/v1/history`: a page of changes, oldest first.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use api_json::json;
+use api_kinds::registry;
+use axum::response::Response;
+use http::StatusCode;
+use raft_state::object_history::{Change, HistoryReader, Operation, PastVersion, Scope};
+use raft_state::{Keyring, Revision};
+use serde::Deserialize;
+
+use super::access::attributes;
+use super::moment::{Moment, rfc3339_milli};
+use super::table::{BATCH_BYTES, BATCH_ROWS, KeyParts, Table, key_prefix};
+use crate::authorization::request_info::parameter;
+use crate::request::allowance;
+use crate::request::query::is_set;
+use crate::{Api, Identity, Status, response};
+
+/// The items of a page without `limit`: kubectl's page.
+const LIMIT_DEFAULT: usize = 500;
+/// A larger `limit` is cut to this.
+const LIMIT_MAX: usize = 5000;
+/// A page ends after so many reads, however few changes matched: a request takes a fraction of a second.
+const BATCHES_MAX: usize = 40;
+
+/// The objects that a request is about. Empty texts stand for all.
+#[derive(Debug)]
+pub(super) struct Selection {
+    namespace: String,
+    /// The key prefix of the resource.
+    prefix: String,
+    /// The key of the one object.
+    pub(super) key: Option<String>,
+    user: Option<String>,
+}
+
+impl Selection {
+    pub(super) fn parse(query: &str) -> Result<Self, Status> {
+        let segment = |name: &str| match parameter(query, name).unwrap_or_default() {
+            value if value.contains('/') => Err(Status::bad_request(format!("{name} may not contain '/'"))),
+            value => Ok(value),
+        };
+        let (group, plural) = (segment("group")?, segment("resource")?);
+        let (namespace, name) = (segment("namespace")?, segment("name")?);
+        let prefix = if plural.is_empty() { String::new() } else { key_prefix(&group, &plural) };
+        let key = match registry::by_plural(&group, &plural) {
+            _ if name.is_empty() => None,
+            _ if plural.is_empty() => return Err(Status::bad_request("name needs resource")),
+            Some(kind) if kind.namespaced() && namespace.is_empty() => {
+                return Err(Status::bad_request(format!("a name of {plural} needs namespace")));
+            }
+            Some(kind) => Some(kind.key(&namespace, &name)),
+            None if namespace.is_empty() => Some(format!("{prefix}{name}")),
+            None => Some(format!("{prefix}{namespace}/{name}")),
+        };
+        Ok(Self { namespace, prefix, key, user: parameter(query, "user").filter(|user| !user.is_empty()) })
+    }
+
+    fn scope(&self) -> Scope<'_> {
+        match &self.key {
+            Some(key) => Scope::Key(key.as_bytes()),
+            None if self.namespace.is_empty() => Scope::Cluster,
+            None => Scope::Namespace(self.namespace.as_bytes()),
+        }
+    }
+
+    /// What is asked for, when that is of one resource.
+    fn parts(&self) -> Option<KeyParts<'_>> {
+        match &self.key {
+            Some(key) => KeyParts::of(key.as_bytes()),
+            None => KeyParts::of(self.prefix.as_bytes()).map(|parts| match (parts.group, parts.plural) {
+                ("", "namespaces") => KeyParts { name: &self.namespace, ..parts },
+                _ => KeyParts { namespace: &self.namespace, ..parts },
+            }),
+        }
+    }
+
+    /// Whether a request can only find one object of this key's resource.
+    fn is_named(&self, key: KeyParts<'_>) -> bool {
+        self.key.is_some() || (key.namespace.is_empty() && !self.namespace.is_empty() && !key.name.is_empty())
+    }
+
+    /// The next changes in a range of revisions, and the revision after which more may follow.
+    fn read(
+        &self,
+        reader: &mut HistoryReader<'_>,
+        (mut after, last): (Revision, Revision),
+        wanted: usize,
+    ) -> Result<(Vec<Change>, Option<Revision>), Status> {
+        let mut changes = Vec::new();
+        for _ in 0..BATCH_ROWS {
+            let Some(change) = reader.next_change(self.scope(), after)?.filter(|change| change.revision <= last) else {
+                return Ok((changes, None));
+            };
+            if changes.len() == wanted {
+                break;
+            }
+            after = change.revision;
+            let is_by_user = self.user.as_ref().is_none_or(|user| *user == change.user);
+            if is_by_user && change.key.starts_with(self.prefix.as_bytes()) && reader.covers(&change) {
+                changes.push(change);
+            }
+        }
+        Ok((changes, Some(after)))
+    }
+}
+
+/// The items of a page so far, as JSON between commas.
+#[derive(Default)]
+struct Items {
+    json: Vec<u8>,
+    count: usize,
+}
+
+pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result<Response, Status> {
+    let selection = Arc::new(Selection::parse(query)?);
+    let given = |name| parameter(query, name).filter(|value| !value.is_empty());
+    let moment = |name| given(name).map(|text| Moment::parse(&text)).transpose();
+    let number = |name| {
+        let parsed = given(name).map(|text| text.parse::<u64>()).transpose();
+        parsed.map_err(|_| Status::bad_request(format!("invalid value for {name}")))
+    };
+    let (since, until, resumed) = (moment("since")?, moment("until")?, number("continue")?);
+    let limit = number("limit")?.filter(|limit| *limit > 0);
+    let limit = limit.map_or(LIMIT_DEFAULT, |limit| usize::try_from(limit).unwrap_or(LIMIT_MAX).min(LIMIT_MAX));
+    let has_objects = given("objects").is_some_and(|value| is_set(&value));
+
+    let table = Table::current(api).await?;
+    if let Some(parts) = selection.parts() {
+        table.first_visible(identity, attributes(parts, selection.is_named(parts))).await?;
+    }
+    let range = move |reader: &mut HistoryReader<'_>| {
+        let after = since.map_or(Ok(0), |since| since.before().revision(reader))?;
+        Ok((after, until.map_or(Ok(Revision::MAX), |until| until.revision(reader))?))
+    };
+    let (first, last) = table.read(range).await?;
+    let (mut next, mut items) = (Some(first.max(resumed.unwrap_or(0))), Items::default());
+    let (mut visible, mut held) = (HashMap::new(), allowance::current());
+    for _ in 0..BATCHES_MAX {
+        let Some(after) = next.filter(|_| items.count < limit && items.json.len() < BATCH_BYTES) else { break };
+        let (selected, wanted) = (selection.clone(), limit - items.count);
+        let (found, more) = table.read(move |reader| selected.read(reader, (after, last), wanted)).await?;
+        let shown = only_visible(&table, identity, &selection, found, &mut visible).await;
+        let keyring = api.config.keyring.clone();
+        let write = move |reader: &mut HistoryReader<'_>| {
+            let cut = items.write(reader, &*keyring, &shown, has_objects)?;
+            Ok((items, cut.or(more)))
+        };
+        (items, next) = table.read(write).await?;
+        held.resize(items.json.len())?;
+    }
+    let coverage = table.read(|reader| Ok(reader.coverage().clone())).await?;
+    let rest = json!({
+        "continue": next.map(|after| after.to_string()).unwrap_or_default(),
+        "oldest": rfc3339_milli(coverage.floor_time_ms.unwrap_or(api.now_us() / 1000)),
+        "oldestRevision": coverage.floor.to_string(),
+        "revision": table.live.revision().to_string(),
+    });
+    let body = [&b"{\"items\":["[..], &items.json, b"],", &rest.to_string().as_bytes()[1..]].concat();
+    Ok(response::json(StatusCode::OK, body, &[]))
+}
+
+/// The changes that a user may see. `known` has the first visible revision by group, resource and namespace.
+async fn only_visible(
+    table: &Table<'_>,
+    identity: &Identity,
+    selection: &Selection,
+    changes: Vec<Change>,
+    known: &mut HashMap<[String; 3], Option<Revision>>,
+) -> Vec<Change> {
+    let mut visible = Vec::new();
+    for change in changes {
+        let Some(parts) = KeyParts::of(&change.key) else { continue };
+        let of = attributes(parts, selection.is_named(parts));
+        let place = [of.group, of.plural, of.namespace].map(str::to_owned);
+        let first = match known.get(&place) {
+            Some(first) => *first,
+            None => {
+                let first = table.first_visible(identity, of).await.ok();
+                *known.entry(place).or_insert(first)
+            }
+        };
+        if first.is_some_and(|first| change.revision >= first) {
+            visible.push(change);
+        }
+    }
+    visible
+}
+
+impl Items {
+    /// Adds changes. Returns the revision after which the page is too large for more, if it is.
+    fn write(
+        &mut self,
+        reader: &mut HistoryReader<'_>,
+        keyring: &dyn Keyring,
+        changes: &[Change],
+        has_objects: bool,
+    ) -> Result<Option<Revision>, Status> {
+        let mut read_bytes = 0;
+        for change in changes {
+            if read_bytes >= BATCH_BYTES || self.json.len() >= BATCH_BYTES {
+                return Ok(Some(change.revision - 1));
+            }
+            // The floor may have risen since the change was read.
+            let Some(key) = KeyParts::of(&change.key).filter(|_| reader.covers(change)) else { continue };
+            let mut version = |is_wanted: bool, revision| match is_wanted {
+                true => reader.version_at(&change.key, revision, keyring),
+                false => Ok(PastVersion::Absent),
+            };
+            // The uid is in either version, and the previous one is in the change's own row.
+            let object = version(has_objects || change.previous.is_none(), change.revision)?;
+            let previous = version(change.previous.is_some(), change.revision - 1)?;
+            let versions = [("object", &object), ("previous", &previous)];
+            let present = versions.map(|(field, version)| match version {
+                PastVersion::Present(entry) => Some((field, &entry.value[..])),
+                PastVersion::Absent | PastVersion::NotDecryptable => None,
+            });
+            read_bytes += present.iter().flatten().map(|(_, json)| json.len()).sum::<usize>();
+            let mut item = json!({
+                "revision": change.revision.to_string(), "time": rfc3339_milli(change.time_ms),
+                "user": change.user, "client": change.client, "operation": operation(change.operation),
+                "group": key.group, "resource": key.plural, "namespace": key.namespace, "name": key.name,
+                "uid": present.iter().flatten().next().map(|(_, json)| uid(json)).unwrap_or_default(),
+            });
+            if versions.iter().any(|(_, version)| matches!(version, PastVersion::NotDecryptable)) {
+                item["unreadable"] = true.into();
+            }
+            if self.count > 0 {
+                self.json.push(b',');
+            }
+            self.count += 1;
+            item.write_to(&mut self.json);
+            for (field, json) in present.into_iter().flatten().filter(|_| has_objects) {
+                self.json.pop();
+                for part in [b",\"", field.as_bytes(), b"\":", json, b"}"] {
+                    self.json.extend_from_slice(part);
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn operation(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Create => "create",
+        Operation::Update => "update",
+        Operation::Delete | Operation::Purged => "delete",
+    }
+}
+
+fn uid(json: &[u8]) -> String {
+    #[derive(Deserialize)]
+    struct Object {
+        metadata: Metadata,
+    }
+    #[derive(Deserialize)]
+    struct Metadata {
+        uid: String,
+    }
+    api_json::from_slice(json).map(|object: Object| object.metadata.uid).unwrap_or_default()
+}

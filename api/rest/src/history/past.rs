@@ -1,0 +1,239 @@
+//! `/trireme/at/MOMENT/…`: get, list, watch and discovery as of a past revision.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
+use axum::body::Body;
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use http::StatusCode;
+use raft_state::object_history::{HistoryReader, PastVersion};
+use raft_state::{Entry, Keyring, Revision, Snapshot};
+
+use super::access::earlier_namespace;
+use super::moment::{Moment, rfc3339_milli};
+use super::table::{BATCH_BYTES, BATCH_ROWS, Table};
+use crate::authorization::Attributes;
+use crate::request::{Context, Query, allowance};
+use crate::response::negotiation::ResponseFormat;
+use crate::response::table::Form;
+use crate::response::{list, typed, warning};
+use crate::storage::selection_predicate::SelectionPredicate;
+use crate::{Api, Identity, Status, custom, handlers};
+
+/// A watch ends after this time at the latest, as other watches do.
+const WATCH_LIMIT: Duration = Duration::from_secs(1800);
+
+/// The cluster at a past revision.
+pub(crate) struct Past<'a> {
+    table: Table<'a>,
+    revision: Revision,
+    /// The time from which tables count ages.
+    now_us: i64,
+    /// The last key of the page before.
+    after: Option<Bytes>,
+}
+
+/// Some objects of a prefix.
+#[derive(Default)]
+struct Batch {
+    entries: Vec<Arc<Entry>>,
+    /// Bytes of the entries that are not the live ones.
+    read_bytes: usize,
+    /// Objects that cannot be decrypted.
+    unreadable: usize,
+    /// The key after which more may follow.
+    next: Option<Bytes>,
+    is_excluded: bool,
+}
+
+impl<'a> Past<'a> {
+    /// Finds the revision of a moment. A `continue` token has that of its first page.
+    pub(crate) async fn open(api: &'a Api, moment: Moment, query: &Query) -> Result<Self, Status> {
+        let resumed = query.continue_token.as_deref().map(decode_token).transpose()?;
+        let asked = resumed.as_ref().map_or(moment, |(revision, _)| Moment::Revision(*revision));
+        let table = Table::current(api).await?;
+        let revision = table.read(move |reader| resolve(reader, asked)).await?;
+        let now_us = match moment {
+            Moment::Time(ms) => ms.saturating_mul(1000).min(api.now_us()),
+            Moment::Revision(_) => api.now_us(),
+        };
+        Ok(Self { table, revision, now_us, after: resumed.map(|(_, after)| after) })
+    }
+
+    /// Refuses a user who may not see these objects at this revision.
+    pub(crate) async fn authorize(&self, identity: &Identity, of: Attributes<'_>) -> Result<(), Status> {
+        let first = self.table.first_visible(identity, of).await?;
+        if self.revision >= first { Ok(()) } else { Err(earlier_namespace(identity, of)) }
+    }
+
+    /// The CustomResourceDefinitions whose names begin with `name`; the present ones if they have no history.
+    pub(crate) async fn definitions(&self, name: &str) -> Result<Snapshot, Status> {
+        let (prefix, mut entries, mut after) = (CUSTOM_RESOURCE_DEFINITION.key("", name), Vec::new(), None);
+        loop {
+            let batch = self.batch(&prefix, after, BATCH_ROWS).await?;
+            if batch.is_excluded {
+                return Ok(self.table.live.clone());
+            }
+            entries.extend(batch.entries);
+            after = batch.next;
+            if after.is_none() {
+                return Ok(Snapshot::of(self.revision, entries));
+            }
+        }
+    }
+
+    pub(crate) async fn get(&self, context: &Context, name: &str, format: ResponseFormat) -> Result<Response, Status> {
+        let (key, revision, keyring) = (context.key(name), self.revision, self.table.api.config.keyring.clone());
+        let read = move |reader: &mut HistoryReader<'_>| match is_covered(reader, key.as_bytes(), revision)? {
+            true => Ok(reader.version_at(key.as_bytes(), revision, &*keyring)?),
+            false => Ok(PastVersion::Absent),
+        };
+        match self.table.read(read).await? {
+            PastVersion::Present(entry) => {
+                handlers::get::respond(self.table.api, context, &entry, format, self.now_us).await
+            }
+            PastVersion::Absent => Err(Status::not_found(context.kind, name)),
+            PastVersion::NotDecryptable => Err(Status::expired("this version is gone: its encryption key was retired")),
+        }
+    }
+
+    pub(crate) async fn list(
+        &self,
+        context: &Context,
+        query: &Query,
+        format: ResponseFormat,
+    ) -> Result<Response, Status> {
+        let (kind, prefix) = (context.kind, context.prefix());
+        let filter = SelectionPredicate::parse(kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+        if format.form == Form::Metadata {
+            return Err(Status::no_such_form("PartialObjectMetadata", "a list", kind, "List"));
+        }
+        let limit = if query.limit == 0 { usize::MAX } else { query.limit };
+        let (mut entries, mut after, mut unreadable) = (Vec::new(), self.after.clone(), 0);
+        let (mut held, mut warnings) = (allowance::current(), Vec::new());
+        loop {
+            let mut batch = self.batch(&prefix, after, limit - entries.len()).await?;
+            if let Some(version) = context.custom() {
+                Box::pin(custom::serve_all(self.table.api, version, batch.entries.iter_mut().collect())).await?;
+            }
+            let read = batch.entries.len();
+            batch.entries.retain(|entry| filter.selects(kind, entry));
+            held.grow(batch.read_bytes / read.max(1) * batch.entries.len())?;
+            entries.extend(batch.entries);
+            warnings.extend(batch.is_excluded.then(|| format!("no history is kept of {}", kind.plural)));
+            (after, unreadable) = (batch.next, unreadable + batch.unreadable);
+            if after.is_none() || entries.len() == limit {
+                break;
+            }
+        }
+        if unreadable > 0 {
+            warnings.push(format!("{unreadable} objects are left out: their encryption key was retired"));
+        }
+        let mut metadata = api_json::json!({"resourceVersion": self.revision.to_string()});
+        if let Some(after) = after {
+            metadata["continue"] = URL_SAFE_NO_PAD.encode([&self.revision.to_be_bytes()[..], &after].concat()).into();
+        }
+        let mut response = list::respond(context, format, metadata, entries, self.now_us).await;
+        warning::write(response.headers_mut(), &warnings);
+        // The versions stay in memory until the client has taken the last of them.
+        Ok(response.map(|body| {
+            Body::from_stream(body.into_data_stream().inspect(move |_| {
+                let _dropped_with_the_body = &held;
+            }))
+        }))
+    }
+
+    /// A watch without events: the past does not change. It ends when this member stops.
+    pub(crate) fn watch(&self, query: &Query, format: ResponseFormat) -> Result<Response, Status> {
+        if query.send_initial_events == Some(true) {
+            // client-go answers this with a list.
+            return Err(Status::unprocessable("sendInitialEvents is not supported for the past"));
+        }
+        let of_nothing = self.table.api.store.watch(b"/registry/trireme/past/", self.table.live.revision());
+        let mut cursor = of_nothing.map_err(|error| Status::from_watch_error(&error))?;
+        let limit = query.timeout_s.filter(|s| *s > 0).map_or(WATCH_LIMIT, |s| Duration::from_secs(s).min(WATCH_LIMIT));
+        let end = tokio::time::timeout(limit, async move { while cursor.next(1).await.is_ok() {} });
+        let body = Body::from_stream(stream::pending::<Result<Bytes, Infallible>>().take_until(end));
+        Ok(typed(StatusCode::OK, format.encoding.media_type(), body, &[]))
+    }
+
+    async fn batch(&self, prefix: &str, after: Option<Bytes>, wanted: usize) -> Result<Batch, Status> {
+        let (prefix, revision, keyring) = (prefix.to_owned(), self.revision, self.table.api.config.keyring.clone());
+        self.table.read(move |reader| read_batch(reader, &*keyring, prefix.as_bytes(), after, (revision, wanted))).await
+    }
+}
+
+fn read_batch(
+    reader: &mut HistoryReader<'_>,
+    keyring: &dyn Keyring,
+    prefix: &[u8],
+    after: Option<Bytes>,
+    (revision, wanted): (Revision, usize),
+) -> Result<Batch, Status> {
+    if !is_covered(reader, prefix, revision)? {
+        return Ok(Batch { is_excluded: true, ..Batch::default() });
+    }
+    let mut batch = Batch { next: after, ..Batch::default() };
+    for _ in 0..BATCH_ROWS {
+        let Some(key) = reader.next_key(prefix, batch.next.as_deref())? else {
+            return Ok(Batch { next: None, ..batch });
+        };
+        if batch.entries.len() == wanted || batch.read_bytes >= BATCH_BYTES {
+            break;
+        }
+        match reader.version_at(&key, revision, keyring)? {
+            PastVersion::Present(entry) => {
+                let is_live = reader.live().get(&key).is_some_and(|live| Arc::ptr_eq(live, &entry));
+                batch.read_bytes += if is_live { 0 } else { entry.value.len() };
+                batch.entries.push(entry);
+            }
+            PastVersion::NotDecryptable => batch.unreadable += 1,
+            PastVersion::Absent => {}
+        }
+        batch.next = Some(key);
+    }
+    Ok(batch)
+}
+
+/// The revision of a moment that history covers.
+fn resolve(reader: &mut HistoryReader<'_>, moment: Moment) -> Result<Revision, Status> {
+    let (coverage, current) = (reader.coverage(), reader.live().revision());
+    match moment {
+        Moment::Revision(revision) if revision > current => {
+            Err(Status::bad_request(format!("revision {revision} is in the future: the cluster is at {current}")))
+        }
+        Moment::Revision(revision) if revision < coverage.floor => Err(too_old(reader, coverage.floor)),
+        Moment::Time(ms) if coverage.floor_time_ms.is_none_or(|floor| ms < floor) => {
+            Err(too_old(reader, coverage.floor))
+        }
+        _ => moment.revision(reader),
+    }
+}
+
+/// Whether the resource of a key has history. Every read asks again, for the floor rises meanwhile.
+fn is_covered(reader: &HistoryReader<'_>, key: &[u8], revision: Revision) -> Result<bool, Status> {
+    match reader.coverage().floor_of(key) {
+        Some(floor) if revision < floor => Err(too_old(reader, floor)),
+        floor => Ok(floor.is_some()),
+    }
+}
+
+fn too_old(reader: &HistoryReader<'_>, floor: Revision) -> Status {
+    let time = reader.coverage().floor_time_ms.filter(|_| floor == reader.coverage().floor);
+    let time = time.map(|ms| format!(", {}", rfc3339_milli(ms))).unwrap_or_default();
+    Status::expired(format!("the history begins at revision {floor}{time}"))
+}
+
+/// The revision and the last key of a page.
+fn decode_token(token: &str) -> Result<(Revision, Bytes), Status> {
+    let bytes = URL_SAFE_NO_PAD.decode(token).unwrap_or_default();
+    let parts = bytes.split_first_chunk().filter(|(_, key)| key.starts_with(b"/registry/"));
+    let (revision, key) = parts.ok_or_else(|| Status::bad_request("invalid continue token"))?;
+    Ok((Revision::from_be_bytes(*revision), Bytes::copy_from_slice(key)))
+}

@@ -1,0 +1,57 @@
+//! `DELETE /trireme/v1/history`: drops the past of one object on every master.
+
+use api_json::json;
+use axum::response::Response;
+use bytes::Bytes;
+use http::StatusCode;
+use raft_state::object_history::{HistoryReader, Operation, Scope};
+use raft_state::{Command, HistoryCommand, Revision};
+
+use super::access::attributes;
+use super::changes::Selection;
+use super::table::{BATCH_ROWS, KeyParts, Table};
+use crate::authorization::Attributes;
+use crate::authorization::request_info::parameter;
+use crate::{Api, Identity, Status, response};
+
+pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result<Response, Status> {
+    let key = Bytes::from(Selection::parse(query)?.key.unwrap_or_default());
+    let parts = KeyParts::of(&key).ok_or_else(|| Status::bad_request("a purge needs resource and name"))?;
+    // A client that sends one of these expects that less is dropped.
+    if let Some(name) = ["since", "until", "user", "dryRun"].into_iter().find(|name| parameter(query, name).is_some()) {
+        return Err(Status::bad_request(format!("a purge does not take {name}")));
+    }
+    let table = Table::current(api).await?;
+    // Rights in a namespace are not enough: its administrators must not be able to remove their own traces.
+    for verb in ["history", "purge"] {
+        table.check(identity, verb, Attributes { namespace: "", ..attributes(parts, true) }).await?;
+    }
+    if !(api.config.all_keep_history)() {
+        return Err(Status::unavailable("not all masters are known to be at feature level 7"));
+    }
+    let mut purged = 0;
+    loop {
+        let of = key.clone();
+        let (revisions, count) = table.read(move |reader| oldest(reader, &of)).await?;
+        if count == 0 {
+            return Ok(response::json(StatusCode::OK, json!({"purged": purged}).to_string(), &[]));
+        }
+        let command = Command::History(HistoryCommand::Purge { key: key.clone(), revisions });
+        api.store.propose(vec![command], table.deadline).await.map_err(|error| Status::from_propose_error(&error))?;
+        purged += count;
+    }
+}
+
+/// The revisions of the oldest rows of a key, and how many of them are changes: the first may be what a purge has left.
+fn oldest(reader: &mut HistoryReader<'_>, key: &[u8]) -> Result<(Vec<Revision>, usize), Status> {
+    let first = reader.next_change(Scope::Key(key), 0)?;
+    let is_leftover = first.is_some_and(|change| change.operation == Operation::Purged);
+    let mut revisions = Vec::new();
+    while revisions.len() < BATCH_ROWS
+        && let Some(revision) = reader.next_revision(Scope::Key(key), revisions.last().copied().unwrap_or(0))?
+    {
+        revisions.push(revision);
+    }
+    let count = revisions.len() - usize::from(is_leftover);
+    Ok((revisions, count))
+}

@@ -1,0 +1,98 @@
+//! Reads of the store's history table, on threads that may block.
+
+use std::time::Instant;
+
+use api_kinds::registry;
+use panic_boundary::{Part, contain};
+use raft_state::Snapshot;
+use raft_state::object_history::{HistoryReader, Unreadable};
+use raft_state::store::ReadLevel;
+
+use crate::{Api, Status};
+
+/// Rows that one read looks at: some milliseconds, after which the request's deadline is checked.
+pub(super) const BATCH_ROWS: usize = 500;
+/// A read ends with the object that reaches this size.
+pub(super) const BATCH_BYTES: usize = 4 << 20;
+
+impl From<Unreadable> for Status {
+    fn from(error: Unreadable) -> Self {
+        Self::internal(error)
+    }
+}
+
+/// The history up to the revision of a snapshot, for one request.
+pub(crate) struct Table<'a> {
+    pub(super) api: &'a Api,
+    pub(super) live: Snapshot,
+    pub(super) deadline: Instant,
+}
+
+impl<'a> Table<'a> {
+    /// With every write that was acknowledged before.
+    pub(super) async fn current(api: &'a Api) -> Result<Self, Status> {
+        let deadline = Instant::now() + api.config.request_timeout;
+        let live = api.store.read(ReadLevel::Linearizable, deadline).await;
+        Ok(Self { api, live: live.map_err(|error| Status::from_read_error(&error, None))?, deadline })
+    }
+
+    /// Reads a history that is whole.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut HistoryReader<'_>) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        self.read_any(|reader| if reader.is_whole() { work(reader) } else { Err(not_kept()) }).await
+    }
+
+    /// Reads the history, even if it is off.
+    pub(super) async fn read_any<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut HistoryReader<'_>) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        if Instant::now() >= self.deadline {
+            return Err(Status::timeout("the history was not read in time; ask for less"));
+        }
+        let (table, live) = (self.api.store.history_table().ok_or_else(not_kept)?, self.live.clone());
+        let read = move || {
+            let (mut work, mut result) = (Some(work), Err(not_kept()));
+            table.read(&mut |rows| {
+                if let Some(work) = work.take() {
+                    result = HistoryReader::new(rows, &live).map_err(Status::from).and_then(|mut at| work(&mut at));
+                }
+            });
+            result
+        };
+        tokio::task::spawn_blocking(move || contain(Part::Request, read)?).await.map_err(Status::internal)?
+    }
+}
+
+fn not_kept() -> Status {
+    Status::unavailable("no history is kept: it is turned off, or not all masters are at feature level 7 yet")
+}
+
+/// The prefix of the keys of a resource. Its kind need not be defined any longer.
+pub(super) fn key_prefix(group: &str, plural: &str) -> String {
+    match registry::by_plural(group, plural) {
+        Some(kind) => kind.key_prefix(),
+        None => format!("/registry/{}/{plural}/", if group.is_empty() { "core" } else { group }),
+    }
+}
+
+/// The parts of an object's key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyParts<'k> {
+    pub(super) group: &'k str,
+    pub(super) plural: &'k str,
+    /// Empty for cluster-wide kinds.
+    pub(super) namespace: &'k str,
+    pub(super) name: &'k str,
+}
+
+impl<'k> KeyParts<'k> {
+    pub(super) fn of(key: &'k [u8]) -> Option<Self> {
+        let (group, rest) = str::from_utf8(key).ok()?.strip_prefix("/registry/")?.split_once('/')?;
+        let (plural, rest) = rest.split_once('/')?;
+        let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
+        Some(Self { group: if group == "core" { "" } else { group }, plural, namespace, name })
+    }
+}

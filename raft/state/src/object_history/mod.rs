@@ -1,0 +1,127 @@
+//! The history of objects: an undo log on disk, with the time and the author of each change.
+//!
+//! A change keeps the version that it replaced. The state at a past revision is therefore the live state, but for the keys
+//! that have changed since: of those, the first later change has the version. So a creation copies no object, objects that
+//! never change need no row, and the oldest changes can be dropped at any time.
+//!
+//! The rows are no part of the state's hash, and builds below feature level 7 neither read nor write them.
+
+mod reader;
+mod recorder;
+mod rows;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub use self::reader::{HistoryReader, PastVersion, Scope};
+pub(crate) use self::recorder::Recorder;
+pub use self::rows::{HistoryTable, Row, RowWrite, Rows, Unreadable, expired_rows};
+use crate::Revision;
+use crate::snapshot::partition;
+use crate::version_record::{RevisionKey, VersionRecord};
+
+/// The key prefix of Namespaces. Each is part of its own history.
+const NAMESPACES: &[u8] = b"/registry/core/namespaces/";
+
+/// One change of one object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The revision that it took.
+    pub revision: Revision,
+    /// When it was proposed, milliseconds since 1970.
+    pub time_ms: i64,
+    /// The size of all earlier changes together: the budget is a difference of two such numbers.
+    pub bytes_before: u64,
+    /// The object's key.
+    pub key: Bytes,
+    /// What it did.
+    pub operation: Operation,
+    /// The user; empty when that is not known.
+    pub user: String,
+    /// The user's program; empty when that is not known.
+    pub client: String,
+    /// The storage key of the version that it replaced.
+    pub previous: Option<RevisionKey>,
+}
+
+/// What a [`Change`] did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// Created the object.
+    Create,
+    /// Replaced it.
+    Update,
+    /// Deleted it.
+    Delete,
+    /// Is all that a purge has left: before this revision the object counts as absent.
+    Purged,
+}
+
+/// What history covers. Only commands change it, so it is the same on all members, but for [`Coverage::has_gap`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// Whether changes are recorded.
+    pub is_on: bool,
+    /// The oldest revision that can be read. Changes up to it are dropped.
+    pub floor: Revision,
+    /// The time of the floor; `None` after a gap, until a command brings a time.
+    pub floor_time_ms: Option<i64>,
+    /// An older build has applied entries to this member's state, so its floor may be above that of the others.
+    pub has_gap: bool,
+    /// The key prefixes of the resources that are left out.
+    pub excluded: Vec<Bytes>,
+    /// Resources that were left out until a revision above the floor.
+    pub resumed: Vec<(Bytes, Revision)>,
+}
+
+impl Coverage {
+    /// The oldest revision at which the resource of a key can be read; `None` when it is left out.
+    pub fn floor_of(&self, key: &[u8]) -> Option<Revision> {
+        let resource = partition(key);
+        let resumed = self.resumed.iter().filter(|(prefix, _)| prefix == resource).map(|(_, revision)| *revision);
+        (!self.excluded.iter().any(|prefix| prefix == resource)).then(|| resumed.fold(self.floor, Revision::max))
+    }
+}
+
+/// How far history is written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The store's revision. A state that is ahead of it was written by an older build.
+    pub revision: Revision,
+    /// The time of the latest change.
+    pub time_ms: i64,
+    /// The size of all changes so far, those that are dropped too.
+    pub bytes: u64,
+}
+
+/// What a log entry changed of the history.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HistoryDelta {
+    /// New changes, each with the version that it replaced. An encrypted version is missing: memory does not have its stored
+    /// form.
+    pub changes: Vec<(Change, Option<VersionRecord>)>,
+    /// Purged keys, each with the revisions of its changes in ascending order.
+    pub purged: Vec<(Bytes, Vec<Revision>)>,
+    /// The coverage, when it has changed.
+    pub coverage: Option<Coverage>,
+    /// The progress, when it has changed.
+    pub progress: Option<Progress>,
+}
+
+impl HistoryDelta {
+    /// Whether there is nothing to write. New changes and a new coverage come with progress.
+    pub fn is_empty(&self) -> bool {
+        self.progress.is_none() && self.purged.is_empty()
+    }
+
+    /// Whether data were removed on request, and are to leave the files now.
+    pub fn erases(&self) -> bool {
+        !self.purged.is_empty() || self.coverage.as_ref().is_some_and(|coverage| !coverage.is_on)
+    }
+}
+
+/// The namespace whose history has the changes of a key.
+pub fn namespace_of(key: &[u8]) -> Option<&[u8]> {
+    let (resource, rest) = key.split_at(partition(key).len());
+    if resource == NAMESPACES { Some(rest) } else { rest.iter().position(|byte| *byte == b'/').map(|end| &rest[..end]) }
+}

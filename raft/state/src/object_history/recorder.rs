@@ -1,0 +1,152 @@
+//! The recorder: the part of apply that turns events into changes of the history.
+
+use bytes::Bytes;
+use planted_bugs::planted;
+
+use super::rows::{self, Rows, Unreadable};
+use super::{Change, Coverage, HistoryDelta, Operation, Progress};
+use crate::Revision;
+use crate::command::{Attribution, HistoryCommand};
+use crate::entry::Entry;
+use crate::event::Event;
+use crate::payload::Payload;
+use crate::version_record::VersionRecord;
+
+/// Times do not go back by less than this: masters' clocks differ, and proposals overtake each other. A larger step is a clock
+/// that was wrong, and must not stay in all later changes.
+const SKEW_MAX_MS: i64 = 60_000;
+
+/// What a change counts for beside its texts: its numbers, and the keys of its three rows.
+const OVERHEAD_BYTES: usize = 128;
+
+/// All that history keeps in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Recorder {
+    coverage: Coverage,
+    progress: Progress,
+    /// The coverage differs from the stored one.
+    is_changed: bool,
+}
+
+impl Recorder {
+    /// Loads the recorder of a state at this revision.
+    pub(crate) fn load(table: &mut dyn Rows, revision: Revision) -> Result<Self, Unreadable> {
+        let (coverage, progress) = rows::marks(table)?;
+        let mut recorder = Self { coverage, progress, is_changed: false };
+        if recorder.coverage.is_on && progress.revision != revision {
+            recorder.raise_floor(revision, None);
+            recorder.coverage.has_gap = true;
+        }
+        Ok(recorder)
+    }
+
+    /// Records the events of one command.
+    pub(crate) fn record(&mut self, attribution: Option<&Attribution>, events: &[Event], delta: &mut HistoryDelta) {
+        if !self.coverage.is_on || attribution.is_some_and(|attribution| attribution.is_heartbeat) {
+            return;
+        }
+        for (position, event) in events.iter().enumerate() {
+            let is_object = event.entry.spliced.is_some();
+            if !is_object || self.coverage.floor_of(&event.entry.key).is_none() {
+                continue;
+            }
+            if planted!(HistoryMissesWrite) && event.revision % 20 == 0 && event.previous.is_none() {
+                continue;
+            }
+            if let Some(attribution) = attribution {
+                self.advance_time(attribution.time_ms);
+            }
+            let author = attribution.and_then(|by| by.authors.get(position).or(by.authors.last()));
+            let (user, client) = author.map(|author| (author.user.clone(), author.client.clone())).unwrap_or_default();
+            let previous = event.previous.as_deref();
+            let texts = 2 * event.entry.key.len() + user.len() + client.len();
+            let change = Change {
+                revision: event.revision,
+                time_ms: self.progress.time_ms,
+                bytes_before: self.progress.bytes,
+                key: event.entry.key.clone(),
+                operation: match (previous, event.deleted) {
+                    (None, _) => Operation::Create,
+                    (Some(_), false) => Operation::Update,
+                    (Some(_), true) => Operation::Delete,
+                },
+                user,
+                client,
+                previous: previous.map(Entry::revision_key),
+            };
+            self.progress.bytes += (OVERHEAD_BYTES + texts + previous.map_or(0, |entry| entry.value.len())) as u64;
+            let kept = if planted!(HistoryKeepsNewVersion) { previous.map(|_| &*event.entry) } else { previous };
+            delta.changes.push((change, kept.and_then(stored_form)));
+        }
+    }
+
+    /// Applies a command at the store's revision.
+    pub(crate) fn apply(&mut self, command: &HistoryCommand, revision: Revision, delta: &mut HistoryDelta) {
+        match command {
+            HistoryCommand::Keep { time_ms, excluded } => {
+                self.advance_time(*time_ms);
+                if !self.coverage.is_on {
+                    self.coverage = Coverage { is_on: true, ..Coverage::default() };
+                    self.raise_floor(revision, Some(self.progress.time_ms));
+                }
+                let before = std::mem::replace(&mut self.coverage.excluded, excluded.clone());
+                let resumed = before.into_iter().filter(|prefix| !excluded.contains(prefix));
+                self.coverage.resumed.extend(resumed.map(|prefix| (prefix, revision)));
+                self.is_changed = true;
+            }
+            HistoryCommand::Stop => {
+                self.coverage = Coverage::default();
+                self.raise_floor(revision, None);
+            }
+            HistoryCommand::Prune { through, time_ms } if (self.coverage.floor..=revision).contains(through) => {
+                self.raise_floor(*through, Some(*time_ms));
+                self.coverage.has_gap = false;
+            }
+            HistoryCommand::Prune { .. } => {}
+            HistoryCommand::Purge { key, revisions } => {
+                let kept = revisions.iter().copied().filter(|at| *at > self.coverage.floor && *at <= revision);
+                delta.purged.push((key.clone(), kept.collect()));
+            }
+        }
+    }
+
+    /// Ends a log entry.
+    pub(crate) fn finish(&mut self, revision: Revision, delta: &mut HistoryDelta) {
+        if self.is_changed || (self.coverage.is_on && self.progress.revision != revision) {
+            self.progress.revision = revision;
+            delta.progress = Some(self.progress);
+        }
+        if std::mem::take(&mut self.is_changed) {
+            delta.coverage = Some(self.coverage.clone());
+        }
+    }
+
+    fn raise_floor(&mut self, floor: Revision, time_ms: Option<i64>) {
+        (self.coverage.floor, self.coverage.floor_time_ms) = (floor, time_ms);
+        self.coverage.resumed.retain(|(_, revision)| *revision > floor);
+        self.is_changed = true;
+    }
+
+    fn advance_time(&mut self, time_ms: i64) {
+        if !(0..SKEW_MAX_MS).contains(&self.progress.time_ms.saturating_sub(time_ms)) {
+            self.progress.time_ms = time_ms;
+        }
+        if self.coverage.floor_time_ms.is_none() {
+            self.raise_floor(self.coverage.floor, Some(self.progress.time_ms));
+        }
+    }
+}
+
+/// A version as it is stored; `None` for an encrypted one.
+fn stored_form(entry: &Entry) -> Option<VersionRecord> {
+    let splice_at = entry.spliced.filter(|_| !entry.sealed)?.at;
+    let (head, tail) = entry.unspliced();
+    Some(VersionRecord {
+        key: entry.key.clone(),
+        payload: Some(Payload::Object { json: Bytes::from([head, tail].concat()), splice_at }),
+        create_revision: entry.create_revision,
+        version: entry.version,
+        lease: entry.lease,
+        previous: None,
+    })
+}

@@ -1,0 +1,179 @@
+//! The format of the history: rows of one ordered table. Numbers in keys are big-endian.
+//!
+//! | key | value |
+//! | --- | --- |
+//! | `c` revision | the [`Change`], then the version that it replaced |
+//! | `k` key 0 revision | one byte: whether the change replaced a version |
+//! | `n` namespace 0 revision | empty |
+//! | `p`, `s` | [`Progress`], [`Coverage`] |
+//! | `x` | the revision up to which expired rows are deleted |
+//!
+//! The large rows come first and in ascending order, so that RocksDB does not write old ones again when it merges new ones.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Change, Coverage, HistoryDelta, Operation, Progress, namespace_of};
+use crate::Revision;
+use crate::version_record::{RevisionKey, VersionRecord};
+
+pub(super) const CHANGES: u8 = b'c';
+pub(super) const BY_KEY: u8 = b'k';
+pub(super) const BY_NAMESPACE: u8 = b'n';
+const PROGRESS: &[u8] = b"p";
+const COVERAGE: &[u8] = b"s";
+const CLEARED: &[u8] = b"x";
+
+/// The first byte of encoded values.
+const VERSION: u8 = 1;
+
+/// Changes whose rows are deleted in one batch: writes of apply wait behind it.
+const EXPIRED_AT_ONCE: usize = 300;
+
+/// The history cannot be read: the disk has failed, or a row is damaged.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the history cannot be read: {0}")]
+pub struct Unreadable(pub String);
+
+/// Key and value.
+pub type Row<'a> = (&'a [u8], &'a [u8]);
+
+/// A key with its new value; `None` deletes the row.
+pub type RowWrite = (Vec<u8>, Option<Vec<u8>>);
+
+/// The rows as they were at one instant.
+pub trait Rows {
+    /// The first row whose key is not below `from`. May block.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    fn seek(&mut self, from: &[u8]) -> Result<Option<Row<'_>>, Unreadable>;
+}
+
+/// The table of a member.
+pub trait HistoryTable: Send + Sync + 'static {
+    /// Calls `read` once, with rows that are at least as new as every snapshot taken before.
+    fn read(&self, read: &mut dyn FnMut(&mut dyn Rows));
+}
+
+pub(super) fn change_key(revision: Revision) -> [u8; 9] {
+    let mut key = [CHANGES; 9];
+    key[1..].copy_from_slice(&revision.to_be_bytes());
+    key
+}
+
+/// The key of an index row. The bytes of the name, which is UTF-8, are raised by one: so none is the 0 that ends it, and the
+/// order stays.
+pub(super) fn index_key(index: u8, name: &[u8], revision: Revision) -> Vec<u8> {
+    let mut key = Vec::with_capacity(name.len() + 10);
+    key.push(index);
+    key.extend(name.iter().map(|byte| byte.saturating_add(1)));
+    key.push(0);
+    key.extend_from_slice(&revision.to_be_bytes());
+    key
+}
+
+/// The name in the key of a row of this index.
+pub(super) fn indexed_name(index: u8, key: &[u8]) -> Option<Vec<u8>> {
+    let (name, _) = key.strip_prefix(&[index])?.split_last_chunk::<9>()?;
+    Some(name.iter().map(|byte| byte.wrapping_sub(1)).collect())
+}
+
+/// The first row from `from` on whose key differs from it in the revision alone: that revision, and the value.
+pub(super) fn seek_revision<'a>(
+    rows: &'a mut dyn Rows,
+    from: &[u8],
+) -> Result<Option<(Revision, &'a [u8])>, Unreadable> {
+    Ok(rows.seek(from)?.and_then(|(key, value)| {
+        let (head, revision) = key.split_last_chunk()?;
+        (key.len() == from.len() && from.starts_with(head)).then_some((Revision::from_be_bytes(*revision), value))
+    }))
+}
+
+fn encode<T: Serialize>(value: &T, size: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(size + 256);
+    bytes.push(VERSION);
+    bincode::serde::encode_into_std_write(value, &mut bytes, bincode::config::standard())
+        .expect("our types encode, and memory takes any write");
+    bytes
+}
+
+/// Decodes a value, or its first part.
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
+    let body = bytes.strip_prefix(&[VERSION]).ok_or_else(|| Unreadable("a row has another version".to_owned()))?;
+    let decoded = bincode::serde::decode_from_slice(body, bincode::config::standard());
+    decoded.map(|(value, _)| value).map_err(|error| Unreadable(error.to_string()))
+}
+
+fn mark<T: DeserializeOwned + Default>(rows: &mut dyn Rows, key: &[u8]) -> Result<T, Unreadable> {
+    rows.seek(key)?.filter(|(found, _)| *found == key).map_or_else(|| Ok(T::default()), |(_, value)| decode(value))
+}
+
+pub(super) fn marks(rows: &mut dyn Rows) -> Result<(Coverage, Progress), Unreadable> {
+    Ok((mark(rows, COVERAGE)?, mark(rows, PROGRESS)?))
+}
+
+/// The keys of all rows of a change.
+fn keys_of(key: &[u8], revision: Revision) -> impl Iterator<Item = Vec<u8>> + use<> {
+    let by_namespace = namespace_of(key).map(|namespace| index_key(BY_NAMESPACE, namespace, revision));
+    [change_key(revision).to_vec(), index_key(BY_KEY, key, revision)].into_iter().chain(by_namespace)
+}
+
+impl HistoryDelta {
+    /// Hands the rows to `write`, in order. `stored` finds the stored form of an encrypted version.
+    ///
+    /// # Errors
+    /// Those of `stored`.
+    pub fn write_rows<E>(
+        &self,
+        mut stored: impl FnMut(RevisionKey) -> Result<VersionRecord, E>,
+        mut write: impl FnMut(&[u8], Option<&[u8]>),
+    ) -> Result<(), E> {
+        for (change, previous) in &self.changes {
+            let sealed = change.previous.filter(|_| previous.is_none()).map(&mut stored).transpose()?;
+            write_change(change, previous.as_ref().or(sealed.as_ref()), &mut write);
+        }
+        for (key, revisions) in &self.purged {
+            revisions.iter().flat_map(|revision| keys_of(key, *revision)).for_each(|row| write(&row, None));
+            let Some(&revision) = revisions.last() else { continue };
+            let (key, user, client, operation) = (key.clone(), String::new(), String::new(), Operation::Purged);
+            let left = Change { revision, time_ms: 0, bytes_before: 0, key, operation, user, client, previous: None };
+            write_change(&left, None, &mut write);
+        }
+        if let Some(coverage) = &self.coverage {
+            write(COVERAGE, Some(&encode(coverage, 0)));
+        }
+        if let Some(progress) = &self.progress {
+            write(PROGRESS, Some(&encode(progress, 0)));
+        }
+        Ok(())
+    }
+}
+
+fn write_change(change: &Change, previous: Option<&VersionRecord>, write: &mut impl FnMut(&[u8], Option<&[u8]>)) {
+    let size = previous.and_then(|record| record.payload.as_ref()).map_or(0, |payload| payload.len() + 128);
+    write(&change_key(change.revision), Some(&encode(&(change, previous), size)));
+    write(&index_key(BY_KEY, &change.key, change.revision), Some(&[u8::from(previous.is_some())]));
+    if let Some(namespace) = namespace_of(&change.key) {
+        write(&index_key(BY_NAMESPACE, namespace, change.revision), Some(&[]));
+    }
+}
+
+/// The next batch of writes that delete the changes up to the floor; none when all are deleted.
+///
+/// # Errors
+/// When the rows cannot be read.
+pub fn expired_rows(rows: &mut dyn Rows) -> Result<Vec<RowWrite>, Unreadable> {
+    let (floor, mut cleared) = (mark::<Coverage>(rows, COVERAGE)?.floor, mark::<Revision>(rows, CLEARED)?);
+    let mut writes = Vec::new();
+    for _ in 0..EXPIRED_AT_ONCE {
+        let next = seek_revision(rows, &change_key(cleared + 1))?;
+        let Some((revision, value)) = next.filter(|(revision, _)| *revision <= floor) else { break };
+        writes.extend(keys_of(&decode::<Change>(value)?.key, revision).map(|key| (key, None)));
+        cleared = revision;
+    }
+    if !writes.is_empty() {
+        writes.push((CLEARED.to_vec(), Some(encode(&cleared, 0))));
+    }
+    Ok(writes)
+}
