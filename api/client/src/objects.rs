@@ -34,6 +34,24 @@ impl Client {
         self.masters.call(RetryPolicy::Always, request, send).await
     }
 
+    /// Reads one page of past changes.
+    ///
+    /// # Errors
+    /// What the API refuses, and when no master answers.
+    pub async fn history(&self, request: v1::HistoryRequest) -> Result<v1::HistoryPage, Error> {
+        let send = |channel, request| async move { objects(channel).history(request).await };
+        self.masters.call(RetryPolicy::Always, request, send).await
+    }
+
+    /// Drops the past of one object.
+    ///
+    /// # Errors
+    /// What the API refuses, and when no master answers.
+    pub async fn purge_history(&self, request: v1::HistorySelector) -> Result<v1::PurgeHistoryResponse, Error> {
+        let send = |channel, request| async move { objects(channel).purge_history(request).await };
+        self.masters.call(RetryPolicy::Always, request, send).await
+    }
+
     /// Creates an object.
     ///
     /// # Errors

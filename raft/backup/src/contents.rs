@@ -1,8 +1,9 @@
 //! The contents of a backup in any format, and raising their revisions for a restore.
 
+use raft_state::object_history::HistoryDelta;
 use raft_state::{Lease, Revision, RevisionKey, Revocation, Scalars, VersionRecord};
 
-use crate::Error;
+use crate::{Error, history};
 
 /// The highest revision: JavaScript and similar JSON readers hold no higher integer exactly.
 const REVISION_MAX: Revision = (1 << 53) - 1;
@@ -21,6 +22,8 @@ pub struct Contents {
     pub leases: Vec<(i64, Lease)>,
     /// Revoked certificates.
     pub revocations: Vec<Revocation>,
+    /// The history of objects, when the backup has it.
+    pub history: HistoryDelta,
 }
 
 /// The amount by which a restore raises all revisions, as `etcdutl snapshot restore --bump-revision` does. Clients may have
@@ -50,6 +53,7 @@ impl Contents {
             at.revision += added;
             record.create_revision += added;
         }
+        history::bump_revisions(&mut self.history, added);
         Ok(())
     }
 

@@ -25,12 +25,16 @@ pub(crate) enum FrameKind {
     Header = b'H',
     Leases = b'L',
     Entries = b'E',
+    Changes = b'C',
+    Coverage = b'V',
     End = b'Z',
 }
 
 impl FrameKind {
     fn of(byte: u8) -> Option<Self> {
-        [Self::Header, Self::Leases, Self::Entries, Self::End].into_iter().find(|kind| *kind as u8 == byte)
+        [Self::Header, Self::Leases, Self::Entries, Self::Changes, Self::Coverage, Self::End]
+            .into_iter()
+            .find(|kind| *kind as u8 == byte)
     }
 }
 

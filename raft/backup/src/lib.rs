@@ -14,6 +14,8 @@ mod contents;
 mod error;
 pub mod etcd;
 mod frame;
+mod history;
+mod messages;
 mod read;
 mod spool;
 mod write;

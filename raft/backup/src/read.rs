@@ -3,11 +3,13 @@
 use std::io::Read;
 
 use api_proto::backup as pb;
-use raft_state::{Lease, Payload, RevisionKey, Revocation, RevocationKind, Scalars, VersionRecord};
+use raft_state::object_history::Change;
+use raft_state::{Lease, Revocation, RevocationKind, Scalars, VersionRecord};
 use sha2::{Digest, Sha256};
 
 use crate::frame::{self, FrameKind, MAGIC};
-use crate::{Contents, Error, Version};
+use crate::messages::version;
+use crate::{Contents, Error, Version, history};
 
 /// Whether a file begins like a backup in Trireme's format, of any version.
 pub fn is_backup(first: &[u8]) -> bool {
@@ -29,6 +31,8 @@ pub struct BackupSummary {
 enum BackupItem {
     Lease(i64, Lease),
     Version(Version),
+    Change(Box<(Change, Option<VersionRecord>)>),
+    Coverage(pb::Coverage),
 }
 
 /// Reads a backup as a stream.
@@ -80,9 +84,12 @@ impl<R: Read> Reader<R> {
         let revocations = self.header.revocations.iter().map(revocation).collect::<Option<_>>();
         let unknown = || Error::damaged(MAGIC.len() as u64, "a revocation in its header cannot be read");
         let mut contents = Contents { scalars, revocations: revocations.ok_or_else(unknown)?, ..Contents::default() };
+        let mut changes = Vec::new();
         self.walk(|part| match part {
             BackupItem::Lease(id, lease) => contents.leases.push((id, lease)),
             BackupItem::Version(version) => contents.versions.push(version),
+            BackupItem::Change(change) => changes.push(*change),
+            BackupItem::Coverage(of) => contents.history = history::covered(std::mem::take(&mut changes), of, revision),
         })?;
         contents.sort();
         Ok(contents)
@@ -97,6 +104,7 @@ impl<R: Read> Reader<R> {
         self.walk(|part| match part {
             BackupItem::Lease(..) => checked.leases += 1,
             BackupItem::Version(_) => checked.entries += 1,
+            BackupItem::Change(_) | BackupItem::Coverage(_) => {}
         })?;
         checked.bytes = self.offset;
         Ok(checked)
@@ -123,6 +131,12 @@ impl<R: Read> Reader<R> {
                         take(BackupItem::Version(version(at, self.header.revision, entry)?));
                     }
                 }
+                FrameKind::Changes => {
+                    for change in frame::message::<pb::Changes>(at, &body)?.changes {
+                        take(BackupItem::Change(Box::new(history::change(at, self.header.revision, change)?)));
+                    }
+                }
+                FrameKind::Coverage => take(BackupItem::Coverage(frame::message(at, &body)?)),
                 FrameKind::End => return self.check_end(at, &frame::message(at, &body)?, entries, leases),
             }
             self.digest.update(&body);
@@ -149,34 +163,6 @@ impl<R: Read> Reader<R> {
             Err(error) => Err(error.into()),
         }
     }
-}
-
-fn version(at: u64, newest: u64, entry: pb::Entry) -> Result<Version, Error> {
-    use pb::entry::Payload as Wire;
-    let damaged = |what: &str| Error::damaged(at, format!("{:?}: {what}", String::from_utf8_lossy(&entry.key)));
-    let payload = match entry.payload.clone().ok_or_else(|| damaged("an entry without a value"))? {
-        Wire::Opaque(bytes) => Payload::Opaque(bytes),
-        Wire::Object(pb::Object { json, splice_at }) => Payload::Object { json, splice_at },
-        Wire::Sealed(pb::Sealed { key_id, nonce, ciphertext, splice_at }) => Payload::Sealed {
-            key_id,
-            nonce: nonce[..].try_into().map_err(|_| damaged("a nonce of another length"))?,
-            ciphertext,
-            splice_at,
-        },
-    };
-    if entry.key.is_empty() || entry.mod_revision > newest || entry.create_revision > entry.mod_revision {
-        return Err(damaged("an entry that cannot be"));
-    }
-    let at = RevisionKey { revision: entry.mod_revision, sub: entry.sub };
-    let record = VersionRecord {
-        key: entry.key,
-        payload: Some(payload),
-        create_revision: entry.create_revision,
-        version: entry.version,
-        lease: entry.lease,
-        previous: None,
-    };
-    Ok((at, record))
 }
 
 fn revocation(message: &pb::Revocation) -> Option<Revocation> {

@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use api_proto::backup as pb;
 use bytes::Bytes;
-use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Revocation, Snapshot};
+use raft_state::object_history::HistoryTable;
+use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Revision, Revocation, Snapshot};
 use sha2::{Digest, Sha256};
 
 use crate::frame::{self, FrameKind, MAGIC};
+use crate::history::{self, HistoryFrame};
+use crate::messages::payload_message;
 
 /// Approximate size of a frame of entries: large enough to make its header negligible. One entry may be larger.
 pub(crate) const FRAME_BYTES: usize = 256 << 10;
@@ -31,6 +34,7 @@ pub struct Origin {
 pub struct Backup {
     snapshot: Snapshot,
     keyring: Arc<dyn Keyring>,
+    history: Option<Arc<dyn HistoryTable>>,
     stage: Stage,
     offset: u64,
     digest: Sha256,
@@ -44,6 +48,8 @@ enum Stage {
     Leases(i64),
     /// Entries of these keys.
     Entries(KeyRange),
+    /// Changes above this revision.
+    Changes(Revision),
     End,
     Done,
 }
@@ -52,7 +58,14 @@ impl Backup {
     /// A backup of a snapshot. Encrypted values are encrypted anew, with the newest of the cluster's keys.
     pub fn new(snapshot: Snapshot, keyring: Arc<dyn Keyring>, origin: Origin) -> Self {
         let stage = Stage::Header(origin);
-        Self { snapshot, keyring, stage, offset: 0, digest: Sha256::new(), entries: 0, leases: 0 }
+        Self { snapshot, keyring, history: None, stage, offset: 0, digest: Sha256::new(), entries: 0, leases: 0 }
+    }
+
+    /// The same with the history of objects, if there is a table. When that cannot be read the file has no end, and so is
+    /// refused by every reader.
+    #[must_use]
+    pub fn with_history(self, history: Option<Arc<dyn HistoryTable>>) -> Self {
+        Self { history, ..self }
     }
 
     fn header(&self, origin: Origin) -> pb::Header {
@@ -136,9 +149,7 @@ fn object(json: Bytes, splice_at: u32) -> pb::entry::Payload {
 /// The message of an encrypted value. A keyring that does not encrypt would let secrets out.
 fn sealed(payload: Payload) -> pb::entry::Payload {
     match payload {
-        Payload::Sealed { key_id, nonce, ciphertext, splice_at } => {
-            pb::entry::Payload::Sealed(pb::Sealed { key_id, nonce: nonce.to_vec().into(), ciphertext, splice_at })
-        }
+        Payload::Sealed { .. } => payload_message(payload),
         Payload::Object { .. } | Payload::Opaque(_) => panic!("a keyring that does not seal"),
     }
 }
@@ -165,8 +176,24 @@ impl Iterator for Backup {
             },
             Stage::Entries(keys) => {
                 let (entries, rest) = self.some_entries(&keys);
-                self.stage = rest.map_or(Stage::End, Stage::Entries);
+                self.stage = rest.map_or(Stage::Changes(0), Stage::Entries);
                 self.frame(FrameKind::Entries, &entries)
+            }
+            Stage::Changes(after) => {
+                self.stage = Stage::End;
+                let Some(table) = &self.history else { return self.next() };
+                match history::next_frame(&**table, &self.snapshot, after, FRAME_BYTES) {
+                    Ok(Some(HistoryFrame::Changes(frame))) => {
+                        self.stage = Stage::Changes(frame.changes.last().map_or(after, |change| change.revision));
+                        self.frame(FrameKind::Changes, &frame)
+                    }
+                    Ok(Some(HistoryFrame::Coverage(frame))) => self.frame(FrameKind::Coverage, &frame),
+                    Ok(None) => return self.next(),
+                    Err(_) => {
+                        self.stage = Stage::Done;
+                        return None;
+                    }
+                }
             }
             Stage::End => {
                 let sha256 = self.digest.clone().finalize().to_vec().into();

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_log::{DataFolder, Error, LastApplied, StateStore, VerifiedCheckpoint};
 use raft_state::history::History;
+use raft_state::object_history::{HistoryReader, HistoryTable, PastVersion, Scope};
 use raft_state::txn::{Op, Put};
 use raft_state::{
-    Action, Command, CommandId, Expect, Keyring, ObjectCommand, Outcome, Payload, SequencedCommand, State, Txn,
+    Action, Command, CommandId, Expect, HistoryCommand, Keyring, ObjectCommand, Outcome, Payload, SequencedCommand,
+    State, Txn,
 };
 use tests_solo::TestKeyring;
 
@@ -325,4 +327,128 @@ fn a_damaged_name_of_the_state_is_an_error() {
     check(None);
     std::fs::write(&current, right).unwrap();
     assert!(StateStore::open(folder.path(), Arc::new(TestKeyring)).is_ok());
+}
+
+impl World {
+    fn keep_history(&mut self) {
+        self.run(Command::History(HistoryCommand::Keep { time_ms: 1, excluded: Vec::new() }));
+    }
+
+    fn read_history<T>(&self, work: impl Fn(&mut HistoryReader<'_>) -> T) -> T {
+        let (live, mut result) = (self.state.snapshot(), None);
+        self.store.read(&mut |rows| result = Some(work(&mut HistoryReader::new(rows, &live).unwrap())));
+        result.unwrap()
+    }
+
+    /// As [`World::live`], at a past revision.
+    fn past(&self, revision: u64) -> Vec<(Bytes, Bytes)> {
+        self.read_history(|reader| {
+            assert!(reader.is_whole() && reader.coverage().floor <= revision);
+            let (mut found, mut after) = (Vec::new(), None);
+            while let Some(key) = reader.next_key(b"/registry/core/secrets/", after.as_deref()).unwrap() {
+                if let PastVersion::Present(entry) = reader.version_at(&key, revision, &TestKeyring).unwrap() {
+                    found.push((key.clone(), entry.value.clone()));
+                }
+                after = Some(key);
+            }
+            found
+        })
+    }
+}
+
+/// Whether a table under a folder holds a text that does not compress.
+fn tables_hold(folder: &Path, text: &str) -> bool {
+    let tables = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let mut tables = tables.filter(|path| path.extension().is_some_and(|end| end == "sst"));
+    tables.any(|path| std::fs::read(path).unwrap().windows(text.len()).any(|window| window == text.as_bytes()))
+}
+
+#[test]
+fn the_past_survives_compaction_restart_and_snapshot() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut world, _) = World::open(&folder.path().join("a"));
+    fill(&mut world);
+    world.keep_history();
+    let mut seen = Vec::new();
+    // Names of which one begins with another, and with the byte that ends a name in the index.
+    for (number, name) in ["1", "10", "1\0", "sealed", "1\0\0\0\0\0\0\0\0x"].iter().cycle().take(60).enumerate() {
+        seen.push((world.state.snapshot().revision(), world.live()));
+        match number % 7 {
+            6 => world.delete(name),
+            _ => world.put(name, plain(&number.to_string())),
+        }
+    }
+    let revision = world.state.snapshot().revision();
+    world.run(Command::Compact { revision });
+    let check = |world: &World, from: usize| {
+        for (revision, live) in &seen[from..] {
+            assert_eq!(world.past(*revision), *live, "at revision {revision}");
+        }
+    };
+    check(&world, 0);
+    world.run(Command::History(HistoryCommand::Prune { through: seen[30].0, time_ms: 1 }));
+    world.store.prune_history(false).unwrap();
+    let sent = folder.path().join("sent");
+    world.store.checkpoint(&sent).unwrap();
+    drop(world);
+    let (world, _) = World::open(&folder.path().join("a"));
+    check(&world, 30);
+    assert!(world.read_history(|reader| reader.stored_change(seen[30].0).is_err()), "pruned");
+
+    let (mut other, _) = World::open(&folder.path().join("b"));
+    let verified = StateStore::verify(&sent, Arc::new(TestKeyring)).unwrap();
+    (other.state, _) = other.store.install(&sent, verified).unwrap();
+    check(&other, 30);
+}
+
+#[test]
+fn past_secrets_stay_encrypted_and_a_purge_leaves_the_files() {
+    const PURGED: &str = "Qz7pK2vX9wLm4RtY8nBc";
+    let folder = tempfile::tempdir().unwrap();
+    let (mut world, _) = World::open(folder.path());
+    world.keep_history();
+    world.put("plain", plain(PURGED));
+    fill(&mut world);
+    let before = world.live();
+    let revision = world.state.snapshot().revision();
+    world.delete("sealed");
+    world.delete("plain");
+    // Before the first flush, so that only the history brings the old versions to the disk.
+    world.run(Command::Compact { revision: revision + 2 });
+    world.store.flush().unwrap();
+    let files = world.store.folder().unwrap();
+    assert_eq!(world.past(revision), before);
+    assert!(tables_hold(&files, PURGED) && !tables_hold(&files, SECRET));
+
+    let key = Bytes::from("/registry/core/secrets/default/plain");
+    world.run(Command::History(HistoryCommand::Purge { key, revisions: vec![2, revision + 2] }));
+    world.store.prune_history(true).unwrap();
+    assert_eq!(world.past(revision).len(), before.len() - 1);
+    assert!(!tables_hold(&files, PURGED));
+}
+
+#[test]
+fn history_begins_again_after_a_build_without_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut world, _) = World::open(folder.path());
+    world.keep_history();
+    fill(&mut world);
+    // An older build applies an entry.
+    let key = Bytes::from("/registry/core/secrets/default/1");
+    let command = Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action: Action::Delete });
+    let id = CommandId { boot: 4, sequence: 1 };
+    let mut delta = world.state.apply(&[SequencedCommand { id, low_water: 0, command }]).delta;
+    delta.history = Default::default();
+    world.store.write(&delta, &LastApplied { index: world.index + 1, ..LastApplied::default() }).unwrap();
+    world.store.flush().unwrap();
+    drop(world);
+
+    let (mut world, _) = World::open(folder.path());
+    let (revision, live) = (world.state.snapshot().revision(), world.live());
+    assert!(!world.read_history(|reader| reader.is_whole()));
+    world.delete("2");
+    let coverage = world.read_history(|reader| reader.coverage().clone());
+    assert_eq!((coverage.floor, coverage.has_gap), (revision, true));
+    assert_eq!(world.read_history(|reader| reader.next_revision(Scope::Cluster, 0).unwrap()), Some(revision + 1));
+    assert_eq!(world.past(revision), live);
 }

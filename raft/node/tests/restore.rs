@@ -38,7 +38,7 @@ fn restored_state() -> RestoredState {
         scalars,
         versions: versions.collect(),
         leases: vec![(9, Lease { ttl_s: 3600, grant: 1 })],
-        revocations: Vec::new(),
+        ..RestoredState::default()
     }
 }
 

@@ -58,6 +58,9 @@ pub struct Args {
     /// secrets.key elsewhere: a restore needs it.
     #[arg(long, value_name = "FILE", env = "TRIREME_BACKUP_PASSPHRASE_FILE")]
     backup_passphrase_file: Option<PathBuf>,
+    /// Put the history of objects into the backups too.
+    #[arg(long, env = "TRIREME_BACKUP_HISTORY")]
+    backup_history: bool,
     #[command(flatten)]
     s3: S3Args,
 }
@@ -75,6 +78,7 @@ impl Args {
             every: self.backup_every,
             retention: Retention { count: self.backup_keep as usize, age: self.backup_keep_for },
             passphrase: passphrase.unwrap_or_default(),
+            has_history: self.backup_history,
         };
         Ok(Some((plan, location.to_string())))
     }

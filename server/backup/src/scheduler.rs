@@ -37,6 +37,8 @@ pub struct BackupPlan {
     pub retention: Retention,
     /// Wraps the keys of Secrets. When empty, backups are made without the keys.
     pub passphrase: Vec<u8>,
+    /// Whether backups hold the history of objects.
+    pub has_history: bool,
 }
 
 /// Makes backups while its member leads.
@@ -117,7 +119,8 @@ impl BackupScheduler {
         let (taken_s, revision) = (now_s(), snapshot.revision());
         let name = BackupName::new(&self.source.cluster, taken_s, revision).to_string();
         let (source, passphrase) = (self.source.clone(), self.plan.passphrase.clone());
-        let (chunks, made) = produce(move || source.backup(snapshot, taken_s, &passphrase));
+        let history = self.node.history_table().filter(|_| self.plan.has_history);
+        let (chunks, made) = produce(move || Ok(source.backup(snapshot, taken_s, &passphrase)?.with_history(history)));
         self.plan.target.put(&name, chunks).await?;
         let checking = async {
             made.await.context("making it was cut short")??;

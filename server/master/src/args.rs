@@ -1,5 +1,7 @@
 //! The flags of `trireme server`.
 
+mod history;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -118,7 +120,7 @@ pub struct Args {
     #[command(flatten)]
     pub(super) features: features::Args,
     #[command(flatten)]
-    pub(super) history: crate::history::Args,
+    pub(super) history: history::Args,
 }
 
 impl Args {

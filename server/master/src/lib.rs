@@ -10,7 +10,6 @@ mod authorization;
 mod etcd_member;
 mod exit;
 mod features;
-mod history;
 mod identity;
 mod isolated;
 mod kubeconfig_client;

@@ -35,6 +35,8 @@ enum Benchmark {
     Api(api::Args),
     /// The instructions of each stage of a create, counted by callgrind and held to the recorded ones.
     Instructions(api::instructions::Args),
+    /// The history of objects: a write with and without it, bytes for each version, reads of a large one.
+    History(api::history::Args),
     /// Find the functions that a master runs, and write the linker script that puts them side by side.
     CodeOrder {
         /// The file to write.
@@ -56,6 +58,7 @@ fn main() -> anyhow::Result<()> {
             Benchmark::Crash(args) => crash::run(args).await,
             Benchmark::Rolling(args) => rolling::run(args).await,
             Benchmark::Instructions(args) => api::instructions::run(args).await,
+            Benchmark::History(args) => api::history::run(args).await,
             Benchmark::CodeOrder { script } => code_order::run(&script).await,
             Benchmark::Api(args) => api::run(args).await,
             Benchmark::Schedule(args) => cluster::schedule::run(args).await,

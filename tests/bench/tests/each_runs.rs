@@ -43,6 +43,11 @@ fn api_benchmark_runs_without_kubernetes() {
 }
 
 #[test]
+fn history_benchmark_reads_the_past() {
+    check(&["history", "--namespaces=1", "--writes=50", "--versions=400"], &["namespace_at_a_past_time"]);
+}
+
+#[test]
 fn store_benchmark_runs_without_etcd() {
     check(&["store", "--alone", "--seconds=0.05", "--only=put, 100 on 4"], &["trireme put, 100 on 4"]);
 }

@@ -9,6 +9,7 @@ mod deletes;
 mod documents;
 mod extensions;
 mod health;
+mod history;
 mod impersonation;
 mod kinds;
 mod lagging;

@@ -33,7 +33,7 @@ pub fn import(file: &(impl ReadAt + ?Sized), length: u64) -> Result<Contents, Er
     // A sub revision that no transaction reaches.
     let at = RevisionKey { revision: newest, sub: u32::MAX };
     versions.extend(users::import(database, at)?.map(|users| (at, users)));
-    let mut contents = Contents { scalars, versions, leases: leases.into_iter().collect(), revocations: Vec::new() };
+    let mut contents = Contents { scalars, versions, leases: leases.into_iter().collect(), ..Contents::default() };
     contents.sort();
     Ok(contents)
 }

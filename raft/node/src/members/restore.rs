@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use raft_log::{Identity, StateStore};
+use raft_state::object_history::HistoryDelta;
 use raft_state::store::Member;
 use raft_state::{
     ClusterMetadataChange, Keyring, Lease, RevisionKey, Revocation, Scalars, State, StateDelta, VersionRecord,
@@ -28,6 +29,8 @@ pub struct RestoredState {
     pub leases: Vec<(i64, Lease)>,
     /// Revoked certificates.
     pub revocations: Vec<Revocation>,
+    /// The history of objects, with every replaced version; empty for a cluster that begins its own.
+    pub history: HistoryDelta,
 }
 
 /// Why no folder was made. Existing data are never touched.
@@ -128,10 +131,16 @@ fn write(
         let delta = StateDelta { records: versions.to_vec(), scalars, ..StateDelta::default() };
         storage.write(&delta, &applied).map_err(disk)?;
     }
+    for changes in restored.history.changes.chunks(BATCH) {
+        let history = HistoryDelta { changes: changes.to_vec(), ..HistoryDelta::default() };
+        storage.write(&StateDelta { history, scalars, ..StateDelta::default() }, &applied).map_err(disk)?;
+    }
+    let (coverage, progress) = (restored.history.coverage.clone(), restored.history.progress);
+    let history = HistoryDelta { coverage, progress, ..HistoryDelta::default() };
     let leases = restored.leases.iter().map(|(id, lease)| (*id, Some(*lease))).collect();
     let cluster_metadata = last_id.into_iter().chain(restored.revocations.iter().map(Revocation::change)).collect();
     storage
-        .write(&StateDelta { leases, cluster_metadata, scalars, ..StateDelta::default() }, &applied)
+        .write(&StateDelta { leases, cluster_metadata, history, scalars, ..StateDelta::default() }, &applied)
         .map_err(disk)?;
     storage.flush().map_err(disk)
 }

@@ -109,9 +109,9 @@ pub struct HistoryDelta {
 }
 
 impl HistoryDelta {
-    /// Whether there is nothing to write. New changes and a new coverage come with progress.
+    /// Whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
-        self.progress.is_none() && self.purged.is_empty()
+        self.changes.is_empty() && self.purged.is_empty() && self.coverage.is_none() && self.progress.is_none()
     }
 
     /// Whether data were removed on request, and are to leave the files now.

@@ -74,6 +74,7 @@ pub(super) fn run(args: &Args, mut backup: CheckedBackup, output: Output) -> Res
         versions: backup.contents.versions,
         leases: backup.contents.leases,
         revocations: backup.contents.revocations,
+        history: backup.contents.history,
     };
     match &args.dir {
         Some(dir) => restore_local(args, dir, keyring, &seed)?,

@@ -31,6 +31,9 @@ pub(super) struct Args {
     /// secrets.key elsewhere: a restore needs it.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    /// Put the history of objects into the backup too.
+    #[arg(long)]
+    history: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -86,7 +89,7 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         Format::Trireme => v1::backup_request::Format::Trireme,
         Format::Etcd => v1::backup_request::Format::Etcd,
     };
-    let request = v1::BackupRequest { format: format.into(), passphrase: passphrase.into() };
+    let request = v1::BackupRequest { format: format.into(), passphrase: passphrase.into(), history: args.history };
     let client = args.connection.client()?;
     let partial = PathBuf::from(format!("{}.partial", args.file.display()));
     let mut attempt = 1;

@@ -1,5 +1,6 @@
 //! Streams a backup to a client.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use api_proto::v1;
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use raft_backup::etcd::Export;
 use raft_state::Snapshot;
+use raft_state::object_history::HistoryTable;
 use tokio::sync::mpsc;
 use tonic::Status;
 use trireme_backup::BackupSource;
@@ -17,10 +19,18 @@ const CHUNKS_AHEAD: usize = 4;
 type Chunks = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
 /// Streams a backup of a snapshot.
-pub(super) fn stream(source: &BackupSource, snapshot: Snapshot, request: &v1::BackupRequest) -> Result<Chunks, Status> {
+pub(super) fn stream(
+    source: &BackupSource,
+    snapshot: Snapshot,
+    history: Option<Arc<dyn HistoryTable>>,
+    request: &v1::BackupRequest,
+) -> Result<Chunks, Status> {
     if request.format() == v1::backup_request::Format::Etcd {
         if !request.passphrase.is_empty() {
             return Err(Status::invalid_argument("etcd's format has no place for keys"));
+        }
+        if request.history {
+            return Err(Status::invalid_argument("etcd's format has no place for the history of objects"));
         }
         return Ok(chunks(move |send| send_all(&send, Export::new(&snapshot))));
     }
@@ -28,7 +38,7 @@ pub(super) fn stream(source: &BackupSource, snapshot: Snapshot, request: &v1::Ba
     Ok(chunks(move |send| {
         let taken = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         match source.backup(snapshot, taken.as_secs(), &passphrase) {
-            Ok(backup) => send_all(&send, backup),
+            Ok(backup) => send_all(&send, backup.with_history(history)),
             // The client may be gone.
             Err(error) => drop(send.blocking_send(Err(Status::internal(format!("{error:#}"))))),
         }

@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod cluster;
 mod deadline;
+mod history;
 mod join;
 mod maintenance;
 mod messages;

@@ -36,7 +36,8 @@ impl v1::maintenance_server::Maintenance for Service {
         }
         let read = self.node.read(ReadLevel::Linearizable, deadline(request.metadata())).await;
         let snapshot = read.map_err(|error| status::from_read_error(&error))?;
-        backup::stream(&self.source, snapshot, request.get_ref()).map(Response::new)
+        let history = self.node.history_table().filter(|_| request.get_ref().history);
+        backup::stream(&self.source, snapshot, history, request.get_ref()).map(Response::new)
     }
 
     async fn compact(&self, request: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {

@@ -12,7 +12,8 @@ use http::Method;
 use serde::Deserialize;
 use tonic::{Request, Response, Status};
 
-use crate::rest_call::{RestCall, failure, invalid, read};
+use crate::history;
+use crate::rest_call::{RestCall, failure, invalid, parse, read};
 
 const JSON: &str = "application/json";
 /// The objects of a page when the client names no limit, as with kubectl.
@@ -48,7 +49,7 @@ impl v1::objects_server::Objects for Service {
 
     async fn get(&self, request: Request<v1::GetObjectRequest>) -> Answer<v1::Object> {
         let (call, get) = RestCall::of(request);
-        self.one(call.with("resourceVersion", &get.resource_version), Method::GET, get.target).await
+        self.one(call.at(&get.at)?.with("resourceVersion", &get.resource_version), Method::GET, get.target).await
     }
 
     async fn list(&self, request: Request<v1::ListObjectsRequest>) -> Answer<v1::ObjectList> {
@@ -58,6 +59,7 @@ impl v1::objects_server::Objects for Service {
             .filter(|target| target.name.is_empty())
             .ok_or_else(|| invalid("a list has a target without a name"))?;
         let call = call
+            .at(&list.at)?
             .with("resourceVersion", &list.resource_version)
             .with("labelSelector", &list.label_selector)
             .with("fieldSelector", &list.field_selector)
@@ -132,6 +134,14 @@ impl v1::objects_server::Objects for Service {
         });
         self.one(call.with_body(JSON, options.to_string().into()), Method::DELETE, delete.target).await
     }
+
+    async fn history(&self, request: Request<v1::HistoryRequest>) -> Answer<v1::HistoryPage> {
+        history::page(&self.api, request).await.map(Response::new)
+    }
+
+    async fn purge_history(&self, request: Request<v1::HistorySelector>) -> Answer<v1::PurgeHistoryResponse> {
+        history::purge(&self.api, request).await.map(Response::new)
+    }
 }
 
 /// The events of a watch's response, one a line.
@@ -195,8 +205,4 @@ fn object(json: Bytes) -> Result<v1::Object, Status> {
         metadata: Metadata,
     }
     Ok(v1::Object { resource_version: parse::<Head>(&json)?.metadata.resource_version, json, warnings: Vec::new() })
-}
-
-fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Status> {
-    api_json::from_slice(json).map_err(|error| Status::internal(format!("the API's answer cannot be read: {error}")))
 }

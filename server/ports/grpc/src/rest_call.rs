@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderValue, Method, header};
+use serde::Deserialize;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 use url::form_urlencoded::byte_serialize;
@@ -23,6 +24,8 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 pub(super) struct RestCall {
     headers: HeaderMap,
     extensions: Extensions,
+    /// What stands before the path of an object: empty, or the route of a past moment.
+    root: String,
     query: String,
     body: Bytes,
 }
@@ -44,7 +47,16 @@ impl RestCall {
             headers.remove(name);
         }
         extensions.remove::<api_rest::LongQuery>();
-        (Self { headers, extensions, query: format!("timeout={timeout_ms}ms"), body: Bytes::new() }, message)
+        (
+            Self {
+                headers,
+                extensions,
+                root: String::new(),
+                query: format!("timeout={timeout_ms}ms"),
+                body: Bytes::new(),
+            },
+            message,
+        )
     }
 
     /// Adds a query parameter, unless its value is empty.
@@ -53,6 +65,15 @@ impl RestCall {
             self.query.extend(["&", name, "=", &escaped(value)]);
         }
         self
+    }
+
+    /// Asks for a past moment, unless that is empty.
+    pub(super) fn at(self, moment: &str) -> Result<Self, Status> {
+        match moment {
+            "" => Ok(self),
+            _ if moment.contains('/') => Err(invalid("at is a time or a revision")),
+            _ => Ok(Self { root: format!("/trireme/at/{}", escaped(moment)), ..self }),
+        }
     }
 
     pub(super) fn with_if(self, is_wanted: bool, name: &str, value: &str) -> Self {
@@ -75,7 +96,12 @@ impl RestCall {
 
     /// Sends it; the response is a success.
     pub(super) async fn send(self, api: &Router, method: Method, target: &v1::ObjectRef) -> Result<Response, Status> {
-        let request = http::Request::builder().method(method).uri(format!("{}?{}", path(target)?, self.query));
+        self.send_to(api, method, &path(target)?).await
+    }
+
+    /// The same, for any path.
+    pub(super) async fn send_to(self, api: &Router, method: Method, path: &str) -> Result<Response, Status> {
+        let request = http::Request::builder().method(method).uri(format!("{}{path}?{}", self.root, self.query));
         let mut request = request.body(Body::from(self.body)).map_err(|error| invalid(error.to_string()))?;
         (*request.headers_mut(), *request.extensions_mut()) = (self.headers, self.extensions);
         let Ok(response) = api.clone().oneshot(request).await;
@@ -98,6 +124,11 @@ pub(super) fn invalid(message: impl Into<String>) -> Status {
 pub(super) async fn read(response: Response) -> Result<Bytes, Status> {
     let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await;
     body.map_err(|error| Status::resource_exhausted(format!("the answer cannot be made a message: {error}")))
+}
+
+/// Decodes an answer, or a part of it.
+pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Status> {
+    api_json::from_slice(json).map_err(|error| Status::internal(format!("the API's answer cannot be read: {error}")))
 }
 
 /// The gRPC status of a `metav1.Status`.

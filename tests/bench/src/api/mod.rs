@@ -4,6 +4,7 @@
 mod args;
 mod binding;
 mod custom;
+pub mod history;
 pub mod instructions;
 pub(crate) mod load;
 mod measured_api;

@@ -2,6 +2,8 @@
 
 #![allow(missing_docs)]
 
+mod past;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;

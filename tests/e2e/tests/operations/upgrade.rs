@@ -146,6 +146,34 @@ async fn wait_for_level(cluster: &Cluster, expected: u64) -> Result<Value> {
     bail!("the cluster does not come to level {expected}: {status}")
 }
 
+/// Waits until all masters keep history from one revision on, which is this one or a later one.
+async fn wait_for_history(cluster: &Cluster, lowest: u64) -> Result<u64> {
+    let begun = Instant::now();
+    loop {
+        let mut floors = Vec::new();
+        for index in 0..cluster.masters() {
+            let page = cluster.client(index).await?.get("/trireme/v1/history?limit=1").await?.json()?;
+            floors.push(page["oldestRevision"].as_str().and_then(|floor| floor.parse::<u64>().ok()));
+        }
+        if let Some(floor) = floors[0].filter(|floor| *floor >= lowest && floors.iter().all(|all| *all == floors[0])) {
+            return Ok(floor);
+        }
+        ensure!(begun.elapsed() < TIMEOUT, "the history begins at {floors:?}, and not from {lowest} on");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// The objects of the load at a past revision. None is ever deleted, so they are those created up to then.
+async fn check_past(cluster: &Cluster, revision: u64) -> Result<()> {
+    let client = cluster.client(0).await?;
+    let past = client.get(&format!("/trireme/at/{revision}{CONFIG_MAPS}")).await?.success()?;
+    let mut expected = client.get(CONFIG_MAPS).await?.success()?["items"].take();
+    let written_at = |item: &Value| item["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
+    expected.as_array_mut().context("items")?.retain(|item| written_at(item) <= Some(revision));
+    ensure!(past["items"] == expected, "the list at revision {revision} is not what was");
+    Ok(())
+}
+
 /// Entries that a master compressed while it led.
 async fn compressed(cluster: &Cluster, index: usize) -> Result<f64> {
     let metrics = cluster.client(index).await?.get("/metrics").await?;
@@ -181,8 +209,10 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     load.wait_for_writes(50).await?;
     let leader = cluster.leader().await?;
     ensure!(compressed(&cluster, leader).await? > 0.0, "the new level's compression is not used");
+    let history_begins = wait_for_history(&cluster, 1).await?;
     cluster.local_by(&binary(), &[], &["renew"])?;
     load.wait_for_writes(50).await?;
+    check_past(&cluster, history_begins + 20).await?;
 
     // Downgrade: first the cluster's level goes down, so that no newer formats are written, then builds are replaced.
     let kept_low = (leader + 1) % 3;
@@ -203,6 +233,12 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     load.wait_for_writes(100).await?;
 
     let counts = load.end().await?;
+    // Forward again: the master that went back has a gap in its history, so all drop what lies before.
+    for name in [downgraded, name(kept_low)] {
+        cluster.local_by(&binary(), &[], &["stop", &name])?;
+        cluster.local_by(&binary(), &[], &["start", &name])?;
+    }
+    check_past(&cluster, wait_for_history(&cluster, history_begins + 1).await?).await?;
     let listed = cluster.client(kept_low).await?.get(CONFIG_MAPS).await?.success()?;
     let found = listed["items"].as_array().context("items")?;
     let ours = found.iter().filter(|item| item["metadata"]["name"].as_str().is_some_and(|name| name.starts_with('w')));

@@ -13,7 +13,7 @@ pub struct Acknowledged;
 impl Checker for Acknowledged {
     fn end(&mut self, log: &CommittedLog, history: &ClientHistory, violations: &mut Vec<String>) {
         for write in &history.writes {
-            match (&write.outcome, &write.command) {
+            match (&write.outcome, write.command.unattributed()) {
                 (Some(Outcome::Done { revision }), Command::Object(command)) => {
                     check_object(log, write, command, *revision, violations);
                 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_state::{CommandId, Outcome};
+use raft_state::{Command, CommandId, Outcome};
 
 use super::checker::{Checker, CommittedEntry, object_writes};
 
@@ -20,8 +20,9 @@ impl Checker for AppliedOnce {
             let unknown = *outcome == Outcome::Refused(raft_state::Refusal::OutcomeUnknown);
             match first {
                 None => {
-                    effects += usize::from(matches!(outcome, Outcome::Done { .. }))
-                        * object_writes(&stamped.command).len().max(1);
+                    effects += usize::from(
+                        matches!(outcome, Outcome::Done { .. }) && !matches!(stamped.command, Command::History(_)),
+                    ) * object_writes(&stamped.command).len().max(1);
                     possible += usize::from(matches!(outcome, Outcome::Txn { .. } | Outcome::LeaseEnded { .. }));
                     self.seen.insert(stamped.id, outcome.clone());
                 }

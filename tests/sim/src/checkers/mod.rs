@@ -5,6 +5,7 @@ mod applied_once;
 mod bank;
 pub mod checker;
 mod epochs;
+mod history;
 mod kube;
 mod lease_time;
 mod leases;
@@ -53,5 +54,6 @@ pub static ALL: &[Property] = &[
     Property { name: "no acknowledged write is lost", make: || Box::<acknowledged::Acknowledged>::default() },
     Property { name: "what was not applied stays so", make: || Box::<not_applied::NotApplied>::default() },
     Property { name: "reads are linearizable", make: || Box::<reads::Reads>::default() },
+    Property { name: "history has every write once", make: || Box::<history::History>::default() },
     Property { name: "watches keep their promises", make: || Box::<watches::Watches>::default() },
 ];

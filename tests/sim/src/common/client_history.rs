@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use raft_state::object_history::Change;
 use raft_state::store::ReadLevel;
 use raft_state::{Command, Event, Outcome, Revision};
 
@@ -36,6 +37,17 @@ pub struct Read {
     pub prefix: Bytes,
     /// The entries of the answer: key, mod revision, value.
     pub entries: Vec<(Bytes, Revision, Bytes)>,
+}
+
+/// The changes that a member's history of objects listed.
+#[derive(Clone, Debug)]
+pub struct ChangeList {
+    /// They are those above this revision,
+    pub after: Revision,
+    /// and up to this one.
+    pub until: Revision,
+    /// In order.
+    pub changes: Vec<Change>,
 }
 
 /// What a watcher received.
@@ -91,6 +103,8 @@ pub struct ClientHistory {
     pub writes: Vec<Write>,
     /// In the order in which they ended.
     pub reads: Vec<Read>,
+    /// In the order in which they were read.
+    pub change_lists: Vec<ChangeList>,
     /// By the watcher's number.
     pub watches: Vec<Watch>,
     /// In the order in which they were made.

@@ -8,6 +8,7 @@ pub mod deployments;
 mod epochs;
 pub(crate) mod evictions;
 mod failover;
+mod history;
 mod holders;
 pub(crate) mod jobs;
 mod leases;
@@ -80,6 +81,7 @@ pub static ALL: &[Workload] = &[
     scenario!(cron_jobs, 1),
     // It outlasts other worlds by far, and runs only when it is named.
     Workload { name: "failover", chance_permille: 0, most: 1, needs: Needs::Managers, start: failover::start },
+    Workload { name: "history", chance_permille: 100, most: 1, needs: Needs::Stores, start: history::start },
 ];
 
 /// Whether one of these rows needs managers.

@@ -1,0 +1,124 @@
+//! The history of objects in a backup: its frames, and raising its revisions.
+
+use api_proto::backup as pb;
+use api_proto::backup::change::Operation as Wire;
+use bytes::Bytes;
+use prost::Message;
+use raft_state::object_history::{
+    Change, Coverage, HistoryDelta, HistoryReader, HistoryTable, Operation, Progress, Scope, Unreadable,
+};
+use raft_state::{Revision, Snapshot, VersionRecord};
+
+use crate::Error;
+use crate::messages::{stored_message, version};
+
+/// A frame of the history.
+pub(crate) enum HistoryFrame {
+    Changes(pb::Changes),
+    /// The last one.
+    Coverage(pb::Coverage),
+}
+
+/// The frame that follows the change at `after`; `None` when there is no history of the snapshot's past. Blocks.
+pub(crate) fn next_frame(
+    table: &dyn HistoryTable,
+    snapshot: &Snapshot,
+    after: Revision,
+    bytes_max: usize,
+) -> Result<Option<HistoryFrame>, Unreadable> {
+    let mut frame = Ok(None);
+    table.read(&mut |rows| {
+        frame = HistoryReader::new(rows, snapshot).and_then(|mut reader| read_frame(&mut reader, after, bytes_max));
+    });
+    frame
+}
+
+fn read_frame(
+    reader: &mut HistoryReader<'_>,
+    mut after: Revision,
+    bytes_max: usize,
+) -> Result<Option<HistoryFrame>, Unreadable> {
+    if !reader.is_whole() || reader.coverage().floor > reader.live().revision() {
+        return Ok(None);
+    }
+    let (mut changes, mut bytes) = (Vec::new(), 0);
+    while bytes < bytes_max
+        && let Some(revision) = reader.next_revision(Scope::Cluster, after)?
+    {
+        let message = change_message(reader.stored_change(revision)?);
+        (after, bytes) = (revision, bytes + message.encoded_len());
+        changes.push(message);
+    }
+    if !changes.is_empty() {
+        return Ok(Some(HistoryFrame::Changes(pb::Changes { changes })));
+    }
+    let (coverage, Progress { time_ms, bytes, .. }) = (reader.coverage(), reader.progress());
+    let text = |prefix: &Bytes| String::from_utf8_lossy(prefix).into_owned();
+    Ok(Some(HistoryFrame::Coverage(pb::Coverage {
+        floor: coverage.floor,
+        floor_time_ms: coverage.floor_time_ms,
+        excluded: coverage.excluded.iter().map(text).collect(),
+        resumed: coverage.resumed.iter().map(|(prefix, revision)| (text(prefix), *revision)).collect(),
+        time_ms,
+        bytes,
+    })))
+}
+
+fn change_message((change, replaced): (Change, Option<VersionRecord>)) -> pb::Change {
+    let Change { revision, time_ms, bytes_before, key, operation, user, client, previous } = change;
+    let operation = match operation {
+        Operation::Create => Wire::Create,
+        Operation::Update => Wire::Update,
+        Operation::Delete => Wire::Delete,
+        Operation::Purged => Wire::Purged,
+    };
+    let previous = previous.zip(replaced).map(|(at, record)| stored_message(at, record));
+    pb::Change { revision, time_ms, bytes_before, key, operation: operation.into(), user, client, previous }
+}
+
+/// The change in a message of the frame at an offset. Its revision is `newest` at most.
+pub(crate) fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Option<VersionRecord>), Error> {
+    let pb::Change { revision, time_ms, bytes_before, key, operation, user, client, previous } = message;
+    let operation = match Wire::try_from(operation) {
+        Ok(Wire::Create) if revision <= newest => Operation::Create,
+        Ok(Wire::Update) if revision <= newest => Operation::Update,
+        Ok(Wire::Delete) if revision <= newest => Operation::Delete,
+        Ok(Wire::Purged) if revision <= newest => Operation::Purged,
+        _ => return Err(Error::damaged(at, "a change that cannot be")),
+    };
+    let (previous, replaced) = previous.map(|entry| version(at, revision, entry)).transpose()?.unzip();
+    Ok((Change { revision, time_ms, bytes_before, key, operation, user, client, previous }, replaced))
+}
+
+/// The history of a backup at a revision, from its changes and what they cover.
+pub(crate) fn covered(
+    mut changes: Vec<(Change, Option<VersionRecord>)>,
+    message: pb::Coverage,
+    revision: Revision,
+) -> HistoryDelta {
+    let pb::Coverage { floor, floor_time_ms, excluded, resumed, time_ms, bytes } = message;
+    let floor = floor.min(revision);
+    changes.retain(|(change, _)| change.revision > floor);
+    let excluded = excluded.into_iter().map(Bytes::from).collect();
+    let mut resumed: Vec<_> = resumed.into_iter().map(|(prefix, at)| (Bytes::from(prefix), at.min(revision))).collect();
+    resumed.sort();
+    let coverage = Coverage { is_on: true, floor, floor_time_ms, has_gap: false, excluded, resumed };
+    let progress = Progress { revision, time_ms, bytes };
+    HistoryDelta { changes, purged: Vec::new(), coverage: Some(coverage), progress: Some(progress) }
+}
+
+/// Raises all revisions of a history, none of which is above that of its backup.
+pub(crate) fn bump_revisions(history: &mut HistoryDelta, added: Revision) {
+    for (change, replaced) in &mut history.changes {
+        change.revision += added;
+        if let (Some(at), Some(record)) = (&mut change.previous, replaced) {
+            at.revision += added;
+            record.create_revision += added;
+        }
+    }
+    if let (Some(coverage), Some(progress)) = (&mut history.coverage, &mut history.progress) {
+        coverage.floor += added;
+        coverage.resumed.iter_mut().for_each(|(_, revision)| *revision += added);
+        progress.revision += added;
+    }
+}

@@ -1,0 +1,53 @@
+//! Stored versions as the messages of a backup, and back.
+
+use api_proto::backup as pb;
+use raft_state::{Payload, RevisionKey, VersionRecord};
+
+use crate::{Error, Version};
+
+/// The message of a version as it is stored.
+pub(crate) fn stored_message(at: RevisionKey, record: VersionRecord) -> pb::Entry {
+    let VersionRecord { key, payload, create_revision, version, lease, .. } = record;
+    let payload = payload.map(payload_message);
+    pb::Entry { key, create_revision, mod_revision: at.revision, sub: at.sub, version, lease, payload }
+}
+
+pub(crate) fn payload_message(payload: Payload) -> pb::entry::Payload {
+    use pb::entry::Payload as Wire;
+    match payload {
+        Payload::Opaque(bytes) => Wire::Opaque(bytes),
+        Payload::Object { json, splice_at } => Wire::Object(pb::Object { json, splice_at }),
+        Payload::Sealed { key_id, nonce, ciphertext, splice_at } => {
+            Wire::Sealed(pb::Sealed { key_id, nonce: nonce.to_vec().into(), ciphertext, splice_at })
+        }
+    }
+}
+
+/// The version in a message of the frame at an offset. Its revision is `newest` at most.
+pub(crate) fn version(at: u64, newest: u64, entry: pb::Entry) -> Result<Version, Error> {
+    use pb::entry::Payload as Wire;
+    let damaged = |what: &str| Error::damaged(at, format!("{:?}: {what}", String::from_utf8_lossy(&entry.key)));
+    let payload = match entry.payload.clone().ok_or_else(|| damaged("an entry without a value"))? {
+        Wire::Opaque(bytes) => Payload::Opaque(bytes),
+        Wire::Object(pb::Object { json, splice_at }) => Payload::Object { json, splice_at },
+        Wire::Sealed(pb::Sealed { key_id, nonce, ciphertext, splice_at }) => Payload::Sealed {
+            key_id,
+            nonce: nonce[..].try_into().map_err(|_| damaged("a nonce of another length"))?,
+            ciphertext,
+            splice_at,
+        },
+    };
+    if entry.key.is_empty() || entry.mod_revision > newest || entry.create_revision > entry.mod_revision {
+        return Err(damaged("an entry that cannot be"));
+    }
+    let at = RevisionKey { revision: entry.mod_revision, sub: entry.sub };
+    let record = VersionRecord {
+        key: entry.key,
+        payload: Some(payload),
+        create_revision: entry.create_revision,
+        version: entry.version,
+        lease: entry.lease,
+        previous: None,
+    };
+    Ok((at, record))
+}

@@ -1,0 +1,83 @@
+//! The calls of `trireme.v1.Objects` about the history: each is a request to its REST route.
+
+use api_json::RawValue;
+use api_proto::v1;
+use axum::Router;
+use http::Method;
+use serde::Deserialize;
+use tonic::{Request, Status};
+
+use crate::rest_call::{RestCall, parse, read};
+
+const PATH: &str = "/trireme/v1/history";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Page<'a> {
+    #[serde(borrow)]
+    items: Vec<Item<'a>>,
+    r#continue: String,
+    oldest: String,
+    oldest_revision: String,
+    revision: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Item<'a> {
+    revision: String,
+    time: String,
+    user: String,
+    client: String,
+    operation: String,
+    group: String,
+    resource: String,
+    namespace: String,
+    name: String,
+    uid: String,
+    #[serde(borrow)]
+    object: Option<&'a RawValue>,
+    #[serde(borrow)]
+    previous: Option<&'a RawValue>,
+    unreadable: bool,
+}
+
+fn select(call: RestCall, selector: &v1::HistorySelector) -> RestCall {
+    let v1::HistorySelector { group, resource, namespace, name } = selector;
+    call.with("group", group).with("resource", resource).with("namespace", namespace).with("name", name)
+}
+
+pub(super) async fn page(api: &Router, request: Request<v1::HistoryRequest>) -> Result<v1::HistoryPage, Status> {
+    let (call, asked) = RestCall::of(request);
+    let call = select(call, &asked.selector.unwrap_or_default())
+        .with("user", &asked.user)
+        .with("since", &asked.since)
+        .with("until", &asked.until)
+        .with("limit", &asked.limit.to_string())
+        .with("continue", &asked.continue_token)
+        .with_if(asked.objects, "objects", "true");
+    let body = read(call.send_to(api, Method::GET, PATH).await?).await?;
+    let Page { items, r#continue, oldest, oldest_revision, revision } = parse(&body)?;
+    let json = |raw: Option<&RawValue>| raw.map(|raw| body.slice_ref(raw.get().as_bytes())).unwrap_or_default();
+    let change = |item: Item<'_>| {
+        let Item { revision, time, user, client, operation, group, resource, namespace, name, uid, .. } = item;
+        let (target, unreadable) = (Some(v1::HistorySelector { group, resource, namespace, name }), item.unreadable);
+        let (object, previous) = (json(item.object), json(item.previous));
+        v1::ObjectChange { revision, time, user, client, operation, target, uid, object, previous, unreadable }
+    };
+    let items = items.into_iter().map(change).collect();
+    Ok(v1::HistoryPage { items, continue_token: r#continue, oldest, oldest_revision, revision })
+}
+
+pub(super) async fn purge(
+    api: &Router,
+    request: Request<v1::HistorySelector>,
+) -> Result<v1::PurgeHistoryResponse, Status> {
+    #[derive(Deserialize)]
+    struct Purged {
+        purged: u64,
+    }
+    let (call, selector) = RestCall::of(request);
+    let body = read(select(call, &selector).send_to(api, Method::DELETE, PATH).await?).await?;
+    Ok(v1::PurgeHistoryResponse { purged: parse::<Purged>(&body)?.purged })
+}
