@@ -320,11 +320,11 @@ cmd_bench() { ## bench failover|crash|rolling|api|history|instructions|store|nod
   target/release/tests-bench "$@"
 }
 
-cmd_machines() { ## machines test|lifecycle|conformance|compare|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
+cmd_machines() { ## machines test|lifecycle|conformance|compare|migrate|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
-  case ${1:-} in test | lifecycle | conformance | up | bench) build ;; esac
+  case ${1:-} in test | lifecycle | migrate | conformance | up | bench) build ;; esac
   if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi
-  if [ "${1:-}" = lifecycle ]; then test_tools "${test_packages[@]}"; fi
+  case ${1:-} in lifecycle | migrate) test_tools "${test_packages[@]}" ;; esac
   tests/machines/main.py "$@"
 }
 

@@ -7,12 +7,16 @@ import platform
 import re
 import shutil
 import subprocess
+import tempfile
 from functools import partial
 from pathlib import Path
 
 from packages import CACHE, cached, library_path, run, unpack
 
 KUBERNETES = "1.37.2"
+# The newest kubeadm of conda-forge.
+KUBEADM = "1.34.3"
+CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 MEDIA = "application/vnd.oci.image."
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 NETWORK_TOOLS = (
@@ -182,10 +186,27 @@ def kitten(root):
     write(root / "etc/os-release", 'NAME="A stand-in for Alpine Linux"\n')
 
 
+def from_conda(package, program, folder):
+    with tempfile.TemporaryDirectory(dir=CACHE) as work:
+        run("micromamba", "create", "--yes", "--prefix", f"{work}/prefix", "--channel", "conda-forge", "--no-deps", package)
+        folder.mkdir(parents=True, exist_ok=True)
+        shutil.copy(Path(work, "prefix/bin", program), folder)
+
+
 def traefik(root):
-    prefix = root.parent / "conda"
-    run("micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge", "--no-deps", "traefik")
-    shutil.copy(prefix / "bin/traefik", root)
+    from_conda("traefik", "traefik", root)
+
+
+def stock(package, program):
+    """A layer with one program of conda-forge."""
+    def fill(root):
+        from_conda(package, program, root / "usr/local/bin")
+    fill.__name__ = f"{program}-{package.partition('=')[2]}"
+    return fill
+
+
+def nftables(root):
+    install("nftables libnftables1 libnftnl11 libjansson4 libxtables12 libmnl0 libedit2", root)
 
 
 AGNHOST = [busybox, network_tools, suite_tools, agnhost, private_registry, coredns]
@@ -207,6 +228,10 @@ IMAGES = {
     "sample-apiserver": ([busybox, sample_apiserver], {"Entrypoint": ["/sample-apiserver"]}),
     "etcd": ([busybox, etcd], {"Cmd": ["etcd"]}),
     "traefik": ([busybox, traefik], {"Entrypoint": ["/traefik"]}),
+    **{name: ([busybox, stock(f"kubernetes-server={KUBEADM}", name)], {}) for name in CONTROL_PLANE},
+    "kube-proxy": ([busybox, nftables, stock(f"kubernetes-node={KUBEADM}", "kube-proxy")], {}),
+    "coredns": ([busybox, stock("coredns=1.8.4", "coredns")], {"Entrypoint": ["coredns"]}),
+    "webhook": ([busybox, agnhost], {"Entrypoint": ["/agnhost", "webhook"]}),
 }
 
 

@@ -14,6 +14,7 @@ import bench
 import comparison
 import conformance
 import images
+import migration
 import results
 import unittests
 from cluster import BINARY, TREE, Cluster
@@ -53,6 +54,7 @@ def arguments():
     compare = verbs.add_parser("compare", help="run the same pods on the agent and on a stock kubelet, and print what differs")
     compare.add_argument("--kubelet", type=os.path.abspath, required=True)
     compare.add_argument("cases", nargs="*", help=f"of {', '.join(comparison.CASES)}")
+    verbs.add_parser("migrate", help="move a cluster of kubeadm to Trireme and back, under load")
     return parser.parse_args()
 
 
@@ -89,6 +91,8 @@ def main():
             sys.exit(conformance.main(args.options, args.kubelet, args.faults))
         case "compare":
             sys.exit(comparison.main(args.kubelet, args.cases))
+        case "migrate":
+            migration.main()
         case "images":
             for name in args.names:
                 images.build(name)

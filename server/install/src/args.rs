@@ -54,6 +54,16 @@ pub struct Args {
     /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default: the distribution's packages]
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) runtime_dir: Option<PathBuf>,
+    /// Take the place of kubeadm's control plane on this machine, with its objects, address and keys. Pods keep running.
+    #[arg(long, conflicts_with_all = ["join", "address", "virtual_address", "cluster_cidr", "service_cluster_ip_range",
+                                      "registries", "node_settings", "runtime_dir"])]
+    pub(crate) take_over: bool,
+    /// With --take-over: a flag of the old control plane that Trireme lacks, and that you do without.
+    #[arg(long = "ignore-flag", value_name = "NAME", value_delimiter = ',', requires = "take_over")]
+    pub(crate) ignore_flags: Vec<String>,
+    /// With --take-over: go on although some objects would not work here.
+    #[arg(long, requires = "take_over")]
+    pub(crate) ignore_findings: bool,
     /// How long the master and the node may each take until they serve.
     #[arg(long, value_name = "TIME", default_value = "3m", value_parser = api_duration::flag::period)]
     pub(crate) timeout: Duration,

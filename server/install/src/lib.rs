@@ -3,13 +3,17 @@
 //! Every step looks first whether it is done, so a second run changes nothing, and a run that failed can be repeated.
 
 mod args;
+mod inheritance;
 mod layout;
 mod master;
+mod move_out;
 mod node;
 mod preflight;
+mod private_master;
 mod runtime;
 mod settings;
 mod steps;
+mod take_over;
 pub mod uninstall;
 mod units;
 pub mod upgrade;
@@ -26,6 +30,7 @@ use self::args::JoinToken;
 use self::layout::{BINARY, LIB};
 pub use self::layout::{ETC, Installation, TLS};
 pub use self::master::access as administrator_access;
+pub use self::move_out::move_out;
 use self::steps::Steps;
 pub use self::steps::wait_until;
 pub use self::units::{MASTER as MASTER_UNIT, NODE as NODE_UNIT};
@@ -33,6 +38,9 @@ pub use self::units::{MASTER as MASTER_UNIT, NODE as NODE_UNIT};
 /// Runs `trireme install`.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
+        if args.take_over || take_over::is_unfinished() {
+            return Box::pin(take_over::run(&args)).await;
+        }
         let mut installation = preflight::check(&args).await?;
         let (steps, is_first) = (Steps::new(args.dry_run), !installation.is_complete);
         say!("{}", installation.describe());

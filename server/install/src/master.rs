@@ -25,14 +25,14 @@ use crate::layout::{
     API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, ROOT_KUBECONFIG, SERVER_SETTINGS, TLS, USER,
 };
 use crate::steps::{Steps, output, own_program, wait_until};
-use crate::{settings, units};
+use crate::{inheritance, settings, units};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 /// The ConfigMap with the settings that all masters share.
 const SHARED: &str = "trireme-installation";
 const K3S_REGISTRIES: &str = "/etc/rancher/k3s/registries.yaml";
 /// Time enough to log in to a few machines.
-const TOKEN_TTL_S: u32 = 3600;
+pub const TOKEN_TTL_S: u32 = 3600;
 /// Longer than an election with its retries.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 /// What the virtual address needs, and the unit does not allow.
@@ -45,7 +45,8 @@ fn tls(name: &str) -> PathBuf {
     Path::new(TLS).join(name)
 }
 
-pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation, is_upgrade: bool) -> Result<()> {
+/// Returns whether the user existed.
+pub fn add_user(steps: &Steps) -> Result<bool> {
     let has_user = output(&["id", USER]).is_ok();
     if !has_user {
         steps.run(&[
@@ -57,6 +58,11 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
             USER,
         ])?;
     }
+    Ok(has_user)
+}
+
+pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation, is_upgrade: bool) -> Result<()> {
+    let has_user = add_user(steps)?;
     let is_new = !Path::new(SERVER_SETTINGS).exists();
     if is_new || !has_user {
         let data_dir = installation.data_dir().display().to_string();
@@ -129,7 +135,9 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
         bail!("this token is for a read replica, which `trireme install` does not make");
     }
     authority()?.read_or_issue(&tls("admin"), &administrator())?;
-    match Client::new(access(installation.join.clone())?)?.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
+    let client = Client::new(access(installation.join.clone())?)?;
+    inheritance::receive(steps, &client, installation).await?;
+    match client.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
         Ok(found) => {
             let text = ConfigMap::of(&found).data().get("settings").unwrap_or("{}");
             installation.shared =
@@ -150,7 +158,7 @@ fn administrator() -> Subject {
     Subject::client("admin", "system:masters")
 }
 
-fn issue_certificates(installation: &Installation) -> Result<()> {
+pub fn issue_certificates(installation: &Installation) -> Result<()> {
     let (Installation { name, address, shared, .. }, authority) = (installation, authority()?);
     Keyring::open_or_generate(&tls("secrets.key"))?;
     let mut names = vec![name.clone(), address.to_string()];

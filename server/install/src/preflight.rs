@@ -90,7 +90,7 @@ fn shared(args: &Args) -> SharedSettings {
     }
 }
 
-fn grouped(pairs: &[(String, String)]) -> Settings {
+pub fn grouped(pairs: &[(String, String)]) -> Settings {
     let mut settings = Settings::new();
     pairs.iter().for_each(|(key, value)| settings.entry(key.clone()).or_default().push(value.clone()));
     settings
@@ -171,7 +171,7 @@ async fn check_choices(args: &Args, installation: &Installation, errors: &mut Co
 }
 
 /// By the command's own parser, whose messages name a file that the user does not have.
-fn check_settings(command: &str, settings: &Settings, errors: &mut ConfigErrors) -> Result<()> {
+pub fn check_settings(command: &str, settings: &Settings, errors: &mut ConfigErrors) -> Result<()> {
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(settings::file(command, settings).as_bytes())?;
     let path = file.path().display().to_string();
@@ -187,7 +187,7 @@ fn check_settings(command: &str, settings: &Settings, errors: &mut ConfigErrors)
     if faults.is_empty() { Err(error) } else { Ok(()) }
 }
 
-fn has_content(directory: &Path) -> bool {
+pub fn has_content(directory: &Path) -> bool {
     std::fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| entry.file_name() != "lost+found")
 }
 

@@ -64,11 +64,16 @@ pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Re
     Ok(())
 }
 
+/// The end of a unit's log.
+pub fn log(unit: &str) -> String {
+    output(&["journalctl", "--unit", unit, "--lines=15", "--output=cat", "--no-pager"]).unwrap_or_default()
+}
+
 /// The last line of [`with_log`].
 pub const ADVICE: &str = "Run this command again when that is fixed; `trireme uninstall` removes everything.";
 
 /// An error with the end of a unit's log, where the reason is.
 pub fn with_log(unit: &str, error: &anyhow::Error) -> anyhow::Error {
-    let log = output(&["journalctl", "--unit", unit, "--lines=15", "--output=cat", "--no-pager"]).unwrap_or_default();
+    let log = log(unit);
     anyhow!("{unit}: {error:#}\n\n{log}\n{ADVICE}")
 }

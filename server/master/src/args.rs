@@ -27,6 +27,7 @@ pub struct Args {
     #[arg(long, env = "TRIREME_DATA_DIR")]
     pub(super) data_dir: PathBuf,
     /// Holds ca.crt, apiserver.crt/.key, peer.crt/.key and secrets.key, and ca.key where this master is to take others in.
+    /// sa.key and front-proxy-ca.crt/.key, where they exist, sign tokens and the certificate for aggregated APIs.
     #[arg(long, env = "TRIREME_TLS_DIR")]
     pub(super) tls_dir: PathBuf,
     /// Address of the API.

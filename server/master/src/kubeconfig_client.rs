@@ -39,7 +39,7 @@ impl KubeconfigClient {
             ca_pem: String::new(),
             pair: CertifiedKey { cert_pem: String::new(), key_pem: String::new() },
         };
-        let dialer = NetworkDialer::new(none, &Keyring::generate()?, Arc::new(AgentTunnels::default()))?;
+        let dialer = NetworkDialer::new(none, &Keyring::generate()?, None, Arc::new(AgentTunnels::default()))?;
         Ok(Self { server, dialer })
     }
 

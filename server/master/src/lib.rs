@@ -49,6 +49,7 @@ use trireme_outbound::NetworkDialer;
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::{CredentialFiles, MasterCredentials};
 use trireme_pki::keyring::Keyring;
+use trireme_pki::kubernetes_keys::InheritedKeys;
 use trireme_pki::public_keys::PublicKeys;
 use trireme_pki::rotation::ActiveCa;
 use trireme_pki::{CertificateAuthority, CertifiedKey, reload, renewal, tls};
@@ -292,6 +293,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             data_dir: data_dir.clone(),
             access: access.options,
             keyring,
+            inherited: files.ca.parent().map(InheritedKeys::read).transpose()?.unwrap_or_default(),
             issuer,
             external_token_keys,
             admission,

@@ -21,6 +21,7 @@ use trireme_outbound::{AgentTunnels, NetworkDialer};
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterCredentials;
 use trireme_pki::keyring::Keyring;
+use trireme_pki::kubernetes_keys::InheritedKeys;
 use trireme_pki::public_keys::PublicKeys;
 use trireme_pki::rotation::CaWatch;
 
@@ -49,6 +50,7 @@ pub(super) struct Parts<'a> {
     pub(super) keyring: Arc<Keyring>,
     pub(super) issuer: Issuer,
     pub(super) external_token_keys: PublicKeys,
+    pub(super) inherited: InheritedKeys,
     pub(super) admission: Admission,
     pub(super) features: Features,
     pub(super) history: api_rest::HistoryOptions,
@@ -87,6 +89,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         keyring,
         issuer,
         external_token_keys,
+        inherited,
         admission,
         features,
         history,
@@ -113,13 +116,14 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         credentials: Arc::new(for_joiners),
     })?;
     let (tunnels, opened_tunnels) = AgentTunnels::new();
-    let dialer = NetworkDialer::new(credentials.identity(), &keyring, Arc::new(tunnels.clone()))?;
+    let front_proxy_ca = inherited.front_proxy_ca.as_ref();
+    let dialer = NetworkDialer::new(credentials.identity(), &keyring, front_proxy_ca, Arc::new(tunnels.clone()))?;
     let api = match mode {
         Mode::Kubernetes => {
             let members = node.clone();
-            let all_know_es256 = Box::new(move || members.levels().allow(Feature::SharedTokens));
-            let tokens =
-                Arc::new(DerivedTokenKeys::from_keyring(&keyring, all_know_es256)?.with_external(external_token_keys));
+            let all_know = Box::new(move |feature| members.levels().have_reached(feature));
+            let tokens = DerivedTokenKeys::from_keyring(&keyring, inherited.token_key.as_ref(), all_know)?;
+            let tokens = Arc::new(tokens.with_external(external_token_keys));
             let access = AccessOptions { stores_defaults: true, ..access };
             let members = node.clone();
             let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));

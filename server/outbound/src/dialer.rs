@@ -18,6 +18,7 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use trireme_net::tcp;
+use trireme_pki::CertifiedKey;
 use trireme_pki::credentials::MasterIdentity;
 use trireme_pki::keyring::Keyring;
 
@@ -40,8 +41,14 @@ pub struct NetworkDialer {
 
 impl NetworkDialer {
     /// A dialer that reaches peers on nodes through `tunnel`, and all others directly.
-    pub fn new(identity: MasterIdentity, keyring: &Keyring, tunnel: Arc<dyn Tunnel>) -> Result<Self> {
-        let credentials = Arc::new(Credentials::new(identity, FrontProxy::derive(keyring)?));
+    pub fn new(
+        identity: MasterIdentity,
+        keyring: &Keyring,
+        front_proxy_ca: Option<&CertifiedKey>,
+        tunnel: Arc<dyn Tunnel>,
+    ) -> Result<Self> {
+        let front_proxy = front_proxy_ca.map_or_else(|| FrontProxy::derive(keyring), FrontProxy::inherit)?;
+        let credentials = Arc::new(Credentials::new(identity, front_proxy));
         Ok(Self { credentials, pool: Arc::default(), tunnel })
     }
 

@@ -9,8 +9,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ED25519,
 };
-use trireme_pki::CertifiedKey;
 use trireme_pki::keyring::Keyring;
+use trireme_pki::{CertifiedKey, key_formats};
 
 /// What stands before the seed of an Ed25519 key in PKCS#8 (RFC 8410).
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
@@ -33,12 +33,22 @@ impl FrontProxy {
             ca_pem.push_str(&params.self_signed(&key)?.pem());
             active.get_or_insert(Issuer::new(params, key));
         }
+        Self::issue(ca_pem, &active.context("the keyring is empty")?)
+    }
+
+    /// With the authority that the cluster had before it moved in.
+    pub(super) fn inherit(ca: &CertifiedKey) -> Result<Self> {
+        let issuer = Issuer::from_ca_cert_pem(&ca.cert_pem, key_formats::key_pair(&ca.key_pem)?);
+        Self::issue(ca.cert_pem.clone(), &issuer.context("front-proxy-ca.crt")?)
+    }
+
+    fn issue(ca_pem: String, issuer: &Issuer<'_, KeyPair>) -> Result<Self> {
         let mut params = named(ClientCertificate::FRONT_PROXY_NAME);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        let cert_pem = params.signed_by(&key, &active.context("the keyring is empty")?)?.pem();
+        let cert_pem = params.signed_by(&key, issuer)?.pem();
         Ok(Self { ca_pem, client: CertifiedKey { cert_pem, key_pem: key.serialize_pem() } })
     }
 }

@@ -69,7 +69,7 @@ fn dialer_to(authority: &CertificateAuthority, serving: &CertifiedKey) -> Networ
         Server { acceptor: tls::api_server(&clients, serving).unwrap().into(), connections: AtomicUsize::new(0) };
     let identity =
         MasterIdentity { ca_pem: authority.cert_pem.clone(), pair: authority.issue(&Subject::master("m1")).unwrap() };
-    let dialer = NetworkDialer::new(identity, &keyring, Arc::new(server)).unwrap();
+    let dialer = NetworkDialer::new(identity, &keyring, None, Arc::new(server)).unwrap();
     assert!(clients.starts_with(dialer.front_proxy_ca().unwrap()));
     dialer
 }

@@ -7,6 +7,7 @@ pub mod credentials;
 pub mod key_formats;
 pub mod keyring;
 pub mod kubeconfig;
+pub mod kubernetes_keys;
 pub mod public_keys;
 pub mod reload;
 pub mod renewal;

@@ -93,6 +93,14 @@ fn due(cert_pem: &str, issuer: &str, now_s: i64) -> Result<Option<(Subject, Dura
     Ok(Some((subject, validity.max(2 * BACKDATING))))
 }
 
+/// The DNS names and addresses of a certificate, and its issuer.
+pub fn names_and_issuer(cert_pem: &str) -> Result<(Vec<String>, String)> {
+    let (_, pem) = parse_x509_pem(cert_pem.as_bytes()).context("no PEM certificate")?;
+    let certificate = pem.parse_x509()?;
+    let names = certificate.subject_alternative_name()?.into_iter().flat_map(|found| &found.value.general_names);
+    Ok((names.filter_map(text).collect(), certificate.issuer().to_string()))
+}
+
 fn text(name: &GeneralName<'_>) -> Option<String> {
     match *name {
         GeneralName::DNSName(name) => Some(name.to_owned()),

@@ -32,6 +32,8 @@ enum Command {
     Upgrade(trireme_install::upgrade::Args),
     /// Print version and commit.
     Version(trireme_admin::version::Args),
+    /// Write the etcd snapshot and the keys from which a stock control plane goes on.
+    Export(trireme_export::Args),
     /// Check this machine and its cluster, and say what to do about each problem.
     Doctor(trireme_admin::doctor::Args),
     /// Print a kubeconfig for a person, whose rights come from RBAC.
@@ -97,6 +99,7 @@ pub fn run() -> Result<()> {
                 trireme_admin::version::run(&args, option_env!("TRIREME_COMMIT"));
                 Ok(())
             }
+            Command::Export(args) => trireme_export::run(args).await,
             Command::Doctor(args) => trireme_admin::doctor::run(args).await,
             Command::Kubeconfig(args) => trireme_admin::user_kubeconfig::run(args).await,
             Command::Server(args) => trireme_master::run(*args).await,

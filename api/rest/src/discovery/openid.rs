@@ -49,16 +49,22 @@ fn document(issuer: &Issuer, keys: &[PublicKey], path: &str) -> Option<(Value, &
 fn jwk(key: &PublicKey) -> Value {
     let mut jwk = json!({"use": "sig", "kid": key.id, "alg": key.algorithm.name()});
     let (x, y) = key.bytes.split_at_checked(32).unwrap_or_default();
-    jwk["x"] = URL_SAFE_NO_PAD.encode(x).into();
     match key.algorithm {
         Algorithm::EdDsa => {
             jwk["kty"] = "OKP".into();
             jwk["crv"] = "Ed25519".into();
+            jwk["x"] = URL_SAFE_NO_PAD.encode(x).into();
         }
         Algorithm::Es256 => {
             jwk["kty"] = "EC".into();
             jwk["crv"] = "P-256".into();
+            jwk["x"] = URL_SAFE_NO_PAD.encode(x).into();
             jwk["y"] = URL_SAFE_NO_PAD.encode(y).into();
+        }
+        Algorithm::Rs256 => {
+            jwk["kty"] = "RSA".into();
+            jwk["n"] = URL_SAFE_NO_PAD.encode(&key.bytes).into();
+            jwk["e"] = "AQAB".into();
         }
     }
     jwk

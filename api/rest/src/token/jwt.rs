@@ -6,11 +6,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::keys::{Algorithm, TokenKeys};
 
-/// Signs claims, with ES256 as soon as all masters know it.
+/// Signs claims.
 pub(crate) fn sign(keys: &dyn TokenKeys, claims: &Value) -> String {
-    let algorithm = if keys.all_know_es256() { Algorithm::Es256 } else { Algorithm::EdDsa };
     // The header names the key, and is signed with the rest.
-    let id = keys.public().iter().find(|key| key.algorithm == algorithm).map_or("", |key| &key.id);
+    let (algorithm, id) = keys.signing_key().map_or((Algorithm::Es256, ""), |key| (key.algorithm, &key.id));
     let header = json!({"alg": algorithm.name(), "kid": id});
     let message =
         format!("{}.{}", URL_SAFE_NO_PAD.encode(header.to_string()), URL_SAFE_NO_PAD.encode(claims.to_string()));

@@ -17,6 +17,12 @@ pub trait TokenKeys: Send + Sync {
     /// The public keys; of each algorithm the newest comes first.
     fn public(&self) -> &[PublicKey];
 
+    /// The key of new tokens: ES256 as soon as all masters know it.
+    fn signing_key(&self) -> Option<&PublicKey> {
+        let algorithm = if self.all_know_es256() { Algorithm::Es256 } else { Algorithm::EdDsa };
+        self.public().iter().find(|key| key.algorithm == algorithm)
+    }
+
     /// Whether all masters know ES256, and tokens of issuers that were configured. The first builds know Ed25519 and the
     /// built-in issuer alone.
     fn all_know_es256(&self) -> bool;
@@ -29,6 +35,8 @@ pub enum Algorithm {
     Es256,
     /// Ed25519 (RFC 8037).
     EdDsa,
+    /// RSASSA-PKCS1-v1_5 with SHA-256 (RFC 7518) and the exponent 65537: kubeadm's keys.
+    Rs256,
 }
 
 impl Algorithm {
@@ -37,6 +45,7 @@ impl Algorithm {
         match self {
             Self::Es256 => "ES256",
             Self::EdDsa => "EdDSA",
+            Self::Rs256 => "RS256",
         }
     }
 }
@@ -48,6 +57,6 @@ pub struct PublicKey {
     pub id: String,
     /// Its signature algorithm.
     pub algorithm: Algorithm,
-    /// The 32 bytes of an Ed25519 key, or both coordinates of a point on P-256, 32 bytes each.
+    /// The 32 bytes of an Ed25519 key, both coordinates of a point on P-256, 32 bytes each, or the modulus of an RSA key.
     pub bytes: Vec<u8>,
 }

@@ -31,8 +31,10 @@ const WITH_A_CLUSTER: &[&str] = &[
 ];
 /// Pages that also start clusters beside the first, in blocks marked `apart`.
 const APART: [&str; 2] = ["docs/operate/backups.md", "docs/reference/etcd.md"];
-/// Pages with blocks marked `systemd`: tests/machines/test_install.py has their commands, with its own addresses and names.
-const WITH_SYSTEMD: &[&str] = &["README.md", "docs/start/one-machine.md", "docs/start/three-machines.md"];
+/// Pages with blocks marked `systemd`: tests/machines/test_install.py has their commands, with its own addresses and names, and
+/// tests/machines/migration.py runs those of migrate.md.
+const WITH_SYSTEMD: &[&str] =
+    &["README.md", "docs/operate/migrate.md", "docs/start/one-machine.md", "docs/start/three-machines.md"];
 /// Folders of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 

@@ -1,10 +1,13 @@
-//! A stock kube-apiserver on Trireme's store in place of etcd, and etcd's own performance check.
+//! A stock kube-apiserver on Trireme's store in place of etcd, and on an export of a cluster; etcd's own performance check.
 
+use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tests_e2e::client::Credentials;
+use tests_e2e::ports::Ports;
 use tests_e2e::{Client, Cluster, etcd};
 
 const TOKEN: &str = "e2e-administrator";
@@ -22,24 +25,35 @@ impl Drop for Process {
 }
 
 /// Starts a kube-apiserver on a store, with its files in `dir`; its address.
-fn start(binary: &std::path::Path, store: &Cluster, dir: &std::path::Path) -> (Process, std::net::SocketAddr) {
+fn start(binary: &Path, store: &Cluster, dir: &Path) -> (Process, SocketAddr) {
     let key = dir.join("sa.key");
-    let made = Command::new("openssl").args(["genrsa", "-out"]).arg(&key).arg("2048").output().expect("openssl");
-    assert!(made.status.success(), "openssl: {}", String::from_utf8_lossy(&made.stderr));
-    std::fs::write(dir.join("tokens"), format!("{TOKEN},admin,admin,system:masters\n")).unwrap();
+    run(Command::new("openssl").args(["genrsa", "-out"]).arg(&key).arg("2048"));
     let urls: Vec<String> = (0..store.masters()).map(|index| format!("http://{}", store.etcd(index))).collect();
     // Within the ports of the store's cluster, which uses only some.
-    let address = std::net::SocketAddr::from(([127, 0, 0, 1], store.front().port() + 10));
+    let address = SocketAddr::from(([127, 0, 0, 1], store.front().port() + 10));
+    let flags = [
+        format!("--etcd-servers={}", urls.join(",")),
+        format!("--service-account-key-file={}", key.display()),
+        format!("--service-account-signing-key-file={}", key.display()),
+    ];
+    (start_with(binary, address, dir, &flags), address)
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().expect("a program");
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn start_with(binary: &Path, address: SocketAddr, dir: &Path, flags: &[String]) -> Process {
+    std::fs::write(dir.join("tokens"), format!("{TOKEN},admin,admin,system:masters\n")).unwrap();
     let log = std::fs::File::create(dir.join("log")).unwrap();
     let child = Command::new(binary)
-        .arg(format!("--etcd-servers={}", urls.join(",")))
+        .args(flags)
         .arg("--bind-address=127.0.0.1")
         .arg(format!("--secure-port={}", address.port()))
         .arg("--endpoint-reconciler-type=none")
         .arg("--service-cluster-ip-range=10.96.0.0/16")
-        .arg("--service-account-issuer=https://kubernetes.default.svc")
-        .arg(format!("--service-account-key-file={}", key.display()))
-        .arg(format!("--service-account-signing-key-file={}", key.display()))
+        .arg("--service-account-issuer=https://kubernetes.default.svc.cluster.local")
         .arg("--authorization-mode=RBAC")
         .arg(format!("--token-auth-file={}", dir.join("tokens").display()))
         .arg(format!("--cert-dir={}", dir.join("certs").display()))
@@ -48,10 +62,10 @@ fn start(binary: &std::path::Path, store: &Cluster, dir: &std::path::Path) -> (P
         .stderr(log)
         .spawn()
         .expect("kube-apiserver");
-    (Process(child), address)
+    Process(child)
 }
 
-async fn wait_until_ready(address: std::net::SocketAddr, dir: &std::path::Path) -> Client {
+async fn wait_until_ready(address: SocketAddr, dir: &Path) -> Client {
     let begun = Instant::now();
     loop {
         if let Ok(client) = Client::connect(address, &Credentials::insecure()).await {
@@ -127,6 +141,134 @@ async fn kube_apiserver_works_through_a_failover_of_its_store() {
         ));
     }
     assert_eq!(seen, ["ADDED a", "ADDED b", "ADDED c", "MODIFIED a", "ADDED after", "ADDED late"]);
+}
+
+/// A collection and an object for each form of kube-apiserver's keys and values.
+fn exported_objects() -> Vec<(String, Value)> {
+    let template =
+        json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "image:1"}]}});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let definition = json!({"metadata": {"name": "widgets.example.test"}, "spec": {
+        "group": "example.test", "scope": "Namespaced", "names": {"kind": "Widget", "plural": "widgets"},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+    }});
+    let backend = json!({"service": {"name": "a", "port": {"number": 80}}});
+    let objects = [
+        ("api/v1/nodes", json!({"status": {"capacity": {"cpu": "1500m"}}})),
+        ("api/v1/*/serviceaccounts", json!({})),
+        ("api/v1/*/secrets", json!({"stringData": {"password": "in-plain-text"}})),
+        ("api/v1/*/services", json!({"spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}})),
+        ("api/v1/*/endpoints", json!({"subsets": [{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 80}]}]})),
+        ("api/v1/*/replicationcontrollers", json!({"spec": {"template": template}})),
+        ("api/v1/*/events", json!({"involvedObject": {"kind": "Pod", "namespace": "default"}, "reason": "Seen"})),
+        (
+            "apis/apps/v1/*/deployments",
+            json!({"spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}}),
+        ),
+        ("apis/networking.k8s.io/v1/*/ingresses", json!({"spec": {"defaultBackend": backend}})),
+        ("apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition),
+        ("apis/example.test/v1/*/widgets", json!({"apiVersion": "example.test/v1", "kind": "Widget", "size": 1.5})),
+    ];
+    let named = |(path, mut object): (&str, Value)| {
+        if object["metadata"].is_null() {
+            object["metadata"] = json!({"name": "a"});
+        }
+        (format!("/{}", path.replace('*', "namespaces/default")), object)
+    };
+    objects.map(named).into()
+}
+
+/// Repeats an attempt until it has a result.
+async fn eventually<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(result) = attempt().await {
+            return result;
+        }
+        assert!(begun.elapsed() < TIMEOUT, "waited in vain for {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// An object without its revision, and that revision.
+async fn read(client: &Client, collection: &str, object: &Value) -> (Value, u64) {
+    let path = format!("{collection}/{}", object["metadata"]["name"].as_str().unwrap());
+    let mut found = eventually(&path, async || client.get(&path).await.unwrap().success().ok()).await;
+    let revision = found["metadata"]["resourceVersion"].take().as_str().unwrap().parse().unwrap();
+    if found["kind"] == "CustomResourceDefinition" {
+        // kube-apiserver's controllers write them as soon as it starts.
+        (found["status"], found["metadata"]["managedFields"]) = (Value::Null, Value::Null);
+    }
+    (found, revision)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kube_apiserver_goes_on_from_an_export() {
+    let [Some(binary), Some(etcd_binary), Some(etcdctl)] = ["kube-apiserver", "etcd", "etcdctl"].map(etcd::required)
+    else {
+        return;
+    };
+    let cluster = Cluster::with_variables(1, 0, &[("TRIREME_CONTROLLERS", "")]).expect("a cluster");
+    let (own, dir, objects) = (cluster.client(0).await.unwrap(), tempfile::tempdir().unwrap(), exported_objects());
+    let at = |name: &str| dir.path().join(name).display().to_string();
+    let mut before = Vec::new();
+    for (collection, object) in &objects {
+        // A definition takes a moment until it is served.
+        eventually(collection, async || own.post(collection, object).await.unwrap().success().ok()).await;
+        before.push(read(&own, collection, object).await);
+    }
+    // A master signs for the first builds until it knows its cluster's level. "eyJhbGciOiJFUzI1NiI" is `{"alg":"ES256"`.
+    let token = eventually("a token", async || {
+        let issued = own.post("/api/v1/namespaces/default/serviceaccounts/a/token", &json!({"spec": {}})).await;
+        let token = issued.unwrap().success().unwrap()["status"]["token"].as_str()?.to_owned();
+        token.starts_with("eyJhbGciOiJFUzI1NiI").then_some(token)
+    });
+    let token = token.await;
+
+    let providers = json!([{"aesgcm": {"keys": [{"name": "own", "secret": format!("{}=", "A".repeat(43))}]}}]);
+    let config = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+                        "resources": [{"resources": ["secrets", "services"], "providers": providers}]});
+    std::fs::write(at("encryption"), config.to_string()).unwrap();
+    let trireme = || Command::new(tests_e2e::cluster::binary());
+    run(trireme().args(["snapshot", "save", &at("backup"), "--dir"]).arg(cluster.dir()));
+    let flags = ["--backup", &at("backup"), "--encryption-provider-config", &at("encryption"), "--tls-dir"];
+    run(trireme().args(["export", "--for=kube-apiserver", &at("out")]).args(flags).arg(cluster.dir().join("m1/tls")));
+    drop(cluster);
+    let snapshot = std::fs::read(at("out/etcd.snapshot")).unwrap();
+    assert!(!snapshot.windows(13).any(|part| part == b"in-plain-text"));
+
+    let ports = Ports::claim();
+    let [clients, peers] = [1, 2].map(|offset| format!("http://127.0.0.1:{}", ports.base() + offset));
+    let member = [
+        format!("--data-dir={}", at("etcd")),
+        format!("--initial-cluster=default={peers}"),
+        format!("--initial-advertise-peer-urls={peers}"),
+    ];
+    // Before 3.5, etcdctl has etcdutl's commands.
+    let etcdutl = etcd::binaries("etcdutl").next().unwrap_or(etcdctl);
+    run(Command::new(etcdutl).args(["snapshot", "restore", &at("out/etcd.snapshot")]).args(&member));
+    let urls = ["--listen-peer-urls", &peers, "--listen-client-urls", &clients, "--advertise-client-urls", &clients];
+    let _etcd = Process(Command::new(etcd_binary).args(&member).args(urls).stderr(Stdio::null()).spawn().unwrap());
+    let address = SocketAddr::from(([127, 0, 0, 1], ports.base()));
+    let flags = [
+        format!("--etcd-servers={clients}"),
+        format!("--service-account-key-file={}", at("out/pki/sa.pub")),
+        format!("--service-account-signing-key-file={}", at("out/pki/sa.key")),
+        format!("--encryption-provider-config={}", at("out/encryption.yaml")),
+    ];
+    let _server = start_with(&binary, address, dir.path(), &flags);
+    let stock = wait_until_ready(address, dir.path()).await;
+    for ((collection, object), (expected, earlier)) in objects.iter().zip(before) {
+        let (found, revision) = read(&stock, collection, object).await;
+        assert_eq!(found, expected, "{collection}");
+        assert!(revision > earlier, "{collection}");
+    }
+    let review = stock.post("/apis/authentication.k8s.io/v1/tokenreviews", &json!({"spec": {"token": token}})).await;
+    let review = review.unwrap().success().unwrap();
+    assert_eq!(review["status"]["user"]["username"], "system:serviceaccount:default:a", "{review}");
+    let (services, mut second) = objects[3].clone();
+    second["metadata"]["name"] = "b".into();
+    assert_eq!(stock.post(&services, &second).await.unwrap().status, 422, "the node port is taken");
 }
 
 #[test]

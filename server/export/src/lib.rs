@@ -1,0 +1,120 @@
+//! `trireme export`: the etcd snapshot and the keys from which a stock control plane goes on, with pods running.
+
+mod encryption;
+mod pki;
+mod storage;
+
+use std::fs::{self, File, Permissions};
+use std::io::{BufReader, BufWriter, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use api_client::{Client, Options, Tls, v1};
+use futures::future::LocalBoxFuture;
+use raft_backup::{Contents, Reader, RevisionBump};
+use trireme_install::move_out;
+use trireme_pki::keyring::Keyring;
+use trireme_pki::{CertifiedKey, write_private};
+use trireme_process::say;
+
+use self::encryption::Encryption;
+
+/// Longer than an election with its retries.
+const CALL_LIMIT: Duration = Duration::from_secs(30);
+
+/// `trireme export`
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The directory to write. It must not exist.
+    directory: PathBuf,
+    /// The program that is to read the export.
+    #[arg(long = "for", value_enum, value_name = "PROGRAM")]
+    _reader: Program,
+    /// A master's --tls-dir, with secrets.key and the CA.
+    #[arg(long, value_name = "DIRECTORY", default_value = "/etc/trireme/tls")]
+    tls_dir: PathBuf,
+    /// API address of a master. It is asked with admin.crt and admin.key of --tls-dir.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6443")]
+    master: String,
+    /// Export this file of `trireme snapshot save`, and ask no master.
+    #[arg(long, value_name = "FILE", conflicts_with = "master")]
+    backup: Option<PathBuf>,
+    /// First stop and disable the master of `trireme install`, which must be the last one, so that the export has every write.
+    #[arg(long, conflicts_with_all = ["backup", "master", "tls_dir"])]
+    stop: bool,
+    /// kube-apiserver's EncryptionConfiguration. Secrets are then encrypted, and encryption.yaml is this file with their key added.
+    #[arg(long, value_name = "FILE")]
+    encryption_provider_config: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Program {
+    KubeApiserver,
+}
+
+/// Runs the command. The directory appears complete or not at all.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let directory = std::path::absolute(&args.directory)?;
+        ensure!(!directory.exists(), "{} exists: name a directory that is not there yet", directory.display());
+        let keyring = Arc::new(Keyring::open(&args.tls_dir.join("secrets.key"))?);
+        let encryption = args.encryption_provider_config.as_deref().map(|path| {
+            let read = || Encryption::add_to(&fs::read(path)?);
+            read().with_context(|| path.display().to_string())
+        });
+        let encryption = encryption.transpose()?;
+        let parent = directory.parent().unwrap_or(&directory);
+        let partial = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(parent);
+        let partial = partial.with_context(|| format!("writing in {}", parent.display()))?;
+        pki::write(&args.tls_dir, &keyring, &partial.path().join("pki"))?;
+        if let Some(encryption) = &encryption {
+            write_private(&partial.path().join("encryption.yaml"), encryption.config.as_bytes())?;
+        }
+        let finish = |mut contents: Contents| {
+            contents.bump_revisions(RevisionBump::default())?;
+            let converted = storage::convert(&contents, keyring.clone(), encryption.as_ref())?;
+            write_snapshot(&converted.snapshot, &partial.path().join("etcd.snapshot"))?;
+            fs::rename(partial.path(), &directory).with_context(|| format!("writing {}", directory.display()))?;
+            File::open(parent)?.sync_all()?;
+            let (objects, revision) = (converted.snapshot.count(b""), converted.snapshot.revision());
+            say!("exported {objects} objects to {}, at revision {revision}", directory.display());
+            converted.warnings.iter().for_each(|(warning, count)| say!("warning: {warning}: {count}"));
+            if encryption.is_none() {
+                say!("warning: Secrets are in plain text; --encryption-provider-config encrypts them");
+            }
+            Ok(())
+        };
+        match &args.backup {
+            Some(path) => {
+                let read = || anyhow::Ok(Reader::new(BufReader::new(File::open(path)?))?.contents()?);
+                finish(read().with_context(|| path.display().to_string())?)
+            }
+            None if args.stop => move_out(async |master| finish(download(master, &args.tls_dir).await?)).await,
+            None => finish(download(args.master.clone(), &args.tls_dir).await?),
+        }
+    })
+}
+
+async fn download(master: String, tls_dir: &Path) -> Result<Contents> {
+    let admin = CertifiedKey::read(&tls_dir.join("admin")).context("without an administrator's key, give --backup")?;
+    let ca_pem = fs::read_to_string(tls_dir.join("ca.crt")).context("reading ca.crt")?;
+    let tls = Some(Tls { ca_pem, cert_pem: admin.cert_pem, key_pem: admin.key_pem });
+    let client = Client::new(&Options { masters: vec![master], tls, deadline: CALL_LIMIT })?;
+    let request = v1::BackupRequest { format: v1::backup_request::Format::Trireme.into(), ..Default::default() };
+    let (mut backup, mut bytes) = (client.backup(request).await.context("taking a backup")?, Vec::new());
+    while let Some(chunk) = backup.next().await.context("taking a backup")? {
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok(Reader::new(&bytes[..])?.contents()?)
+}
+
+fn write_snapshot(snapshot: &raft_state::Snapshot, path: &Path) -> Result<()> {
+    let mut file = BufWriter::new(File::create(path)?);
+    raft_backup::etcd::Export::new(snapshot)
+        .try_for_each(|part| file.write_all(&part))
+        .context("writing the snapshot")?;
+    Ok(file.into_inner()?.sync_all()?)
+}

@@ -1,0 +1,34 @@
+//! The keys of an export, under the names of kubeadm's directory `pki`.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use trireme_pki::keyring::Keyring;
+use trireme_pki::kubernetes_keys::{FRONT_PROXY_CA, InheritedKeys, TOKEN_KEY, TOKEN_PUBLIC_KEYS, derived_token_keys};
+use trireme_pki::write_private;
+
+/// Writes the CA, and every key that may have signed a token.
+pub fn write(tls_dir: &Path, keyring: &Keyring, target: &Path) -> Result<()> {
+    fs::create_dir(target)?;
+    let copy = |name: &str| {
+        let path = tls_dir.join(name);
+        write_private(&target.join(name), &fs::read(&path).with_context(|| format!("reading {}", path.display()))?)
+    };
+    copy("ca.crt")?;
+    let optional = ["ca.key", "apiserver.crt", "apiserver.key"];
+    optional.into_iter().filter(|name| tls_dir.join(name).exists()).try_for_each(copy)?;
+    let inherited = InheritedKeys::read(tls_dir)?;
+    if let Some(ca) = inherited.front_proxy_ca {
+        ca.write(&target.join(FRONT_PROXY_CA))?;
+    }
+    let keys: Vec<_> = inherited.token_key.into_iter().chain(derived_token_keys(keyring)?).collect();
+    write_private(&target.join(TOKEN_KEY), keys.first().context("the keyring is empty")?.serialize_pem().as_bytes())?;
+    let mut public: String = keys.iter().map(|key| key.public_key_pem()).collect();
+    // Those that kube-apiserver accepted before the cluster moved in.
+    let earlier = tls_dir.join(TOKEN_PUBLIC_KEYS);
+    if earlier.exists() {
+        public.push_str(&fs::read_to_string(&earlier).with_context(|| format!("reading {}", earlier.display()))?);
+    }
+    write_private(&target.join(TOKEN_PUBLIC_KEYS), public.as_bytes())
+}

@@ -1,0 +1,50 @@
+//! The last state of a cluster that moves out: its master stops serving before the state is read.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::layout::{Installation, SERVER_SETTINGS};
+use crate::steps::Steps;
+use crate::{master, private_master, units};
+
+/// As the default of `trireme install --timeout`.
+const START_LIMIT: Duration = Duration::from_mins(3);
+
+/// Stops and disables this machine's master, and runs `work` with an address at which the master serves nobody else. When that
+/// fails, the master serves again.
+pub async fn move_out(work: impl AsyncFnOnce(String) -> Result<()>) -> Result<()> {
+    ensure!(rustix::process::geteuid().is_root(), "run this as root");
+    let installation = Installation::read()?.filter(|found| found.is_master);
+    let mut installation =
+        installation.context("--stop is for a master of `trireme install`, and this machine has none")?;
+    let (steps, was_active) = (Steps::new(false), units::is_active(units::MASTER));
+    if was_active {
+        check_last(installation.api().to_string()).await?;
+    }
+    steps.run(&["systemctl", "disable", "--quiet", "--now", units::MASTER])?;
+    let checked_work = async |api: String| {
+        check_last(api.clone()).await?;
+        work(api).await
+    };
+    let done = private_master::run(SERVER_SETTINGS, START_LIMIT, checked_work).await;
+    if done.is_ok() {
+        // `uninstall` has no cluster to leave.
+        installation.has_left = true;
+        steps.save(&installation)?;
+    } else if was_active {
+        steps.run(&["systemctl", "enable", "--quiet", "--now", units::MASTER])?;
+    }
+    done
+}
+
+async fn check_last(api: String) -> Result<()> {
+    let members = master::cluster_client(master::access(vec![api])?)?.cluster_status().await?.members;
+    let names: Vec<String> = members.into_iter().map(|member| member.name).collect();
+    ensure!(
+        names.len() == 1,
+        "the masters are {}, and the others would go on taking writes: run `trireme uninstall` on all but this one",
+        names.join(", ")
+    );
+    Ok(())
+}

@@ -1,0 +1,254 @@
+//! `trireme install --take-over`: a master takes the place of kubeadm's control plane, and the nodes go on.
+//!
+//! The move is first tried with a copy, while the old control plane serves. Then kube-apiserver stops, etcd's last state becomes
+//! the master's, and the master starts. etcd's data and kubeadm's files are never changed.
+//!
+//! Invariants:
+//! - the snapshot is taken after kube-apiserver has ended, so it has every acknowledged write;
+//! - until the master has answered a request, a failure brings the old control plane back; afterwards nothing does;
+//! - [`SERVER_SETTINGS`] exists only while the old control plane is stopped and the data are complete.
+
+mod etcd;
+mod flags;
+mod plan;
+mod static_pod;
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Signal, kill_process};
+use tokio::signal::unix::{SignalKind, signal};
+use trireme_pki::keyring::Keyring;
+use trireme_process::say;
+
+use self::plan::Plan;
+use self::static_pod::PARKED;
+use crate::args::Args;
+use crate::inheritance::Inheritance;
+use crate::layout::{BACKUPS, BINARY, ETC, Installation, MANIFESTS, SERVER_SETTINGS, TLS, UPGRADE_KEY, USER};
+use crate::steps::{Steps, output, own_program, wait_until};
+use crate::{master, private_master, settings, units, upgrade};
+
+/// Exists from the first change to the last, and holds the [`Inheritance`].
+const UNFINISHED: &str = "/etc/trireme/take-over.json";
+/// kubeadm's directory, which a take-over locks.
+const KUBERNETES: &str = "/etc/kubernetes";
+/// The settings of the trial.
+const TRIAL_SETTINGS: &str = "/etc/trireme/trial.yaml";
+
+/// Whether a take-over was cut short. An ordinary installation must not go on from there: its cluster would be empty.
+pub fn is_unfinished() -> bool {
+    Path::new(UNFINISHED).exists()
+}
+
+pub async fn run(args: &Args) -> Result<()> {
+    ensure!(rustix::process::geteuid().is_root(), "run this as root");
+    // A second run would take the first for one that was cut short.
+    let lock = fs::File::open(KUBERNETES).with_context(|| format!("{KUBERNETES}: this is no machine of kubeadm"))?;
+    lock.try_lock().context("another take-over is running")?;
+    let steps = Steps::new(args.dry_run);
+    if is_unfinished() {
+        if Path::new(SERVER_SETTINGS).exists() {
+            return finish(&steps, args).await;
+        }
+        say!("An earlier take-over was cut short, and is undone.");
+        undo(&steps, fs::read(BINARY).ok())?;
+        bail!("run this command again when kube-apiserver answers");
+    }
+    if let Some(installation) = Installation::read()? {
+        bail!("there is nothing to take over: {}", installation.describe());
+    }
+    let plan = plan::check(args).await?;
+    say!("{}", plan.installation.describe());
+    let earlier_binary = fs::read(BINARY).ok();
+    let interrupted = interruption()?;
+    let moved = tokio::select! {
+        moved = Box::pin(move_in(&steps, args, &plan)) => moved,
+        () = interrupted => Err(anyhow::anyhow!("interrupted")),
+    };
+    let paused = match moved {
+        Ok(_) if args.dry_run => {
+            say!("Nothing was changed (--dry-run).");
+            return Ok(());
+        }
+        Ok(paused) => start(args, &plan.installation).await.map(|()| paused),
+        Err(error) => Err(error),
+    };
+    match paused {
+        Ok(paused) => say!("The API has paused for {:.1} s.", paused.elapsed().as_secs_f64()),
+        Err(error) => {
+            let advice = || format!("{error:#}\nUndoing that has failed too; the old manifests are in {PARKED}");
+            undo(&steps, earlier_binary).with_context(advice)?;
+            let client = api_kube::Client::new(plan.access.clone())?;
+            let back =
+                wait_until(args.timeout, async || Ok(client.get("/api/v1/namespaces/default").await.map(drop)?));
+            let state =
+                if back.await.is_ok() { "serves as before" } else { "is back in place, but does not answer yet" };
+            bail!("{error:#}\nThe take-over is undone. The old control plane {state}.");
+        }
+    }
+    finish(&steps, args).await
+}
+
+/// Ends at Ctrl-C, at SIGTERM, and when the terminal is lost. None of them ends the process afterwards.
+fn interruption() -> Result<impl Future<Output = ()>> {
+    let (mut first, mut second) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut third = signal(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = first.recv() => {}
+            _ = second.recv() => {}
+            _ = third.recv() => {}
+        }
+    })
+}
+
+/// All but the start of the master. Returns when the API's pause began.
+async fn move_in(steps: &Steps, args: &Args, plan: &Plan) -> Result<Instant> {
+    let Plan { api_server, controllers, etcd_pod, installation, .. } = plan;
+    prepare(steps, plan)?;
+    let mut settings = settings::of_master(installation, &format!("{:016x}", rand::random::<u64>()));
+    let text = settings::file("server", &settings);
+    let work = installation.data_dir().join("take-over");
+    if steps.begin("try the move with a copy, while the old control plane serves") {
+        let data = copy_store(args, plan, &work, || Ok(())).await?;
+        settings.retain(|key, _| !key.starts_with("backup-") && !key.starts_with("audit-webhook-"));
+        settings.insert("data-dir".to_owned(), vec![data.display().to_string()]);
+        steps.write(Path::new(TRIAL_SETTINGS), settings::file("server", &settings).as_bytes(), 0o644)?;
+        private_master::run(TRIAL_SETTINGS, args.timeout, async |_| Ok(())).await.context("the trial")?;
+        fs::remove_file(TRIAL_SETTINGS)?;
+        fs::remove_dir_all(&work)?;
+        plan::check_one_member(&plan.etcd).await?;
+    }
+    controllers.iter().chain([api_server]).try_for_each(|pod| pod.park(steps))?;
+    let mut paused = Instant::now();
+    if steps.begin("wait until kube-apiserver has ended, and convert etcd's last state") {
+        // It closes its port when the kubelet tells it to stop, and would then wait for its watches until it is killed.
+        let is_closed = async || {
+            TcpListener::bind(installation.api()).map(drop).context("the kubelet does not stop kube-apiserver")
+        };
+        wait_until(args.timeout, is_closed).await?;
+        paused = Instant::now();
+        // An error: it has ended by itself.
+        api_server.processes().into_iter().for_each(|pid| _ = kill_process(pid, Signal::KILL));
+        wait_until(args.timeout, async || api_server.check_ended()).await?;
+        let stop_etcd = || api_server.check_ended().and_then(|()| etcd_pod.park(steps));
+        let data = copy_store(args, plan, &work, stop_etcd).await?;
+        for entry in fs::read_dir(data)? {
+            let entry = entry?;
+            fs::rename(entry.path(), installation.data_dir().join(entry.file_name()))?;
+        }
+        fs::remove_dir_all(&work)?;
+        fs::File::open(installation.data_dir())?.sync_all()?;
+        let all = || controllers.iter().chain([api_server, etcd_pod]);
+        wait_until(args.timeout, async || all().try_for_each(|pod| pod.check_ended())).await?;
+    } else {
+        etcd_pod.park(steps)?;
+    }
+    steps.write(Path::new(SERVER_SETTINGS), text.as_bytes(), 0o644)?;
+    steps.begin(format_args!("start {}", units::MASTER));
+    Ok(paused)
+}
+
+fn prepare(steps: &Steps, plan: &Plan) -> Result<()> {
+    let Plan { installation, inheritance, authority, .. } = plan;
+    steps.write(Path::new(UNFINISHED), &api_json::to_vec(inheritance)?, 0o600)?;
+    steps.save(installation)?;
+    steps.write(Path::new(BINARY), &fs::read("/proc/self/exe").context("reading this program")?, 0o755)?;
+    master::add_user(steps)?;
+    let data_dir = installation.data_dir().display().to_string();
+    steps.run(&["install", "--directory", "--mode=700", TLS, &data_dir, BACKUPS])?;
+    steps.run(&["install", "--directory", "--mode=750", "--group", USER, MANIFESTS])?;
+    inheritance.write(steps)?;
+    if steps.begin(format_args!("copy the CA, and issue certificates and the kubeconfig, in {TLS}")) {
+        authority.write(&Path::new(TLS).join("ca"))?;
+        master::issue_certificates(installation)?;
+    }
+    steps.run(&["chown", "--recursive", "--no-dereference", &format!("{USER}:"), TLS, &data_dir, BACKUPS])
+}
+
+/// Makes a data directory of etcd's present state, within `work`. `saved` runs as soon as etcd is no longer needed.
+async fn copy_store(args: &Args, plan: &Plan, work: &Path, saved: impl FnOnce() -> Result<()>) -> Result<PathBuf> {
+    let (snapshot, backup, data) = (work.join("snapshot"), work.join("backup"), work.join("data"));
+    fs::create_dir(work).with_context(|| format!("making {}", work.display()))?;
+    plan.etcd.save(&snapshot).await?;
+    saved()?;
+    let keys = Path::new(TLS).join("secrets.key");
+    trireme_import::import(&plan::import_options(args, &plan.api_server, snapshot)?, &backup, &Keyring::open(&keys)?)
+        .await?;
+    let flags = [
+        format!("--data-dir={}", data.display()),
+        format!("--member={}", settings::of_master(&plan.installation, "")["member"].concat()),
+        format!("--secrets-key={}", keys.display()),
+    ];
+    output(&[&own_program(), "snapshot", "restore", &backup.display().to_string(), &flags[0], &flags[1], &flags[2]])?;
+    output(&["chown", "--recursive", &format!("{USER}:"), &work.display().to_string()])?;
+    Ok(data)
+}
+
+/// Returns at the master's first answer, whatever it is: from then on it may have acknowledged a write.
+async fn start(args: &Args, installation: &Installation) -> Result<()> {
+    let client = api_kube::Client::new(master::access(vec![installation.api().to_string()])?)?;
+    let answers = wait_until(args.timeout, async || match client.get("/version").await {
+        Err(error) if error.code() == 0 => Err(error.into()),
+        _ => Ok(()),
+    });
+    let started = tokio::task::spawn_blocking(|| units::start(&Steps::new(false), units::MASTER, "", false));
+    tokio::select! {
+        biased;
+        answered = answers => answered,
+        // The advice in its message is for an ordinary installation.
+        started = started => started?.map_err(|_| anyhow::anyhow!("{} does not start:\n{}", units::MASTER, units::log(units::MASTER))),
+    }
+}
+
+/// What is left when the master serves.
+async fn finish(steps: &Steps, args: &Args) -> Result<()> {
+    let mut installation = Installation::read()?.context("the record of the installation is missing")?;
+    let advice = "the cluster has moved in, and is not moved back; run this command again to finish";
+    if !steps.is_dry_run {
+        // An error: `master::install` starts the unit again, and reports it.
+        let _ = output(&["systemctl", "start", units::MASTER]);
+    }
+    master::install(steps, args, &mut installation, false).await.context(advice)?;
+    if steps.is_dry_run {
+        return Ok(());
+    }
+    let (api, access) = (installation.api(), master::access(vec![installation.api().to_string()])?);
+    let inheritance: Inheritance = api_json::from_slice(&fs::read(UNFINISHED)?).context(UNFINISHED)?;
+    inheritance.publish(&api_kube::Client::new(access.clone())?).await.context(advice)?;
+    upgrade::set_up(steps, &installation).await.context(advice)?;
+    installation.is_complete = true;
+    steps.save(&installation)?;
+    fs::remove_file(UNFINISHED)?;
+    say!("\nTrireme serves at {api}. Kubeconfigs and tokens stay good, and the old manifests are in {PARKED}.");
+    say!("Keep copies of {TLS}/secrets.key and {UPGRADE_KEY} on another machine.");
+    say!("Within an hour, on two more machines, one command each makes three masters:\n");
+    let cluster = master::cluster_client(access)?;
+    for _ in 0..2 {
+        let request = api_client::v1::CreateTokenRequest { ttl_s: master::TOKEN_TTL_S, ..Default::default() };
+        say!("  trireme install --no-node --join {api} --token {}", cluster.create_token(request).await?.token);
+    }
+    Ok(())
+}
+
+/// The master stops before the old control plane starts. A binary that was there before stays.
+fn undo(steps: &Steps, earlier_binary: Option<Vec<u8>>) -> Result<()> {
+    if units::path(units::MASTER).exists() {
+        steps.run(&["systemctl", "disable", "--quiet", "--now", units::MASTER])?;
+    }
+    if Path::new(SERVER_SETTINGS).exists() {
+        steps.run(&["rm", SERVER_SETTINGS])?;
+        steps.run(&["sync", "--file-system", UNFINISHED])?;
+    }
+    static_pod::unpark(steps)?;
+    if Installation::read()?.is_some() {
+        steps.run(&[&own_program(), "uninstall"])?;
+    } else {
+        steps.run(&["rm", "--recursive", "--force", ETC])?;
+    }
+    earlier_binary.map_or(Ok(()), |binary| steps.write(Path::new(BINARY), &binary, 0o755).map(drop))
+}

@@ -1,0 +1,132 @@
+//! The static pods of kubeadm's control plane: their flags, their files and their processes.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use api_types::View;
+use api_types::core::Pod;
+use rustix::process::Pid;
+
+use crate::steps::Steps;
+
+/// The kubelet runs the pods in this directory.
+const MANIFESTS: &str = "/etc/kubernetes/manifests";
+/// Where the manifests lie while Trireme serves.
+pub const PARKED: &str = "/etc/kubernetes/manifests-before-trireme";
+
+pub struct StaticPod {
+    /// The program, which also names the manifest.
+    pub name: &'static str,
+    command: Vec<String>,
+    /// Paths in the container, and on the machine.
+    mounts: Vec<(PathBuf, PathBuf)>,
+}
+
+impl StaticPod {
+    pub fn read(name: &'static str) -> Result<Self> {
+        let path = manifest(MANIFESTS, name);
+        let read = || Self::parse(name, &fs::read(&path)?);
+        read().with_context(|| format!("{} of a control-plane machine of kubeadm", path.display()))
+    }
+
+    pub fn parse(name: &'static str, text: &[u8]) -> Result<Self> {
+        let pod = api_schema::parse::yaml(text).map_err(anyhow::Error::msg)?.value;
+        let spec = Pod::of(&pod).spec();
+        let container = spec.containers().iter().find(|it| it.name() == name).context("no container has its name")?;
+        let mounts = container.volume_mounts().iter().filter_map(|mount| {
+            let host_path = spec.volumes().iter().find(|volume| volume.name() == mount.name())?.host_path().path();
+            (!host_path.is_empty()).then(|| (mount.mount_path().into(), host_path.into()))
+        });
+        let command = container.command().iter().chain(container.args().iter()).map(str::to_owned).collect();
+        Ok(Self { name, command, mounts: mounts.collect() })
+    }
+
+    /// Names and values, in their order. A flag without a value is `true`.
+    pub fn flags(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.command.iter().enumerate().filter(|(_, word)| word.starts_with('-')).map(|(at, word)| {
+            let next = self.command.get(at + 1).filter(|next| !next.starts_with('-'));
+            let flag = word.trim_start_matches('-');
+            flag.split_once('=').unwrap_or((flag, next.map_or("true", String::as_str)))
+        })
+    }
+
+    /// The last value of a flag, unless it is empty.
+    pub fn flag(&self, name: &str) -> Option<&str> {
+        self.flags().filter(|(found, _)| *found == name).last().map(|(_, value)| value).filter(|it| !it.is_empty())
+    }
+
+    /// The machine's path of a file of the container.
+    pub fn on_machine(&self, path: &str) -> Result<PathBuf> {
+        let mounts = self.mounts.iter().filter_map(|(inside, outside)| {
+            let rest = Path::new(path).strip_prefix(inside).ok()?;
+            Some((inside.as_os_str().len(), outside.components().chain(rest.components()).collect()))
+        });
+        mounts.max().map(|(_, path)| path).with_context(|| format!("{path} of {} is on no hostPath volume", self.name))
+    }
+
+    /// The machine's path of the file that a flag names.
+    pub fn path(&self, flag: &str) -> Result<PathBuf> {
+        self.on_machine(self.flag(flag).with_context(|| format!("{} has no --{flag}", self.name))?)
+    }
+
+    /// The content of the file that a flag names.
+    pub fn file(&self, flag: &str) -> Result<String> {
+        read(&self.path(flag)?)
+    }
+
+    /// The processes with this very command line, in the machine's own network.
+    pub fn processes(&self) -> Vec<Pid> {
+        let (line, network) = (self.command.join("\0") + "\0", fs::read_link("/proc/self/ns/net").ok());
+        let is_own = |process: &PathBuf| {
+            fs::read(process.join("cmdline")).is_ok_and(|found| found == line.as_bytes())
+                && fs::read_link(process.join("ns/net")).ok() == network
+        };
+        let all = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
+        all.filter(is_own).filter_map(|process| Pid::from_raw(process.file_name()?.to_str()?.parse().ok()?)).collect()
+    }
+
+    pub fn check_ended(&self) -> Result<()> {
+        ensure!(self.processes().is_empty(), "{} still runs", self.name);
+        Ok(())
+    }
+
+    /// Takes the manifest from the kubelet, which then stops the pod.
+    pub fn park(&self, steps: &Steps) -> Result<()> {
+        if steps.begin(format_args!("stop {}: move its manifest to {PARKED}", self.name)) {
+            fs::create_dir_all(PARKED).context(PARKED)?;
+            rename(&manifest(MANIFESTS, self.name), &manifest(PARKED, self.name))?;
+        }
+        Ok(())
+    }
+}
+
+/// Gives the kubelet back the manifests that it lacks.
+pub fn unpark(steps: &Steps) -> Result<()> {
+    for entry in fs::read_dir(PARKED).into_iter().flatten() {
+        let name = entry?.file_name();
+        let target = Path::new(MANIFESTS).join(&name);
+        if !target.exists() && steps.begin(format_args!("put {} back", target.display())) {
+            rename(&Path::new(PARKED).join(&name), &target)?;
+        }
+    }
+    if !steps.is_dry_run {
+        // Gone only if it is empty.
+        let _ = fs::remove_dir(PARKED);
+    }
+    Ok(())
+}
+
+pub fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
+}
+
+fn manifest(directory: &str, name: &str) -> PathBuf {
+    Path::new(directory).join(name).with_extension("yaml")
+}
+
+/// Durable: after a loss of power, the kubelet must not start what has been replaced.
+fn rename(from: &Path, to: &Path) -> Result<()> {
+    fs::rename(from, to).with_context(|| format!("moving {}", from.display()))?;
+    [PARKED, MANIFESTS].into_iter().try_for_each(|directory| Ok(File::open(directory)?.sync_all()?))
+}

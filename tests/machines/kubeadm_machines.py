@@ -1,0 +1,114 @@
+"""A cluster that `kubeadm init` and `kubeadm join` make, on machines that boot systemd. Nothing in it is Trireme's."""
+
+import json
+import shutil
+from pathlib import Path
+
+import images
+from cluster import LAN, REGISTRY_PORT
+from packages import cached, unpack
+from systemd_machines import SystemdMachines
+
+# The machines with a kubelet, and the range of their pods.
+KUBELETS = {"cp": "10.244.0.0/24", "w1": "10.244.1.0/24"}
+ENCRYPTION = "/etc/kubernetes/pki/encryption.yaml"
+UNIT = """[Service]
+Environment=PATH=/media/runtime/bin:/usr/sbin:/usr/bin:/sbin:/bin
+EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env
+Restart=always
+RestartSec=1
+KillMode=process
+Delegate=yes
+ExecStart="""
+KUBELET = """/media/trireme/kubelet --config=/var/lib/kubelet/config.yaml --kubeconfig=/etc/kubernetes/kubelet.conf \
+--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf $KUBELET_KUBEADM_ARGS"""
+CONTAINERD = """version = 2
+[plugins."io.containerd.grpc.v1.cri"]
+restrict_oom_score_adj = true
+disable_apparmor = true
+cni.bin_dir = "/media/trireme/cni"
+registry.config_path = "/etc/containerd/certs.d"
+"""
+# The kubelet would set the whole kernel's sysctls. It has them read-only, and is shown the values that it wants.
+PREPARE = """show() { echo $2 >/run/sysctl-$2; mount --bind /run/sysctl-$2 /proc/sys/$1; }
+show vm/overcommit_memory 1; show kernel/panic 10; show kernel/panic_on_oops 1
+ln -s null /dev/kmsg; echo 1 >/proc/sys/net/ipv4/ip_forward
+systemctl daemon-reload; systemctl start containerd"""
+# For CoreDNS 1.8, and without servers outside.
+COREFILE = ".:53 {\n errors\n health\n ready\n kubernetes cluster.local\n}\n"
+# Debian's etcd has no /livez and /readyz, and a control plane that shares its processors would be restarted by its probes.
+PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
+
+
+class KubeadmMachines(SystemdMachines):
+    """`cp` has the control plane, `w1` is a worker, and `m2` and `m3` are empty."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder, [*KUBELETS, "m2", "m3"])
+
+    def make_media(self) -> None:
+        super().make_media()
+        media = self.folder / "media"
+        for program in ("kubeadm", "kubelet"):
+            images.from_conda(f"kubernetes-node={images.KUBEADM}", program, media)
+        shutil.copy(shutil.which("helm") or "helm", media)
+        # etcdutl was a part of etcdctl until etcd 3.5.
+        shutil.copy(shutil.which("etcdctl") or "etcdctl", media / "etcdutl")
+        shutil.copytree(cached("cni-plugins", lambda root: unpack("containernetworking-plugins", root)) / "usr/lib/cni", media / "cni")
+
+    def write(self, name: str, path: str, text: str) -> None:
+        self.on(name, f"mkdir -p $(dirname {path}); cat >{path}", text)
+
+    def make_cluster(self) -> None:
+        for image in ("pause", "etcd", "kube-proxy", "coredns", *images.CONTROL_PLANE):
+            images.build(image)
+        for name in self.addresses:
+            for other in KUBELETS.keys() - {name}:
+                self.on(name, f"ip route add {KUBELETS[other]} via {self.addresses[other]}")
+        for name in KUBELETS:
+            self.prepare_node(name)
+        self.write("cp", ENCRYPTION, json.dumps({
+            "apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+            "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [{"name": "old", "secret": "A" * 43 + "="}]}}]}],
+        }))
+        for pod in ("etcd", *images.CONTROL_PLANE):
+            patch = {"spec": {"containers": [{"name": pod, **dict.fromkeys(PROBES)}]}}
+            self.write("cp", f"/root/patches/{pod}.json", json.dumps(patch))
+        self.write("cp", "/root/kubeadm.yaml", "\n---\n".join(map(json.dumps, self.configuration())))
+        self.on("cp", "kubeadm init --config=/root/kubeadm.yaml --ignore-preflight-errors=all")
+        self.on("cp", "mkdir /root/.kube; cp /etc/kubernetes/admin.conf /root/.kube/config")
+        self.on("cp", "kubectl -n kube-system patch configmap coredns --patch-file=/dev/stdin",
+                json.dumps({"data": {"Corefile": COREFILE}}))
+        self.on("cp", "kubectl -n kube-system scale deployment coredns --replicas=1; kubectl -n kube-system delete pod -l k8s-app=kube-dns")
+        self.on("w1", self.on("cp", "kubeadm token create --print-join-command").strip() + " --ignore-preflight-errors=all")
+
+    def prepare_node(self, name: str) -> None:
+        url = f'"http://{LAN}:{REGISTRY_PORT}"'
+        ipam = {"type": "host-local", "subnet": KUBELETS[name], "routes": [{"dst": "0.0.0.0/0"}]}
+        network = {"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]}
+        for path, text in {
+            "/etc/systemd/system/containerd.service": f"{UNIT}/media/runtime/bin/containerd\n",
+            "/etc/systemd/system/kubelet.service": f"{UNIT}{KUBELET}\n",
+            "/etc/resolv.conf": f"nameserver {LAN}\n",
+            "/etc/containerd/config.toml": CONTAINERD,
+            "/etc/containerd/certs.d/_default/hosts.toml": f'server = {url}\n[host.{url}]\ncapabilities = ["pull", "resolve"]\n',
+            "/etc/cni/net.d/10-pods.conflist": json.dumps(network),
+        }.items():
+            self.write(name, path, text)
+        self.on(name, PREPARE)
+
+    def configuration(self) -> list[dict[str, object]]:
+        kubeadm, alone = "kubeadm.k8s.io/v1beta4", {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
+        return [
+            {"apiVersion": kubeadm, "kind": "InitConfiguration", "patches": {"directory": "/root/patches"},
+             "nodeRegistration": {"taints": []}},
+            {"apiVersion": kubeadm, "kind": "ClusterConfiguration", "kubernetesVersion": images.KUBEADM,
+             "networking": {"podSubnet": "10.244.0.0/16", "serviceSubnet": "10.112.0.0/12"},
+             "etcd": {"local": {"imageTag": "3.4.23"}}, "controllerManager": alone, "scheduler": alone,
+             "apiServer": {"certSANs": ["api.example.test"], "extraArgs": [{"name": "encryption-provider-config", "value": ENCRYPTION}]}},
+            {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs",
+             "failCgroupV1": False, "failSwapOn": False, "evictionHard": {"memory.available": "100Mi"},
+             "imageGCHighThresholdPercent": 100},
+            {"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "nftables",
+             "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"}},
+        ]
