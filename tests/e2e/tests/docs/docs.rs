@@ -221,14 +221,14 @@ fn every_command_block_is_run_by_a_test() {
                         assert!(is_run, "{at}: no test runs what needs {need}");
                     }
                 }
-                "text" | "yaml" | "toml" => {
+                "text" | "yaml" | "toml" | "json" => {
                     let commands =
                         ["$ ", "./x ", "trireme ", "kubectl ", "docker ", "docker-compose ", "cargo ", "etcdctl "];
                     let is_command = |line: &&str| commands.iter().any(|command| line.starts_with(command));
                     let command = block.text.lines().find(is_command);
                     assert!(command.is_none(), "{at}: a command that no test runs: {command:?}");
                 }
-                other => panic!("{at}: a block is `sh`, `text`, `yaml` or `toml`, not {other:?}"),
+                other => panic!("{at}: a block is `sh`, `text`, `yaml`, `toml` or `json`, not {other:?}"),
             }
         }
     }
