@@ -91,6 +91,9 @@ pub fn check_syntax(source: &str) -> Result<(), String> {
         if matches!(letter, '\\' | '[') && has_foreign_escape(start, start.len() - rest.len()) {
             return fault("invalid escape sequence", rest);
         }
+        if matches!(letter, '\\' | '[') && has_foreign_class(&start[..start.len() - rest.len()]) {
+            return fault("invalid character class range", rest);
+        }
         last = if repeats { count.saturating_mul(last) } else { count };
         match (repeats, is_repeated) {
             (true, true) => return fault("invalid nested repetition operator", rest),
@@ -115,6 +118,25 @@ fn has_foreign_escape(text: &str, length: usize) -> bool {
             [b'\\', b'u' | b'U' | b'1'..=b'9', ..] => return true,
             [b'\\', ..] => at += 2,
             _ => at += 1,
+        }
+    }
+    false
+}
+
+/// Whether an escape or a class names a Unicode property that is neither a general category nor a script.
+fn has_foreign_class(mut rest: &str) -> bool {
+    while let Some((_, after)) = rest.split_once('\\') {
+        rest = after;
+        match take(&mut rest) {
+            Some('Q') => return false,
+            Some('p' | 'P') if rest.starts_with('{') => {
+                let name = take_until(&mut rest, "}")[1..].trim_start_matches('^');
+                let is = |property| regex_syntax::parse(&format!(r"\p{{{property}={name}}}")).is_ok();
+                if !is("gc") && !is("sc") {
+                    return true;
+                }
+            }
+            _ => {}
         }
     }
     false
@@ -232,6 +254,15 @@ mod tests {
         let regex = compile_regex(r"^[\p{L}\p{Z}\p{N}_.:/=+\-@]{1,1000}$").unwrap();
         assert!(regex.is_match("Größe 大 𐐀") && regex.is_match(&"ü".repeat(1000)));
         assert!(!regex.is_match(&"ü".repeat(1001)) && !regex.is_match("€"));
+    }
+
+    #[test]
+    fn only_categories_and_scripts_are_named_classes() {
+        let known = [r"\p{Lu}", r"[a\P{^Greek}]", r"\p{Any}", r"\pL", r"\\p{Alphabetic}", r"\Q\p{Emoji}\E"];
+        assert_eq!(known.map(check_syntax), [const { Ok(()) }; 6]);
+        for source in [r"\p{Alphabetic}", r"[a\P{Emoji}]", r"\p{sc=Greek}"] {
+            assert!(check_syntax(source).unwrap_err().contains("invalid character class range"), "{source}");
+        }
     }
 
     proptest! {

@@ -28,7 +28,9 @@ pub(super) const ROWS: &[Row] = &[
         if a[0].text()?.starts_with('+') { Err(unconvertible("uint")) } else { parse(&a[0], "uint").map(Val::Uint) }
     }),
     row("double(T) -> double where T: int uint double", Unit, |a, _| a[0].number().map(Val::Double)),
-    row("double(string) -> double", Unit, |a, _| parse(&a[0], "double").map(Val::Double)),
+    row("double(string) -> double", Unit, |a, _| {
+        hexadecimal(a[0].text()?).map_or_else(|| parse(&a[0], "double"), Ok).map(Val::Double)
+    }),
     row("bytes(bytes) -> bytes", Unit, |a, _| Ok(a[0].clone())),
     row("bytes(string) -> bytes", Rewrite { factor: 4, extra: 0 }, |a, _| {
         Ok(Val::Bytes(a[0].text()?.as_bytes().into()))
@@ -45,6 +47,19 @@ pub(super) fn unconvertible(to: &str) -> EvalError {
 
 fn parse<T: FromStr>(text: &Val<'_>, to: &str) -> Result<T> {
     text.text()?.parse().map_err(|_| unconvertible(to))
+}
+
+/// `0x1.8p-2`, which Go reads as a number.
+fn hexadecimal(text: &str) -> Option<f64> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let (digits, exponent) = unsigned.strip_prefix('0')?.strip_prefix(['x', 'X'])?.split_once(['p', 'P'])?;
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let digits = [whole, fraction].concat();
+    let mantissa = u128::from_str_radix(&digits, 16).ok().filter(|_| !digits.starts_with('+'))?;
+    let exponent =
+        exponent.parse::<i32>().ok()?.checked_sub(4 * i32::try_from(fraction.len()).ok().filter(|n| *n < 256)?)?;
+    let number = mantissa as f64 * 2_f64.powi(exponent);
+    number.is_finite().then_some(if text.starts_with('-') { -number } else { number })
 }
 
 fn truncate<T: TryFrom<i128>>(number: &Val<'_>, overflow: &str) -> Result<T> {

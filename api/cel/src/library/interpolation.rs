@@ -170,7 +170,7 @@ fn element(value: &Val<'_>, meter: &mut Meter) -> Result<String> {
         Val::Double(number) if number.is_finite() => format!("{number:.DEFAULT_PRECISION$}"),
         Val::Double(_) => quoted(&value.to_text()?),
         Val::Duration(_) => format!("duration({})", quoted(&value.to_text()?)),
-        Val::Timestamp(_) => format!("timestamp({})", quoted(&value.to_text()?)),
+        Val::Timestamp(..) => format!("timestamp({})", quoted(&value.to_text()?)),
         other => display(other, meter)?,
     };
     meter.allocate(size_of::<String>() + text.len()).map(|()| text)

@@ -24,7 +24,7 @@ fn is_zero(value: &Val<'_>) -> bool {
     match value {
         Val::Null | Val::Bool(false) | Val::Duration(0) => true,
         Val::String(_) | Val::Bytes(_) | Val::List(_) | Val::Map(_) => value.size() == 0,
-        Val::Timestamp(time) => *time == jiff::civil::date(1, 1, 1).into(),
+        Val::Timestamp(time, _) => *time == jiff::civil::date(1, 1, 1).into(),
         _ => value.whole_number() == Some(0),
     }
 }

@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 use super::Price::Unit;
 use super::conversions::unconvertible;
 use super::{Row, row};
-use crate::error::{Result, failed};
+use crate::error::{Result, failed, no_overload};
 use crate::value::Val;
 use crate::value::time::{parse_offset, parse_timestamp};
 
@@ -21,14 +21,16 @@ pub(super) const ROWS: &[Row] = &[
     }),
     row("timestamp(timestamp) -> timestamp", Unit, |a, _| Ok(a[0].clone())),
     row("timestamp(string) -> timestamp", Unit, |a, _| {
-        parse_timestamp(a[0].text()?).map(Val::Timestamp).ok_or_else(|| unconvertible("google.protobuf.Timestamp"))
+        parse_timestamp(a[0].text()?).ok_or_else(|| unconvertible("google.protobuf.Timestamp"))
     }),
-    row("timestamp(int) -> timestamp", Unit, |a, _| shift(EPOCH, SignedDuration::from_secs(a[0].int()?))),
+    row("timestamp(int) -> timestamp", Unit, |a, _| {
+        shift(&Val::Timestamp(EPOCH, 0), SignedDuration::from_secs(a[0].int()?))
+    }),
     row("int(timestamp) -> int", Unit, |a, _| Ok(a[0].timestamp()?.duration_since(EPOCH).as_secs().into())),
     row("int(duration) -> int", Unit, |a, _| a[0].duration().map(Val::Int)),
-    row("_+_(timestamp, duration) -> timestamp", Unit, |a, _| shift(a[0].timestamp()?, span(&a[1])?)),
-    row("_+_(duration, timestamp) -> timestamp", Unit, |a, _| shift(a[1].timestamp()?, span(&a[0])?)),
-    row("_-_(timestamp, duration) -> timestamp", Unit, |a, _| shift(a[0].timestamp()?, -span(&a[1])?)),
+    row("_+_(timestamp, duration) -> timestamp", Unit, |a, _| shift(&a[0], span(&a[1])?)),
+    row("_+_(duration, timestamp) -> timestamp", Unit, |a, _| shift(&a[1], span(&a[0])?)),
+    row("_-_(timestamp, duration) -> timestamp", Unit, |a, _| shift(&a[0], -span(&a[1])?)),
     row("_-_(timestamp, timestamp) -> duration", Unit, |a, _| {
         let ns = a[0].timestamp()?.duration_since(a[1].timestamp()?).as_nanos();
         ns.try_into().map(Val::Duration).map_err(|_| failed("integer overflow"))
@@ -55,11 +57,12 @@ fn span(duration: &Val<'_>) -> Result<SignedDuration> {
     duration.duration().map(SignedDuration::from_nanos)
 }
 
-fn shift(time: DateTime, by: SignedDuration) -> Result<Val<'static>> {
+fn shift(time: &Val<'_>, by: SignedDuration) -> Result<Val<'static>> {
+    let Val::Timestamp(time, east_min) = *time else { return Err(no_overload()) };
     time.checked_add(by)
         .ok()
         .filter(|time| time.year() >= 1)
-        .map(Val::Timestamp)
+        .map(|time| Val::Timestamp(time, east_min))
         .ok_or_else(|| failed("timestamp overflow"))
 }
 

@@ -36,7 +36,7 @@ impl Val<'_> {
             (Self::String(a), Self::String(b)) => a.cmp(b),
             (Self::Bytes(a), Self::Bytes(b)) => a.cmp(b),
             (Self::Duration(a), Self::Duration(b)) => a.cmp(b),
-            (Self::Timestamp(a), Self::Timestamp(b)) => a.cmp(b),
+            (Self::Timestamp(a, _), Self::Timestamp(b, _)) => a.cmp(b),
             (Self::Int(_) | Self::Uint(_), Self::Int(_) | Self::Uint(_)) => {
                 self.whole_number().cmp(&other.whole_number())
             }

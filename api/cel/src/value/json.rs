@@ -36,7 +36,7 @@ impl<'a> Val<'a> {
         match ty {
             Type::Bytes => Some(Self::Bytes(STANDARD.decode(text).ok()?.into())),
             Type::Duration => api_duration::parse_words_ns(text).map(Self::Duration),
-            Type::Timestamp => time::parse_timestamp(text).or_else(|| text.parse().ok()).map(Self::Timestamp),
+            Type::Timestamp => time::parse_timestamp(text).or_else(|| Some(Self::Timestamp(text.parse().ok()?, 0))),
             _ => None,
         }
     }
@@ -80,7 +80,7 @@ impl<'a> Val<'a> {
             Self::Bytes(bytes) => String::from_utf8(bytes.to_vec())
                 .map_err(|_| failed("invalid UTF-8 in bytes, cannot convert to string"))?,
             Self::Duration(ns) => format!("{}s", *ns as f64 / api_duration::SECOND_NS as f64),
-            Self::Timestamp(time) => format!("{time}Z"),
+            Self::Timestamp(time, east_min) => time::format_timestamp(*time, *east_min),
             Self::Ip(address) => address.to_string(),
             Self::Cidr((address, bits)) => format!("{address}/{bits}"),
             _ => return Err(no_overload()),

@@ -48,8 +48,8 @@ pub enum Val<'a> {
     Bytes(Arc<[u8]>),
     /// A duration in nanoseconds.
     Duration(i64),
-    /// A timestamp in UTC.
-    Timestamp(DateTime),
+    /// A timestamp in UTC, and the minutes east of UTC at which `string()` shows it.
+    Timestamp(DateTime, i16),
     /// A list.
     List(List<'a>),
     /// A map or an object.
@@ -96,7 +96,6 @@ impl<'a> Val<'a> {
         shared_text: String(value) => Text = value.clone();
         bytes: Bytes(value) => &[u8] = value;
         duration: Duration(value) => i64 = *value;
-        timestamp: Timestamp(value) => DateTime = *value;
         list: List(value) => &List<'a> = value;
         map: Map(value) => &Map<'a> = value;
         option: Optional(value) => Option<Self> = value.as_deref().cloned();
@@ -109,6 +108,10 @@ impl<'a> Val<'a> {
         format: Format(value) => &str = value;
         check: Check(value) => &CheckBuilder<'a> = value;
         decision: Decision(value) => &Decision = value;
+    }
+
+    pub(crate) fn timestamp(&self) -> Result<DateTime> {
+        if let Self::Timestamp(time, _) = self { Ok(*time) } else { Err(no_overload()) }
     }
 
     /// `optional.of(value)` or `optional.none()`.
@@ -137,7 +140,7 @@ impl<'a> Val<'a> {
             Self::String(_) | Self::Pattern(..) => "string",
             Self::Bytes(_) => "bytes",
             Self::Duration(_) => "google.protobuf.Duration",
-            Self::Timestamp(_) => "google.protobuf.Timestamp",
+            Self::Timestamp(..) => "google.protobuf.Timestamp",
             Self::List(_) => "list",
             Self::Map(_) => "map",
             Self::Optional(_) => "optional_type",

@@ -3,11 +3,13 @@
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
 
+use super::Val;
+
 /// No honest timestamp is longer, and data is parsed whenever it is read.
 const TEXT_BYTES_MAX: usize = 128;
 
-/// A time of RFC 3339, in UTC.
-pub(crate) fn parse_timestamp(text: &str) -> Option<DateTime> {
+/// A time of RFC 3339.
+pub(crate) fn parse_timestamp(text: &str) -> Option<Val<'static>> {
     let (local, offset) = match text.strip_suffix(['Z', 'z']) {
         Some(local) => (local, "+00:00"),
         None => text.split_at_checked(text.len().checked_sub("+00:00".len())?)?,
@@ -15,7 +17,20 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<DateTime> {
     let is_sound =
         offset.starts_with(['+', '-']) && ("0000-00-00T00:00:00".len()..TEXT_BYTES_MAX).contains(&local.len());
     let local: DateTime = is_sound.then(|| local.parse().ok())??;
-    local.checked_sub(parse_offset(offset)?).ok().filter(|time| time.year() >= 1)
+    let offset = parse_offset(offset)?;
+    let time = local.checked_sub(offset).ok().filter(|time| time.year() >= 1)?;
+    Some(Val::Timestamp(time, offset.as_mins().try_into().ok()?))
+}
+
+/// A time in UTC as RFC 3339 writes it so many minutes east of UTC.
+pub(crate) fn format_timestamp(time: DateTime, east_min: i16) -> String {
+    match time.checked_add(SignedDuration::from_mins(east_min.into())) {
+        Ok(local) if east_min != 0 => {
+            let (sign, minutes) = (if east_min < 0 { '-' } else { '+' }, east_min.unsigned_abs());
+            format!("{local}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
+        }
+        _ => format!("{time}Z"),
+    }
 }
 
 /// `+01:00`.
