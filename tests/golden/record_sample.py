@@ -24,11 +24,12 @@ Edits = list[tuple[tuple[str | int, ...], Any]]
 
 # As `normalise` in api/rest/tests/served/recorded.rs has them.
 DRAWN = {"uid", "resourceVersion", "clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"}
+DRAWN |= {"controller-uid", "batch.kubernetes.io/controller-uid"}
 # These keep the file small.
 ONE_IN = 4
 EDITS_BYTES_MAX = 250
 # Mutations that docs/COMPATIBILITY.md lists as answered differently.
-INTENDED = re.compile("nodePort|NodePort")
+INTENDED = re.compile("nodePort|NodePort|schedulingGroup|stopSignal|1Ei")
 
 
 def steady(value: Any) -> Any:
@@ -72,7 +73,7 @@ def record(server: Any, part: str, path: str, body: Any, changes: list[Edits], s
         sent = kubediff.apply(body, edits)
         answer = server.ask(method, path + kubediff.DRY, sent)
         is_named_at_random = kubediff.dig(answer.body, "metadata", "name") != kubediff.dig(sent, "metadata", "name")
-        if not 200 <= answer.code < 500 or answer.code == 400 or (answer.code < 300 and is_named_at_random):
+        if not 200 <= answer.code < 500 or answer.code in (400, 409) or (answer.code < 300 and is_named_at_random):
             continue
         result = outcome(answer, start, edits)
         shape = {**result, "fixes": [fix[0] for fix in result.get("fixes", [])], "code": max(answer.code, 201)}

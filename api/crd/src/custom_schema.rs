@@ -49,3 +49,13 @@ impl CustomSchema {
         causes
     }
 }
+
+/// Rewords findings about a write to `/status`. Kubernetes validates the status alone there, so the paths in its messages begin
+/// below it, and suites of operators match on them.
+pub fn name_from_status(causes: &mut Causes) {
+    for cause in causes {
+        if let Some(below) = cause.field.strip_prefix("status.") {
+            cause.message = cause.message.replacen(&format!("{} in body", cause.field), &format!("{below} in body"), 1);
+        }
+    }
+}

@@ -8,9 +8,8 @@ use api_types::{AnyCondition, ConditionStatus, View, fill, typed};
 
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::path::Path;
 use crate::validation::{Cursor, findings_at, service_reference};
-use crate::{Causes, Cell, Kind, Scope, Strategy, names, strategy};
+use crate::{Causes, Cell, Kind, Scope, Strategy, meta, names, strategy};
 
 /// APIService.
 pub static API_SERVICE: Kind = Kind {
@@ -34,7 +33,7 @@ pub static API_SERVICE: Kind = Kind {
         validate_status: |new, _| {
             findings_at(new, APIService::STATUS, |status, findings| {
                 for condition in status.field(APIServiceStatus::CONDITIONS).items() {
-                    condition.field(APIServiceCondition::STATUS).required_known(findings);
+                    condition.field(APIServiceCondition::STATUS).supported(&["True", "False", "Unknown"], findings);
                 }
             })
         },
@@ -62,11 +61,9 @@ fn prepare_create(object: &mut Value) {
 fn validate(object: &Value) -> Causes {
     findings_at(object, APIService::SPEC, |spec, findings| {
         let (group, version) = (spec.field(Spec::GROUP), spec.field(Spec::VERSION));
-        let (name, wanted) = (APIService::of(object).metadata().name(), format!("{}.{}", version.text(), group.text()));
-        if name != wanted {
-            let message = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");
-            findings.invalid(Path::root("metadata.name"), name, &message);
-        }
+        let wanted = format!("{}.{}", version.text(), group.text());
+        let message = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");
+        meta::require_name(object, &wanted, &message, findings);
         if version.text() != "v1" {
             group.require("only v1 may have an empty group and it better be legacy kube", findings);
         }

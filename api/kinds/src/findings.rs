@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 
 use api_json::Value;
 
-use crate::equality::same;
+use crate::equality::same_in;
 use crate::path::Path;
 use crate::{Cause, Causes, Reason};
 
@@ -203,7 +203,7 @@ impl Findings {
 
     /// The field may not change.
     pub fn immutable(&mut self, at: Path<'_>, new: &Value, old: &Value) {
-        if !same(new, old) {
+        if !same_in(at.last_field(), new, old) {
             self.invalid(at, new, IMMUTABLE);
         }
     }
@@ -211,7 +211,7 @@ impl Findings {
     /// The field may not change, and what it was to become is not shown: so Kubernetes words it where its declarative
     /// validation has taken over.
     pub fn immutable_unshown(&mut self, at: Path<'_>, new: &Value, old: &Value) {
-        if !same(new, old) {
+        if !same_in(at.last_field(), new, old) {
             self.invalid(at, &Value::Null, IMMUTABLE);
         }
     }

@@ -5,7 +5,7 @@ use api_types::View;
 use api_types::meta::PartialObjectMetadata;
 
 use crate::Causes;
-use crate::equality::same;
+use crate::equality::same_in;
 use crate::features::FeatureGates;
 use crate::names::NameRule;
 
@@ -137,6 +137,8 @@ pub struct Strategy {
     pub validate_status: fn(new: &Value, old: &Value) -> Causes,
     /// What is dubious about a new object, or about an update, that is accepted. Not asked for the writes of controllers.
     pub warnings: fn(new: &Value, old: Option<&Value>) -> Vec<String>,
+    /// What is dubious about an update through `/status`.
+    pub status_warnings: fn(&Value) -> Vec<String>,
     /// Warnings about those parts of a new object that `prepare_create` rewrites. Asked before it.
     pub unprepared_warnings: fn(&Value) -> Vec<String>,
     /// Whether an update without `metadata.resourceVersion` is accepted.
@@ -181,6 +183,7 @@ impl Strategy {
         validate_update: |_, _| Causes::new(),
         validate_status: |_, _| Causes::new(),
         warnings: |_, _| Vec::new(),
+        status_warnings: |_| Vec::new(),
         unprepared_warnings: |_| Vec::new(),
         unconditional_update: true,
         create_on_update: false,
@@ -250,7 +253,7 @@ pub fn set_generation(new: &mut Value, generation: i64) {
 /// Bumps `metadata.generation` when the spec has changed.
 pub fn bump_generation(new: &mut Value, old: &Value) {
     let generation = PartialObjectMetadata::of(old).metadata().generation().unwrap_or(0);
-    let changed = !same(&new[SPEC], &old[SPEC]);
+    let changed = !same_in(SPEC, &new[SPEC], &old[SPEC]);
     set_generation(new, generation + i64::from(changed));
 }
 

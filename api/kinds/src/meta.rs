@@ -97,6 +97,16 @@ pub fn validate_update(new: &Value, old: &Value) -> Causes {
     })
 }
 
+/// For kinds whose name follows from their spec. As in Kubernetes, the rule is applied to a `generateName` too.
+pub(crate) fn require_name(object: &Value, wanted: &str, message: &str, findings: &mut Findings) {
+    let metadata = Cursor::top(object, PartialObjectMetadata::METADATA);
+    for name in [ObjectMeta::GENERATE_NAME, ObjectMeta::NAME].map(|name| metadata.field(name)) {
+        if !name.is_blank() && name.text() != wanted {
+            name.invalid(message, findings);
+        }
+    }
+}
+
 /// Findings about labels, or a selector that is a map of them.
 pub(crate) fn validate_labels(labels: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
     for (key, value) in labels.iter() {

@@ -99,7 +99,7 @@ pub fn qualified_name(name: &str) -> Vec<String> {
     if local.is_empty() {
         messages.push("name part must be non-empty".to_owned());
     } else if local.len() > 63 {
-        messages.push("name part must be no more than 63 characters".to_owned());
+        messages.push("name part must be no more than 63 bytes".to_owned());
     }
     if !wordlike(local) {
         messages.push(format!("name part {NAME}"));
@@ -111,7 +111,7 @@ pub fn qualified_name(name: &str) -> Vec<String> {
 pub fn label_value(value: &str) -> Vec<String> {
     let mut messages = Vec::new();
     if value.len() > 63 {
-        messages.push("must be no more than 63 characters".to_owned());
+        messages.push("must be no more than 63 bytes".to_owned());
     }
     if !value.is_empty() && !wordlike(value) {
         messages.push("a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')".to_owned());

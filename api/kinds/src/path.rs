@@ -42,6 +42,11 @@ impl<'a> Path<'a> {
         self.field(name.name())
     }
 
+    /// The name of the field that is here; empty for anything else.
+    pub(crate) const fn last_field(&self) -> &'a str {
+        if let Step::Field(name) = self.step { name } else { "" }
+    }
+
     /// An item of the list that is here.
     pub const fn index<'b>(&'b self, index: usize) -> Path<'b> {
         Path { parent: Some(self), step: Step::Index(index) }

@@ -49,6 +49,8 @@ pub static KINDS: &[&Kind] = &[
     &scheduling::PRIORITY_CLASS,
     &scheduling::pod_group::POD_GROUP,
     &scheduling::workload::WORKLOAD,
+    &scheduling::v1alpha3::POD_GROUP,
+    &scheduling::v1alpha3::WORKLOAD,
     &storage::csi_driver::CSI_DRIVER,
     &storage::csi_node::CSI_NODE,
     &storage::csi_storage_capacity::CSI_STORAGE_CAPACITY,

@@ -5,7 +5,7 @@ use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::{Field, View};
 
 use crate::Strategy;
-use crate::equality::same;
+use crate::equality::same_in;
 use crate::features::{FeatureGates, Gate};
 use crate::kind::{bump_generation, keep_all_but_status, keep_status, set_generation, set_status};
 
@@ -49,7 +49,7 @@ pub(crate) fn keep_metadata(new: &mut Value, old: &Value) {
 
 /// Bumps the generation when a field has changed, for kinds that have no spec or begin without a generation.
 pub(crate) fn bump_generation_by<K: View, T>(field: Field<K, T>, new: &mut Value, old: &Value) {
-    if !same(K::of(new).json_at(field), K::of(old).json_at(field)) {
+    if !same_in(field.name(), K::of(new).json_at(field), K::of(old).json_at(field)) {
         set_generation(new, PartialObjectMetadata::of(old).metadata().generation().unwrap_or(0) + 1);
     }
 }

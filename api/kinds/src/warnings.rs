@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use api_json::Value;
-use api_types::core::{NodeSelectorRequirement, NodeSelectorTerm};
+use api_types::core::{LoadBalancerStatus, NodeSelectorRequirement, NodeSelectorTerm, Service, ServiceStatus};
 use api_types::meta::{LabelSelector, ObjectMeta, PartialObjectMetadata};
 use api_types::{Amount, MapOf, View};
 use std::fmt::Display;
@@ -174,6 +174,15 @@ pub(crate) fn read_ip(value: &str) -> Option<(IpAddr, bool)> {
             Some((Ipv4Addr::from(octets).into(), false))
         }
     }
+}
+
+/// Warnings about the addresses of a load balancer. An Ingress has them where a Service has.
+pub(crate) fn load_balancer(object: &Value) -> Vec<String> {
+    let (mut warnings, status) = (Warnings::default(), Cursor::top(object, Service::STATUS));
+    for point in status.field(ServiceStatus::LOAD_BALANCER).field(LoadBalancerStatus::INGRESS).items() {
+        warnings.ip(point.ip(), point.at);
+    }
+    warnings.done()
 }
 
 #[cfg(test)]

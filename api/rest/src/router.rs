@@ -117,7 +117,7 @@ async fn dispatch(
         }
         ResponseFormat::check_plain(accept)?;
         let body = RequestBody::read(request).await?;
-        return review::answer(&api, &identity, &resource, &body).await;
+        return review::answer(&api, &identity, &resource, &body, query.field_validation).await;
     }
     if subresources::is_bindings(&resource) {
         ResponseFormat::check_plain(accept)?;

@@ -10,7 +10,7 @@ use crate::go::{embedded, kind_of};
 use crate::parse::{join_field, join_index};
 use crate::parsed::{STRAYS_MAX, clipped};
 use crate::scalar::{Precision, canonical_time, invalid_at};
-use crate::zero_values::fill;
+use crate::zero_values::{fill, zero};
 
 /// What becomes of empty values that Kubernetes loses on their way through Go's structs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,6 +170,22 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
+    /// What Go's decoder makes of a null in a list or map.
+    fn zero(&self, ty: &Type) -> Value {
+        match ty {
+            Type::String | Type::Bytes => "".into(),
+            Type::Quantity => "0".into(),
+            Type::Boolean => Value::Bool(false),
+            Type::Int32 | Type::Int64 | Type::Number | Type::IntOrString => 0.into(),
+            Type::List(_) => Value::Array(Vec::new()),
+            Type::Struct(index) if self.empty_values == EmptyValues::Dropped => {
+                Value::Object(zero(self.definitions, self.definitions.at(*index)))
+            }
+            Type::Map(_) | Type::Struct(_) => Value::Object(Map::new()),
+            Type::Any | Type::Either(..) | Type::Time | Type::MicroTime => Value::Null,
+        }
+    }
+
     fn locate(&mut self, known: usize, place: impl Fn(&str) -> String) {
         for path in &mut self.unknown[known..] {
             *path = place(path);
@@ -206,7 +222,7 @@ impl<'a> Checker<'a> {
     fn list(&mut self, inner: &'a Type, items: &mut [Value]) -> Result<(), Mismatch<'a>> {
         for (index, item) in items.iter_mut().enumerate() {
             if item.is_null() {
-                *item = zero(inner);
+                *item = self.zero(inner);
                 continue;
             }
             let known = self.unknown.len();
@@ -219,7 +235,7 @@ impl<'a> Checker<'a> {
     fn map(&mut self, inner: &'a Type, map: &mut Map) -> Result<(), Mismatch<'a>> {
         for (name, item) in map.iter_mut() {
             if item.is_null() {
-                *item = zero(inner);
+                *item = self.zero(inner);
                 continue;
             }
             let known = self.unknown.len();
@@ -279,19 +295,6 @@ fn bytes<'a>(text: &mut Text) -> Result<(), Mismatch<'a>> {
         *text = text.replace(['\r', '\n'], "").into();
     }
     Ok(())
-}
-
-/// What Go's decoder makes of a null in a list or map.
-fn zero(ty: &Type) -> Value {
-    match ty {
-        Type::String | Type::Bytes => "".into(),
-        Type::Quantity => "0".into(),
-        Type::Boolean => Value::Bool(false),
-        Type::Int32 | Type::Int64 | Type::Number | Type::IntOrString => 0.into(),
-        Type::List(_) => Value::Array(Vec::new()),
-        Type::Map(_) | Type::Struct(_) => Value::Object(Map::new()),
-        Type::Any | Type::Either(..) | Type::Time | Type::MicroTime => Value::Null,
-    }
 }
 
 fn go_type(ty: &Type, definitions: &Definitions) -> String {

@@ -46,8 +46,10 @@ pub fn fill_zero_values(schema: Schema<'_>, object: &mut Value) {
 
 fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map) {
     for place in &definition.zero_fields().null {
-        match map.get_mut(definition.field_at(*place).name()) {
-            Some(value) if is_empty(value) => *value = Value::Null,
+        let field = definition.field_at(*place);
+        match map.get_mut(field.name()) {
+            // An empty struct behind a pointer is not nothing.
+            Some(value) if is_empty(value) && !matches!(field.ty, Type::Struct(_)) => *value = Value::Null,
             _ => {}
         }
     }
@@ -95,6 +97,16 @@ mod tests {
             assert_eq!(object, once, "done twice");
         };
         check("io.k8s.api.rbac.v1.Role", json!({"rules": []}), json!({"metadata": {}, "rules": null}));
+        check(
+            "io.k8s.api.core.v1.ScaleIOVolumeSource",
+            json!({"secretRef": {}}),
+            json!({"gateway": "", "system": "", "secretRef": {}}),
+        );
+        check(
+            "io.k8s.api.discovery.v1.EndpointHints",
+            json!({"forZones": [null]}),
+            json!({"forZones": [{"name": ""}]}),
+        );
         check("io.k8s.api.rbac.v1.Role", json!({}), json!({"metadata": {}, "rules": null}));
         check(
             "io.k8s.api.core.v1.NodeStatus",

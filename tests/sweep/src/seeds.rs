@@ -96,7 +96,9 @@ pub(crate) fn all() -> Vec<Seed> {
         }
     });
     let seeds: Vec<Seed> = seeds.collect();
-    for kind in registry::KINDS.iter().filter(|kind| kind.verbs.contains(&"create")) {
+    // Alpha versions are not served by default.
+    for kind in registry::KINDS.iter().filter(|kind| kind.verbs.contains(&"create") && !kind.version.contains("alpha"))
+    {
         let has_seed =
             |seed: &Seed| seed.object["kind"] == kind.kind && seed.object["apiVersion"] == kind.api_version();
         assert!(seeds.iter().any(has_seed), "seeds.jsonl lacks a {} of {}", kind.kind, kind.api_version());

@@ -105,7 +105,14 @@ impl<'a> Schema<'a> {
     }
 
     fn defaults(&self) -> Causes {
-        self.findings(|at, findings| defaults::validate(&Node::root(self.root), at, findings))
+        self.findings(|at, findings| {
+            defaults::validate(&Node::root(self.root), at, findings);
+            // A default of the whole object is an object of some kind.
+            let default = self.root.get("default").filter(|default| default.is_object());
+            for name in ["apiVersion", "kind"].into_iter().filter(|name| default.is_some_and(|d| !has(d, name))) {
+                findings.required(at.field("default").field(name), "");
+            }
+        })
     }
 
     fn findings(&self, find: impl FnOnce(Path<'_>, &mut Findings)) -> Causes {

@@ -20,7 +20,7 @@ use api_types::apiextensions::{
 use api_types::{AnyCondition, ConditionStatus, View, typed};
 
 use crate::defaults::Defaults;
-use crate::kind::{bump_generation, column, keep_status, set_generation, status, wide};
+use crate::kind::{column, keep_status, set_generation, status, wide};
 use crate::{Cell, Column, Kind, Scope, Strategy};
 
 /// The finalizer that keeps a definition until its objects are gone.
@@ -49,11 +49,14 @@ pub static CUSTOM_RESOURCE_DEFINITION: Kind = Kind {
         },
         prepare_update: |new, old| {
             keep_status(new, old);
-            bump_generation(new, old);
+            // In a schema every empty value says something: `default: false`, `maxItems: 0`, `status: {}`.
+            let (spec, before) = (Definition::of(new).spec(), Definition::of(old));
+            let generation = before.metadata().generation().unwrap_or(0) + i64::from(spec != before.spec());
+            set_generation(new, generation);
             record_storage_version(Definition::of_mut(new));
         },
         validate: validate::validate,
-        validate_create: |new| approval::validate(new, None),
+        validate_create: validate::validate_create,
         validate_update: validate::validate_update,
         validate_status: validate::validate_status,
         unconditional_update: false,

@@ -15,7 +15,7 @@ use super::{approval, conversion};
 use crate::findings::{Findings, Shown};
 use crate::path::Path;
 use crate::validation::{Cursor, findings_at};
-use crate::{Causes, names};
+use crate::{Causes, meta, names};
 
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
@@ -57,13 +57,14 @@ fn each_field<T>(crd: &Value, name: Field<Version, T>, mut visit: impl FnMut(Cur
 
 pub(super) fn validate(object: &Value) -> Causes {
     findings_at(object, Definition::SPEC, |spec, findings| {
-        let (name, names) = (Definition::of(object).metadata().name(), spec.field(Spec::NAMES));
-        if !name.is_empty() && name != format!("{}.{}", names.plural(), spec.group()) {
-            findings.invalid(Path::root("metadata.name"), name, "must be spec.names.plural+\".\"+spec.group");
-        }
+        let names = spec.field(Spec::NAMES);
         group(spec.field(Spec::GROUP), findings);
         spec.field(Spec::SCOPE).required_one_of(&["Cluster", "Namespaced"], findings);
         versions(spec.field(Spec::VERSIONS), findings);
+        // Kubernetes' internal type repeats the name of the first version.
+        if let Some(first) = spec.versions().iter().next().filter(|first| !first.name().is_empty()) {
+            label(Cursor::new(first.json_at(Version::NAME), spec.at.field("version")), findings);
+        }
         for name in [Names::PLURAL, Names::SINGULAR, Names::KIND, Names::LIST_KIND] {
             names.field(name).require("", findings);
         }
@@ -89,6 +90,15 @@ pub(super) fn validate(object: &Value) -> Causes {
             }
         }
     })
+}
+
+/// Findings about a new definition. What its name follows from cannot change.
+pub(super) fn validate_create(object: &Value) -> Causes {
+    let (spec, mut findings) = (Definition::of(object).spec(), Findings::default());
+    let wanted = format!("{}.{}", spec.names().plural(), spec.group());
+    meta::require_name(object, &wanted, "must be spec.names.plural+\".\"+spec.group", &mut findings);
+    findings.extend(approval::validate(object, None));
+    findings.done()
 }
 
 pub(super) fn is_established(crd: &Definition) -> bool {
@@ -212,6 +222,11 @@ fn column(column: Cursor<'_, Column>, findings: &mut Findings) {
 fn stored_versions(stored: Cursor<'_, ListOf<String>>, spec: &Spec, findings: &mut Findings) {
     if stored.is_empty() {
         findings.invalid(stored.at, &Value::Null, "must have at least one stored version");
+    }
+    for version in spec.versions().iter().filter(|version| version.storage() == Some(true)) {
+        if !stored.is_empty() && !stored.contains(version.name()) {
+            stored.invalid(&format!("must have the storage version {}", version.name()), findings);
+        }
     }
     let known: BTreeSet<&str> = spec.versions().iter().map(Version::name).collect();
     for version in stored.items().filter(|version| version.is_set() && !known.contains(version.text())) {

@@ -59,6 +59,9 @@ const SOURCES: [(&str, Field<MetricSpec, Value>); 5] = [
     ("Resource", MetricSpec::RESOURCE.untyped()),
 ];
 
+/// The target of an autoscaler without metrics, as in Kubernetes.
+const DEFAULT_CPU_PERCENT: i64 = 80;
+
 /// The metric of a share of the requested CPU.
 fn cpu_metric(percent: impl Assign<i64>) -> MetricSpec {
     typed!(MetricSpec {
@@ -78,7 +81,7 @@ fn set_defaults(object: &mut Value) {
     let spec = autoscaler.spec_mut();
     spec.set_default(Spec::MIN_REPLICAS, 1);
     if spec.metrics().is_empty() {
-        spec.set_metrics([cpu_metric(80)]);
+        spec.set_metrics([cpu_metric(DEFAULT_CPU_PERCENT)]);
     }
     for metric in spec.metrics_mut() {
         canonicalize_amounts(metric.json_mut(), ResourceMetricSource::TARGET.name());

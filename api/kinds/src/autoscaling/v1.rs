@@ -11,7 +11,7 @@ use api_types::autoscaling_v1::{HorizontalPodAutoscalerSpec as V1Spec, Horizonta
 use api_types::meta::ObjectMeta;
 use api_types::{Field, ListOf, MapOf, View, typed};
 
-use super::cpu_metric;
+use super::{DEFAULT_CPU_PERCENT, cpu_metric};
 use crate::Kind;
 use crate::version::{self, Version};
 
@@ -113,16 +113,17 @@ impl Version for V1 {
         let metrics_in = |name: &str, word: &str| -> Option<Value> {
             Some(annotated(name)?.as_array()?.iter().map(|metric| to_v2(MetricSpec::of(metric), word)).collect())
         };
-        if let Some(spec) = autoscaler.get_mut(Autoscaler::SPEC) {
-            let mut metrics = ListOf::<MetricSpec>::from_json(metrics_in(METRICS, TARGET).unwrap_or_default());
-            let share = V1Spec::of_mut(spec.json_mut()).remove(V1Spec::TARGET_CPU_UTILIZATION_PERCENTAGE);
-            metrics.extend(share.and_then(|share| share.as_i64()).map(cpu_metric));
-            if !metrics.is_empty() {
-                spec.set_metrics(metrics);
-            }
-            if let Some(behavior) = annotated(BEHAVIOR).filter(Value::is_object) {
-                spec.set_behavior(Behavior::from_json(renamed(behavior, char::to_ascii_lowercase)));
-            }
+        let spec = autoscaler.spec_mut();
+        let mut metrics = ListOf::<MetricSpec>::from_json(metrics_in(METRICS, TARGET).unwrap_or_default());
+        let share = V1Spec::of_mut(spec.json_mut()).remove(V1Spec::TARGET_CPU_UTILIZATION_PERCENTAGE);
+        metrics.extend(share.and_then(|share| share.as_i64()).map(cpu_metric));
+        // A default in a conversion, as in Kubernetes: it decides what an apply in the other version removes.
+        if metrics.is_empty() {
+            metrics.push(cpu_metric(DEFAULT_CPU_PERCENT));
+        }
+        spec.set_metrics(metrics);
+        if let Some(behavior) = annotated(BEHAVIOR).filter(Value::is_object) {
+            spec.set_behavior(Behavior::from_json(renamed(behavior, char::to_ascii_lowercase)));
         }
         let Some(status) = autoscaler.get_mut(Autoscaler::STATUS) else { return };
         let share = V1Status::of_mut(status.json_mut()).remove(V1Status::CURRENT_CPU_UTILIZATION_PERCENTAGE);

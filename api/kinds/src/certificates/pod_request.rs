@@ -14,7 +14,7 @@ use super::x509::{self, Certificate, CertificateRequest, KeyType, X509Error};
 use super::{GROUP, signer};
 use crate::equality::same;
 use crate::findings::{Findings, Shown};
-use crate::kind::{column, status, wide};
+use crate::kind::{column, status};
 use crate::validation::{Cursor, conditions, findings_at, immutable_fields};
 use crate::{Causes, Cell, Kind, Strategy, names, selector, strategy};
 
@@ -55,7 +55,7 @@ pub static POD_CERTIFICATE_REQUEST: Kind = Kind {
         column("NodeName"),
         column("SignerName"),
         column("State"),
-        wide("UnverifiedUserAnnotations"),
+        column("UnverifiedUserAnnotations"),
     ],
     cells,
     selectable: &[
@@ -84,6 +84,10 @@ pub(crate) fn validate_projection(projection: Cursor<'_, Projection>, findings: 
 
 fn validate_annotations(annotations: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
     for key in annotations.keys() {
+        if key.is_empty() {
+            findings.required(annotations.at, "");
+            continue;
+        }
         findings.names(annotations.at, key, names::qualified_name(&key.to_lowercase()));
         if !key.contains('/') {
             findings.invalid(annotations.at, key, "must be a domain-prefixed key (such as \"acme.io/foo\")");

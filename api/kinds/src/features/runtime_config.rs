@@ -39,25 +39,25 @@ const KNOWN: &[(&str, &[&str])] = &[
 /// Keys that stand for many versions.
 const WILDCARDS: [&str; 4] = ["api/all", "api/ga", "api/beta", "api/alpha"];
 
-/// Which built-in versions and resources are served. The default is Trireme's: all that it has.
+/// Which built-in versions and resources are served. The default is Trireme's: all that it has, except alpha versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeConfig {
-    /// Whether alpha and beta versions are served unless a key says otherwise.
-    serves_prereleases: bool,
+    /// Whether beta versions are served unless a key says otherwise.
+    serves_beta: bool,
     /// By `api/beta`, `<group>/<version>` or `<group>/<version>/<plural>`.
     keys: BTreeMap<String, bool>,
 }
 
 impl Default for RuntimeConfig {
     fn default() -> Self {
-        Self { serves_prereleases: true, keys: BTreeMap::new() }
+        Self { serves_beta: true, keys: BTreeMap::new() }
     }
 }
 
 impl RuntimeConfig {
     /// The default of kube-apiserver: no alpha and beta versions.
     pub fn kube_apiserver() -> Self {
-        Self { serves_prereleases: false, ..Self::default() }
+        Self { serves_beta: false, ..Self::default() }
     }
 
     /// Applies `api/beta=true,batch/v1/cronjobs=false`. Returns the keys that turn on a version which Trireme lacks.
@@ -103,7 +103,7 @@ impl RuntimeConfig {
             _ if version.contains("beta") => "api/beta",
             _ => "api/ga",
         };
-        let default = self.serves_prereleases || stage == "api/ga";
+        let default = stage == "api/ga" || (self.serves_beta && stage == "api/beta");
         if self.keys.is_empty() {
             return default;
         }
@@ -169,6 +169,14 @@ mod tests {
         check("batch", "pods", Err("runtime-config invalid key batch"));
         check("batch/v9", "pods", Err("group version batch/v9 that has not been registered"));
         check("example.com/v1", "pods", Err("unknown api groups example.com/v1"));
+    }
+
+    #[test]
+    fn an_alpha_version_is_served_only_on_request() {
+        let (mut config, kind) = (RuntimeConfig::default(), &crate::scheduling::v1alpha3::WORKLOAD);
+        assert!(!config.serves(kind, &FeatureGates::default()));
+        config.set("scheduling.k8s.io/v1alpha3").unwrap();
+        assert!(config.serves(kind, &FeatureGates::default()));
     }
 
     #[test]

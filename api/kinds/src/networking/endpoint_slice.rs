@@ -9,7 +9,7 @@ use api_types::{Field, ListOf, View};
 
 use crate::core::endpoints::{endpoint_ip, shorten};
 use crate::defaults::Defaults;
-use crate::equality::same;
+use crate::equality::same_in;
 use crate::findings::Findings;
 use crate::kind::{age, column, set_generation};
 use crate::names::NameRule;
@@ -46,8 +46,8 @@ pub static ENDPOINT_SLICE: Kind = Kind {
                 EndpointSlice::PORTS.untyped(),
                 EndpointSlice::ADDRESS_TYPE.untyped(),
             ];
-            let changed = parts.into_iter().any(|name| !same(slice.get(name), old.get(name)))
-                || !same(slice.metadata().labels().json(), old.metadata().labels().json());
+            let changed = parts.into_iter().any(|name| !same_in(name.name(), slice.get(name), old.get(name)))
+                || !same_in("labels", slice.metadata().labels().json(), old.metadata().labels().json());
             set_generation(new, old.metadata().generation().unwrap_or(0) + i64::from(changed));
             drop_topology(new);
         },
@@ -78,11 +78,10 @@ const OWN_WRITERS: &[&str] = &["endpointslice-controller.k8s.io", "endpointslice
 fn warnings(object: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
     let slice = Cursor::<EndpointSlice>::root(object);
-    let has_names = slice.address_type() == Some(AddressType::Fqdn);
-    if old.is_none() && has_names {
+    if old.is_none() && slice.address_type() == Some(AddressType::Fqdn) {
         warnings.say("spec.addressType: FQDN endpoints are deprecated");
     }
-    if has_names || OWN_WRITERS.contains(&slice.metadata().labels().at("endpointslice.kubernetes.io/managed-by")) {
+    if OWN_WRITERS.contains(&slice.metadata().labels().at("endpointslice.kubernetes.io/managed-by")) {
         return warnings.done();
     }
     for endpoint in slice.field(EndpointSlice::ENDPOINTS).items() {

@@ -33,6 +33,7 @@ pub static INGRESS: Kind = Kind {
         validate,
         validate_create,
         validate_status,
+        status_warnings: crate::warnings::load_balancer,
         warnings: |ingress, old| {
             let mut warnings = Warnings::default();
             let ingress = Ingress::of(ingress);

@@ -99,7 +99,7 @@ pub(super) fn validate_ephemeral(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, 
         if !target.is_blank() && !others.contains(target.text()) {
             findings.not_found(target.at, target.text());
         }
-        for field in NOT_EPHEMERAL.iter().filter(|field| is_set(container.json_at(**field))) {
+        for field in NOT_EPHEMERAL.iter().filter(|field| is_set(**field, &container)) {
             findings.forbidden(container.at.child(*field), NEVER);
         }
         for mount in container.field(EphemeralContainer::VOLUME_MOUNTS).items() {
@@ -121,11 +121,12 @@ pub(super) fn trimmed_image(container: Cursor<'_, Container>, findings: &mut Fin
 }
 
 /// Neither absent nor empty.
-fn is_set(value: &Value) -> bool {
-    match value {
+fn is_set(name: Field<EphemeralContainer, Value>, container: &EphemeralContainer) -> bool {
+    match container.json_at(name) {
         Value::Null => false,
         Value::Array(items) => !items.is_empty(),
-        Value::Object(map) => !map.is_empty(),
+        // Go holds this struct in place, and the others behind pointers.
+        Value::Object(map) => !map.is_empty() || name.name() != EphemeralContainer::RESOURCES.name(),
         _ => true,
     }
 }

@@ -5,9 +5,9 @@ use api_types::core::{
     ConfigMapVolumeSource, Container, ContainerPort, ContainerStatus, DNSPolicy, DownwardAPIProjection,
     DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource,
     FileKeySelector, GRPCAction, HTTPGetAction, ImageVolumeSource, Lifecycle, LifecycleHandler, ObjectFieldSelector,
-    PersistentVolumeClaimTemplate, Pod, PodCertificateProjection, PodIP, PodSpec, PodStatus, Probe,
-    ProjectedVolumeSource, Protocol, ResourceFieldSelector, ResourceRequirements, RestartPolicy, SecretVolumeSource,
-    ServiceAccountTokenProjection, TerminationMessagePolicy, URIScheme, Volume, VolumeProjection,
+    PersistentVolumeClaimTemplate, Pod, PodIP, PodSpec, PodStatus, Probe, ProjectedVolumeSource, Protocol,
+    ResourceFieldSelector, ResourceRequirements, RestartPolicy, SecretVolumeSource, ServiceAccountTokenProjection,
+    TerminationMessagePolicy, URIScheme, Volume, VolumeProjection,
 };
 use api_types::{MapOf, View, fill, typed};
 
@@ -20,8 +20,6 @@ use crate::defaults::{canonicalize, canonicalize_list, default_amounts};
 const FILE_MODE: i64 = 0o644;
 /// Lifetime of projected service account tokens, seconds.
 const TOKEN_EXPIRATION_S: i64 = 3600;
-/// Lifetime of projected pod certificates: a day, as in Kubernetes.
-const CERTIFICATE_EXPIRATION_S: i64 = 86_400;
 
 /// Fills in what a pod leaves out.
 pub(super) fn pod(pod: &mut Value) {
@@ -189,9 +187,6 @@ fn projection(source: &mut VolumeProjection) {
     }
     if let Some(api) = source.get_mut(VolumeProjection::DOWNWARD_API) {
         api.each_mut(DownwardAPIProjection::ITEMS).for_each(downward_file);
-    }
-    if let Some(certificate) = source.get_mut(VolumeProjection::POD_CERTIFICATE) {
-        certificate.set_default(PodCertificateProjection::MAX_EXPIRATION_SECONDS, CERTIFICATE_EXPIRATION_S);
     }
 }
 

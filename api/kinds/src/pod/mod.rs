@@ -103,6 +103,7 @@ pub static POD: Kind = Kind {
         validate_update: update::validate,
         validate_status: status::validate,
         warnings: warnings::pod,
+        status_warnings: warnings::status,
         unprepared_warnings: warnings::unprepared,
         grace_period_s: |pod| Some(grace_period_s(Pod::of(pod))),
         ..Strategy::PLAIN

@@ -13,7 +13,7 @@ use api_types::{Field, ListOf, View};
 use super::annotations;
 use super::field_formats::CONTAINER_LISTS;
 use crate::defaults::Defaults;
-use crate::equality::same;
+use crate::equality::{same, same_in};
 use crate::findings::Findings;
 use crate::path::by_name;
 use crate::validation::{Cursor, findings_of};
@@ -41,11 +41,11 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         }
         tolerations(new.field(PodSpec::TOLERATIONS), old.tolerations(), findings);
         gates(new.field(PodSpec::SCHEDULING_GATES), old.scheduling_gates(), findings);
-        if same(new.value, old.json()) {
+        if same_in(Pod::SPEC.name(), new.value, old.json()) {
             return;
         }
         let munged = munge(new, old, findings);
-        if !same(munged.json(), old.json()) {
+        if !same_in(Pod::SPEC.name(), munged.json(), old.json()) {
             findings.forbidden(new.at, &format!("{FIXED}\n{}", differences(munged.json(), old.json())));
         }
     })

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_json::Value;
 use api_types::core::{
     Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource, HostAlias, LocalObjectReference, NodeAffinity,
-    NodeSelector, PersistentVolumeClaimTemplate, Pod, PodAffinity, PodAffinityTerm, PodDNSConfig, PodSpec,
-    PodTemplateSpec, PreferredSchedulingTerm, ResourceRequirements, TopologySpreadConstraint, Volume,
+    NodeSelector, PersistentVolumeClaimTemplate, Pod, PodAffinity, PodAffinityTerm, PodDNSConfig, PodIP, PodSpec,
+    PodStatus, PodTemplateSpec, PreferredSchedulingTerm, ResourceRequirements, TopologySpreadConstraint, Volume,
     WeightedPodAffinityTerm,
 };
 use api_types::meta::{LabelSelector, ObjectMeta};
@@ -261,6 +261,15 @@ fn null_selector(selector: Cursor<'_, LabelSelector>, warnings: &mut Warnings) {
     if !selector.is_set() {
         warnings.at(selector.at, NO_MATCH);
     }
+}
+
+/// Warnings about the addresses in a pod's status.
+pub(super) fn status(pod: &Value) -> Vec<String> {
+    let (mut warnings, status) = (Warnings::default(), Cursor::top(pod, Pod::STATUS));
+    for list in [status.field(PodStatus::POD_IPS), status.field(PodStatus::HOST_IPS).cast()] {
+        list.items().for_each(|address| warnings.ip(address.ip(), address.at.child(PodIP::IP)));
+    }
+    warnings.done()
 }
 
 #[cfg(test)]

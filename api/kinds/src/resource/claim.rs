@@ -16,7 +16,7 @@ use crate::features::Gate;
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
 use crate::strategy::{GatedField, drop_gated};
-use crate::validation::{Cursor, findings_at, immutable_fields};
+use crate::validation::{Cursor, findings_at, findings_of, immutable_fields};
 use crate::{Cell, Kind, Strategy, meta, names, strategy};
 
 const ALTERNATIVES_MAX: usize = 8;
@@ -48,7 +48,11 @@ pub static RESOURCE_CLAIM: Kind = Kind {
         drop_disabled: |new, old, gates| drop_gated(new, old, gates, GATED),
         prepare_status: claim_status::prepare,
         validate_create: |claim| findings_at(claim, ResourceClaim::SPEC, validate_spec),
-        validate_update: |new, old| immutable_fields(new, old, &[ResourceClaim::SPEC]),
+        validate_update: |new, old| {
+            findings_of::<ResourceClaim>(new, |claim, findings| {
+                claim.immutable_unshown(ResourceClaim::SPEC, ResourceClaim::of(old), findings)
+            })
+        },
         validate_status: claim_status::validate,
         ..strategy::STATUS_ONLY
     },
@@ -103,10 +107,7 @@ fn validate_template(template: Cursor<'_, TemplateSpec>, findings: &mut Findings
     meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
     meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
     for (name, field) in metadata.cast::<MapOf<Value>>().entries() {
-        if ![ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name)
-            && !field.is_blank()
-            && field.value.as_i64() != Some(0)
-        {
+        if ![ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name) && !field.is_blank() {
             // Kubernetes makes the name from that of the Go field.
             findings.forbidden(
                 metadata.at.field(if name == ObjectMeta::UID.name() { "uID" } else { name }),
@@ -131,9 +132,8 @@ fn validate_spec(spec: Cursor<'_, ResourceClaimSpec>, findings: &mut Findings) {
             findings.required(constraint.at, message);
         }
         for attribute in attributes.into_iter().filter(Cursor::is_set) {
-            if attribute.text().contains('/') {
-                fields::attribute_name(attribute.text(), attribute.at, findings);
-            } else {
+            fields::attribute_name(attribute.text(), attribute.at, findings);
+            if !attribute.text().contains('/') {
                 attribute.invalid("a fully qualified name must be a domain and a name separated by a slash", findings);
             }
         }

@@ -62,7 +62,12 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         validate_reports(status.field(Status::DEVICES), status.allocation(), findings);
         match status.find(Status::ALLOCATION) {
             None => {}
-            Some(_) if old.has(Status::ALLOCATION) => status.immutable(Status::ALLOCATION, old, findings),
+            Some(_) if old.has(Status::ALLOCATION) => {
+                if !crate::equality::same(status.json_at(Status::ALLOCATION), old.json_at(Status::ALLOCATION)) {
+                    let at = status.at.child(Status::ALLOCATION);
+                    findings.invalid(at, &Value::Null, "field cannot be modified once set");
+                }
+            }
             Some(allocation) => validate_allocation(allocation, claim.spec().devices(), findings),
         }
     })

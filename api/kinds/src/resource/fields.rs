@@ -56,9 +56,8 @@ pub(super) fn selectors(list: Cursor<'_, ListOf<DeviceSelector>>, findings: &mut
     list.each(ITEMS_MAX, findings, &|selector, findings| {
         let cel = selector.field(DeviceSelector::CEL);
         if cel.require("", findings) {
-            let expression = cel.field(CELDeviceSelector::EXPRESSION);
-            expression.require("", findings);
-            expression.max_bytes(OPAQUE_BYTES_MAX, findings);
+            // The compiler refuses an empty one.
+            cel.field(CELDeviceSelector::EXPRESSION).max_bytes(OPAQUE_BYTES_MAX, findings);
         }
     });
 }

@@ -2,6 +2,7 @@
 
 pub mod pod_group;
 mod priority_class;
+pub mod v1alpha3;
 pub mod workload;
 
 pub use priority_class::{HIGHEST_USER_PRIORITY, PRIORITY_CLASS, SYSTEM_CLASSES, system_class};

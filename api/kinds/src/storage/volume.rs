@@ -13,7 +13,7 @@ use api_types::{Enum, Field, Time, View, typed};
 use super::sources::{self, Source};
 use super::{STORAGE, access_modes, short_modes};
 use crate::defaults::Defaults;
-use crate::equality::same;
+use crate::equality::{same, same_in};
 use crate::findings::Findings;
 use crate::kind::{age, column, keep_all_but_status, keep_status, status, wide};
 use crate::path::Path;
@@ -291,7 +291,7 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
         if let Some(csi) = old.get_mut(Spec::CSI).filter(|csi| !csi.has(Csi::CONTROLLER_EXPAND_SECRET_REF)) {
             csi.copy_from(spec.csi(), Csi::CONTROLLER_EXPAND_SECRET_REF);
         }
-        if SOURCES.iter().any(|(name, _)| !same(spec.get(*name), old.get(*name))) {
+        if SOURCES.iter().any(|(name, _)| !same_in(name.name(), spec.get(*name), old.get(*name))) {
             let at = Path::root("spec.persistentvolumesource");
             findings.forbidden(at, "spec.persistentvolumesource is immutable after creation");
         }

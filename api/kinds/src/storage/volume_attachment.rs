@@ -11,8 +11,8 @@ use api_types::{View, typed};
 use super::{CSI_BASE, access_modes};
 use crate::findings::Findings;
 use crate::kind::{age, boolean, column, status};
-use crate::validation::{Cursor, driver_name, findings_at, immutable_fields};
-use crate::{Cell, Kind, Strategy, names, strategy};
+use crate::validation::{Cursor, driver_name, findings_at, findings_of};
+use crate::{Cell, Column, Kind, Strategy, names, strategy};
 
 /// Kubernetes' limits.
 const METADATA_BYTES_MAX: usize = 256 * 1024;
@@ -28,12 +28,22 @@ pub static VOLUME_ATTACHMENT: Kind = Kind {
     strategy: Strategy {
         prepare_create: |object| VolumeAttachment::of_mut(object).set_status(typed!(Status { attached: false })),
         validate: |attachment| findings_at(attachment, VolumeAttachment::SPEC, validate),
-        validate_update: |new, old| immutable_fields(new, old, &[VolumeAttachment::SPEC]),
+        validate_update: |new, old| {
+            findings_of::<VolumeAttachment>(new, |attachment, findings| {
+                attachment.immutable_unshown(VolumeAttachment::SPEC, VolumeAttachment::of(old), findings)
+            })
+        },
         validate_status: |new, _| findings_at(new, VolumeAttachment::STATUS, validate_status),
         unconditional_update: false,
         ..strategy::STATUS_ONLY
     },
-    columns: &[column("Attacher"), column("PV"), column("Node"), boolean("Attached"), column("Age")],
+    columns: &[
+        Column { format: "name", ..column("Attacher") },
+        column("PV"),
+        column("Node"),
+        boolean("Attached"),
+        column("Age"),
+    ],
     cells,
     ..CSI_BASE
 };

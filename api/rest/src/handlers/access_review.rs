@@ -52,7 +52,36 @@ pub(super) async fn access(
     if !reason.is_empty() {
         status["reason"] = reason.into();
     }
+    let errors = evaluation_errors(wanted);
+    if !errors.is_empty() {
+        status["evaluationError"] = errors.join("; ").into();
+    }
     Ok(status)
+}
+
+/// Says which selectors of a review's `resourceAttributes` were not understood in full.
+fn evaluation_errors(wanted: &Value) -> Vec<String> {
+    let error = |name: &str, is_raw_sound: fn(&str) -> bool, is_sound: fn(&Value) -> bool| {
+        let requirements = items(&wanted[name], "requirements");
+        let how = match requirements.iter().filter(|requirement| is_sound(requirement)).count() {
+            0 if requirements.is_empty() && is_raw_sound(text(&wanted[name], "rawSelector")) => return None,
+            0 => "ignored",
+            sound if sound < requirements.len() => "partially ignored",
+            _ => return None,
+        };
+        Some(format!("spec.resourceAttributes.{name} {how} due to parse error"))
+    };
+    let fields = error(
+        "fieldSelector",
+        |raw| selector::parse_fields(raw).is_ok(),
+        |term| matches!(text(term, "operator"), "In" | "NotIn") && items(term, "values").len() == 1,
+    );
+    let labels = error(
+        "labelSelector",
+        |raw| selector::Selector::parse(raw).is_ok(),
+        |term| matches!(text(term, "operator"), "In" | "NotIn" | "Exists" | "DoesNotExist"),
+    );
+    fields.into_iter().chain(labels).collect()
 }
 
 /// The status of a SelfSubjectRulesReview.

@@ -3,6 +3,8 @@
 use api_json::{Map, Value};
 use api_kinds::Kind;
 use api_schema::{FieldValidation, Schema, cbor, check, no_object, parse, protobuf, unrecognized};
+use api_types::View;
+use api_types::meta::PartialObjectMetadata;
 
 use crate::request::{Context, ObjectType, RequestBody, allowance};
 use crate::{Status, redaction};
@@ -25,16 +27,43 @@ pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
     Ok(parsed)
 }
 
-/// Decodes the body of a subresource or a review, which is an object of the type with this name. Unknown fields are dropped.
-pub(crate) fn of_type(name: &str, incoming: &RequestBody) -> Result<Value, Status> {
+/// Decodes the body of a subresource or a review, which is an object of the type with this name. Returns it with warnings about
+/// dropped fields.
+pub(crate) fn of_type(
+    name: &str,
+    incoming: &RequestBody,
+    validation: FieldValidation,
+) -> Result<(Value, Vec<String>), Status> {
     let schema = Schema::named(name).ok_or_else(|| Status::internal(format!("no schema {name}")))?;
-    let (mut object, kind) = (body(incoming)?.value, schema.root.short_name());
+    let (parse::Parsed { value: mut object, duplicates }, kind) = (body(incoming)?, schema.root.short_name());
     if !object.is_object() || object["kind"].as_str().is_some_and(|named| !named.is_empty() && named != kind) {
         return Err(Status::bad_request(format!("the body is not a {kind}")));
     }
-    check(schema, &mut object, &[], FieldValidation::Ignore)
+    let warnings = check(schema, &mut object, &duplicates, validation)
         .map_err(|error| Status::bad_request(error.of_kind("v1", kind)))?;
-    Ok(object)
+    Ok((object, warnings))
+}
+
+/// As [`of_type`], for the body of a subresource, which must not name another namespace than its path.
+pub(crate) fn of_subresource<T: View>(
+    context: &Context,
+    name: &str,
+    incoming: &RequestBody,
+) -> Result<(T, Vec<String>), Status> {
+    let (object, warnings) = of_type(name, incoming, context.validation)?;
+    check_namespace(context, &object)?;
+    Ok((T::from_json(object), warnings))
+}
+
+/// Refuses an object with another namespace than its path.
+pub(crate) fn check_namespace(context: &Context, object: &Value) -> Result<(), Status> {
+    let namespace = PartialObjectMetadata::of(object).metadata().namespace();
+    if context.kind.namespaced() && !namespace.is_empty() && namespace != context.namespace {
+        return Err(Status::bad_request(
+            "the namespace of the provided object does not match the namespace sent on the request",
+        ));
+    }
+    Ok(())
 }
 
 fn from_protobuf(incoming: &RequestBody, expected: Option<Schema<'static>>) -> Result<parse::Parsed, Status> {

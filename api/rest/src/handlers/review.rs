@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use api_json::{Value, json};
 use api_kinds::path::{items, text};
+use api_schema::FieldValidation;
 use axum::response::Response;
 use http::StatusCode;
 
@@ -34,8 +35,9 @@ pub(crate) async fn answer(
     identity: &Identity,
     resource: &Resource<'_>,
     body: &RequestBody,
+    validation: FieldValidation,
 ) -> Result<Response, Status> {
-    let mut review = read(resource, body)?;
+    let (mut review, warnings) = read(resource, body, validation)?;
     if !resource.namespace.is_empty() {
         review["metadata"]["namespace"] = resource.namespace.into();
     }
@@ -49,17 +51,21 @@ pub(crate) async fn answer(
         "selfsubjectrulesreviews" => access_review::rules(api, identity, &review["spec"])?,
         _ => access_review::access(api, identity, resource, &review, &mut barrier).await?,
     };
-    Ok(respond(StatusCode::CREATED, review.to_string(), &[]))
+    Ok(respond(StatusCode::CREATED, review.to_string(), &warnings))
 }
 
 /// Decodes a review, and checks the types of its fields.
-fn read(resource: &Resource<'_>, body: &RequestBody) -> Result<Value, Status> {
+fn read(
+    resource: &Resource<'_>,
+    body: &RequestBody,
+    validation: FieldValidation,
+) -> Result<(Value, Vec<String>), Status> {
     let kind = kind(resource).ok_or_else(Status::no_such_path)?;
     let name = format!("io.k8s.api.{}.v1.{kind}", resource.group.trim_end_matches(".k8s.io"));
-    let mut review = decode::of_type(&name, body)?;
+    let (mut review, warnings) = decode::of_type(&name, body, validation)?;
     review["apiVersion"] = format!("{}/v1", resource.group).into();
     review["kind"] = kind.into();
-    Ok(review)
+    Ok((review, warnings))
 }
 
 /// The status of a TokenReview.

@@ -277,7 +277,11 @@ fn validate(
     }
     causes.extend(if context.kind.is_custom() {
         // Schemas have their own ratcheting.
-        ty.validate_by_schema(new, Some(old), warnings)
+        let mut causes = ty.validate_by_schema(new, Some(old), warnings);
+        if subresource == "status" {
+            api_crd::name_from_status(&mut causes);
+        }
+        causes
     } else {
         new_causes(new, old, &mut |object| ty.validate_by_schema(object, Some(old), warnings))
     });
@@ -375,13 +379,7 @@ pub(crate) fn check_name_and_namespace(context: &Context, name: &str, object: &V
         }
         _ => {}
     }
-    let namespace = given("namespace");
-    if context.kind.namespaced() && !namespace.is_empty() && namespace != context.namespace {
-        return Err(Status::bad_request(
-            "the namespace of the provided object does not match the namespace sent on the request",
-        ));
-    }
-    Ok(())
+    decode::check_namespace(context, object)
 }
 
 /// Metadata that only the server writes stays as it was. `shows_deletion` leaves an attempt to begin a deletion, or to change

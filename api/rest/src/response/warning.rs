@@ -18,10 +18,10 @@ const CHARS_OF_EACH: usize = 256;
 pub(crate) fn of(context: &Context, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<String> {
     // The manager makes many writes and reads no warnings.
     let has_reader = context.epoch.is_none() && !context.trusted;
-    if has_reader && matches!(subresource, "" | "scale") {
-        (context.kind.strategy.warnings)(new, old)
-    } else {
-        Vec::new()
+    match subresource {
+        "" | "scale" if has_reader => (context.kind.strategy.warnings)(new, old),
+        "status" if has_reader => (context.kind.strategy.status_warnings)(new),
+        _ => Vec::new(),
     }
 }
 

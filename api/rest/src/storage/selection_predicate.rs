@@ -38,7 +38,7 @@ impl SelectionPredicate {
                 _ => {}
             }
             // As in Kubernetes, `metadata.namespace` is unknown for cluster-wide kinds with selectable fields of their own.
-            let everywhere = kind.namespaced() || kind.selectable.is_empty();
+            let everywhere = kind.namespaced() || kind.selectable.is_empty() || kind.builtin_name() == "IPAddress";
             let known = term.field == "metadata.name"
                 || (term.field == "metadata.namespace" && everywhere)
                 || kind.selectable.iter().any(|(name, _)| *name == term.field)

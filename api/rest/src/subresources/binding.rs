@@ -1,6 +1,7 @@
 //! `pods/binding`: sets the node of a pod, once.
 
 use api_json::Value;
+use api_kinds::pod::binding::BINDING;
 use api_types::core::{Binding, Pod, PodCondition, PodStatus};
 use api_types::meta::ObjectMeta;
 use api_types::{ConditionStatus, View, typed};
@@ -32,16 +33,17 @@ pub(crate) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let binding = Binding::from_json(decode::of_type("io.k8s.api.core.v1.Binding", body)?);
+    let (binding, warnings) = decode::of_subresource::<Binding>(context, BINDING.schema, body)?;
     let name = &name.unwrap_or(binding.metadata().name()).to_owned();
     if binding.metadata().name() != name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }
-    if binding.target().name().is_empty() {
-        return Err(Status::unprocessable(format!("Binding {name:?} is invalid: target.name: Required value")));
+    let causes = (BINDING.strategy.validate)(binding.json());
+    if !causes.is_empty() {
+        return Err(Status::invalid(&BINDING, name, &causes));
     }
     apply_binding(api, context, name, binding).await?;
-    Ok(super::created(&[]))
+    Ok(super::created(&warnings))
 }
 
 /// Binds a pod to a node. Refused when it is bound already, is being deleted, or has another uid.

@@ -4,8 +4,9 @@
 //! masters, cannot take the same allowance.
 
 use api_json::Value;
-use api_kinds::policy::POD_DISRUPTION_BUDGET;
+use api_kinds::policy::{EVICTION, POD_DISRUPTION_BUDGET};
 use api_kinds::selector::Selector;
+use api_kinds::{Cause, Reason};
 use api_types::core::{Pod, PodCondition, PodPhase};
 use api_types::meta::Condition;
 use api_types::policy::{Eviction, PodDisruptionBudget, PodDisruptionBudgetStatus, UnhealthyPodEvictionPolicyType};
@@ -41,18 +42,22 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let eviction = Eviction::from_json(decode::of_type("io.k8s.api.policy.v1.Eviction", body)?);
+    let (eviction, mut warnings) = decode::of_subresource::<Eviction>(context, EVICTION.schema, body)?;
     if eviction.metadata().name() != name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
+    if eviction.delete_options().ignore_store_read_error_with_cluster_breaking_potential() == Some(true) {
+        let cause = Cause {
+            reason: Reason::Invalid,
+            field: "deleteOptions.ignoreStoreReadErrorWithClusterBreakingPotential".to_owned(),
+            message: "Invalid value: true: can not be set for pod eviction, try after removing the option".to_owned(),
+        };
+        return Err(Status::invalid(&EVICTION, name, &vec![cause]));
+    }
     let options = DeleteOptions::of(eviction.delete_options().json())?;
     let context = &Context { dry_run: context.dry_run || options.dry_run, ..context.clone() };
-    let warnings = admission::review(
-        api,
-        &Request::subresource(context, Operation::Create, name, "eviction"),
-        eviction.into_json(),
-    )
-    .await?;
+    let request = Request::subresource(context, Operation::Create, name, "eviction");
+    warnings.extend(admission::review(api, &request, eviction.into_json()).await?);
     evict(api, context, name, &options).await?;
     Ok(super::created(&warnings))
 }

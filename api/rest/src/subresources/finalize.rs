@@ -23,9 +23,9 @@ pub(super) async fn serve(
     if *method != Method::PUT {
         return Err(Status::method_not_allowed());
     }
-    let sent = decode::of_type("io.k8s.api.core.v1.Namespace", body)?;
-    let written = finalize(api, context, name, Namespace::of(&sent).spec().finalizers().json().clone()).await?;
-    Ok(json(StatusCode::OK, written.bytes, &[]))
+    let (sent, warnings) = decode::of_subresource::<Namespace>(context, context.kind.schema, body)?;
+    let written = finalize(api, context, name, sent.spec().finalizers().json().clone()).await?;
+    Ok(json(StatusCode::OK, written.bytes, &warnings))
 }
 
 /// Sets the finalizers of a namespace's spec.

@@ -4,6 +4,7 @@ use api_json::Value;
 use api_kinds::scale::SCALE;
 use api_schema::apply::{Builtin, Writer, show_managers, take_managers, track_update};
 use api_types::View;
+use api_types::autoscaling_v1::{Scale, ScaleSpec};
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use axum::response::Response;
 use http::{Method, StatusCode};
@@ -50,7 +51,7 @@ pub(super) async fn serve(
     let written = write(api, context, name, &change).await?;
     warnings.extend(written.warnings);
     let object: Value = api_json::from_slice(&written.bytes).map_err(Status::internal)?;
-    Ok(json(StatusCode::OK, context.object_type().scale_of(&object).to_string(), &warnings))
+    Ok(json(StatusCode::OK, shown(context, &object), &warnings))
 }
 
 /// Patches the Scale of a workload, for a controller.
@@ -76,7 +77,16 @@ async fn read(api: &Api, context: &Context, name: &str, query: &Query) -> Result
     let snapshot = read::fresh(api, context, query).await?;
     let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
     let object = codec::decode(context.kind, &*custom::served(api, context, entry).await?)?;
-    Ok(json(StatusCode::OK, context.object_type().scale_of(&object).to_string(), &[]))
+    Ok(json(StatusCode::OK, shown(context, &object), &[]))
+}
+
+/// The Scale of a workload, as an answer. Kubernetes leaves out a 0 in the spec.
+fn shown(context: &Context, object: &Value) -> String {
+    let mut scale = Scale::from_json(context.object_type().scale_of(object));
+    if scale.spec().replicas() == Some(0) {
+        scale.spec_mut().remove(ScaleSpec::REPLICAS);
+    }
+    scale.json().to_string()
 }
 
 /// The workload with an updated Scale, and warnings about dropped fields.

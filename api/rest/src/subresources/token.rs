@@ -37,13 +37,13 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let mut request = TokenRequest::from_json(decode::of_type("io.k8s.api.authentication.v1.TokenRequest", body)?);
+    let (mut request, mut warnings) =
+        decode::of_subresource::<TokenRequest>(context, "io.k8s.api.authentication.v1.TokenRequest", body)?;
     let snapshot = read::fresh(api, context, &Query { resource_version: None, ..query.clone() }).await?;
     let account = reference(&look_up(&snapshot, context.kind, &context.namespace, name)?);
     fill!(request, api_version: format!("{GROUP}/v1"), kind: "TokenRequest");
-    let warnings =
-        admission::admit(api, &Request::subresource(context, Operation::Create, name, "token"), request.json_mut())
-            .await?;
+    let admitted = Request::subresource(context, Operation::Create, name, "token");
+    warnings.extend(admission::admit(api, &admitted, request.json_mut()).await?);
     let (issuer, own_audiences) = api.config.issuer.of_new(api.config.tokens.all_know_es256());
     complete(context, name, &account.uid, &own_audiences, &mut request)?;
     let seconds = request.spec().expiration_seconds().unwrap_or(DEFAULT_S);
@@ -109,6 +109,11 @@ fn complete(
     }
     spec.set_default(TokenRequestSpec::EXPIRATION_SECONDS, DEFAULT_S);
     spec.set_default(TokenRequestSpec::BOUND_OBJECT_REF, Null);
+    if !spec.attestations().is_empty() {
+        let why = "attestations may only be specified with a webhook bound object reference";
+        let message = format!("Invalid value: {}: {why}", spec.attestations().json());
+        return Err(invalid("", vec![("spec.attestations".to_owned(), message)]));
+    }
     let seconds = spec.expiration_seconds().unwrap_or(0);
     let refused = match seconds {
         ..SHORTEST_S => "may not specify a duration less than 10 minutes",

@@ -68,6 +68,24 @@ fn stored(server: &Server, name: &str) -> Option<Value> {
 }
 
 #[tokio::test]
+async fn a_zero_in_a_schema_is_a_change_and_binds_the_status() {
+    let server = establish(Server::new().await).await;
+    let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status";
+    let size = format!("{status}/properties/size/maximum");
+    change_definition(&server, &[(&format!("{status}/properties"), json!({"size": {"type": "integer"}}))]).await;
+    change_definition(&server, &[(&size, json!(0))]).await;
+    assert_eq!(server.get(CRD).await.ok()["metadata"]["generation"], 3);
+    create(&server, V1, "a", json!({"size": 0})).await.ok();
+    assert_eq!(server.get(&format!("{V1}/a/scale")).await.ok()["spec"], json!({}));
+    let (_, _, message) =
+        server.patch(&format!("{V1}/a/status"), MERGE, &json!({"status": {"size": 1}})).await.refusal();
+    assert!(
+        message.ends_with("status.size: Invalid value: 1: size in body should be less than or equal to 0"),
+        "{message}"
+    );
+}
+
+#[tokio::test]
 async fn objects_are_pruned_defaulted_and_validated() {
     let server = establish(Server::new().await).await;
     assert!(server.get(&format!("{V1}/a")).await.headers["warning"].to_str().unwrap().contains("deprecated"));

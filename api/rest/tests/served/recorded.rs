@@ -36,7 +36,8 @@ pub fn normalise(value: &mut Value) {
         Value::Object(map) => {
             for (name, value) in map.iter_mut() {
                 let nothing = value.as_str().is_some_and(|text| text == "None" || text.is_empty());
-                if DRAWN.contains(&name.as_str()) && !value.is_object() && !nothing {
+                let is_drawn = DRAWN.contains(&name.as_str()) || name.ends_with("controller-uid");
+                if is_drawn && !value.is_object() && !nothing {
                     *value = json!("drawn");
                 } else {
                     normalise(value);

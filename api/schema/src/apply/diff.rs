@@ -11,7 +11,7 @@ use crate::Schema;
 use crate::definitions::{Definition, Definitions, Granularity, Key};
 
 /// Lists longer than this are matched through an index of elements instead of by looking.
-const SCAN_MAX: usize = 32;
+const SCAN_MAX: usize = 16;
 
 /// Fields by what became of them.
 #[derive(Debug, Default)]
@@ -207,20 +207,20 @@ impl<'a> Walk<'a> {
     fn items(&self, keys: &'a [Key], item: usize, old: &[Value], new: &[Value]) -> Diff<'a> {
         let granularity = self.definitions.granularity(item);
         let mut diff = Diff::default();
-        let mut push = |value: &Value, sides: OldAndNew<'_, Value>| {
-            let below = self.value(granularity, sides, Implied::default(), &[]);
-            if !below.is_empty() {
-                diff.push(Cow::Owned(path_element::of_item(keys, value)), below);
-            }
-        };
-        let olds = Matcher::new(keys, old);
-        let news = Matcher::new(keys, new);
-        for (at, value) in new.iter().enumerate() {
-            push(value, OldAndNew { old: olds.find(value, at), new: Some(value) });
+        if old == new {
+            return diff;
         }
-        for (at, value) in old.iter().enumerate() {
-            if news.find(value, at).is_none() {
-                push(value, OldAndNew { old: Some(value), new: None });
+        let (olds, news) = (Matcher::new(keys, old), Matcher::new(keys, new));
+        let firsts = news.firsts().chain(olds.firsts().filter(|item| news.find(item).is_empty()));
+        for item in firsts {
+            let (old, new) = (olds.find(item), news.find(item));
+            let sides = OldAndNew { old: old.single(), new: new.single() };
+            let mut below = self.value(granularity, sides, Implied::default(), &[]);
+            // Items that share their keys are owned together, as one value.
+            below.written.member |= new.is_repeated() && !new.iter().eq(old.iter());
+            below.removed.member |= old.is_repeated() && !new.is_repeated();
+            if !below.is_empty() {
+                diff.push(Cow::Owned(path_element::of_item(keys, item)), below);
             }
         }
         diff.sort();
@@ -294,28 +294,70 @@ struct Matcher<'a, 'v> {
     keys: &'a [Key],
     items: &'v [Value],
     /// For long lists.
-    index: Option<BTreeMap<String, usize>>,
+    index: Option<BTreeMap<String, Matches<'v>>>,
+}
+
+/// The items of a list that have the same keys. Nothing is allocated for one.
+#[derive(Clone, Default)]
+struct Matches<'v> {
+    first: Option<&'v Value>,
+    others: Vec<&'v Value>,
+}
+
+impl<'v> Matches<'v> {
+    fn push(&mut self, item: &'v Value) {
+        match self.first {
+            None => self.first = Some(item),
+            Some(_) => self.others.push(item),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.first.is_none()
+    }
+
+    fn is_repeated(&self) -> bool {
+        !self.others.is_empty()
+    }
+
+    fn single(&self) -> Option<&'v Value> {
+        self.first.filter(|_| !self.is_repeated())
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &&'v Value> {
+        self.first.iter().chain(&self.others)
+    }
 }
 
 impl<'a, 'v> Matcher<'a, 'v> {
     fn new(keys: &'a [Key], items: &'v [Value]) -> Self {
         let index = (items.len() > SCAN_MAX).then(|| {
-            // Of items with the same keys, the first one counts.
-            items.iter().enumerate().rev().map(|(at, item)| (path_element::of_item(keys, item), at)).collect()
+            let mut index = BTreeMap::<_, Matches<'_>>::new();
+            items.iter().for_each(|item| index.entry(path_element::of_item(keys, item)).or_default().push(item));
+            index
         });
         Self { keys, items, index }
     }
 
-    /// The item with the keys of `wanted`, most likely at `guess`.
-    fn find(&self, wanted: &Value, guess: usize) -> Option<&'v Value> {
+    /// The first item of each key.
+    fn firsts(&self) -> impl Iterator<Item = &'v Value> {
+        let is_first = |(at, item): &(usize, &Value)| {
+            !self.items[..*at].iter().any(|earlier| path_element::same_item(self.keys, earlier, item))
+        };
+        let scanned = if self.index.is_some() { &[] } else { self.items };
+        let indexed = self.index.iter().flat_map(BTreeMap::values).filter_map(|matches| matches.first);
+        indexed.chain(scanned.iter().enumerate().filter(is_first).map(|(_, item)| item))
+    }
+
+    /// The items with the keys of `wanted`.
+    fn find(&self, wanted: &Value) -> Matches<'v> {
+        if let Some(index) = &self.index {
+            return index.get(&path_element::of_item(self.keys, wanted)).cloned().unwrap_or_default();
+        }
+        let mut matches = Matches::default();
         let same = |item: &&Value| path_element::same_item(self.keys, item, wanted);
-        if let Some(item) = self.items.get(guess).filter(same) {
-            return Some(item);
-        }
-        match &self.index {
-            Some(index) => index.get(&path_element::of_item(self.keys, wanted)).map(|at| &self.items[*at]),
-            None => self.items.iter().find(same),
-        }
+        self.items.iter().filter(same).for_each(|item| matches.push(item));
+        matches
     }
 }
 
@@ -398,6 +440,20 @@ mod tests {
             }),
             json!({"f:metadata": {"f:annotations": {".": {}, "f:a": {}}}}),
         );
+    }
+
+    #[test]
+    fn items_with_the_same_keys_are_one_value() {
+        let pod = |names: &[&str]| {
+            let aliases: Value = names.iter().map(|name| json!({"ip": "a", "hostnames": [*name]})).collect();
+            json!({"spec": {"hostAliases": aliases}})
+        };
+        let set = |item: Value| json!({"f:spec": {"f:hostAliases": {"k:{\"ip\":\"a\"}": item}}});
+        let (whole, parts) = (|| set(json!({})), || set(json!({".": {}, "f:hostnames": {}, "f:ip": {}})));
+        check(Some(pod(&["x"])), pod(&["x", "y"]), whole(), parts());
+        check(Some(pod(&["x", "y"])), pod(&["x"]), parts(), whole());
+        check(Some(pod(&["x", "y"])), pod(&["x", "z"]), whole(), json!({}));
+        check(Some(pod(&["x"; 40])), pod(&["x"; 41]), whole(), json!({}));
     }
 
     #[test]

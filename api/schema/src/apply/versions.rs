@@ -197,7 +197,8 @@ mod tests {
         let live = Builtin(schema("v1")).convert(&first, "autoscaling/v1", "autoscaling/v2");
         let newer = config("autoscaling/v2", json!({"maxReplicas": 3}));
         let second = apply(schema("v2"), Some(&live), &newer, &writer("me", "autoscaling/v2"), false).unwrap();
-        assert_eq!(second["spec"], json!({"maxReplicas": 3}));
+        // As in kube-apiserver, the target stays: without it the conversion gives a default, so it is never absent.
+        assert_eq!(second["spec"], json!({"maxReplicas": 3, "metrics": live["spec"]["metrics"]}));
         assert_eq!(second["metadata"]["managedFields"].as_array().unwrap().len(), 1);
     }
 }

@@ -43,6 +43,7 @@ pub fn resets(kind: &str, subresource: &str) -> &'static [&'static [&'static str
             | "APIService",
         ) => &[&["metadata"], &["spec"]],
         ("status" | "approval", _) => STATUS_RESETS,
+        ("", "CertificateSigningRequest") => &[&["spec"], &["status"]],
         _ => MAIN_RESETS,
     }
 }

@@ -106,3 +106,45 @@ pub(super) fn resolve(definitions: &mut [Definition]) {
             fields.filter(|(_, field)| below(field)).map(|(place, _)| place).collect();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use api_kinds::equality::same_in;
+    use api_kinds::registry::KINDS;
+
+    use super::*;
+    use crate::Schema;
+    use crate::definitions::Definitions;
+
+    /// `api/kinds` lies below this crate, and so has its own list of pointers.
+    #[test]
+    fn equality_tells_a_zero_behind_a_pointer_from_none() {
+        // Definitions are compared exactly. These four count as pointers wherever they are.
+        let kinds = KINDS.iter().filter(|kind| kind.kind != "CustomResourceDefinition");
+        let always = ["priority", "replicas", "restartPolicy", "storageClassName"];
+        let mut todo: Vec<_> = kinds.map(|kind| ("", Schema::of(kind).unwrap().index())).collect();
+        let (mut seen, mut fields) = (BTreeSet::new(), BTreeMap::<_, (Value, BTreeSet<bool>)>::new());
+        while let Some((owner, place)) = todo.pop() {
+            let definition = Definitions::builtin().at(place);
+            // Protobuf, the source of the table, has the type of an object in its envelope.
+            let is_type = |name: &str| !definition.kinds.is_empty() && matches!(name, "apiVersion" | "kind");
+            for field in definition.fields().iter().filter(|f| !always.contains(&f.name()) && !is_type(f.name())) {
+                let below = struct_of(&field.ty).filter(|_| !matches!(field.ty, Type::Map(_)));
+                todo.extend(below.map(|below| (field.name(), below)).filter(|next| seen.insert(*next)));
+                let plain = Field { pointer: false, shown_empty: true, ..field.clone() };
+                if let Some(zero) = plain.zero().filter(|_| !owner.is_empty()) {
+                    fields.entry((owner, field.name())).or_insert((zero, BTreeSet::new())).1.insert(field.pointer);
+                }
+            }
+        }
+        fields.retain(|(owner, name), (zero, pointers)| {
+            let mut set = json!({});
+            set[*name] = zero.clone();
+            // Where two types cannot be told apart, the zero says nothing.
+            same_in(owner, &json!([set]), &json!([{}])) != pointers.contains(&false)
+        });
+        assert_eq!(fields.keys().collect::<Vec<_>>(), Vec::<&(&str, &str)>::new());
+    }
+}

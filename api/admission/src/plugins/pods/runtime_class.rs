@@ -6,7 +6,7 @@ use api_types::View;
 use api_types::core::{Pod, PodSpec};
 use api_types::node::RuntimeClass;
 
-use super::tolerations::tolerate;
+use super::tolerations::merge;
 use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
 
 pub(crate) const PLUGIN: Plugin =
@@ -28,6 +28,9 @@ fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
     if !class.overhead().pod_fixed().is_empty() && pod.spec().overhead().is_empty() {
         pod.spec_mut().set_overhead(class.overhead().pod_fixed());
     }
+    if class.overhead().is_present() {
+        require_overhead(pod, &class)?;
+    }
     for (key, wanted) in class.scheduling().node_selector().iter() {
         let own = pod.spec().node_selector().get(key).unwrap_or(wanted);
         require!(
@@ -36,7 +39,9 @@ fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
         );
         pod.spec_mut().node_selector_mut().insert(key, wanted);
     }
-    class.scheduling().tolerations().iter().for_each(|toleration| tolerate(pod, toleration));
+    if class.scheduling().is_present() {
+        merge(pod, class.scheduling().tolerations().as_slice());
+    }
     Ok(())
 }
 
@@ -44,13 +49,17 @@ fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     if !review.creates() {
         return Ok(());
     }
-    let (class, own) = (class_of(review, pod)?, Resources::from(pod.spec().overhead()));
+    let class = class_of(review, pod)?;
     require!(
-        own.is_empty() || class.overhead().is_present(),
+        pod.spec().overhead().is_empty() || class.overhead().is_present(),
         "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
     );
+    require_overhead(pod, &class)
+}
+
+fn require_overhead(pod: &Pod, class: &RuntimeClass) -> Result<(), Refusal> {
     require!(
-        own == Resources::from(class.overhead().pod_fixed()),
+        Resources::from(pod.spec().overhead()) == Resources::from(class.overhead().pod_fixed()),
         "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
     );
     Ok(())

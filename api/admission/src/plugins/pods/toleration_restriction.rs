@@ -6,6 +6,7 @@ use api_kinds::pod::qos_class;
 use api_types::core::{Namespace, Pod, TaintEffect, Toleration, TolerationOperator};
 use api_types::{View, typed};
 
+use super::tolerations::{covers, merge};
 use crate::review::{Plugin, Refusal, Review, mutating, validating};
 
 pub(crate) const PLUGIN: Plugin = Plugin {
@@ -31,10 +32,7 @@ fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
         added.push(typed!(Toleration { key: "node.kubernetes.io/memory-pressure", operator, effect }));
     }
     if !added.is_empty() {
-        let merged = without_redundant(&[pod.spec().tolerations().as_slice(), &added].concat());
-        let tolerations = pod.spec_mut().tolerations_mut();
-        tolerations.retain(|_| false);
-        tolerations.extend(merged);
+        merge(pod, &added);
     }
     validate(review, pod)
 }
@@ -66,33 +64,4 @@ fn annotation(review: &Review<'_>, key: &str) -> Result<Option<Vec<Value>>, Refu
             _ => Err(Refusal::Failed(format!("the annotation {key} of the namespace is no list of tolerations"))),
         },
     }
-}
-
-/// Leaves out each toleration that another one covers. Of equal ones the first stays.
-fn without_redundant(all: &[Toleration]) -> Vec<Toleration> {
-    // Each is compared with all others. No honest pod has so many, and redundant ones do no harm.
-    const COMPARED_MAX: usize = 500;
-    if all.len() > COMPARED_MAX {
-        return all.to_vec();
-    }
-    let mut kept: Vec<Toleration> = Vec::new();
-    for (index, own) in all.iter().enumerate() {
-        let later = all[index + 1..].iter().filter(|other| *other != own);
-        if !kept.iter().chain(later).any(|other| covers(other, own)) {
-            kept.push(own.clone());
-        }
-    }
-    kept
-}
-
-/// Whether `wide` tolerates all that `narrow` does, and for as long.
-fn covers(wide: &Toleration, narrow: &Toleration) -> bool {
-    let exists = wide.operator() == Some(TolerationOperator::Exists);
-    let limit = wide.toleration_seconds().filter(|_| wide.effect() == Some(TaintEffect::NoExecute));
-    let is_equal = |toleration: &Toleration| matches!(toleration.operator(), None | Some(TolerationOperator::Equal));
-    wide == narrow
-        || ((wide.key() == narrow.key() || (exists && wide.key().is_empty()))
-            && wide.effect().is_none_or(|effect| narrow.effect() == Some(effect))
-            && limit.is_none_or(|limit| narrow.toleration_seconds().is_some_and(|seconds| seconds <= limit))
-            && (exists || (is_equal(wide) && is_equal(narrow) && wide.value() == narrow.value())))
 }

@@ -48,8 +48,47 @@ fn tolerate_resources(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refu
 }
 
 /// Adds a toleration that the pod lacks.
-pub(super) fn tolerate(pod: &mut Pod, toleration: &Toleration) {
+fn tolerate(pod: &mut Pod, toleration: &Toleration) {
     if !pod.spec().tolerations().as_slice().contains(toleration) {
         pod.spec_mut().tolerations_mut().push(toleration);
     }
+}
+
+/// Adds tolerations, and leaves out those that others cover (`MergeTolerations`).
+pub(super) fn merge(pod: &mut Pod, added: &[Toleration]) {
+    let merged = without_redundant(&[pod.spec().tolerations().as_slice(), added].concat());
+    if !merged.is_empty() {
+        let tolerations = pod.spec_mut().tolerations_mut();
+        tolerations.retain(|_| false);
+        tolerations.extend(merged);
+    }
+}
+
+/// Leaves out each toleration that another one covers. Of equal ones the first stays.
+fn without_redundant(all: &[Toleration]) -> Vec<Toleration> {
+    // Each is compared with all others. No honest pod has so many, and redundant ones do no harm.
+    const COMPARED_MAX: usize = 500;
+    if all.len() > COMPARED_MAX {
+        return all.to_vec();
+    }
+    let mut kept: Vec<Toleration> = Vec::new();
+    for (index, own) in all.iter().enumerate() {
+        let later = all[index + 1..].iter().filter(|other| *other != own);
+        if !kept.iter().chain(later).any(|other| covers(other, own)) {
+            kept.push(own.clone());
+        }
+    }
+    kept
+}
+
+/// Whether `wide` tolerates all that `narrow` does, and for as long.
+pub(super) fn covers(wide: &Toleration, narrow: &Toleration) -> bool {
+    let exists = wide.operator() == Some(TolerationOperator::Exists);
+    let limit = wide.toleration_seconds().filter(|_| wide.effect() == Some(TaintEffect::NoExecute));
+    let is_equal = |toleration: &Toleration| matches!(toleration.operator(), None | Some(TolerationOperator::Equal));
+    wide == narrow
+        || ((wide.key() == narrow.key() || (exists && wide.key().is_empty()))
+            && wide.effect().is_none_or(|effect| narrow.effect() == Some(effect))
+            && limit.is_none_or(|limit| narrow.toleration_seconds().is_some_and(|seconds| seconds <= limit))
+            && (exists || (is_equal(wide) && is_equal(narrow) && wide.value() == narrow.value())))
 }

@@ -62,6 +62,7 @@ pub static SERVICE: Kind = Kind {
         validate_update: update::validate,
         validate_status: validate::load_balancer,
         warnings: |service, _| warnings::service(service),
+        status_warnings: crate::warnings::load_balancer,
         ..Strategy::PLAIN
     },
     columns: &[

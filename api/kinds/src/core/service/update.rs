@@ -29,9 +29,12 @@ pub(super) fn prepare(new: &mut Value, old: &Value) {
 
 fn keep_allotted(new: &mut ServiceSpec, old: &ServiceSpec) {
     if new.cluster_ip().is_empty() {
-        if new.has_cluster_ip() && old.has_cluster_ip() {
+        // `None` is kept as an address is.
+        if !new.is(ServiceType::ExternalName) && !old.is(ServiceType::ExternalName) {
             keep(new, old, ServiceSpec::CLUSTER_IP);
-            keep(new, old, ServiceSpec::CLUSTER_IPS);
+            if new.cluster_ips().is_empty() {
+                keep(new, old, ServiceSpec::CLUSTER_IPS);
+            }
         }
     } else if new.cluster_ips() == old.cluster_ips() && new.cluster_ips().first() != Some(new.cluster_ip()) {
         // Only the older of the two fields was changed.

@@ -30,6 +30,8 @@ pub(crate) fn validate_expressions(kind: &Kind, object: &Value, old: Option<&Val
             checker.report(|compiler| Policy::compile(object, Type::Dyn, compiler))
         }
         "DeviceClass" => checker.selectors(DeviceClass::of(object).spec().selectors(), spec, &checker.stored()),
+        // Its spec is immutable, and Kubernetes says no more about a change.
+        "ResourceClaim" if old.is_some() => {}
         "ResourceClaim" => checker.claim(ResourceClaim::of(object).spec(), spec),
         "ResourceClaimTemplate" => checker.claim(ResourceClaimTemplate::of(object).spec().spec(), spec.field("spec")),
         _ => {}

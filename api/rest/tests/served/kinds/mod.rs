@@ -1,5 +1,6 @@
 //! What single kinds and their subresources do.
 
+mod bodies;
 mod encodings;
 mod ephemeral;
 mod events;
