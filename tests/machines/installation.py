@@ -59,7 +59,8 @@ class InstallationCase(unittest.TestCase):
         try:
             wait_for(script, lambda: self.attempt(machine, script).returncode == 0, seconds, pause=0.5)
         except TimeoutError:
-            self.fail(f"{script}: {self.attempt(machine, script).stderr}\n{self.on(machine, 'journalctl --lines=60 --no-pager')}")
+            logs = self.on(machine, "for unit in server node upgrade; do journalctl --unit=trireme-$unit --lines=15 --no-pager; done")
+            self.fail(f"{script}: {self.attempt(machine, script).stderr}\n{logs}")
 
     def fails(self, machine: str, script: str, *parts: str) -> None:
         done = self.attempt(machine, script)

@@ -29,6 +29,7 @@ class CaRotation(InstallationCase):
                                      ("kube-system", "extension-apiserver-authentication", "client-ca-file")):
             self.assertEqual(json.loads(self.on("m1", f"kubectl get -n {namespace} configmap {name} -o json"))["data"][key], new)
         self.the_old_ca_makes_no_node()
+        self.a_master_that_joins_is_trusted_by_clients_of_the_old_ca()
 
         self.machines.boot_systemd("n2")
         for name in ("m1", "m2", "n1", "n2"):
@@ -39,6 +40,13 @@ class CaRotation(InstallationCase):
         # Every connection is made again, with the files alone.
         for name in ("m1", "m2", "m3"):
             self.on(name, "systemctl restart trireme-server; kubectl create configmap after-$(hostname)")
+
+    def a_master_that_joins_is_trusted_by_clients_of_the_old_ca(self):
+        self.machines.addresses["m4"] = "172.31.0.20"
+        self.machines.boot_systemd("m4")
+        token = json.loads(self.on("m1", "trireme cluster add -o json"))["token"]
+        self.on("m4", f"trireme install --no-node --join={self.machines.addresses['m1']} --token={token}")
+        self.passes("m1", "curl --fail --cacert /tmp/old/ca.crt https://172.31.0.20:6443/readyz")
 
     def the_old_ca_makes_no_node(self):
         self.on("m1", "trireme certs issue --authority=/tmp/old --admin=/tmp/made --node=n2=/tmp/made")

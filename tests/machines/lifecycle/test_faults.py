@@ -22,7 +22,7 @@ class Faults(InstallationCase):
     def slow_down(self, machine):
         run("gcc", "-shared", "-fPIC", "-o", self.machines.folder / "media/slow_sync.so", Path(__file__).with_name("slow_sync.c"))
         self.preload(machine, "/media/trireme/slow_sync.so")
-        self.on(machine, "systemctl restart trireme-server; systemctl try-restart trireme-node")
+        self.on(machine, "systemctl try-restart trireme-server 'trireme-node*'")
 
     def test_a_machine_that_boots_in_1970_serves_when_its_clock_is_set(self):
         self.power_on("m1")
@@ -33,8 +33,8 @@ class Faults(InstallationCase):
         self.on("m1", f"echo -{int(time.time()) - 10} >/etc/clock")
         self.machines.cut_power("m1")
         self.machines.boot_systemd("m1")
-        self.passes("m1", "journalctl --boot --unit=trireme-server | grep '1970-01-01T.*epoch began'")
-        self.passes("m1", "journalctl --boot --unit=trireme-node | grep 1970-01-01T")
+        self.passes("m1", "systemctl show --property=StatusText trireme-server | grep 'm1 serves'")
+        self.fails("m1", "kubectl get --raw /api", "logged in")
         # Past the time after which the leader takes a silent node for dead.
         self.passes("m1", "test $(($(date +%s) - $(stat -c %Y /etc/clock))) -gt 60")
         self.on("m1", "echo +0 >/etc/clock")

@@ -164,7 +164,9 @@ impl Watchdog {
             let stall = detector.update(Instant::now(), sample);
             // Each stall of commits begins with a transfer, which costs the least.
             has_transferred &= !stall.quorum.is_zero();
-            if !is_leader || !self.status.borrow().leads {
+            // The only voter has nobody to give way to, and a restart would wait for the same disk.
+            let is_alone = now.membership_config.voter_ids().all(|id| id == now.id);
+            if !is_leader || is_alone || !self.status.borrow().leads {
                 continue;
             }
             // Where the disks of the others are as slow, another leader would not do better.
