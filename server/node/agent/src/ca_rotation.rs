@@ -49,7 +49,7 @@ impl CaFollower {
                 Err(error) if error.is::<api_kube::Error>() => tracing::debug!("the CA is not followed: {error:#}"),
                 Err(error) => tracing::warn!("the CA is not followed: {error:#}"),
             }
-            recorded = recorded.filter(|_| round % RECORD_EVERY != 0);
+            recorded = recorded.filter(|_| !round.is_multiple_of(RECORD_EVERY));
             tokio::time::sleep(period).await;
             period = (period * 2).min(PERIOD);
         }
