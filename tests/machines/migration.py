@@ -29,6 +29,8 @@ VOLATILE = re.compile(
     r"|configmaps/writes/|(endpoints|endpointslices|servicecidrs)/(default)?/kubernetes$|pods/kube-system/.*-cp$"
     r"|(cluster)?role(binding)?s/[^/]*/(system:|admin$|edit$|view$)|configmaps/kube-system/extension-apiserver-authentication$"
 )
+# What the controllers of 1.37 write, and those of 1.34 do not. A claim gets the condition `Unused`.
+NEW_IN_STATUS = {"deployments": "terminatingReplicas", "replicasets": "terminatingReplicas", "persistentvolumeclaims": "conditions"}
 # A slow machine needs minutes for what takes seconds.
 LIMIT_S = 300
 Objects = dict[str, Any]
@@ -60,12 +62,16 @@ def comparable(resource: str, item: Objects) -> Objects:
     if resource == "endpoints":
         subsets = [{**subset, "ports": sorted(subset["ports"], key=str)} for subset in item.get("subsets", [])]
         return {"uid": metadata["uid"], "subsets": subsets}
+    if resource == "endpointslices":
+        return {"uid": metadata["uid"], "endpoints": item["endpoints"], "ports": sorted(item["ports"] or [], key=str)}
+    if resource == "statefulsets":
+        item["spec"]["updateStrategy"]["rollingUpdate"].setdefault("maxUnavailable", 1)
     if resource == "csinodes":
         item.pop("status", None)
-    if resource in ("deployments", "replicasets"):
-        item["status"].pop("terminatingReplicas", None)
+    if field := NEW_IN_STATUS.get(resource):
+        item["status"].pop(field, None)
         for entry in (it for it in metadata["managedFields"] if it.get("subresource") == "status"):
-            entry["fieldsV1"]["f:status"].pop("f:terminatingReplicas", None), entry.pop("time")
+            entry["fieldsV1"]["f:status"].pop(f"f:{field}", None), entry.pop("time")
         metadata["managedFields"].sort(key=lambda entry: (entry["manager"], entry.get("subresource", "")))
     return item
 
