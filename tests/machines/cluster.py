@@ -24,7 +24,8 @@ NODES = {"n1": "172.31.0.11", "n2": "172.31.0.12"}
 FRONT_DOOR = (LAN, 6440)
 REGISTRY_PORT = 5000
 # Nodes share this machine's disk. The defaults are shares of it, and would refuse every pod with gigabytes still free.
-DISK_SETTINGS = ["eviction-hard=memory.available<100Mi,nodefs.available<8Mi", "image-gc-high-threshold=100"]
+DISK_SETTINGS = ["eviction-hard=memory.available<100Mi,nodefs.available<8Mi", "image-gc-high-threshold=100",
+                 "deleted-volumes-high-threshold=100"]
 # The first process of a machine. It reaps orphans, and all processes end with it.
 BOOT = """set -e
 hostname "$0"

@@ -337,7 +337,44 @@ class Volumes(Case):
         self.assertEqual(nodes.get("pods/reader/log"), "writer\nreader\n")
         [folder] = nodes.folder.glob("n?/var/lib/kubelet/local-volumes/*")
         self.kubectl("delete", "pod/writer", "pod/reader", "pvc/data")
-        wait_for("the folder to go", lambda: not folder.exists())
+        node, note = f"/api/v1/nodes/{folder.relative_to(nodes.folder).parts[0]}", f"released.trireme.io/{folder.name}"
+        nodes.until(node, lambda found: note in found["metadata"]["annotations"])
+        self.assertTrue(folder.exists())
+        # The day for which it is kept is over.
+        nodes.call("PATCH", node, {"metadata": {"annotations": {note: "2020-01-01T00:00:00Z"}}})
+        nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
+        self.assertFalse(folder.exists())
+
+    def test_undo_brings_a_namespace_back_with_the_data_of_its_claim(self):
+        def remove():
+            self.kubectl("delete", "namespace", "shop")
+            [folder] = nodes.folder.glob("n?/var/lib/kubelet/local-volumes/*")
+            node, note = f"/api/v1/nodes/{folder.relative_to(nodes.folder).parts[0]}", f"released.trireme.io/{folder.name}"
+            nodes.until(node, lambda found: note in found["metadata"]["annotations"])
+            return folder, node, note
+
+        labels, db = {"app": "db"}, "/api/v1/namespaces/shop/pods/db-0"
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+        spec = {"containers": [container(volumeMounts=[mount("v")])], "terminationGracePeriodSeconds": 0}
+        self.kubectl("create", "namespace", "shop")
+        nodes.call("POST", "/apis/apps/v1/namespaces/shop/statefulsets", {"metadata": {"name": "db"}, "spec": {
+            "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec},
+            "volumeClaimTemplates": [{"metadata": {"name": "v"}, "spec": claim}]}})
+        self.kubectl("-n", "shop", "rollout", "status", "statefulset/db")
+        self.kubectl("-n", "shop", "exec", "db-0", "--", "sh", "-c", "echo 42 orders >/v/rows")
+        folder, node, note = remove()
+
+        self.assertNotIn("Not undone", nodes.shell("lan", f"{BINARY} undo namespace/shop --yes"))
+        self.kubectl("-n", "shop", "rollout", "status", "statefulset/db")
+        nodes.until(db, holds)
+        self.assertEqual(self.kubectl("-n", "shop", "exec", "db-0", "--", "cat", "/v/rows"), "42 orders\n")
+        nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
+
+        remove()
+        nodes.call("PATCH", node, {"metadata": {"annotations": {note: ""}}})
+        nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
+        self.assertFalse(folder.exists())
+        self.assertIn("no longer has its data", nodes.shell("lan", f"{BINARY} undo namespace/shop --dry-run"))
 
 
 class Csi(Case):

@@ -34,12 +34,14 @@ pub struct Options {
     pub key_pem: String,
     /// A bearer token, in place of the certificate.
     pub token: Option<String>,
+    /// The `User-Agent` of requests. Its first word names the field manager of writes.
+    pub user_agent: Option<&'static str>,
 }
 
 impl Options {
     /// Addresses, and certificates as PEM.
     pub fn new(endpoints: Vec<String>, ca_pem: String, cert_pem: String, key_pem: String) -> Self {
-        Self { endpoints, ca_pem, cert_pem, key_pem, token: None }
+        Self { endpoints, ca_pem, cert_pem, key_pem, token: None, user_agent: None }
     }
 
     /// Addresses, the authority as PEM, and a bearer token.

@@ -50,6 +50,7 @@ struct Inner {
     /// Masters that are tried when none of `endpoints` serves.
     fallbacks: watch_channel::Sender<Vec<String>>,
     token: Option<String>,
+    user_agent: Option<&'static str>,
     tls: parking_lot::Mutex<Arc<ClientConfig>>,
     /// The connection in use, and the endpoint to try next.
     connection: Mutex<(Option<Sender>, usize)>,
@@ -74,6 +75,7 @@ impl Client {
             endpoints: options.endpoints,
             fallbacks: watch_channel::Sender::default(),
             token: options.token,
+            user_agent: options.user_agent,
             tls,
             connection: Mutex::new((None, first)),
         };
@@ -243,6 +245,9 @@ impl Client {
                 let mut request = Request::builder();
                 if let Some(token) = &self.inner.token {
                     request = request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
+                }
+                if let Some(agent) = self.inner.user_agent {
+                    request = request.header(http::header::USER_AGENT, agent);
                 }
                 let request = request
                     .method(method.clone())

@@ -34,11 +34,36 @@ impl Output {
     pub fn value(self, value: &Value) -> bool {
         match self {
             Self::Table => return false,
-            Self::Json => say!("{value:#}"),
-            Self::Yaml => say!("{}", yaml(value, 0).trim_end()),
+            Self::Json => print_lines(&format!("{value:#}")),
+            Self::Yaml => print_lines(&yaml(value, 0)),
         }
         true
     }
+}
+
+fn print_lines(text: &str) {
+    text.lines().for_each(|line| say!("{}", printable(line)));
+}
+
+/// One line that is safe for a terminal: control characters, and those that break or reorder a line, are escaped as in JSON.
+pub fn printable(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        let reorders = matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        match character.is_control() || reorders {
+            true => line.push_str(&format!("\\u{:04x}", u32::from(character))),
+            false => line.push(character),
+        }
+    }
+    line
+}
+
+/// A field's name as a key of YAML: quoted, unless it can only be read as that string.
+fn key(name: &str) -> String {
+    let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic())
+        && name.chars().all(|character| character.is_ascii_alphanumeric() || "_./-".contains(character));
+    let is_reserved = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"].contains(&&*name.to_lowercase());
+    if is_word && !is_reserved { name.to_owned() } else { Value::from(name).to_string() }
 }
 
 /// A value as YAML. Scalars are written as in JSON, which YAML reads alike.
@@ -47,6 +72,7 @@ fn yaml(value: &Value, indent: usize) -> String {
     match value {
         Value::Object(fields) if !fields.is_empty() => fields
             .iter()
+            .map(|(name, value)| (key(name), value))
             .map(|(name, value)| match nested(value) {
                 true => format!("{pad}{name}:\n{}", yaml(value, indent + 1)),
                 false => format!("{pad}{name}: {value}\n"),
@@ -78,8 +104,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn what_steers_a_terminal_is_escaped() {
+        assert_eq!(printable("a\x1b[2J\r\n\u{9b}\u{202e}é"), r"a\u001b[2J\u000d\u000a\u009b\u202eé");
+    }
+
+    #[test]
     fn yaml_reads_back_as_the_same() {
-        let value = json!({"a": 1, "b": [], "c": [{"d": "x: y", "e": null}, 2], "f": {"g": true}, "h": {}});
+        let value = json!({"a": 1, "b": [], "c": [{"d": "x: y", "e": null}, 2], "f": {"g": true}, "h": {}, "no": 1, "f:{\"a\": b}": 2, "": 3});
         let read = api_schema::parse::yaml(yaml(&value, 0).as_bytes()).unwrap().value;
         assert_eq!(read, value, "{}", yaml(&value, 0));
     }

@@ -1,4 +1,5 @@
 //! `trireme kubeconfig`: a kubeconfig for a person, with a certificate that the cluster signs. RBAC gives the rights.
+//! With `--at` it shows the cluster as it was.
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use trireme_pki::{CertifiedKey, kubeconfig};
 use trireme_process::say;
 
 use crate::kubeconfig::KubeconfigArgs;
+use crate::moment::Moment;
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 /// The leader signs at once, or after an election.
@@ -26,11 +28,14 @@ const POLL: Duration = Duration::from_millis(50);
 pub struct Args {
     #[command(flatten)]
     access: KubeconfigArgs,
-    /// The user's name.
-    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    user: String,
+    /// The user's name. [default with --at: your own credentials]
+    #[arg(long, required_unless_present = "at", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    user: Option<String>,
+    /// Show the cluster as it was then, read-only: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision.
+    #[arg(long, value_name = "MOMENT")]
+    at: Option<Moment>,
     /// The user's group.
-    #[arg(long)]
+    #[arg(long, requires = "user")]
     group: Option<String>,
     /// How long the certificate is valid: 12h, or days. At least 10m, and at most a year.
     #[arg(long, default_value = "365", value_name = "TIME", value_parser = api_duration::flag::duration_or_days)]
@@ -43,10 +48,25 @@ pub struct Args {
 /// Runs the command.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        let (access, key) = (args.access.options()?, KeyPair::generate()?);
+        let current = args.access.current()?;
+        let access = args.access.options_of(&current)?;
+        let client = Client::new(access.clone())?;
+        let mut server = args.server.unwrap_or_else(|| format!("https://{}", access.endpoints[0]));
+        if let Some(moment) = args.at {
+            client
+                .get(&format!("{}/api", moment.root()))
+                .await
+                .with_context(|| format!("reading the cluster at {moment}"))?;
+            server = format!("{}{}", server.trim_end_matches('/'), moment.root());
+        }
+        let Some(user) = args.user else {
+            say!("{:#}", current.leading_to(&server));
+            return Ok(());
+        };
+        let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, args.user.as_str());
+        params.distinguished_name.push(DnType::CommonName, user.as_str());
         if let Some(group) = &args.group {
             params.distinguished_name.push(DnType::OrganizationName, group.as_str());
         }
@@ -59,12 +79,10 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 expiration_seconds: i32::try_from(args.valid_days.as_secs()).unwrap_or(i32::MAX),
             },
         });
-        let client = Client::new(access.clone())?;
         let signed = tokio::time::timeout(SIGNING_LIMIT, approve(&client, request)).await;
         let cert_pem = signed.context("the leader has not signed: it needs ca.key in its --tls-dir")??;
-        let server = args.server.unwrap_or_else(|| format!("https://{}", access.endpoints[0]));
         let pair = CertifiedKey { cert_pem, key_pem: key.serialize_pem() };
-        say!("{}", kubeconfig::of_user(&args.user, &server, &access.ca_pem, &pair).trim_end());
+        say!("{}", kubeconfig::of_user(&user, &server, &access.ca_pem, &pair).trim_end());
         Ok(())
     })
 }

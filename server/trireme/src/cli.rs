@@ -36,8 +36,14 @@ enum Command {
     Export(trireme_export::Args),
     /// Check this machine and its cluster, and say what to do about each problem.
     Doctor(trireme_admin::doctor::Args),
-    /// Print a kubeconfig for a person, whose rights come from RBAC.
+    /// Print a kubeconfig for a person, whose rights come from RBAC, or one that shows the cluster as it was.
     Kubeconfig(trireme_admin::user_kubeconfig::Args),
+    /// Show who changed what and when, or objects as they were.
+    History(trireme_history::history::Args),
+    /// Take back a change, a deletion with all that went with it, or all that one user did.
+    Undo(trireme_history::undo::Args),
+    /// Run a local copy of the cluster as it was, with simulated nodes, to try a fix on.
+    Fork(trireme_history::fork::Args),
     /// Run one master.
     Server(Box<trireme_master::Args>),
     /// Run worker nodes.
@@ -102,6 +108,9 @@ pub fn run() -> Result<()> {
             Command::Export(args) => trireme_export::run(args).await,
             Command::Doctor(args) => trireme_admin::doctor::run(args).await,
             Command::Kubeconfig(args) => trireme_admin::user_kubeconfig::run(args).await,
+            Command::History(args) => trireme_history::history::run(args).await,
+            Command::Undo(args) => trireme_history::undo::run(args).await,
+            Command::Fork(args) => trireme_history::fork::run(args).await,
             Command::Server(args) => trireme_master::run(*args).await,
             Command::Agent(args) => trireme_agent::run(*args).await,
             Command::Dev(args) => crate::dev::run(args).await,
@@ -176,6 +185,7 @@ mod tests {
         ("agent --certificate-ttl-s", SECOND),
         ("agent --eviction-max-pod-grace-period", SECOND),
         ("agent --eviction-pressure-transition-seconds", SECOND),
+        ("agent --keep-deleted-volumes", None),
         ("agent --ready-delay-ms", MILLISECOND),
         ("agent --shutdown-grace-seconds", SECOND),
         ("agent --start-delay-ms", MILLISECOND),
@@ -204,6 +214,7 @@ mod tests {
         ("server --node-startup-grace-period", None),
         ("server --scrub-every", SECOND),
         ("top --every-ms", MILLISECOND),
+        ("undo --timeout", None),
         ("upgrade --timeout", None),
     ];
 

@@ -3,10 +3,11 @@
 import { signOut, signedIn, whoami } from "./api.js";
 import { h } from "./dom.js";
 import { show as cluster } from "./views-cluster.js";
+import { show as history } from "./views-history.js";
 import { nodes, objects, pods, workloads } from "./views-lists.js";
 import { show as object } from "./views-object.js";
 
-const VIEWS = [["cluster", "Cluster", cluster], ["nodes", "Nodes", nodes], ["workloads", "Workloads", workloads], ["pods", "Pods", pods], ["objects", "Objects", objects]];
+const VIEWS = [["cluster", "Cluster", cluster], ["nodes", "Nodes", nodes], ["workloads", "Workloads", workloads], ["pods", "Pods", pods], ["objects", "Objects", objects], ["history", "History", history]];
 const main = document.getElementById("main");
 const health = document.getElementById("health");
 let current = new AbortController();

@@ -36,6 +36,7 @@ static FILES: &[File] = &[
     file!("signin.css", "text/css; charset=utf-8"),
     file!("yaml.js", SCRIPT),
     file!("views-cluster.js", SCRIPT),
+    file!("views-history.js", SCRIPT),
     file!("views-lists.js", SCRIPT),
     file!("views-object.js", SCRIPT),
 ];

@@ -2,6 +2,7 @@
 
 import { follow, get } from "./api.js";
 import { age, badge, clock, h } from "./dom.js";
+import { historyOf } from "./views-history.js";
 import { EVENTS, list, pathOf, PODS } from "./views-lists.js";
 import { render, toText } from "./yaml.js";
 
@@ -77,7 +78,7 @@ export async function show(main, signal, [group, version, plural, namespace, nam
   const copy = h("button", { type: "button" }, "Copy");
   let object = null, gone = false, trouble = null;
   const drawHead = () => head.replaceChildren(
-    h("h1", {}, name), h("p", { class: "lead" }, found.kind, ns ? ` in ${ns}` : "", gone ? [" ", badge("deleted", "bad")] : "", trouble ? [" ", badge(trouble, "bad")] : ""));
+    h("h1", {}, name), h("p", { class: "lead" }, found.kind, ns ? ` in ${ns}` : "", " · ", h("a", { href: historyOf({ group: resource.group, resource: plural, namespace: ns, name }) }, "History"), gone ? [" ", badge("deleted", "bad")] : "", trouble ? [" ", badge(trouble, "bad")] : ""));
   const drawDetail = () => detail.replaceChildren(h("div", { class: "grid" },
     h("section", { class: "card" }, h("h2", {}, "About"), facts(object)),
     found.kind === "Pod" ? scheduler(object, events) : "", found.kind === "Pod" ? containers(object) : "", conditions(object) || ""));

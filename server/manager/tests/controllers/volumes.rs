@@ -137,9 +137,18 @@ fn local_folder_is_provisioned_expanded_and_released() {
     cluster.patch(CLAIM, claim("2Gi"));
     assert_eq!(cluster.get(CLAIM)["status"]["capacity"]["storage"], "2Gi");
 
+    let before = cluster.list(VOLUME).remove(0);
     cluster.delete(CLAIM);
     assert_eq!(cluster.list(VOLUME).len(), 0);
-    assert_eq!(cluster.get("nodes/a")["metadata"]["annotations"][format!("released.trireme.io/{name}")], "");
+    let released = || cluster.get("nodes/a")["metadata"]["annotations"][format!("released.trireme.io/{name}")].clone();
+    assert!(released().as_str().is_some_and(|time| time.ends_with('Z')), "{}", released());
+
+    // The volume is created again, reserved for a claim of that name: its folder stays.
+    let mut spec = before["spec"].clone();
+    spec["claimRef"] = json!({"namespace": "test", "name": "data"});
+    let metadata = json!({"annotations": before["metadata"]["annotations"]});
+    cluster.create(&format!("persistentvolumes/{name}"), json!({"metadata": metadata, "spec": spec}));
+    assert_eq!(released(), Value::Null);
 }
 
 #[test]

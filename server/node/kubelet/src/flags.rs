@@ -118,6 +118,12 @@ pub struct Flags {
     /// Unused images are removed when their disk is fuller than this, in percent.
     #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(..=100))]
     pub image_gc_high_threshold: u8,
+    /// How long the data of a deleted local volume are kept, for `trireme undo`.
+    #[arg(long, default_value = "24h", value_name = "TIME", value_parser = api_duration::flag::duration)]
+    pub keep_deleted_volumes: Duration,
+    /// The data of deleted local volumes go earlier, the oldest first, when their disk is fuller than this, in percent.
+    #[arg(long, default_value_t = 80, value_parser = clap::value_parser!(u8).range(..=100))]
+    pub deleted_volumes_high_threshold: u8,
     /// A container's log is rotated at this size.
     #[arg(long, default_value = "10Mi", value_parser = quantity)]
     pub container_log_max_size: Quantity,

@@ -20,6 +20,7 @@ const WITH_A_CLUSTER: &[&str] = &[
     "docs/operate/authorization.md",
     "docs/operate/backups.md",
     "docs/operate/certificates.md",
+    "docs/operate/history.md",
     "docs/operate/manual-install.md",
     "docs/operate/monitoring.md",
     "docs/reference/admission.md",

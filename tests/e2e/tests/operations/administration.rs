@@ -2,6 +2,9 @@
 
 #![allow(missing_docs)]
 
+#[path = "administration/undo.rs"]
+mod undo;
+
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};

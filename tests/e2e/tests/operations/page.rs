@@ -73,6 +73,7 @@ fn check_pages(program: &str, cluster: &Cluster, leader: usize) -> Result<()> {
     let before = page.errors().len();
     lists(&mut page, cluster)?;
     one_pod(&mut page, cluster)?;
+    timeline(&mut page, cluster, &proxy.address)?;
     assert_eq!(&page.errors()[before..], &[] as &[String]);
     by_token(&mut page, cluster)
 }
@@ -195,6 +196,38 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     page.wait_for_text(&["deleted"])?;
     page.press("u")?;
     page.wait_for("location.hash === '#/pods'")
+}
+
+/// The history of a namespace as it grows, then that of one object.
+fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> {
+    let kubectl = |line: &str| -> Result<()> {
+        let output = cluster.kubectl(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat())?;
+        anyhow::ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    };
+    kubectl("create namespace shop")?;
+    kubectl("create secret generic login --from-literal=password=a")?;
+    kubectl("create deployment web --image=nginx:1.27 --replicas=0")?;
+    kubectl("create configmap settings --from-literal=currency=EUR")?;
+    page.open(&format!("{address}#/history/shop"))?;
+    page.wait_for_text(&["History of shop", "configmaps/settings"])?;
+    kubectl("set image deployment/web nginx=nginx:1.28")?;
+    kubectl(r#"patch secret login -p {"data":{"password":"c3dvcmRmaXNo"}}"#)?;
+    kubectl(r#"patch configmap settings -p {"data":{"currency":"USD"}}"#)?;
+    kubectl("delete secret login")?;
+    page.wait_for_text(&["nginx:1.27", "nginx:1.28", "hidden and changed", "currency: USD", "deleted"])?;
+    save_screenshot(page, "timeline")?;
+    let text = page.text()?;
+    assert!(!text.contains("c3dvcmRmaXNo") && !text.contains("managedFields"), "{text}");
+
+    kubectl(r#"patch configmap settings -p {"data":{"currency":"<img/src=x><b>bold</b>"}}"#)?;
+    page.value(
+        "[...document.querySelectorAll('.timeline a')].find((a) => a.innerText === 'configmaps/settings').click()",
+    )?;
+    page.wait_for_text(&["History of configmaps/settings in shop", "<img/src=x><b>bold</b>"])?;
+    let shape = "[...document.querySelectorAll('.timeline > li')].map((row) => [...row.querySelectorAll('.diff *')].map((it) => it.className))";
+    assert_eq!(page.value(shape)?, serde_json::json!([["", "old", "new"], ["", "old", "new"], []]));
+    Ok(())
 }
 
 /// The address of a pod. Masters proxy to no loopback address, so the test gives itself this one.

@@ -1,7 +1,7 @@
 //! The built-in provisioner: each volume is a folder on one node.
 //!
 //! It does no I/O. The volume is a `hostPath` that the kubelet creates at the first mount, and an annotation on the Node
-//! tells the agent to remove the folder of a deleted volume.
+//! tells the agent since when a volume is deleted. The agent removes the folder some time later, unless the volume is back by then.
 
 use api_kinds::core::node::NODE;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
@@ -11,7 +11,7 @@ use api_types::core::{
     PersistentVolumeMode, PersistentVolumeReclaimPolicy, TaintEffect, TopologySelectorTerm,
 };
 use api_types::storage::{StorageClass, VolumeBindingMode};
-use api_types::{View as _, typed};
+use api_types::{View as _, time, typed};
 
 use super::annotations::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
 use super::matching::{self, STORAGE};
@@ -28,7 +28,7 @@ pub(super) const NAME: &str = "trireme.io/local-path";
 pub(super) const NODE_FOLDER: &str = "trireme.io/local-volumes";
 /// The folder on a node that names none, as one with a stock kubelet.
 const DEFAULT_FOLDER: &str = "/var/lib/trireme/volumes";
-/// Prefix of a Node's annotations that name the folders to remove.
+/// Prefix of a Node's annotations that name the folders to remove. The value is the time of the volume's deletion.
 const RELEASED: &str = "released.trireme.io/";
 /// Keeps a volume until its node has been told to remove the folder, even if a user deletes it before its claim.
 const FINALIZER: &str = "trireme.io/local-path";
@@ -148,22 +148,32 @@ fn volume(claim: Claim<'_>, class: Object<'_, StorageClass>, node: Object<'_, No
 }
 
 /// Deletes a released volume, then its folder. The deletion comes first: it fails if a user has changed the policy meanwhile.
-pub(super) fn delete(view: &View, volume: Volume<'_>) -> Plan {
+pub(super) fn delete(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
     if !volume.meta.deleting {
         return Plan::of([Intent::delete(volume.kind, volume.meta)]);
     }
     if !volume.meta.has_finalizer(FINALIZER) {
         return Plan::default();
     }
-    let node = volume.annotation(SELECTED_NODE).and_then(|name| view.find_named::<Node>(name));
-    let notice = node.filter(|node| node.annotation(NODE_FOLDER).is_some()).map(|node| Intent::Patch {
-        target: Target::of(&NODE, "", &node.meta.name),
-        at: None,
-        patch: typed!(Node { metadata: { annotations: { format!("{RELEASED}{}", volume.meta.name) => "" } } })
-            .into_json(),
-    });
+    let node = node_of(view, volume).filter(|node| node.annotation(NODE_FOLDER).is_some());
+    let notice = node.map(|node| mark_released(node, volume, Some(time::rfc3339(now.wall_us))));
     let release = Intent::remove_finalizer(volume.kind, volume.meta, FINALIZER);
     Plan::of([Intent::InOrder(notice.into_iter().chain([release]).collect())])
+}
+
+/// Keeps the folder of a volume that was deleted and has been created again, as by `trireme undo`.
+pub(super) fn keep_restored(view: &View, volume: Volume<'_>) -> Option<Intent> {
+    let node = node_of(view, volume).filter(|_| !volume.meta.deleting)?;
+    node.annotation(&format!("{RELEASED}{}", volume.meta.name)).map(|_| mark_released(node, volume, None))
+}
+
+fn node_of<'a>(view: &'a View, volume: Volume<'_>) -> Option<Object<'a, Node>> {
+    view.find_named(volume.annotation(SELECTED_NODE)?)
+}
+
+fn mark_released(node: Object<'_, Node>, volume: Volume<'_>, since: Option<String>) -> Intent {
+    let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{}", volume.meta.name) => since } } });
+    Intent::Patch { target: Target::of(&NODE, "", &node.meta.name), at: None, patch: patch.into_json() }
 }
 
 /// Lets a deleted volume go whose folder stays: it is retained, or was not released by a claim.

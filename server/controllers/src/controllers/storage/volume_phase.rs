@@ -26,6 +26,12 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(volume) = view.find::<PersistentVolume>(key) else { return Plan::default() };
+    let mut plan = advance(view, volume, now);
+    plan.intents.extend(local_path::keep_restored(view, volume));
+    plan
+}
+
+fn advance(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
     if let Some(release) = local_path::abandon(volume) {
         return Plan::of([release]);
     }
@@ -39,7 +45,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     match claim.spec().volume_name() {
         "" if !matching::is_same_mode(volume, claim) => Plan::report_once(now, other_mode(volume, claim)),
         "" => Plan::default(),
-        name if name == key.name => enter(volume, Bound, None, now),
+        name if name == volume.meta.name => enter(volume, Bound, None, now),
         // The claim got another volume first.
         _ if volume.annotation(PROVISIONED_BY).is_some() && is_deletable => reclaim(view, volume, now),
         _ if volume.annotation(BOUND_BY_CONTROLLER).is_some() => {
@@ -70,7 +76,7 @@ fn reclaim(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
         return enter(volume, Released, None, now);
     }
     match (volume.spec().persistent_volume_reclaim_policy(), volume.annotation(PROVISIONED_BY)) {
-        (Some(Delete), Some(local_path::NAME)) => local_path::delete(view, volume),
+        (Some(Delete), Some(local_path::NAME)) => local_path::delete(view, volume, now),
         (Some(Delete), None) if !volume.spec().csi().is_present() => {
             let name = &volume.meta.name;
             let why =

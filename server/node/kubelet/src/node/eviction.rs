@@ -10,7 +10,7 @@ use server_pod_planner::policy::pressure::{Monitor, Shortage, Signal};
 use server_pod_planner::sync::Kill;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::housekeeping;
+use super::{deleted_volumes, housekeeping};
 use crate::cluster::uid;
 use crate::context::Context;
 use crate::counters::EVICTIONS;
@@ -79,9 +79,15 @@ impl Gauge {
     }
 }
 
-/// Frees the disk of what no running pod needs: the containers of finished pods, then images. Tells whether that was enough.
+/// Frees the disk of what no running pod needs: deleted volumes, the containers of finished pods, then images.
+/// Tells whether that was enough.
 /// On a disk that is quite full a removal can fail, and a pod must go all the more.
 async fn reclaim_disk(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result<bool> {
+    while matches!(deleted_volumes::remove_oldest(context).await, Ok(true)) {
+        if !gauge.is_short(shortage) {
+            return Ok(true);
+        }
+    }
     let mut removed = false;
     for handle in context.pods.all().iter().filter(|handle| handle.is_released() && !handle.is_removed()) {
         // A status that the API does not have yet would be lost with an agent that restarts.

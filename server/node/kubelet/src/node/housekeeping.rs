@@ -7,27 +7,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use api_types::core::{ImageVolumeSource, Node};
-use api_types::{View, typed};
+use api_types::View;
+use api_types::core::ImageVolumeSource;
 
+use super::deleted_volumes;
 use crate::context::Context;
 use crate::host::clock::now_us;
-use crate::host::{files, machine, mounts};
+use crate::host::machine;
 use crate::logs;
 
 /// Between two rounds: a container that only prints overshoots its log's size by some times, not hundreds.
 const PERIOD: Duration = Duration::from_secs(2);
 /// Between two collections of images, and so the least time for which a removed image was unused: the kubelet's.
 const IMAGE_PERIOD: Duration = Duration::from_secs(120);
-/// The prefix of the Node's annotations by which the provisioner names volumes to remove.
-const RELEASED: &str = "released.trireme.io/";
 
 pub async fn run(context: Arc<Context>) {
     let (mut collections, mut unused) = (tokio::time::interval(IMAGE_PERIOD), Vec::new());
     loop {
         let outcome = tokio::select! {
             _ = collections.tick() => collect_images(&context, &mut unused).await,
-            () = tokio::time::sleep(PERIOD) => rotate_logs(&context).await.and(remove_released_volumes(&context).await),
+            () = tokio::time::sleep(PERIOD) => rotate_logs(&context).await.and(deleted_volumes::collect(&context).await),
         };
         if let Err(error) = outcome {
             tracing::warn!("housekeeping: {error:#}");
@@ -83,19 +82,4 @@ async fn collect_images(context: &Context, unused: &mut Vec<String>) -> Result<(
         }
     }
     context.pull_records.forget_removed(&context.runtime).await
-}
-
-async fn remove_released_volumes(context: &Context) -> Result<()> {
-    let node = context.node();
-    for key in node.metadata().annotations().keys() {
-        let Some(name) = key.strip_prefix(RELEASED) else { continue };
-        if let Some(folder) =
-            files::list(&context.flags.local_volumes_dir()).into_iter().find(|folder| files::name(folder) == name)
-        {
-            mounts::remove_tree(folder).await?;
-        }
-        let patch = typed!(Node { metadata: { annotations: { key => null } } });
-        context.client.merge(&context.node_path(), patch.json()).await?;
-    }
-    Ok(())
 }

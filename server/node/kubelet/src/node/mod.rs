@@ -1,5 +1,6 @@
 //! The node as a whole: its Node and Lease, eviction, housekeeping and shutdown.
 
+mod deleted_volumes;
 mod description;
 mod eviction;
 mod housekeeping;

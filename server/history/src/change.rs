@@ -1,0 +1,167 @@
+//! One write in the history, and the name of the object that it wrote.
+
+use std::fmt;
+
+use api_json::{Value, json};
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::{View, time};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// What is escaped in a path's segment and in a query.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+/// Text as a part of a URL.
+pub fn escape(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+/// The metadata of any object.
+pub fn meta(object: &Value) -> &ObjectMeta {
+    PartialObjectMetadata::of(object).metadata()
+}
+
+/// The metadata of any object, to change.
+pub fn meta_mut(object: &mut Value) -> &mut ObjectMeta {
+    PartialObjectMetadata::of_mut(object).metadata_mut()
+}
+
+/// Whether an object's deletion has begun.
+pub fn is_terminating(object: &Value) -> bool {
+    meta(object).has(ObjectMeta::DELETION_TIMESTAMP)
+}
+
+/// The name of an object. With empty parts, it stands for all objects that have the other parts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key {
+    pub group: String,
+    /// The plural.
+    pub resource: String,
+    pub namespace: String,
+    pub name: String,
+}
+
+impl Key {
+    /// The key of an object of the core group.
+    pub fn core(resource: &str, namespace: &str, name: &str) -> Self {
+        Self { group: String::new(), resource: resource.into(), namespace: namespace.into(), name: name.into() }
+    }
+
+    /// The resource as kubectl qualifies it: `pods`, `deployments.apps`.
+    pub fn kind(&self) -> String {
+        if self.group.is_empty() { self.resource.clone() } else { format!("{}.{}", self.resource, self.group) }
+    }
+
+    /// Whether it has this [`Key::kind`].
+    pub fn is(&self, kind: &str) -> bool {
+        kind.split_once('.').unwrap_or((kind, "")) == (&self.resource, &self.group)
+    }
+
+    /// The path of its collection.
+    pub fn collection(&self, api_version: &str) -> String {
+        let root = if api_version.contains('/') { "apis" } else { "api" };
+        let scope =
+            if self.namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escape(&self.namespace)) };
+        format!("/{root}/{api_version}{scope}/{}", escape(&self.resource))
+    }
+
+    /// Its path; that of the collection if it has no name.
+    pub fn path(&self, api_version: &str) -> String {
+        let collection = self.collection(api_version);
+        if self.name.is_empty() { collection } else { format!("{collection}/{}", escape(&self.name)) }
+    }
+}
+
+/// `deployments.apps/web`; in the alternate form with the namespace.
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind(), self.name)?;
+        if f.alternate() && !self.namespace.is_empty() { write!(f, " in {}", self.namespace) } else { Ok(()) }
+    }
+}
+
+/// The resources whose objects hold others.
+pub const NAMESPACES: &str = "namespaces";
+pub const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+/// The resource of claims.
+pub const CLAIMS: &str = "persistentvolumeclaims";
+
+/// One write.
+#[derive(Clone, Debug, Default)]
+pub struct Change {
+    pub revision: u64,
+    pub time_us: i64,
+    pub user: String,
+    pub client: String,
+    pub key: Key,
+    pub uid: String,
+    /// `null` for a creation.
+    pub previous: Value,
+    /// `null` for a removal.
+    pub object: Value,
+    /// Whether a version is missing, because it was purged or the key that encrypted it is gone.
+    pub is_unreadable: bool,
+}
+
+impl Change {
+    /// Reads an item of `/trireme/v1/history`.
+    pub fn read(item: &Value) -> Self {
+        let text = |field: &str| item[field].as_str().unwrap_or_default().to_owned();
+        let is_unreadable = item["unreadable"] == true || (item["operation"] != "create" && item["previous"].is_null());
+        // A version that cannot be read must not make an update look like a creation.
+        let version = |field: &str, absent_in: &str| match is_unreadable && item["operation"] != absent_in {
+            true => json!({"(unreadable)": field}),
+            false => item[field].clone(),
+        };
+        Self {
+            revision: text("revision").parse().unwrap_or(0),
+            time_us: time::parse(&text("time")).unwrap_or(0),
+            user: text("user"),
+            client: text("client"),
+            key: Key {
+                group: text("group"),
+                resource: text("resource"),
+                namespace: text("namespace"),
+                name: text("name"),
+            },
+            uid: Some(text("uid")).filter(|uid| !uid.is_empty()).unwrap_or_else(|| text("revision")),
+            previous: version("previous", "create"),
+            object: version("object", "delete"),
+            is_unreadable,
+        }
+    }
+
+    /// Whether it created the object.
+    pub fn is_creation(&self) -> bool {
+        self.previous.is_null() && !self.object.is_null()
+    }
+
+    /// Whether it is the request to delete the object. With finalizers or a grace period, a later write removes the object.
+    pub fn is_deletion(&self) -> bool {
+        !self.previous.is_null()
+            && !is_terminating(&self.previous)
+            && (self.object.is_null() || is_terminating(&self.object))
+    }
+
+    /// Whether a part of the cluster wrote it, and no person or workload.
+    pub fn is_by_system(&self) -> bool {
+        match self.user.strip_prefix("system:serviceaccount:") {
+            Some(account) => account.starts_with("kube-system:"),
+            None => self.user.starts_with("system:") || self.user.is_empty(),
+        }
+    }
+
+    /// Whether it is of an Event, which reports and is no state.
+    pub fn is_event(&self) -> bool {
+        self.key.is("events") || self.key.is("events.events.k8s.io")
+    }
+
+    /// What it did, in a word.
+    pub fn verb(&self) -> &'static str {
+        match () {
+            () if self.is_creation() => "created",
+            () if self.is_deletion() => "deleted",
+            () if self.object.is_null() => "removed",
+            () => "changed",
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The cluster that a command works on: its history, and the resources that users name.
+
+use anyhow::{Context, Result, bail, ensure};
+use api_json::Value;
+use api_kube::{Client, Options};
+use api_types::View;
+use api_types::meta::{APIGroupList, APIResource, APIResourceList};
+use futures::future::join_all;
+use trireme_admin::kubeconfig::KubeconfigArgs;
+use trireme_admin::moment::Moment;
+
+use crate::change::{Change, Key, escape};
+
+/// The path of the history.
+pub const HISTORY: &str = "/trireme/v1/history";
+/// Items in one answer: kubectl's number.
+const PAGE: usize = 500;
+
+/// A connection, as the user of the kubeconfig.
+pub struct Cluster {
+    pub client: Client,
+    /// For people.
+    pub address: String,
+    /// The namespace of the kubeconfig's context.
+    pub namespace: String,
+}
+
+/// Which changes to read.
+#[derive(Clone, Debug, Default)]
+pub struct Query {
+    pub key: Key,
+    pub user: Option<String>,
+    pub since: Option<Moment>,
+    pub until: Option<Moment>,
+}
+
+impl Query {
+    /// As the query of a URL.
+    pub fn text(&self) -> String {
+        let Key { group, resource, namespace, name } = self.key.clone();
+        let [since, until] = [self.since, self.until].map(|moment| moment.map(|it| it.to_string()).unwrap_or_default());
+        let user = self.user.clone().unwrap_or_default();
+        let all = [
+            ("group", group),
+            ("resource", resource),
+            ("namespace", namespace),
+            ("name", name),
+            ("user", user),
+            ("since", since),
+            ("until", until),
+        ];
+        let given = all.iter().filter(|(_, value)| !value.is_empty());
+        given.map(|(name, value)| format!("{name}={}", escape(value))).collect::<Vec<_>>().join("&")
+    }
+}
+
+/// A resource that the API serves.
+pub struct Resource {
+    pub api_version: String,
+    pub about: APIResource,
+}
+
+impl Resource {
+    /// The key of an object; without the namespace if the resource has none.
+    pub fn key(&self, namespace: &str, name: &str) -> Key {
+        Key {
+            group: self.api_version.split_once('/').map_or("", |(group, _)| group).to_owned(),
+            resource: self.about.name().to_owned(),
+            namespace: if self.about.namespaced() == Some(true) { namespace } else { "" }.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    /// Whether kubectl would take the word for it: `deploy`, `Deployment`, `deployments.apps`.
+    fn is_called(&self, word: &str) -> bool {
+        let (word, group) = word.split_once('.').unwrap_or((word, ""));
+        let about = &self.about;
+        let mut names =
+            [about.name(), about.singular_name(), about.kind()].into_iter().chain(about.short_names().iter());
+        names.any(|name| name.eq_ignore_ascii_case(word)) && (group.is_empty() || group == self.key("", "").group)
+    }
+}
+
+impl Cluster {
+    /// `client` is the name under which the command's writes appear in the history and in `managedFields`.
+    pub fn connect(access: &KubeconfigArgs, client: &'static str) -> Result<Self> {
+        let current = access.current()?;
+        let options = Options { user_agent: Some(client), ..access.options_of(&current)? };
+        Ok(Self { address: options.endpoints.join(", "), client: Client::new(options)?, namespace: current.namespace })
+    }
+
+    /// An object; `None` if there is none.
+    pub async fn find(&self, path: &str) -> Result<Option<Value>, api_kube::Error> {
+        match self.client.get(path).await {
+            Err(error) if error.code() == 404 => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    /// Calls `each` with the items of the history, the oldest first. Returns the time from which the history is whole.
+    pub async fn read_history(&self, query: &Query, each: &mut dyn FnMut(&Value)) -> Result<String> {
+        let mut next = String::new();
+        loop {
+            let page = self.find(&format!("{HISTORY}?objects=true&limit={PAGE}&{}{next}", query.text())).await?;
+            let page = page.with_context(|| format!("the cluster at {} keeps no history", self.address))?;
+            page["items"].as_array().into_iter().flatten().for_each(&mut *each);
+            match page["continue"].as_str().filter(|token| !token.is_empty()) {
+                Some(token) => next = format!("&continue={}", escape(token)),
+                None => return Ok(page["oldest"].as_str().unwrap_or_default().to_owned()),
+            }
+        }
+    }
+
+    /// Changes, the oldest first, without those of Events.
+    pub async fn changes(&self, query: &Query) -> Result<Vec<Change>> {
+        let mut changes = Vec::new();
+        self.read_history(query, &mut |item| changes.extend(Some(Change::read(item)).filter(|it| !it.is_event())))
+            .await?;
+        Ok(changes)
+    }
+
+    /// The resources in their preferred versions, the core group's first. `root` is empty, or that of a moment.
+    pub async fn resources(&self, root: &str) -> Result<Vec<Resource>> {
+        let groups = APIGroupList::from_json(self.client.get(&format!("{root}/apis")).await?);
+        let mut paths = vec![format!("{root}/api/v1")];
+        for group in groups.groups().iter() {
+            let versions = [group.preferred_version()].into_iter().chain(group.versions().iter());
+            for path in versions.map(|version| format!("{root}/apis/{}", version.group_version())) {
+                if !paths.contains(&path) {
+                    paths.push(path);
+                }
+            }
+        }
+        let mut resources: Vec<Resource> = Vec::new();
+        // An aggregated API that is down must not hide the others.
+        for list in join_all(paths.iter().map(|path| self.client.get(path))).await.into_iter().flatten() {
+            let list = APIResourceList::of(&list);
+            for about in list.resources().iter().filter(|about| !about.name().contains('/')) {
+                let resource = Resource { api_version: list.group_version().to_owned(), about: about.clone() };
+                if resources.iter().all(|known| known.key("", "") != resource.key("", "")) {
+                    resources.push(resource);
+                }
+            }
+        }
+        Ok(resources)
+    }
+
+    /// The key and the API version of `TYPE`, `TYPE/NAME` or `TYPE NAME`. The version is empty for a type that is not served.
+    pub async fn resolve(&self, root: &str, words: &[String], namespace: &str) -> Result<(Key, String)> {
+        let (kind, name) = match words {
+            [word] => word.split_once('/').unwrap_or((word, "")),
+            [kind, name] => (kind.as_str(), name.as_str()),
+            _ => bail!("name a type, or an object as TYPE/NAME"),
+        };
+        ensure!(!kind.is_empty(), "name a type, or an object as TYPE/NAME");
+        if let Some(resource) = self.resources(root).await?.into_iter().find(|resource| resource.is_called(kind)) {
+            return Ok((resource.key(namespace, name), resource.api_version));
+        }
+        // The past of custom objects outlasts their definition.
+        let Some((resource, group)) = kind.split_once('.').filter(|_| root.is_empty()) else {
+            bail!("the cluster has no resource type {kind:?}; name one whose definition is deleted as PLURAL.GROUP");
+        };
+        Ok((Key { group: group.to_owned(), ..Key::core(resource, namespace, name) }, String::new()))
+    }
+}

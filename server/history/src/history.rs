@@ -1,0 +1,230 @@
+//! `trireme history`: who changed what and when, and objects as they were.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use api_json::{Value, json};
+use api_types::core::Event;
+use api_types::meta::ObjectMeta;
+use api_types::{View, time};
+use futures::future::LocalBoxFuture;
+use jiff::Timestamp;
+use trireme_admin::kubeconfig::KubeconfigArgs;
+use trireme_admin::moment::{Moment, local_zone};
+use trireme_admin::output::Output;
+use trireme_process::clock::now_us;
+
+use crate::change::{Change, Key, meta, meta_mut};
+use crate::cluster::{Cluster, HISTORY, Query};
+use crate::diff;
+use crate::terminal::{confirm, escaped, local_time, print, print_diff};
+
+/// How far back the timeline of many objects goes by default: as long as Events are kept.
+const RECENT: Duration = Duration::from_hours(1);
+
+/// `trireme history`
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    access: KubeconfigArgs,
+    /// A type, or an object as TYPE/NAME. [default: everything in the namespace, with its Events]
+    #[arg(value_name = "TYPE[/NAME]", num_args = 0..=2)]
+    what: Vec<String>,
+    /// The namespace. [default: that of the kubeconfig's context]
+    #[arg(long, short, global = true)]
+    namespace: Option<String>,
+    /// All namespaces, and the objects that are in none.
+    #[arg(long, short = 'A')]
+    all_namespaces: bool,
+    /// From when on: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision. [default: 1h; for one object, all]
+    #[arg(long, value_name = "MOMENT")]
+    since: Option<Moment>,
+    /// Until when.
+    #[arg(long, value_name = "MOMENT")]
+    until: Option<Moment>,
+    /// Only this user's changes.
+    #[arg(long)]
+    user: Option<String>,
+    /// Also changes of status.
+    #[arg(long)]
+    status: bool,
+    /// One line for each change, without its diff.
+    #[arg(long)]
+    brief: bool,
+    /// Show the object or the list as it was then, in place of changes.
+    #[arg(long, value_name = "MOMENT", requires = "what", conflicts_with_all = ["since", "until", "user", "status", "brief"])]
+    at: Option<Moment>,
+    /// text, json or yaml. The last two have whole objects, with the values of Secrets.
+    #[arg(long, short, default_value = "text")]
+    output: Output,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Remove an object's past for good. The object itself stays.
+    Purge {
+        /// The object.
+        #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required = true)]
+        what: Vec<String>,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+/// Runs the command.
+pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move { dispatch(&args).await.map_err(|error| escaped(&error)) })
+}
+
+async fn dispatch(args: &Args) -> Result<()> {
+    let cluster = Cluster::connect(&args.access, concat!("trireme-history/", env!("CARGO_PKG_VERSION")))?;
+    let namespace = if args.all_namespaces { "" } else { args.namespace.as_ref().unwrap_or(&cluster.namespace) };
+    match (&args.command, args.at) {
+        (Some(Command::Purge { what, yes }), _) => {
+            purge(&cluster, cluster.resolve("", what, namespace).await?.0, *yes).await
+        }
+        (None, Some(moment)) => show_past(&cluster, args, namespace, moment).await,
+        (None, None) if args.what.is_empty() => show_changes(&cluster, args, Key::core("", namespace, "")).await,
+        (None, None) => show_changes(&cluster, args, cluster.resolve("", &args.what, namespace).await?.0).await,
+    }
+}
+
+async fn purge(cluster: &Cluster, key: Key, is_agreed: bool) -> Result<()> {
+    ensure!(!key.name.is_empty(), "name one object: {}/NAME", key.kind());
+    if !is_agreed {
+        confirm(&format!("Remove the past of {key:#} at {} for good?", cluster.address))?;
+    }
+    let query = Query { key, ..Query::default() };
+    cluster.client.delete(&format!("{HISTORY}?{}", query.text()), &json!({})).await?;
+    print(&format!("the past of {:#} is removed", query.key));
+    Ok(())
+}
+
+async fn show_past(cluster: &Cluster, args: &Args, namespace: &str, moment: Moment) -> Result<()> {
+    let (key, api_version) = cluster.resolve(&moment.root(), &args.what, namespace).await?;
+    let mut found = cluster.client.get(&format!("{}{}", moment.root(), key.path(&api_version))).await?;
+    if args.output.value(&found) {
+        return Ok(());
+    }
+    if key.name.is_empty() {
+        for item in found["items"].as_array().into_iter().flatten().map(meta) {
+            let namespace = if args.all_namespaces { item.namespace() } else { "" };
+            print(&format!(
+                "{:#}",
+                Key { namespace: namespace.to_owned(), name: item.name().to_owned(), ..key.clone() }
+            ));
+        }
+    } else {
+        meta_mut(&mut found).remove(ObjectMeta::MANAGED_FIELDS);
+        Output::Yaml.value(&found);
+    }
+    Ok(())
+}
+
+/// A line of the timeline, with its diff.
+struct Entry {
+    time_us: i64,
+    text: String,
+    diff: Vec<String>,
+}
+
+async fn show_changes(cluster: &Cluster, args: &Args, key: Key) -> Result<()> {
+    let recent = Timestamp::from_microsecond(now_us())?.checked_sub(RECENT)?;
+    let since = args.since.or((key.name.is_empty() && args.until.is_none()).then_some(Moment::Time(recent)));
+    let query = Query { key, user: args.user.clone(), since, until: args.until };
+    if args.output != Output::Table {
+        let mut items = Vec::new();
+        let oldest = cluster.read_history(&query, &mut |item| items.push(item.clone())).await?;
+        args.output.value(&json!({"items": items, "oldest": oldest}));
+        return Ok(());
+    }
+    let (mut entries, mut events) = (Vec::new(), BTreeMap::new());
+    let mut take = |item: &Value| match Change::read(item) {
+        change if change.is_event() => {
+            let entry = event_entry(&change.object, args);
+            events.extend(entry.map(|(key, entry)| (key, Entry { time_us: change.time_us, ..entry })));
+        }
+        change => entries.extend(change_entry(&change, args)),
+    };
+    let oldest = cluster.read_history(&query, &mut take).await?;
+    if query.key.resource.is_empty() && query.user.is_none() {
+        // The history may leave Events out, and the user may not be allowed to list them.
+        let live =
+            cluster.client.get(&Key::core("events", &query.key.namespace, "").path("v1")).await.unwrap_or_default();
+        let bound = |moment: Option<Moment>, entry: Option<&Entry>| match moment? {
+            Moment::Time(time) => Some(time.as_microsecond()),
+            Moment::Revision(_) => Some(entry.map_or(i64::MAX, |entry| entry.time_us)),
+        };
+        let span =
+            bound(query.since, entries.first()).unwrap_or(0)..=bound(query.until, entries.last()).unwrap_or(i64::MAX);
+        let live = live["items"].as_array().into_iter().flatten().filter_map(|event| event_entry(event, args));
+        for (key, entry) in live.filter(|(_, entry)| span.contains(&entry.time_us)) {
+            events.entry(key).or_insert(entry);
+        }
+    }
+    let zone = local_zone();
+    let oldest = time::parse(&oldest).map(|us| format!(" The history begins at {}.", local_time(us, &zone)));
+    if entries.is_empty() && events.is_empty() {
+        print(&format!("No changes that you may see.{}", oldest.unwrap_or_default()));
+    }
+    // Changes stay in the order of their revisions, whatever the masters' clocks said.
+    let mut events: Vec<Entry> = events.into_values().collect();
+    events.sort_by_key(|event| event.time_us);
+    let mut events = events.into_iter().peekable();
+    let show = |entry: Entry| {
+        print(&format!("{}  {}", local_time(entry.time_us, &zone), entry.text));
+        print_diff(&entry.diff);
+    };
+    for entry in entries {
+        std::iter::from_fn(|| events.next_if(|event| event.time_us < entry.time_us)).for_each(show);
+        show(entry);
+    }
+    events.for_each(show);
+    Ok(())
+}
+
+/// `None` for a change that shows nothing.
+fn change_entry(change: &Change, args: &Args) -> Option<Entry> {
+    let mut diff = Vec::new();
+    if change.verb() == "changed" {
+        diff = Some(diff::lines(&change.key, &change.previous, &change.object, args.status))
+            .filter(|it| !it.is_empty())?;
+    }
+    let Change { user, client, revision, key, .. } = change;
+    let key = if args.all_namespaces { format!("{key:#}") } else { key.to_string() };
+    let client = client.split(' ').next().filter(|it| !it.is_empty() && !change.is_by_system());
+    let client = client.map(|it| format!(", {it}")).unwrap_or_default();
+    let user = user.strip_prefix("system:serviceaccount:").filter(|_| change.is_by_system()).unwrap_or(user);
+    let text = format!("{user} {} {key} (revision {revision}{client})", change.verb());
+    Some(Entry { time_us: change.time_us, text, diff: if args.brief { Vec::new() } else { diff } })
+}
+
+/// An Event's line, under a key that is the same in the history and in a list.
+fn event_entry(event: &Value, args: &Args) -> Option<((String, i64), Entry)> {
+    let event = Event::of(event);
+    let times = [
+        event.series().last_observed_time(),
+        event.last_timestamp(),
+        event.event_time(),
+        event.metadata().creation_timestamp(),
+    ];
+    let time_us = times.into_iter().find_map(|time| time.us())?;
+    // Most Events have whole seconds. They come after the changes of their second, which have caused them.
+    let time_us = if time_us % 1_000_000 == 0 { time_us.saturating_add(999_999) } else { time_us };
+    let about = event.involved_object();
+    let place = if args.all_namespaces { format!(" in {}", event.metadata().namespace()) } else { String::new() };
+    let severity = event.text(Event::TYPE).unwrap_or("Normal");
+    let text = format!(
+        "  {severity} {} {}/{}{place}: {}",
+        event.reason(),
+        about.kind().to_lowercase(),
+        about.name(),
+        event.message()
+    );
+    Some(((event.metadata().uid().to_owned(), time_us), Entry { time_us, text, diff: Vec::new() }))
+}
