@@ -66,8 +66,11 @@ fn due(
     now_ms: i64,
 ) -> Result<Option<HistoryCommand>, Status> {
     let coverage = reader.coverage();
+    // After an older build all masters drop what this one lacks. Its rows say so only from the next log entry on.
+    if coverage.is_on && !reader.is_whole() {
+        return Ok(Some(HistoryCommand::Prune { through: reader.live().revision(), time_ms: now_ms }));
+    }
     if coverage.has_gap {
-        // All masters drop what this one lacks.
         let time_ms = coverage.floor_time_ms.unwrap_or(now_ms);
         return Ok(Some(HistoryCommand::Prune { through: coverage.floor, time_ms }));
     }

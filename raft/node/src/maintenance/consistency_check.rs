@@ -151,9 +151,11 @@ impl ConsistencyChecker {
             self.peers.stored_logs.update(stored_entries(&self.raft.metrics().borrow_watched()));
             let Some((index, own_hash)) = self.responder.hash_history.latest() else { continue };
             let mut reports = self.send(index, refusal.as_ref(), None).await;
-            let level = self.responder.levels.cluster();
+            let known = || (self.responder.levels.cluster(), self.responder.levels.lowest_reported());
+            let before = known();
             self.update_level(id, &reports, &mut levels);
-            if self.responder.levels.cluster() > level {
+            if known() != before {
+                // Followers encode their own writes: they must know of a lower level before an older build starts.
                 ticks.reset_immediately();
             }
             let is_disk_low = self.responder.disk_space.free() != FreeSpace::Enough;
