@@ -6,7 +6,8 @@ use serde_json::Value;
 const SOLE_OWNERS: &[(&str, &[&str])] = &[
     ("rocksdb", &["raft-log"]),
     ("openraft", &["raft-node"]),
-    ("bincode", &["raft-log"]),
+    // The rows of the history are encoded in the pure crate, so that the simulator runs the same code.
+    ("bincode", &["raft-log", "raft-state"]),
     // What has routes. A node serves an API of its own, and the API's dialer passes axum's bodies on.
     (
         "axum",
