@@ -99,7 +99,7 @@ impl<'a> Past<'a> {
                 handlers::get::respond(self.table.api, context, &entry, format, self.now_us).await
             }
             PastVersion::Absent => Err(Status::not_found(context.kind, name)),
-            PastVersion::NotDecryptable => Err(Status::expired("this version is gone: its encryption key was retired")),
+            PastVersion::NotDecryptable => Err(Status::expired("this version is gone: its key is not in secrets.key")),
         }
     }
 
@@ -133,7 +133,7 @@ impl<'a> Past<'a> {
             }
         }
         if unreadable > 0 {
-            warnings.push(format!("{unreadable} objects are left out: their encryption key was retired"));
+            warnings.push(format!("{unreadable} objects are left out: their key is not in secrets.key"));
         }
         let mut metadata = api_json::json!({"resourceVersion": self.revision.to_string()});
         if let Some(after) = after {

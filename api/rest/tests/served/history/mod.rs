@@ -267,9 +267,9 @@ async fn a_purge_drops_the_past_of_one_object() {
 }
 
 #[tokio::test]
-async fn a_secret_under_a_retired_key_is_said_to_be_gone() {
-    struct Retired;
-    impl Keyring for Retired {
+async fn a_secret_under_a_removed_key_is_said_to_be_gone() {
+    struct Removed;
+    impl Keyring for Removed {
         fn open(&self, _: &[u8], _: u32, _: &[u8; 12], _: &[u8]) -> Option<Bytes> {
             None
         }
@@ -283,7 +283,7 @@ async fn a_secret_under_a_retired_key_is_said_to_be_gone() {
     let past = format!("/trireme/at/{}{secrets}", text(&secret["metadata"]["resourceVersion"]));
     assert_eq!(server.get(&format!("{past}/s")).await.ok(), secret);
 
-    let server = server.keeping(|config| config.keyring = Arc::new(Retired)).await;
+    let server = server.keeping(|config| config.keyring = Arc::new(Removed)).await;
     assert_eq!(server.get(&format!("{past}/s")).await.code, 410);
     let list = server.get(&past).await;
     assert!(items(&list.ok()).is_empty() && list.headers.contains_key("warning"));
