@@ -200,7 +200,7 @@ async fn dispatch_past(
     let past = Past::open(api, moment, &query).await?;
     let Some(resource) = Resource::parse(path) else {
         if !matches!(path.split('/').nth(1), Some("api" | "apis")) {
-            return document(api, path, request).await;
+            return Box::pin(document(api, path, request)).await;
         }
         let headers = request.headers().clone();
         let found = discovery::serve_at(api, &past.definitions("").await?, path, &headers).await;

@@ -42,7 +42,6 @@ pub struct HistoryReader<'a> {
     progress: Progress,
 }
 
-#[allow(clippy::missing_errors_doc, reason = "the same for all, and said at the type")]
 impl<'a> HistoryReader<'a> {
     /// `live` must be taken before the rows.
     pub fn new(rows: &'a mut dyn Rows, live: &'a Snapshot) -> Result<Self, Unreadable> {

@@ -50,7 +50,7 @@ impl Recorder {
             if !is_object || self.coverage.floor_of(&event.entry.key).is_none() {
                 continue;
             }
-            if planted!(HistoryMissesWrite) && event.revision % 20 == 0 && event.previous.is_none() {
+            if planted!(HistoryMissesWrite) && event.revision.is_multiple_of(20) && event.previous.is_none() {
                 continue;
             }
             if let Some(attribution) = attribution {
