@@ -22,8 +22,8 @@ use trireme_pki::public_keys::PublicKeys;
 /// Whether all masters have a feature.
 type IsKnown = Box<dyn Fn(Feature) -> bool + Send + Sync>;
 
-/// The builds of this level know ES256 keys by Kubernetes' ids too.
-const KUBERNETES_IDS: Feature = Feature::Revocations;
+/// All builds of this level know ES256 keys by Kubernetes' ids too. Some of the level below do not.
+const KUBERNETES_IDS: Feature = Feature::History;
 
 /// The signing keys: an inherited one; the ES256 keys under Kubernetes' ids; the same under the ids of earlier builds; Ed25519.
 pub struct DerivedTokenKeys {
@@ -181,6 +181,7 @@ mod tests {
         };
         assert_eq!(signer(Feature::Plain, None).0, 2);
         assert_eq!(signer(Feature::AtomicObjects, None).0, 1);
+        assert_eq!(signer(Feature::Revocations, None).0, 1);
         assert_eq!(signer(KUBERNETES_IDS, None).1, key_id(&derived_token_keys(&keyring).unwrap()[0]));
         assert_eq!(signer(Feature::Plain, Some(&inherited)).1, key_id(&inherited));
     }
