@@ -14,6 +14,8 @@ mod rehearsal;
 mod report;
 mod source;
 mod survey;
+#[cfg(test)]
+mod tests;
 
 use std::path::Path;
 

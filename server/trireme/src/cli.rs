@@ -95,7 +95,9 @@ pub fn run() -> Result<()> {
     }
     let line = crate::settings::merge(&Cli::command(), line)?;
     let cli = Cli::parse_from(line);
-    start_logging(&cli.log, cli.log_json);
+    // The log of a rehearsal's master would hide its report.
+    let is_quiet = matches!(cli.command, Command::Import(_)) && cli.log == DEFAULT_LOG;
+    start_logging(if is_quiet { "error" } else { &cli.log }, cli.log_json);
     block_on(async {
         match cli.command {
             Command::Install(args) => trireme_install::run(*args).await,

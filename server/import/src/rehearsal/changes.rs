@@ -5,10 +5,11 @@ use std::fmt;
 use api_json::Value;
 use api_types::View;
 use api_types::batch::CronJob;
+use api_types::core::PersistentVolumeClaim;
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use raft_state::{Entry, Revision, Snapshot};
 
-use crate::difference;
+use crate::difference::{self, without_indexes};
 use crate::report::resource_name;
 
 const REGISTRY: &str = "/registry/";
@@ -37,6 +38,8 @@ pub enum Cause {
     Identity,
     /// The masters bring the default objects up to their version, as an upgraded kube-apiserver does.
     Defaults,
+    /// A status gains a field that the source's version did not report, or a message is worded differently.
+    NewField,
     /// The copy reaches no aggregated API and no metrics.
     NoNetwork,
     /// A CronJob was due.
@@ -45,7 +48,7 @@ pub enum Cause {
 
 impl Cause {
     /// All causes.
-    pub const ALL: [Self; 4] = [Self::Identity, Self::Defaults, Self::NoNetwork, Self::Schedule];
+    pub const ALL: [Self; 5] = [Self::Identity, Self::Defaults, Self::NewField, Self::NoNetwork, Self::Schedule];
 }
 
 impl fmt::Display for Cause {
@@ -53,6 +56,7 @@ impl fmt::Display for Cause {
         f.write_str(match self {
             Self::Identity => "objects publish the copy's own address and CA",
             Self::Defaults => "default roles, flow control objects and API versions become those of this version",
+            Self::NewField => "statuses get the fields and the wording of this version",
             Self::NoNetwork => "statuses say that the copy reaches no aggregated API and no metrics",
             Self::Schedule => "objects belong to CronJobs that were due",
         })
@@ -115,7 +119,9 @@ pub(super) fn between(old: &Snapshot, new: &Snapshot) -> Vec<Change> {
         let resource = resource_name(if group == "core" { "" } else { group }, plural);
         let change = Change { action, resource, name: name.to_owned(), fields, cause: None };
         let object = if after.is_null() { &before } else { &after };
-        let cause = cause(&change, object).or_else(|| was_due(object, old, new).then_some(Cause::Schedule));
+        let cause = cause(&change, object)
+            .or_else(|| only_gains_fields(&change, &before, &after).then_some(Cause::NewField))
+            .or_else(|| was_due(object, old, new).then_some(Cause::Schedule));
         (action != Action::Updated || !change.fields.is_empty()).then_some(Change { cause, ..change })
     };
     written.chain(deleted).filter_map(change).collect()
@@ -157,6 +163,24 @@ fn cause(change: &Change, object: &Value) -> Option<Cause> {
     })
 }
 
+/// Whether an update does no more than add what controllers have reported since Kubernetes 1.34.
+fn only_gains_fields(change: &Change, before: &Value, after: &Value) -> bool {
+    let is_new = |field: &String| match (change.resource.as_str(), without_indexes(field).as_str()) {
+        // Each version of the scheduler words in its own way why a pod fits no node.
+        ("pods", "status.conditions.message") => true,
+        ("persistentvolumeclaims", "status.conditions") => {
+            let [before, after] = [before, after].map(|claim| PersistentVolumeClaim::of(claim).status().conditions());
+            before.iter().eq(after.iter().filter(|condition| condition.json()["type"] != "Unused"))
+        }
+        (_, "status.terminatingReplicas" | "status.observedGeneration" | "status.conditions.observedGeneration") => {
+            let pointer = format!("/{}", field.replace(['.', '['], "/").replace(']', ""));
+            before.pointer(&pointer).is_none()
+        }
+        _ => false,
+    };
+    change.action == Action::Updated && change.fields.iter().all(is_new)
+}
+
 /// Whether an object is a CronJob that has started a Job, one of its Jobs, or a pod of one.
 fn was_due(of: &Value, old: &Snapshot, new: &Snapshot) -> bool {
     let key = |plural: &str, name: &str| format!("{REGISTRY}batch/{plural}/{}/{name}", metadata(of).namespace());
@@ -174,4 +198,34 @@ fn was_due(of: &Value, old: &Snapshot, new: &Snapshot) -> bool {
         CronJob::of(&object(snapshot, &key("cronjobs", name))).status().last_schedule_time().us()
     };
     name.is_some_and(|name| scheduled(new, &name) > scheduled(old, &name))
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_fields_that_were_absent_are_new() {
+        let (unused, resizing) = (json!({"type": "Unused"}), json!({"type": "Resizing"}));
+        for (resource, before, after, expected) in [
+            ("replicasets.apps", json!({}), json!({"terminatingReplicas": 0}), true),
+            ("replicasets.apps", json!({"terminatingReplicas": 1}), json!({"terminatingReplicas": 0}), false),
+            ("replicasets.apps", json!({}), json!({"terminatingReplicas": 0, "readyReplicas": 1}), false),
+            ("pods", json!({"conditions": [{}]}), json!({"conditions": [{"observedGeneration": 1}]}), true),
+            ("persistentvolumeclaims", json!({}), json!({"conditions": [unused]}), true),
+            (
+                "persistentvolumeclaims",
+                json!({"conditions": [resizing]}),
+                json!({"conditions": [unused, unused]}),
+                false,
+            ),
+        ] {
+            let (before, after) = (json!({"status": before}), json!({"status": after}));
+            let (fields, name) = (difference::fields(&before, &after), String::new());
+            let change = Change { action: Action::Updated, resource: resource.to_owned(), name, fields, cause: None };
+            assert_eq!(only_gains_fields(&change, &before, &after), expected, "{before} {after}");
+        }
+    }
 }

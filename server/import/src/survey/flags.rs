@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use api_kinds::FeatureGates;
 use api_types::core::Pod;
-use clap::Args as _;
+use clap::{Arg, Args as _, Command};
 
 use crate::report::Report;
 
@@ -48,10 +48,7 @@ const DEFAULTS: [(&str, &str); 5] = [
 ];
 
 /// The flags of `trireme server`.
-static OURS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let command = trireme_master::Args::augment_args(clap::Command::new("server"));
-    command.get_arguments().filter_map(|flag| flag.get_long().map(str::to_owned)).collect()
-});
+static OURS: LazyLock<Command> = LazyLock::new(|| trireme_master::Args::augment_args(Command::new("server")));
 
 /// The program, name and value of each flag, if the pod is one of the control plane.
 pub(super) fn of_control_plane(pod: &Pod) -> impl Iterator<Item = (&str, &str, &str)> {
@@ -76,8 +73,15 @@ pub(super) fn inspect(program: &str, name: &str, value: &str, report: &mut Repor
     }
     let name = if (program, name) == ("kube-scheduler", "config") { "scheduler-config" } else { name };
     let flag = format!("--{name}={value}");
-    if !OURS.iter().any(|ours| ours == name) {
+    let Some(ours) = OURS.get_arguments().find(|ours| ours.get_long() == Some(name)) else {
         return report.warn(format!("the masters lack a flag of {program}: {flag}"), "");
+    };
+    let alone = Arg::new("it")
+        .long("it")
+        .value_parser(ours.get_value_parser().clone())
+        .value_delimiter(ours.get_value_delimiter());
+    if Command::new("server").arg(alone).try_get_matches_from(["server", &format!("--it={value}")]).is_err() {
+        return report.warn(format!("the masters refuse the value of a flag of {program}: {flag}"), "");
     }
     if name == "feature-gates" {
         match FeatureGates::default().set(value) {

@@ -118,6 +118,9 @@ impl Survey {
             report
                 .warn(format!("the source is newer than 1.{MINOR}: objects lose the fields that were added since"), "");
         }
+        // Each master of the source has shown the same flags.
+        report.flags.sort();
+        report.flags.dedup();
         self.network.conclude(report);
         report.flags.sort();
         report.flags.dedup();

@@ -53,7 +53,10 @@ pub(super) struct Network {
     services: Ranges,
     pods: Ranges,
     has_nodes_without_subnet: bool,
+    has_real_nodes: bool,
     has_load_balancers: bool,
+    /// Without this Service, the masters would create it for the DNS of their own agents.
+    has_kube_dns: bool,
 }
 
 impl Network {
@@ -81,6 +84,7 @@ impl Network {
         parse_all::<IpAddr>(spec.cluster_ips())
             .into_iter()
             .for_each(|address| self.services.span(address.into(), SERVICE_PREFIXES));
+        self.has_kube_dns |= (service.metadata().namespace(), service.metadata().name()) == ("kube-system", "kube-dns");
         self.has_load_balancers |= spec.type_() == Some(ServiceType::LoadBalancer);
         if spec.ports().iter().filter_map(|port| port.node_port()).any(|port| port != 0 && !NODE_PORTS.contains(&port))
         {
@@ -97,6 +101,7 @@ impl Network {
 
     pub(super) fn add_node(&mut self, node: &Node) {
         let subnets = parse_all::<IpNet>(node.spec().pod_cidrs());
+        self.has_real_nodes |= !node.status().node_info().container_runtime_version().starts_with("simulated:");
         self.has_nodes_without_subnet |= subnets.is_empty();
         subnets.into_iter().for_each(|subnet| self.pods.span(subnet, POD_PREFIXES));
     }
@@ -104,10 +109,10 @@ impl Network {
     pub(super) fn conclude(self, report: &mut Report) {
         // The network plugin gives out addresses itself, as Calico's and Amazon's do.
         if self.has_nodes_without_subnet && self.pods.spanned.is_empty() {
-            match report.flags.iter_mut().find(|flag| flag.starts_with("--controllers=")) {
-                Some(flag) => flag.push_str(",-node-ipam-controller"),
-                None => report.flags.push("--controllers=*,-node-ipam-controller".to_owned()),
-            }
+            leave_out("node-ipam-controller", report);
+        }
+        if self.has_real_nodes && !self.has_kube_dns {
+            leave_out("cluster-dns-controller", report);
         }
         // The default provider would replace the addresses that MetalLB or a cloud has given.
         if self.has_load_balancers {
@@ -115,5 +120,12 @@ impl Network {
         }
         self.services.conclude("service-cluster-ip-range", report);
         self.pods.conclude("cluster-cidr", report);
+    }
+}
+
+fn leave_out(controller: &str, report: &mut Report) {
+    match report.flags.iter_mut().find(|flag| flag.starts_with("--controllers=")) {
+        Some(flag) => flag.push_str(&format!(",-{controller}")),
+        None => report.flags.push(format!("--controllers=*,-{controller}")),
     }
 }

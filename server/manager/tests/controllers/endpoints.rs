@@ -86,3 +86,27 @@ fn hints_follow_traffic_distribution_or_topology_mode() {
     cluster.delete("pods/web-1");
     assert_eq!((each(&cluster, ZONES).len(), cluster.events("TopologyAwareHintsDisabled").len()), (0, 1));
 }
+
+#[test]
+fn order_of_ports_and_addresses_needs_no_write() {
+    let cluster = cluster_with_pods(&["a", "b"]);
+    let ports = json!([{"name": "a", "port": 80}, {"name": "b", "port": 81}]);
+    cluster.create("services/web", with_spec(service(), json!({"ports": ports})));
+    let reversed = |object: &Value, lists: [&str; 2]| {
+        let mut patch = json!({});
+        lists
+            .into_iter()
+            .for_each(|list| patch[list] = items(object, list).iter().rev().cloned().collect::<Vec<_>>().into());
+        patch
+    };
+    let subsets = json!([reversed(&cluster.get("endpoints/web")["subsets"][0], ["ports", "addresses"])]);
+    cluster.patch("endpoints/web", json!({"subsets": subsets}));
+    assert_eq!(cluster.get("endpoints/web")["subsets"], subsets);
+    let slice = format!("endpointslices/{}", cluster.names("endpointslices")[0]);
+    let patch = reversed(&cluster.get(&slice), ["ports", "endpoints"]);
+    cluster.patch(&slice, patch.clone());
+    assert_eq!(
+        [&cluster.get(&slice)["ports"], &cluster.get(&slice)["endpoints"]],
+        [&patch["ports"], &patch["endpoints"]]
+    );
+}

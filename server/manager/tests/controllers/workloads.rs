@@ -187,3 +187,25 @@ fn refusal_ends_the_creations_of_a_plan() {
     let plans = 2 + reports.map(|event| event["count"].as_u64().unwrap()).sum::<u64>() as usize;
     assert!((16..=16 * plans).contains(&CALLS.load(Ordering::Relaxed)), "{CALLS:?} calls in {plans} plans");
 }
+
+#[test]
+fn revision_of_kubernetes_1_33_is_no_other_template() {
+    for plural in ["statefulsets", "daemonsets"] {
+        let mut cluster = Cluster::new();
+        cluster.add_node("a", "east");
+        cluster.create(&format!("{plural}/web"), workload(json!({})));
+        let (names, pods) = (cluster.names("controllerrevisions"), cluster.list("pods"));
+        let path = format!("controllerrevisions/{}", names[0]);
+        let mut revision = cluster.get(&path);
+        revision["data"]["spec"]["template"]["metadata"]["creationTimestamp"] = Value::Null;
+        // The data is immutable, so a newer revision stands for it.
+        let metadata = json!({"labels": revision["metadata"]["labels"], "ownerReferences": revision["metadata"]["ownerReferences"]});
+        cluster.create(
+            "controllerrevisions/web-old",
+            json!({"metadata": metadata, "data": revision["data"], "revision": 2}),
+        );
+        cluster.fail_over();
+        assert_eq!(cluster.get(&path)["revision"], 1, "{plural}");
+        assert_eq!((cluster.names("controllerrevisions").len(), pods.len()), (2, 1), "{plural}");
+    }
+}

@@ -209,6 +209,8 @@ fn every_command_block_is_run_by_a_test() {
                 "sh" => {
                     let runs = FROM_THE_START.iter().chain(WITH_A_CLUSTER).any(|known| page == *known)
                         || ["docker", "systemd"].iter().any(|need| block.needs(need));
+                    // tests/store/import runs this page beside a stock control plane.
+                    let runs = runs || page == "docs/operate/import.md";
                     assert!(runs, "{at}: no test runs the blocks of this page");
                     for need in &block.needs {
                         let is_run = match need.as_str() {

@@ -1,4 +1,6 @@
-//! A stock kube-apiserver on Trireme's store in place of etcd, and on an export of a cluster; etcd's own performance check.
+//! A stock kube-apiserver on Trireme's store and on an export, the import of a stock cluster, and etcd's own performance check.
+
+mod import;
 
 use std::net::SocketAddr;
 use std::path::Path;

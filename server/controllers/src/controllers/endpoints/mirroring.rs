@@ -12,6 +12,7 @@ use api_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
 use api_types::{ListOf, View as _, core, typed};
 
 use super::slices::{MANAGED_BY, SERVICE_NAME};
+use super::unordered::{same_by, same_ports};
 use crate::controllers::ownership::managed_by;
 use crate::objects::Object;
 use crate::size::{PLAN_BYTES_MAX, bytes_of};
@@ -58,7 +59,8 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let mut wanted = Vec::new();
     for slice in mirror.slices.into_values() {
         let has_ports = |held: &EndpointSlice| {
-            held.address_type() == Some(slice.address_type) && held.ports().as_slice() == slice.ports.as_slice()
+            held.address_type() == Some(slice.address_type)
+                && same_ports(held.ports().as_slice(), slice.ports.as_slice())
         };
         wanted.push((take(&mut existing, has_ports), slice));
     }
@@ -214,6 +216,11 @@ impl Slice {
 fn is_same(held: &EndpointSlice, wanted: &EndpointSlice) -> bool {
     held.metadata().labels() == wanted.metadata().labels()
         && held.metadata().annotations() == wanted.metadata().annotations()
-        && held.ports().as_slice() == wanted.ports().as_slice()
-        && held.endpoints().as_slice() == wanted.endpoints().as_slice()
+        && same_ports(held.ports().as_slice(), wanted.ports().as_slice())
+        && same_by(
+            held.endpoints().as_slice(),
+            wanted.endpoints().as_slice(),
+            |one| one.addresses().first(),
+            PartialEq::eq,
+        )
 }

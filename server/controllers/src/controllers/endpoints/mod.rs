@@ -6,3 +6,4 @@ pub(super) mod mirroring;
 pub(super) mod service;
 mod slices;
 mod subsets;
+mod unordered;

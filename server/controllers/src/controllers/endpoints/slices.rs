@@ -9,6 +9,7 @@ use api_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
 use api_types::{fill, typed};
 
 use super::backends::{self, Backend, Family};
+use super::unordered::same_ports;
 use crate::controllers::ownership::managed_by;
 use crate::intent::difference;
 use crate::objects::Object;
@@ -67,7 +68,7 @@ fn pack<'a>(
     let mut unplaced: BTreeMap<&str, Endpoint> = group.iter().map(|one| (&*one.pod.meta.name, endpoint(one))).collect();
     let mut slices = Vec::new();
     spare.retain(|stored| {
-        if stored.address_type() != Some(address_type) || stored.ports().as_slice() != ports {
+        if stored.address_type() != Some(address_type) || !same_ports(stored.ports().as_slice(), ports) {
             return true;
         }
         let held = stored.endpoints().iter();
@@ -127,7 +128,10 @@ fn write(
         return Some(Intent::create(&service.meta.namespace, "", slice));
     };
     let relabelled = difference(stored.metadata().labels(), &labels);
-    if relabelled.is_none() && stored.endpoints().as_slice() == endpoints && stored.ports().as_slice() == ports {
+    if relabelled.is_none()
+        && stored.endpoints().as_slice() == endpoints
+        && same_ports(stored.ports().as_slice(), &ports)
+    {
         return None;
     }
     Some(stored.patch(typed!(EndpointSlice { metadata: { labels: relabelled.unwrap_or(labels) }, endpoints, ports })))

@@ -1,10 +1,13 @@
 //! The Endpoints object of a Service: the addresses of its primary family, for clients that read no EndpointSlices.
 
+use std::collections::BTreeMap;
+
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_types::core::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Service};
-use api_types::{View as _, discovery, typed};
+use api_types::{Field, ListOf, View as _, discovery, typed};
 
 use super::backends::{self, Backend};
+use super::unordered::same_by;
 use crate::intent::difference;
 use crate::objects::Object;
 use crate::{Intent, Key, View};
@@ -41,7 +44,8 @@ pub(super) fn reconcile(view: &View, service: Object<'_, Service>, backends: &[B
     };
     let relabelled = difference(stored.metadata().labels(), &labels);
     let is_annotated = stored.annotation(OVER_CAPACITY) == over_capacity;
-    if relabelled.is_none() && is_annotated && stored.subsets().as_slice() == subsets {
+    if relabelled.is_none() && is_annotated && same_by(stored.subsets().as_slice(), &subsets, port_numbers, same_subset)
+    {
         return None;
     }
     let mut patch = typed!(Endpoints { metadata: { labels: relabelled.unwrap_or(labels) }, subsets });
@@ -49,6 +53,21 @@ pub(super) fn reconcile(view: &View, service: Object<'_, Service>, backends: &[B
         patch.metadata_mut().annotations_mut().insert(OVER_CAPACITY, over_capacity);
     }
     Some(stored.patch(patch))
+}
+
+/// What tells the subsets of one object apart.
+fn port_numbers(subset: &EndpointSubset) -> BTreeMap<&str, Option<i64>> {
+    subset.ports().iter().map(|port| (port.name(), port.port())).collect()
+}
+
+fn same_subset(one: &EndpointSubset, other: &EndpointSubset) -> bool {
+    let same_addresses = |list: Field<EndpointSubset, ListOf<EndpointAddress>>| {
+        let (one, other) = (one.get(list), other.get(list));
+        same_by(one.as_slice(), other.as_slice(), |address| (address.ip(), address.target_ref().name()), PartialEq::eq)
+    };
+    same_by(one.ports().as_slice(), other.ports().as_slice(), EndpointPort::name, PartialEq::eq)
+        && same_addresses(EndpointSubset::ADDRESSES)
+        && same_addresses(EndpointSubset::NOT_READY_ADDRESSES)
 }
 
 fn subset(ports: Vec<discovery::EndpointPort>, group: &[&Backend<'_>]) -> EndpointSubset {
