@@ -7,7 +7,7 @@
 //! Pure. Invariants:
 //! - Pruning and defaulting an object twice is doing it once.
 //! - An update that changes nothing is valid, whatever the schema has become, unless a transition rule forbids it (KEP-4008).
-//! - Time and memory are bounded for every schema and object; `docs/CUSTOM_RESOURCES.md` has the limits.
+//! - Time and memory are bounded for every schema and object; `docs/reference/custom-resources.md` has the limits.
 
 pub mod conversion;
 mod custom_schema;

@@ -1,7 +1,7 @@
 //! Trireme under the names `kube-apiserver` and `etcd`, as controller-runtime's envtest and similar hosts start them.
 //!
 //! `kube-apiserver` is a master that is its cluster's only member. `etcd` stores nothing: it answers health checks, and tells the
-//! master which data directory the host has chosen. `docs/ENVTEST.md` is the manual.
+//! master which data directory the host has chosen. `docs/start/envtest.md` is the manual.
 
 mod api_server;
 mod assets;

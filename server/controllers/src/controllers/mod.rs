@@ -1,4 +1,4 @@
-//! All controllers, in folders by topic. `docs/CONTROLLERS.md` maps those of Kubernetes to them.
+//! All controllers, in folders by topic. `docs/reference/controllers.md` lists them by their names in Kubernetes.
 
 mod apps;
 mod auth;
