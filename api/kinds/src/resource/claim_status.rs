@@ -60,15 +60,11 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         let (claim, old) = (ResourceClaim::of(new), ResourceClaim::of(old).status());
         validate_consumers(status.field(Status::RESERVED_FOR), claim, old, findings);
         validate_reports(status.field(Status::DEVICES), status.allocation(), findings);
-        match status.find(Status::ALLOCATION) {
-            None => {}
-            Some(_) if old.has(Status::ALLOCATION) => {
-                if !crate::equality::same(status.json_at(Status::ALLOCATION), old.json_at(Status::ALLOCATION)) {
-                    let at = status.at.child(Status::ALLOCATION);
-                    findings.invalid(at, &Value::Null, "field cannot be modified once set");
-                }
-            }
-            Some(allocation) => validate_allocation(allocation, claim.spec().devices(), findings),
+        let Some(allocation) = status.find(Status::ALLOCATION) else { return };
+        if !old.has(Status::ALLOCATION) {
+            validate_allocation(allocation, claim.spec().devices(), findings);
+        } else if !crate::equality::same(status.json_at(Status::ALLOCATION), old.json_at(Status::ALLOCATION)) {
+            findings.invalid(status.at.child(Status::ALLOCATION), &Value::Null, "field cannot be modified once set");
         }
     })
 }

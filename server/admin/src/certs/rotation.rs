@@ -99,7 +99,7 @@ impl<'a> Rotation<'a> {
     /// Brings masters and nodes to a stage.
     async fn reach(&self, ca: &CertificateAuthority, stage: &str) -> Result<()> {
         let (files, advice) =
-            (api_json::to_value(&ca.files())?, "the rotation has stopped; this command goes on from here");
+            (api_json::to_value(ca.files())?, "the rotation has stopped; this command goes on from here");
         for (name, client) in &self.masters {
             client.create(ca_rotation::PATH, &files).await.with_context(|| name.clone()).context(advice)?;
         }

@@ -141,7 +141,7 @@ mod tests {
     fn a_value_that_does_not_open_says_why() {
         let key = json!({"keys": [{"name": "k", "secret": STANDARD.encode([7; 32])}]});
         let providers =
-            PROVIDERS.map(|(name, _)| api_json::Value::Object([(name.to_owned(), key.clone())].into_iter().collect()));
+            PROVIDERS.map(|(name, _)| Value::Object([(name.to_owned(), key.clone())].into_iter().collect()));
         let keys =
             Keys::parse(&json!({"kind": "EncryptionConfiguration", "resources": [{"providers": providers.to_vec()}]}))
                 .unwrap();

@@ -226,7 +226,7 @@ impl Rollout {
         })?;
         let signed = api_json::to_value(&SignedOrder { signature: self.key.sign(&order)?, order })?;
         match inbox.client.create(&format!("{}/order", inbox.path), &signed).await {
-            Err(error) if (400..500).contains(&error.code()) => return Err(error.into()),
+            Err(error) if (400..500).contains(&error.code()) => Err(error.into()),
             // The restart may have broken the connection: the machine's state says whether the order has arrived.
             _ => self.follow(machine, &challenge).await,
         }
