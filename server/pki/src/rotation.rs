@@ -45,12 +45,16 @@ pub struct CaFiles {
 impl CertificateAuthority {
     /// The CAs that have signed before this one, the latest first.
     pub fn predecessors(&self) -> Vec<BundleEntry> {
-        entries(self.key_pem()).into_iter().filter(|entry| entry.issuer == entry.subject).collect()
+        let mut found = entries(self.key_pem());
+        // An administrator's `ca.key` may have the CA's own certificate, and those above it. Only a root CA is rotated.
+        let is_root = |ca: &BundleEntry| ca.issuer == ca.subject;
+        found.retain(|entry| is_root(&self.own) && is_root(entry) && entry.public_key != self.own.public_key);
+        found
     }
 
     /// Whether another CA has signed before this one.
     pub fn has_predecessor(&self) -> bool {
-        self.key_pem().contains("-----BEGIN CERTIFICATE-----")
+        !self.predecessors().is_empty()
     }
 
     /// Whether a further CA is trusted that has yet to sign.
@@ -138,6 +142,13 @@ mod tests {
         let verifier = WebPkiServerVerifier::builder(Arc::new(tls::roots(ca_pem).unwrap())).build().unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now()).is_ok()
+    }
+
+    #[test]
+    fn a_ca_whose_certificate_is_in_its_key_file_is_not_rotated() {
+        let ca = CertificateAuthority::generate().unwrap();
+        let both = CertificateAuthority::from_pem(ca.cert_pem.clone(), [ca.key_pem(), ca.cert_pem.as_str()].concat());
+        assert!(!both.unwrap().has_predecessor());
     }
 
     #[test]
