@@ -200,7 +200,10 @@ fn manager(leader: Option<&MasterReport>) -> Vec<Line> {
         Line::of(format!("controllers at {}, epoch {}", leader.name, now.epoch), Style::Plain),
         Line::of(format!("  {:<32}{:>9}{:>11}{:>9}", "CONTROLLER", "WAITING", "IN FLIGHT", "FAILING"), Style::Faint),
     ];
-    for queue in &now.controllers {
+    // There are more controllers than lines on a screen.
+    let mut queues: Vec<_> = now.controllers.iter().collect();
+    queues.sort_by_key(|queue| std::cmp::Reverse((queue.failing, queue.ready + queue.in_flight)));
+    for queue in queues {
         let tone = if queue.failing > 0 { Style::Bad } else { Style::Plain };
         let text = format!("  {:<32}{:>9}{:>11}{:>9}", queue.name, queue.ready, queue.in_flight, queue.failing);
         lines.push(Line::of(text, tone));
