@@ -6,6 +6,7 @@ mod default_class;
 mod deny_external_ips;
 mod device_admin_access;
 mod in_use_protection;
+mod lease_silence;
 mod limit_ranger;
 mod limited_resources;
 mod namespace_lifecycle;
@@ -60,4 +61,5 @@ pub(crate) static ALL: &[Plugin] = &[
 ];
 
 /// Rules of a kind that need the user or other objects. No flag turns them off.
-pub(crate) static MANDATORY: &[Plugin] = &[certificates::POD_SIGNING, device_admin_access::PLUGIN];
+pub(crate) static MANDATORY: &[Plugin] =
+    &[certificates::POD_SIGNING, device_admin_access::PLUGIN, lease_silence::PLUGIN];

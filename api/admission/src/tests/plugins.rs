@@ -152,3 +152,18 @@ fn default_tolerations_have_the_seconds_of_the_flags() {
     let seconds = |index: usize| admitted["spec"]["tolerations"][index]["tolerationSeconds"].as_i64();
     assert_eq!([seconds(0), seconds(1)], [Some(20), Some(0)]);
 }
+
+#[test]
+fn a_user_may_only_keep_or_remove_the_silence_of_a_lease() {
+    let silent = |us: &str| json!({"metadata": {"annotations": {"trireme.io/silent-microseconds": us}}});
+    let scene = Scene::new().with("leases/renewed", json!({})).with("leases/silent", silent("11"));
+    for (path, lease, expected) in [
+        ("leases/new", silent("11"), "only pod-failover-controller"),
+        ("leases/renewed", silent("11"), "only pod-failover-controller"),
+        ("leases/silent", silent("12"), "only pod-failover-controller"),
+        ("leases/silent", silent("11"), ""),
+        ("leases/silent", json!({}), ""),
+    ] {
+        scene.expect(path, lease, expected);
+    }
+}

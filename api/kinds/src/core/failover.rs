@@ -17,6 +17,8 @@ pub const RENEWED: &str = "trireme.io/self-fencing";
 /// The annotation of a node's Lease with the microseconds for which it has not been renewed, at least. The leader writes it,
 /// and every renewal removes it.
 pub const SILENT_US: &str = "trireme.io/silent-microseconds";
+/// The name of the leader's controller, which alone may write [`SILENT_US`].
+pub const CONTROLLER_NAME: &str = "pod-failover-controller";
 /// The NoSchedule taint of a node whose pods were failed over, until it renews its Lease.
 pub const TAINT: &str = "trireme.io/lease-expired";
 

@@ -3,7 +3,7 @@
 //! The silence is first written into the node's Lease, on the revision whose age was measured. If that write succeeds, no
 //! renewal came in between, however far the view lags. Everything else follows from the stored silence, under any leader.
 
-use api_kinds::core::failover::{CONDITION, Failover, RENEWED, SILENT_US, TAINT};
+use api_kinds::core::failover::{CONDITION, CONTROLLER_NAME, Failover, RENEWED, SILENT_US, TAINT};
 use api_kinds::core::lease::LEASE;
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
@@ -18,7 +18,7 @@ use crate::controllers::pod_disruption;
 use crate::objects::{Fencing, NodeExt, Object, Pod};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("pod-failover-controller", wakes, reconcile).of(&NODE);
+pub(crate) static CONTROLLER: Controller = Controller::new(CONTROLLER_NAME, wakes, reconcile).of(&NODE);
 
 const REASON: &str = "NodeLeaseExpired";
 
