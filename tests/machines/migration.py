@@ -249,6 +249,7 @@ class Migration:
         with self.unnoticed("the last step fails"):
             said = self.machines.attempt("cp", "trireme install --take-over").stderr
             check("does not start" in said and "serves as before" in said, said)
+        self.on("cp", """cd /var/lib/trireme-undone-* && test -s tls/secrets.key && test -n "$(ls data)" && rm -r $PWD""")
         changed = set(self.on("cp", files).split("\n")) ^ set(before.split("\n"))
         # useradd keeps copies of what it edits.
         check(all(name.endswith("-") for name in changed), f"the machine has changed: {changed}")

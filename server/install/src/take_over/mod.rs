@@ -6,6 +6,7 @@
 //! Invariants:
 //! - the snapshot is taken after kube-apiserver has ended, so it has every acknowledged write;
 //! - until the master has answered a request, a failure brings the old control plane back; afterwards nothing does;
+//! - the data of a master that was started are never deleted: it may have answered another client first;
 //! - [`SERVER_SETTINGS`] exists only while the old control plane is stopped and the data are complete.
 
 mod etcd;
@@ -22,6 +23,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 use trireme_pki::keyring::Keyring;
+use trireme_process::clock::now_us;
 use trireme_process::say;
 
 use self::plan::Plan;
@@ -38,6 +40,8 @@ const UNFINISHED: &str = "/etc/trireme/take-over.json";
 const KUBERNETES: &str = "/etc/kubernetes";
 /// The settings of the trial.
 const TRIAL_SETTINGS: &str = "/etc/trireme/trial.yaml";
+/// With the time appended, the directory for the data and keys of an undone take-over. `uninstall` leaves it.
+const UNDONE: &str = "/var/lib/trireme-undone";
 
 /// Whether a take-over was cut short. An ordinary installation must not go on from there: its cluster would be empty.
 pub fn is_unfinished() -> bool {
@@ -237,7 +241,8 @@ async fn finish(steps: &Steps, args: &Args) -> Result<()> {
 
 /// The master stops before the old control plane starts. A binary that was there before stays.
 fn undo(steps: &Steps, earlier_binary: Option<Vec<u8>>) -> Result<()> {
-    if units::path(units::MASTER).exists() {
+    let was_started = units::path(units::MASTER).exists();
+    if was_started {
         steps.run(&["systemctl", "disable", "--quiet", "--now", units::MASTER])?;
     }
     if Path::new(SERVER_SETTINGS).exists() {
@@ -245,10 +250,48 @@ fn undo(steps: &Steps, earlier_binary: Option<Vec<u8>>) -> Result<()> {
         steps.run(&["sync", "--file-system", UNFINISHED])?;
     }
     static_pod::unpark(steps)?;
-    if Installation::read()?.is_some() {
+    if let Some(installation) = Installation::read()? {
+        let (data_dir, kept) = (installation.data_dir(), format!("{UNDONE}-{}", now_us() / 1_000_000));
+        if was_started && data_dir.exists() && steps.begin(format_args!("move {} to {kept}", data_dir.display())) {
+            set_aside(&data_dir, TLS, &kept).with_context(|| format!("keeping the master's data in {kept}"))?;
+            output(&["sync", "--file-system", &kept])?;
+            say!("The master may have acknowledged writes that etcd lacks. Its data and keys are in {kept}.");
+        }
         steps.run(&[&own_program(), "uninstall"])?;
     } else {
         steps.run(&["rm", "--recursive", "--force", ETC])?;
     }
     earlier_binary.map_or(Ok(()), |binary| steps.write(Path::new(BINARY), &binary, 0o755).map(drop))
+}
+
+/// Moves a data directory into `target`, which only its owner can enter, beside a copy of the keys that decrypt its Secrets.
+fn set_aside(data_dir: &Path, tls_dir: &str, target: &str) -> Result<()> {
+    let data = format!("{target}/data");
+    output(&["mkdir", "--mode=700", target])?;
+    output(&["cp", "--archive", tls_dir, &format!("{target}/tls")])?;
+    // A mount point, or a directory of another file system, cannot be renamed.
+    if fs::rename(data_dir, &data).is_err() {
+        output(&["cp", "--archive", &data_dir.display().to_string(), &data])?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_are_set_aside_with_their_keys() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name).display().to_string();
+        for name in ["data", "tls"] {
+            fs::create_dir(at(name)).unwrap();
+            fs::write(at(&format!("{name}/file")), name).unwrap();
+        }
+        set_aside(Path::new(&at("data")), &at("tls"), &at("kept")).unwrap();
+        for name in ["data", "tls"] {
+            assert_eq!(fs::read_to_string(at(&format!("kept/{name}/file"))).unwrap(), name);
+        }
+        assert!(!Path::new(&at("data")).exists());
+    }
 }
