@@ -17,6 +17,7 @@ use futures::future::LocalBoxFuture;
 use raft_backup::{Contents, Reader, RevisionBump};
 use trireme_install::move_out;
 use trireme_pki::keyring::Keyring;
+use trireme_pki::kubernetes_keys::TOKEN_KEY;
 use trireme_pki::{CertifiedKey, write_private};
 use trireme_process::say;
 
@@ -84,6 +85,12 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             converted.warnings.iter().for_each(|(warning, count)| say!("warning: {warning}: {count}"));
             if encryption.is_none() {
                 say!("warning: Secrets are in plain text; --encryption-provider-config encrypts them");
+            }
+            if !args.tls_dir.join(TOKEN_KEY).exists() {
+                say!("warning: kube-apiserver accepts only the tokens of masters with --kubernetes-key-ids=true");
+                say!(
+                    "         set it on all masters an hour before the last export, so that nodes renew those of pods"
+                );
             }
             Ok(())
         };

@@ -121,6 +121,8 @@ pub struct Options {
     pub issuer: Issuer,
     /// The keys of other signers of ServiceAccount tokens.
     pub external_token_keys: PublicKeys,
+    /// Whether new ServiceAccount tokens name their key as Kubernetes does.
+    pub kubernetes_key_ids: bool,
     /// The admission plugins that are enabled, and their settings.
     pub admission: Admission,
     /// Feature gates, and the kinds that are served.
@@ -167,6 +169,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
         let tracing = errors.collect(args.traces.begin(&args.name)).flatten();
         let issuer = errors.collect(args.issuer.issuer()).unwrap_or_default();
         let external_token_keys = errors.collect(args.issuer.external_keys()).unwrap_or_default();
+        let kubernetes_key_ids = args.issuer.kubernetes_key_ids;
         let features = errors.collect(args.features.read()).unwrap_or_default();
         let admission = errors.collect(args.admission.read(&features.gates)).unwrap_or_default();
         errors.into_result()?;
@@ -236,6 +239,7 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             tracing,
             issuer,
             external_token_keys,
+            kubernetes_key_ids,
             admission,
             features,
             history: args.history.into(),
@@ -270,6 +274,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             tracing,
             issuer,
             external_token_keys,
+            kubernetes_key_ids,
             admission,
             features,
             history,
@@ -296,6 +301,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             inherited: files.ca.parent().map(InheritedKeys::read).transpose()?.unwrap_or_default(),
             issuer,
             external_token_keys,
+            kubernetes_key_ids,
             admission,
             features,
             history,

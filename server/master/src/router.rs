@@ -50,6 +50,7 @@ pub(super) struct Parts<'a> {
     pub(super) keyring: Arc<Keyring>,
     pub(super) issuer: Issuer,
     pub(super) external_token_keys: PublicKeys,
+    pub(super) kubernetes_key_ids: bool,
     pub(super) inherited: InheritedKeys,
     pub(super) admission: Admission,
     pub(super) features: Features,
@@ -89,6 +90,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         keyring,
         issuer,
         external_token_keys,
+        kubernetes_key_ids,
         inherited,
         admission,
         features,
@@ -123,7 +125,7 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             let members = node.clone();
             let all_know = Box::new(move |feature| members.levels().have_reached(feature));
             let tokens = DerivedTokenKeys::from_keyring(&keyring, inherited.token_key.as_ref(), all_know)?;
-            let tokens = Arc::new(tokens.with_external(external_token_keys));
+            let tokens = Arc::new(tokens.with_external(external_token_keys).with_kubernetes_ids(kubernetes_key_ids));
             let access = AccessOptions { stores_defaults: true, ..access };
             let members = node.clone();
             let all_know_atomic_writes = Arc::new(move || members.levels().have_reached(Feature::AtomicObjects));

@@ -29,6 +29,10 @@ pub struct Args {
     /// Also accept ServiceAccount tokens that a key in this PEM file has signed: kube-controller-manager's. Once for each file.
     #[arg(long = "service-account-key-file", value_name = "FILE")]
     key_files: Vec<PathBuf>,
+    /// New ServiceAccount tokens name their key as kube-apiserver needs it. Set it on all masters an hour before `trireme export`.
+    /// Releases below feature level 7 refuse such tokens.
+    #[arg(long, action = clap::ArgAction::Set, default_value_t = false, value_name = "BOOL", env = "TRIREME_KUBERNETES_KEY_IDS")]
+    pub kubernetes_key_ids: bool,
 }
 
 impl Args {
@@ -78,6 +82,7 @@ mod tests {
                 jwks_uri: jwks_uri.map(str::to_owned),
                 api_audiences: Vec::new(),
                 key_files: Vec::new(),
+                kubernetes_key_ids: false,
             };
             assert_eq!(args.issuer().is_ok(), usable, "{issuer} {jwks_uri:?}");
         };

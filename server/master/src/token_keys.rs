@@ -33,6 +33,8 @@ pub struct DerivedTokenKeys {
     /// The place of the first key with an id of earlier builds.
     first_earlier: usize,
     has_inherited: bool,
+    /// Off by default: the release `85543dd` knows only its own ids, kube-apiserver only Kubernetes', and a token has one.
+    prefers_kubernetes_ids: bool,
     /// Those of other signers.
     external: PublicKeys,
     random: SystemRandom,
@@ -61,12 +63,26 @@ impl DerivedTokenKeys {
         }
         let public = pairs.iter().enumerate().map(|(place, pair)| pair.public(ids.get(place))).collect();
         let (first_earlier, has_inherited) = (ids.len(), inherited.is_some());
-        Ok(Self { pairs, public, first_earlier, has_inherited, external: PublicKeys::default(), random, all_know })
+        Ok(Self {
+            pairs,
+            public,
+            first_earlier,
+            has_inherited,
+            prefers_kubernetes_ids: false,
+            external: PublicKeys::default(),
+            random,
+            all_know,
+        })
     }
 
     /// Also accepts what these keys have signed.
     pub fn with_external(self, external: PublicKeys) -> Self {
         Self { external, ..self }
+    }
+
+    /// Sets whether new tokens name a derived key by Kubernetes' id, as soon as all masters know it.
+    pub fn with_kubernetes_ids(self, prefers_kubernetes_ids: bool) -> Self {
+        Self { prefers_kubernetes_ids, ..self }
     }
 
     fn pair(&self, key_id: &str) -> Option<&SigningKey> {
@@ -126,7 +142,7 @@ impl token::TokenKeys for DerivedTokenKeys {
     }
 
     fn signing_key(&self) -> Option<&PublicKey> {
-        if self.has_inherited || (self.all_know)(KUBERNETES_IDS) {
+        if self.has_inherited || (self.prefers_kubernetes_ids && (self.all_know)(KUBERNETES_IDS)) {
             return self.public.first();
         }
         let algorithm = if self.all_know_es256() { Algorithm::Es256 } else { Algorithm::EdDsa };
@@ -174,16 +190,18 @@ mod tests {
     #[test]
     fn new_tokens_name_a_key_that_all_masters_know() {
         let (keyring, inherited) = (Keyring::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
-        let signer = |level: Feature, inherited| {
+        let signer = |level: Feature, inherited, is_asked| {
             let keys = DerivedTokenKeys::from_keyring(&keyring, inherited, Box::new(move |it| it <= level)).unwrap();
+            let keys = keys.with_kubernetes_ids(is_asked);
             let key = keys.signing_key().unwrap();
             (keys.public().iter().position(|it| it == key).unwrap(), key.id.clone())
         };
-        assert_eq!(signer(Feature::Plain, None).0, 2);
-        assert_eq!(signer(Feature::AtomicObjects, None).0, 1);
-        assert_eq!(signer(Feature::Revocations, None).0, 1);
-        assert_eq!(signer(KUBERNETES_IDS, None).1, key_id(&derived_token_keys(&keyring).unwrap()[0]));
-        assert_eq!(signer(Feature::Plain, Some(&inherited)).1, key_id(&inherited));
+        assert_eq!(signer(Feature::Plain, None, true).0, 2);
+        assert_eq!(signer(Feature::AtomicObjects, None, true).0, 1);
+        assert_eq!(signer(Feature::Revocations, None, true).0, 1);
+        assert_eq!(signer(KUBERNETES_IDS, None, true).1, key_id(&derived_token_keys(&keyring).unwrap()[0]));
+        assert_eq!(signer(KUBERNETES_IDS, None, false).0, 1);
+        assert_eq!(signer(Feature::Plain, Some(&inherited), false).1, key_id(&inherited));
     }
 
     /// Tokens of earlier builds must stay good.

@@ -115,6 +115,7 @@ pub async fn run(args: Args) -> Result<()> {
         tracing: None,
         issuer: Default::default(),
         external_token_keys: Default::default(),
+        kubernetes_key_ids: false,
         admission: Default::default(),
         features: Default::default(),
         history: Default::default(),

@@ -210,7 +210,8 @@ async fn kube_apiserver_goes_on_from_an_export() {
     else {
         return;
     };
-    let cluster = Cluster::with_variables(1, 0, &[("TRIREME_CONTROLLERS", "")]).expect("a cluster");
+    let variables = [("TRIREME_CONTROLLERS", ""), ("TRIREME_KUBERNETES_KEY_IDS", "true")];
+    let cluster = Cluster::with_variables(1, 0, &variables).expect("a cluster");
     let (own, dir, objects) = (cluster.client(0).await.unwrap(), tempfile::tempdir().unwrap(), exported_objects());
     let at = |name: &str| dir.path().join(name).display().to_string();
     let mut before = Vec::new();
