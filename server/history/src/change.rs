@@ -150,6 +150,11 @@ impl Change {
         }
     }
 
+    /// Whether `trireme undo` wrote it, as far as the client's name tells.
+    pub fn is_by_undo(&self) -> bool {
+        self.client.starts_with("trireme-undo/")
+    }
+
     /// Whether it is of an Event, which reports and is no state.
     pub fn is_event(&self) -> bool {
         self.key.is("events") || self.key.is("events.events.k8s.io")

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_types::View;
-use api_types::core::PersistentVolumeClaim;
+use api_types::core::{PersistentVolume, PersistentVolumeClaim};
 use api_types::meta::{ObjectMeta, OwnerReference};
 
 use super::kinds;
@@ -109,6 +109,8 @@ struct Planner<'a> {
     lives: BTreeMap<&'a str, Life<'a>>,
     /// The last change under each name.
     latest: BTreeMap<&'a Key, &'a Change>,
+    /// For each namespace, the revision of its last creation by another client than an undo.
+    created_at: BTreeMap<&'a Key, u64>,
     lost: BTreeMap<&'a str, Lost>,
     /// The UIDs that the plan deletes.
     doomed: BTreeSet<&'a str>,
@@ -128,8 +130,17 @@ pub fn plan(past: &Past) -> Plan {
         }
         latest.insert(&change.key, change);
     }
-    let mut planner =
-        Planner { past, lives, latest, lost: BTreeMap::new(), doomed: BTreeSet::new(), plan: Plan::default() };
+    let creations = past.log.iter().filter(|it| it.key.is(NAMESPACES) && it.is_creation() && !it.is_by_undo());
+    let created_at = creations.map(|it| (&it.key, it.revision)).collect();
+    let mut planner = Planner {
+        past,
+        lives,
+        latest,
+        created_at,
+        lost: BTreeMap::new(),
+        doomed: BTreeSet::new(),
+        plan: Plan::default(),
+    };
     planner.find_lost();
     planner.delete_created();
     planner.revert_updated();
@@ -286,6 +297,10 @@ impl<'a> Planner<'a> {
             self.latest.get(container).is_some_and(|last| last.object.is_null() || is_terminating(&last.object))
                 && !self.lost.keys().any(|uid| self.lives[uid].key == container)
         };
+        // A new namespace of the same name may be another tenant's, who must not get the old one's Secrets and volumes.
+        let namespace = Key::core(NAMESPACES, "", &key.namespace);
+        let is_replaced = self.created_at.get(&namespace).is_some_and(|revision| *revision > lost.cause)
+            && self.holder(&namespace).is_some_and(|holder| !is_terminating(&holder.object));
         let references = meta(&lost.object).owner_references();
         let is_ownerless = !references.is_empty()
             && references.iter().all(|owner| {
@@ -294,7 +309,8 @@ impl<'a> Planner<'a> {
         let obstacles = [
             (kinds::is_derived(key, &lost.object), DERIVED),
             (kinds::has_finished(key, &lost.object), "it had finished, and would run again"),
-            (is_gone(&Key::core(NAMESPACES, "", &key.namespace)), "its namespace is deleted: undo that"),
+            (is_gone(&namespace), "its namespace is deleted: undo that"),
+            (is_replaced, "another namespace has the name of its own now"),
             (is_ownerless, "its owner stays deleted"),
         ];
         obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
@@ -366,11 +382,17 @@ impl<'a> Planner<'a> {
         let volume_key = Key::core("persistentvolumes", "", &name);
         if name.is_empty()
             || holder.is_some_and(is_settled)
-            || self.plan.steps.iter().any(|step| step.key == volume_key)
+            || self.plan.steps.iter().any(|step| step.key == volume_key && step.action != Action::Delete)
         {
             return;
         }
+        // A claim may name any volume. Only the volume says whose it was.
+        let was_bound = |volume: &Value| {
+            let bound = PersistentVolume::of(volume).spec().claim_ref();
+            bound.namespace() == key.namespace && bound.name() == key.name
+        };
         match self.past.volumes.get(&name) {
+            Some(volume) if !was_bound(volume) => {}
             None => {
                 let why =
                     format!("you may not see its past; {key} stays Pending until an administrator repeats this undo");

@@ -130,7 +130,13 @@ fn a_namespace_comes_back_with_dependents_before_owners() {
 fn a_repeated_undo_does_the_rest() {
     let mut world = workload();
     world.terminate("jane", SHOP).remove(SYSTEM, &[WEB, MAP, POD, SET, SHOP]);
-    world.write("bob", SHOP, |_| ()).write("bob", SET, |_| ()).set("bob", MAP, json!(2));
+    world.write("bob", SHOP, |_| ()).expect(&[
+        "configmaps/settings: another namespace has the name of its own now",
+        "deployments.apps/web: another namespace has the name of its own now",
+        "replicasets.apps/web-1: another namespace has the name of its own now",
+    ]);
+    world.past.log.last_mut().unwrap().client = "trireme-undo/1".to_owned();
+    world.write("bob", SET, |_| ()).set("bob", MAP, json!(2));
     // What came and went in the new namespace did not go with the old one.
     world.set("bob", "secrets/new", json!(1)).remove("bob", &["secrets/new"]);
     let plan = world.expect(&[
@@ -214,7 +220,7 @@ fn a_users_changes_are_taken_back_around_those_of_others() {
 fn a_claim_gets_its_volume_unless_the_data_are_destroyed() {
     const CLAIM: &str = "persistentvolumeclaims/data";
     const RESTORE: &str = "Restore persistentvolumeclaims/data";
-    let volume = |provisioner: &str, policy: &str| json!({"metadata": {"annotations": {"pv.kubernetes.io/provisioned-by": provisioner}}, "spec": {"persistentVolumeReclaimPolicy": policy}});
+    let volume = |provisioner: &str, policy: &str| json!({"metadata": {"annotations": {"pv.kubernetes.io/provisioned-by": provisioner}}, "spec": {"persistentVolumeReclaimPolicy": policy, "claimRef": {"namespace": "shop", "name": "data"}}});
     let destroyed =
         "persistentvolumes/v: its provisioner deletes the data; persistentvolumeclaims/data gets an empty volume";
     let hidden = "persistentvolumes/v: you may not see its past; persistentvolumeclaims/data stays Pending until an administrator repeats this undo";
@@ -231,6 +237,14 @@ fn a_claim_gets_its_volume_unless_the_data_are_destroyed() {
         let claim = body(&plan, plan.steps.len() - 1);
         assert_eq!((&claim["spec"]["volumeName"], &claim["metadata"]["annotations"]), (&name, &json!({})));
     }
+}
+
+#[test]
+fn a_claim_does_not_bring_back_the_volume_of_another() {
+    const CLAIM: &str = "persistentvolumeclaims/data";
+    let mut world = World::with(&[(CLAIM, json!({"spec": {"volumeName": "v"}}))]);
+    world.past.volumes.insert("v".to_owned(), json!({"spec": {"claimRef": {"namespace": "bank", "name": "data"}}}));
+    world.remove("jane", &[CLAIM]).expect(&["Restore persistentvolumeclaims/data"]);
 }
 
 #[test]
