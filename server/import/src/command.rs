@@ -10,6 +10,7 @@ use trireme_process::{say, shutdown};
 
 use crate::options::{Options, Source};
 use crate::rehearsal::{self, Cause, Rehearsal};
+use crate::report::printable;
 use crate::{backup_file, source};
 
 /// `trireme import`
@@ -130,7 +131,7 @@ fn show_changes(rehearsal: &Rehearsal) -> usize {
         }
     }
     let unexpected: Vec<_> = changes.iter().filter(|change| change.cause.is_none()).collect();
-    unexpected.iter().for_each(|change| say!("{change}"));
+    unexpected.iter().for_each(|change| say!("{}", printable(&change.to_string())));
     failing.iter().for_each(|(name, count)| say!("the writes of {name} for {count} objects are refused"));
     if unexpected.is_empty() && failing.is_empty() {
         say!("the controllers change nothing else");

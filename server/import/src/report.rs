@@ -60,6 +60,7 @@ impl Report {
     }
 
     fn add(&mut self, severity: Severity, message: String, place: &str) {
+        let message = printable(&message);
         let found = self.findings.binary_search_by(|known| (known.severity, &known.message).cmp(&(severity, &message)));
         let index = found.unwrap_or_else(|index| {
             self.findings.insert(index, Finding { severity, message, count: 0, examples: Vec::new() });
@@ -68,7 +69,7 @@ impl Report {
         let finding = &mut self.findings[index];
         finding.count += 1;
         if !place.is_empty() && finding.examples.len() < EXAMPLES_MAX {
-            finding.examples.push(place.to_owned());
+            finding.examples.push(printable(place));
         }
     }
 }
@@ -96,6 +97,11 @@ impl fmt::Display for Report {
         }
         Ok(())
     }
+}
+
+/// Text without control characters. The source's users choose names and keys, and the report goes to a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
 }
 
 /// `pods`, `deployments.apps`

@@ -7,7 +7,7 @@ mod changes;
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -77,6 +77,8 @@ pub(crate) async fn create(options: &Options, dir: &Path, port: u16) -> Result<(
     contents.bump_revisions(RevisionBump::default())?;
     let making = || format!("making {}", dir.display());
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir.join("tls")).with_context(making)?;
+    // A directory that exists, as a temporary one does, may be open to other users.
+    std::fs::set_permissions(dir, PermissionsExt::from_mode(0o700)).with_context(making)?;
     keyring.write(&dir.join("tls/secrets.key"))?;
     let mut flags: Vec<&str> = CARRIED_FLAGS
         .iter()

@@ -149,8 +149,12 @@ impl Reader<'_, '_> {
         for definition in self.importer.definitions.values() {
             let served =
                 definition.spec.versions.iter().filter(|version| version.served).max_by_key(|version| version.storage);
-            if served.is_none_or(|version| !version.storage) {
-                let message = "a definition does not serve the version that it stores: its objects are stored in a served one, if it has one";
+            if served.is_none() {
+                let message = "a definition serves no version: its objects are left out; --etcd-snapshot reads them";
+                self.importer.report.error(message, definition.name());
+            } else if served.is_some_and(|version| !version.storage) {
+                let message =
+                    "a definition does not serve the version that it stores: its objects are stored in a served one";
                 self.importer.report.warn(message, definition.name());
             }
             found.extend(served.and_then(|version| definition.kind(&version.name)).map(Resource::of));
@@ -176,8 +180,11 @@ impl Reader<'_, '_> {
                         .error("the kubeconfig's user may not list some resources: they are left out", &name);
                     return Ok(());
                 }
-                // Its definition was deleted meanwhile.
-                404 => return Ok(()),
+                // As when its definition was deleted meanwhile.
+                404 => {
+                    self.importer.report.warn("the server no longer serves some resources: they are left out", &name);
+                    return Ok(());
+                }
                 400 | 410 | 422 | 500 | 504 if !self.is_pinned && (query == exact || !token.is_empty()) => {
                     let message =
                         "the server could not list everything at one revision: writes during the import may be missing";
