@@ -87,17 +87,14 @@ impl Selection {
     fn read(
         &self,
         reader: &mut HistoryReader<'_>,
-        (mut after, last): (Revision, Revision),
-        wanted: usize,
+        mut after: Revision,
+        last: Revision,
     ) -> Result<(Vec<Change>, Option<Revision>), Status> {
         let mut changes = Vec::new();
         for _ in 0..BATCH_ROWS {
             let Some(change) = reader.next_change(self.scope(), after)?.filter(|change| change.revision <= last) else {
                 return Ok((changes, None));
             };
-            if changes.len() == wanted {
-                break;
-            }
             after = change.revision;
             let is_by_user = self.user.as_ref().is_none_or(|user| *user == change.user);
             if is_by_user && change.key.starts_with(self.prefix.as_bytes()) && reader.covers(&change) {
@@ -142,8 +139,11 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     for _ in 0..BATCHES_MAX {
         let Some(after) = next.filter(|_| items.count < limit && items.json.len() < BATCH_BYTES) else { break };
         let (selected, wanted) = (selection.clone(), limit - items.count);
-        let (found, more) = table.read(move |reader| selected.read(reader, (after, last), wanted)).await?;
-        let shown = only_visible(&table, identity, &selection, found, &mut visible).await;
+        let (found, more) = table.read(move |reader| selected.read(reader, after, last)).await?;
+        // Only visible changes count towards the limit: otherwise `continue` would tell when a user changed hidden objects.
+        let mut shown = only_visible(&table, identity, &selection, found, wanted + 1, &mut visible).await;
+        let more = shown.get(wanted).map(|change| change.revision - 1).or(more);
+        shown.truncate(wanted);
         let keyring = api.config.keyring.clone();
         let write = move |reader: &mut HistoryReader<'_>| {
             let cut = items.write(reader, &*keyring, &shown, has_objects)?;
@@ -163,12 +163,13 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     Ok(response::json(StatusCode::OK, body, &[]))
 }
 
-/// The changes that a user may see. `known` has the first visible revision by group, resource and namespace.
+/// The first `count_max` changes that a user may see. `known` has the first visible revision by group, resource and namespace.
 async fn only_visible(
     table: &Table<'_>,
     identity: &Identity,
     selection: &Selection,
     changes: Vec<Change>,
+    count_max: usize,
     known: &mut HashMap<[String; 3], Option<Revision>>,
 ) -> Vec<Change> {
     let mut visible = Vec::new();
@@ -185,6 +186,9 @@ async fn only_visible(
         };
         if first.is_some_and(|first| change.revision >= first) {
             visible.push(change);
+        }
+        if visible.len() == count_max {
+            break;
         }
     }
     visible

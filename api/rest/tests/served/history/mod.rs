@@ -249,6 +249,11 @@ async fn the_past_needs_both_verbs_and_the_same_namespace() {
     }
     assert_eq!(seen("getter", "namespace=shop").await, ["create shop"]);
     assert_eq!(seen("auditor", "namespace=shop&resource=configmaps").await, ["create a", "delete a", "create a"]);
+    for count in 0..40 {
+        server.set(&maps, "a", &count.to_string()).await;
+    }
+    let hidden = server.as_user(Some("reader"), Method::GET, &format!("{HISTORY}?user=admin&limit=1")).await.ok();
+    assert_eq!(text(&hidden["continue"]), "", "a page does not end at a hidden change");
 }
 
 #[tokio::test]
