@@ -176,7 +176,8 @@ async fn folders_and_backups_of_each_release_open() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn archived_folders_and_backups_open() -> Result<()> {
-    let archives = fs::read_dir(fixtures())?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    let mut archives = fs::read_dir(fixtures())?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    archives.retain(|path| path.is_file());
     ensure!(archives.len() >= 2, "the archives are found: {archives:?}");
     for archive in archives {
         let from = || format!("from {}", archive.display());
