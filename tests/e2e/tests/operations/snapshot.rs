@@ -2,6 +2,7 @@
 
 #![allow(missing_docs)]
 
+#[path = "snapshot/past.rs"]
 mod past;
 
 use std::path::Path;
