@@ -613,7 +613,9 @@ class Upgrade(Case):
 
     def adopt(self, previous, name):
         self.csi_driver(name, Csi.STAGE, Csi.MULTI_WRITER)
-        nodes.restart("n1", lambda command: [previous, *command[1:]])
+        _, _, *arguments = json.loads(nodes.file("n1", "json").read_text())
+        known = subprocess.run([previous, "agent", "--help"], capture_output=True, text=True).stdout
+        nodes.restart("n1", lambda _: [previous, *(it for it in arguments if it.partition("=")[0] in known)])
         nodes.call("POST", "secrets", {"metadata": {"name": name}, "stringData": {"k": "old"}})
         mounts, spec = self.csi_volume(name)
         mounts["volumeMounts"] += [mount("scratch"), mount("memory"), mount("secret"), mount("secret", mountPath="/k", subPath="k")]
@@ -621,7 +623,7 @@ class Upgrade(Case):
                             {"name": "secret", "secret": {"secretName": name}}]
         before = self.start(name, container(**mounts), **spec)
         self.exec(name, "echo 1 | tee /v/f /scratch/f /memory/f")
-        nodes.restart("n1", lambda command: [BINARY, *command[1:]])
+        nodes.restart("n1", lambda _: [BINARY, *arguments])
         nodes.call("PATCH", f"secrets/{name}", {"stringData": {"k": "new"}})
         wait_for("the update", lambda: nodes.kubectl("exec", name, "--", "cat", "/secret/k", "/k").stdout == b"newold", pause=1)
         self.assertEqual(first(nodes.get(f"pods/{name}")), first(before))
