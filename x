@@ -312,7 +312,7 @@ cmd_fix() { ## fix: format, and apply what clippy can mend
   cargo fmt --all
 }
 
-cmd_bench() { ## bench failover|crash|rolling|api|history|instructions|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
+cmd_bench() { ## bench failover|crash|rolling|api|history|instructions|code-order|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
   if [ "${1:-}" = node ]; then build; exec tests/machines/node_bench.py "${@:2}"; fi
   build

@@ -40,6 +40,7 @@ enum Benchmark {
     /// Find the functions that a master runs, and write the linker script that puts them side by side.
     CodeOrder {
         /// The file to write.
+        #[arg(default_value = "target/code_order.ld")]
         script: std::path::PathBuf,
     },
     /// 50,000 pods onto 5,000 nodes: plain, spread and with affinity; compared with kube-scheduler.
