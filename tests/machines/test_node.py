@@ -327,6 +327,15 @@ class Volumes(Case):
         self.wait_until_gone(found)
         self.assertNotIn("View", nodes.shell("n1", f"{CTR} snapshots list"))
 
+    def expire(self, node, note, time):
+        """Backdates a volume's deletion until the agent has acted: the provisioner writes the time anew with each try to free the volume."""
+        def is_gone():
+            written = nodes.get(node)["metadata"]["annotations"].get(note)
+            if written not in (None, time):
+                nodes.call("PATCH", node, {"metadata": {"annotations": {note: time}}})
+            return written is None
+        wait_for(f"{note} to go", is_gone, 90, pause=0.2)
+
     def test_a_claim_keeps_its_data_until_it_is_deleted(self):
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         nodes.call("POST", "persistentvolumeclaims", {"metadata": {"name": "data"}, "spec": claim})
@@ -341,8 +350,7 @@ class Volumes(Case):
         nodes.until(node, lambda found: note in found["metadata"]["annotations"])
         self.assertTrue(folder.exists())
         # The day for which it is kept is over.
-        nodes.call("PATCH", node, {"metadata": {"annotations": {note: "2020-01-01T00:00:00Z"}}})
-        nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
+        self.expire(node, note, "2020-01-01T00:00:00Z")
         self.assertFalse(folder.exists())
 
     def test_undo_brings_a_namespace_back_with_the_data_of_its_claim(self):
@@ -371,8 +379,7 @@ class Volumes(Case):
         nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
 
         remove()
-        nodes.call("PATCH", node, {"metadata": {"annotations": {note: ""}}})
-        nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
+        self.expire(node, note, "")
         self.assertFalse(folder.exists())
         self.assertIn("no longer has its data", nodes.shell("lan", f"{BINARY} undo namespace/shop --dry-run"))
 
