@@ -73,9 +73,9 @@ class KubeadmMachines(SystemdMachines):
         }))
         for pod in ("etcd", *images.CONTROL_PLANE):
             patch = {"spec": {"containers": [{"name": pod, **dict.fromkeys(PROBES)}]}}
-            self.write("cp", f"/root/patches/{pod}.json", json.dumps(patch))
-        self.write("cp", "/root/kubeadm.yaml", "\n---\n".join(map(json.dumps, self.configuration())))
-        self.on("cp", "kubeadm init --config=/root/kubeadm.yaml --ignore-preflight-errors=all")
+            self.write("cp", f"/etc/kubeadm/patches/{pod}.json", json.dumps(patch))
+        self.write("cp", "/etc/kubeadm/kubeadm.yaml", "\n---\n".join(map(json.dumps, self.configuration())))
+        self.on("cp", "kubeadm init --config=/etc/kubeadm/kubeadm.yaml --ignore-preflight-errors=all")
         self.on("cp", "mkdir /root/.kube; cp /etc/kubernetes/admin.conf /root/.kube/config")
         self.on("cp", "kubectl -n kube-system patch configmap coredns --patch-file=/dev/stdin",
                 json.dumps({"data": {"Corefile": COREFILE}}))
@@ -100,7 +100,7 @@ class KubeadmMachines(SystemdMachines):
     def configuration(self) -> list[dict[str, object]]:
         kubeadm, alone = "kubeadm.k8s.io/v1beta4", {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
         return [
-            {"apiVersion": kubeadm, "kind": "InitConfiguration", "patches": {"directory": "/root/patches"},
+            {"apiVersion": kubeadm, "kind": "InitConfiguration", "patches": {"directory": "/etc/kubeadm/patches"},
              "nodeRegistration": {"taints": []}},
             {"apiVersion": kubeadm, "kind": "ClusterConfiguration", "kubernetesVersion": images.KUBEADM,
              "networking": {"podSubnet": "10.244.0.0/16", "serviceSubnet": "10.112.0.0/12"},
