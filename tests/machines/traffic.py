@@ -99,7 +99,8 @@ def greet(client):
     try:
         if client.type == SOCK_DGRAM:
             client.send(b"?")
-        return tuple(client.recv(100).decode().split())
+        # A proxy accepts a connection before it knows whether a server does.
+        return tuple(client.recv(100).decode().split()) or ("closed", None)
     except OSError as error:
         return failure(error)
 
