@@ -79,6 +79,10 @@ class Case(unittest.TestCase):
     def reaches(self, client, address, port, expected):
         """Waits until a client's connections come to exactly these servers, or to this failure."""
         def outcomes():
-            first = client.call(address, port)[0]
-            return {first} | {client.call(address, port)[0] for _ in range(0 if first == "dropped" else 20)}
+            seen = set()
+            for _ in range(21):
+                seen.add(client.call(address, port)[0])
+                if "dropped" in seen:
+                    break
+            return seen
         self.eventually(outcomes, set(expected.split()))

@@ -52,7 +52,8 @@ def start_time(pid):
     """Tells a process from a later one with its id. None when it has ended."""
     with contextlib.suppress(OSError):
         fields = Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()
-        return fields[19] if fields[0] != "Z" else None
+        # The first thread is a zombie while others still hold the ports and locks.
+        return fields[19] if fields[0] != "Z" or int(fields[17]) > 1 else None
 
 
 class Cluster:

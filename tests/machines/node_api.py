@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from case import running_cluster
-from cluster import BINARY, NODES, Cluster, wait_for
+from cluster import BINARY, NODES, Cluster, start_time, wait_for
 
 CORE = "/api/v1/namespaces/default"
 CTR = "ctr --address /run/trireme/containerd.sock --namespace k8s.io"
@@ -39,8 +39,11 @@ class Nodes(Cluster):
         """A new cluster whose nodes are ready."""
         with running_cluster(["pause", "busybox", "nginx"], **options) as cluster:
             cluster.define("proxy", "lan", "kubectl", "proxy", f"--unix-socket={cluster.folder}/api")
-            wait_for("kubectl proxy", (cluster.folder / "api").exists)
-            yield cls(cluster.folder)
+            with socket.socket(socket.AF_UNIX) as connection:
+                wait_for("kubectl proxy", lambda: connection.connect_ex(f"{cluster.folder}/api") == 0)
+            nodes = cls(cluster.folder)
+            nodes.until("serviceaccounts/default", bool)
+            yield nodes
 
     def request(self, method, path, body=None):
         """The answer, still to be read. A path without a leading slash is in the default namespace."""
@@ -91,7 +94,9 @@ class Nodes(Cluster):
     def kill_containerd(self, node):
         with socket.socket(socket.AF_UNIX) as connection:
             wait_for("containerd", lambda: connection.connect_ex(f"{self.folder}/{node}/run/trireme/containerd.sock") == 0)
-            os.kill(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED), 9)
+            pid = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED)
+        os.kill(pid, 9)
+        wait_for("containerd to end", lambda: not start_time(pid))
 
     def pods_with_processes(self):
         """The UIDs of the pods that run, by the kernel's cgroups: neither agent nor runtime is asked."""

@@ -157,7 +157,6 @@ class Failover:
         probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1}
         writer = container(WRITER, env=[uid], readinessProbe=probe, volumeMounts=[{"name": "writes", "mountPath": "/writes"}])
         apart = {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}}
-        nodes.until("serviceaccounts/default", bool)
         nodes.call("POST", "/apis/apps/v1/namespaces/default/statefulsets", {"metadata": {"name": "db"}, "spec": {
             "replicas": len(ORDINALS), "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels},
             "template": {"metadata": {"labels": labels, "annotations": {"trireme.io/failover-within": "15s"}}, "spec": {

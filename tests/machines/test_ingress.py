@@ -52,4 +52,4 @@ class Traefik(Case):
         for address in NODES.values():
             for host, status in {"ingress.test": "200", "gateway.test": "200", "other.test": "404"}.items():
                 self.eventually(lambda: (host, self.lan.get(address, 80, host)[9:12]), (host, status), 60)
-        self.assertIn("Accepted", str(self.api.get("httproutes/web", "status.parents")))
+        self.eventually(lambda: "Accepted" in str(self.api.get("httproutes/web", "status.parents")), True)

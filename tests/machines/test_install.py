@@ -54,7 +54,9 @@ class Install(unittest.TestCase):
             self.fail(f"{script}: {self.attempt(machine, script).stderr}\n{self.on(machine, 'journalctl --lines=60 --no-pager')}")
 
     def members(self, machine):
-        return {it["name"]: it["role"] for it in json.loads(self.on(machine, "trireme cluster status -o json"))["members"]}
+        """Their roles by their names; none while the machine cannot tell."""
+        status = self.attempt(machine, "trireme cluster status -o json")
+        return {} if status.returncode else {it["name"]: it["role"] for it in json.loads(status.stdout)["members"]}
 
     def test_from_the_binary_to_three_masters_and_back(self):
         untouched = {name: self.on(name, TRACES) for name in self.machines.addresses}
@@ -70,7 +72,7 @@ class Install(unittest.TestCase):
         self.the_cluster_survives_a_power_cut()
         self.a_reboot_and_an_expired_certificate_need_no_care()
         self.on("m3", "trireme uninstall")
-        self.assertEqual(sorted(self.members("m1")), ["m1", "m2"])
+        wait_for("m1 and m2 to be the members", lambda: sorted(self.members("m1")) == ["m1", "m2"], pause=0.3)
         for name in ("n1", "m2"):
             self.on(name, "trireme uninstall")
         self.kept_data_are_taken_up_again()
@@ -120,7 +122,7 @@ class Install(unittest.TestCase):
     def manifests_are_applied_and_pruned(self):
         self.on("m1", "cd /etc/trireme/manifests; cat >.new; mv .new a.yaml", f"{config_map('a')}\n---\n{config_map('b')}")
         self.passes("m1", "kubectl get configmap a b")
-        self.on("m1", "cd /etc/trireme/manifests; echo '[' >a.yaml")
+        self.on("m1", "cd /etc/trireme/manifests; echo '[' >.new; mv .new a.yaml")
         self.passes("m1", "kubectl get -n kube-system configmap trireme-manifests-m1 -o jsonpath={.data.errors} | grep a.yaml")
         self.on("m1", "kubectl get configmap a b; cd /etc/trireme/manifests; cat >b.json; rm a.yaml", config_map("b"))
         self.passes("m1", "kubectl get configmap a 2>&1 | grep NotFound")
@@ -187,4 +189,6 @@ class Install(unittest.TestCase):
             self.machines.cut_power("m1")
             self.machines.boot_systemd("m1")
             self.passes("m1", "systemctl is-active trireme-server && systemctl is-active trireme-node")
+        for master in ("m1", "m2", "m3"):
+            self.passes("n1", f"curl --fail --max-time 5 --cacert /var/lib/kubelet/pki/ca.crt https://{self.machines.addresses[master]}:6443/readyz")
         self.passes("n1", f"curl --fail --max-time 1 {self.web}")

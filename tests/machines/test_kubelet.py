@@ -157,6 +157,8 @@ class Configuration(unittest.TestCase):
             rm -rf /etc/cni /opt/cni; mkdir -p /etc/cni/net.d /opt/cni; ln -s {plugins} /opt/cni/bin
             echo '{json.dumps(network)}' >/etc/cni/net.d/10-other.conflist""")
         nodes.restart("n1", lambda command: [*command, "--pod-network=none"])
-        found = start("other", container("nslookup kubernetes.default.svc.cluster.local; sleep 9999"))
+        # The other plugin does not wait for the agent's DNS.
+        script = "until nslookup kubernetes.default.svc.cluster.local | grep '10.96.0.1$'; do sleep 0.2; done; sleep 9999"
+        found = start("other", container(script))
         self.assertEqual(found["status"]["podIP"], ipam["rangeStart"])
         nodes.until("pods/other/log", lambda log: "10.96.0.1\n" in log)

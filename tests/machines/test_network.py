@@ -64,9 +64,9 @@ class DualStackOverVxlan(Case):
         spec = self.service("web", type="LoadBalancer", externalTrafficPolicy="Local")
         port, [address] = spec["ports"][0]["nodePort"], self.balancer_ips("web")
         self.eventually(lambda: self.lan.call(address, 80), ("a", LAN))
-        self.assertEqual([self.lan.call(ip, port) for ip in NODES.values()], [("a", LAN), ("dropped", None)])
+        self.eventually(lambda: [self.lan.call(ip, port) for ip in NODES.values()], [("a", LAN), ("dropped", None)])
         self.reaches(self.n2, address, 80, "a")
-        self.assertEqual([self.lan.get(ip, spec["healthCheckNodePort"])[9:12] for ip in NODES.values()], ["200", "503"])
+        self.eventually(lambda: [self.lan.get(ip, spec["healthCheckNodePort"])[9:12] for ip in NODES.values()], ["200", "503"])
         self.api.patch("services/web", spec={"loadBalancerSourceRanges": [f"{self.n2.ip}/32"]})
         self.reaches(self.lan, address, 80, "dropped")
         self.reaches(self.n2, address, 80, "a")
@@ -116,7 +116,7 @@ class DualStackOverVxlan(Case):
         self.lan.serve(9002, "allowed")
         rule = {"to": [{"ipBlock": {"cidr": f"{LAN}/32"}}], "ports": [{"port": 9002, "endPort": 9003}]}
         self.api.create("networkpolicies/out", spec={"podSelector": {}, "policyTypes": ["Egress"], "egress": [rule]})
-        script = f"for port in 9001 9002; do sleep 1 | nc -w 1 {LAN} $port >>/dev/termination-log & done; wait"
+        script = f"for to in '-w 1 {LAN} 9001' '-w 30 {LAN} 9002'; do sleep 1 | nc $to >>/dev/termination-log & done; wait"
         container = {"name": "main", "image": "localhost/busybox:1", "command": ["sh", "-c", script]}
         self.api.create("pods/a", spec={"nodeName": "n1", "restartPolicy": "Never", "containers": [container]})
         self.eventually(lambda: self.api.get("pods/a", "status.phase"), "Succeeded", 60)
@@ -145,7 +145,8 @@ class DualStackOverVxlan(Case):
         }
         for question, answer in answers.items():
             self.eventually(lambda: dig(pod, question), set(answer))
-        self.assertEqual(sum(b"far" in question for question in asked), 1, "the second answer is from the cache")
+        # A question that is sent again keeps its id.
+        self.assertEqual(len({question[:2] for question in asked if b"far" in question}), 1, "the second answer is from the cache")
         self.cluster.kill("m1")
         try:
             for question, answer in answers.items():
@@ -170,12 +171,19 @@ class DualStackOverVxlan(Case):
             with self.subTest(damage):
                 self.cluster.shell("n1", damage)
                 self.reaches(a, address, 80, "web")
+                # The rules are back before the agent watches them again.
+                self.eventually(lambda: self.lan.get(self.n1.ip, 10256)[9:12], "200")
 
     def test_health_tells_of_changed_rules_and_leftovers_go(self):
         self.cluster.shell("n1", """ip address add 192.0.2.1/32 dev trireme0; ip route add 192.0.2.0/24 dev trireme0 proto 87
             ip neighbour add 192.0.2.2 lladdr 02:00:00:00:00:02 dev trireme0; nft flush chain ip trireme services""")
-        is_healthy = self.lan.get(self.n1.ip, 10256)[9:12] == "200"
-        self.assertTrue(not is_healthy or "cluster-ips" in self.cluster.shell("n1", "nft list chain ip trireme services"))
+
+        def is_truthful():
+            is_healthy = self.lan.get(self.n1.ip, 10256)[9:12] == "200"
+            return not is_healthy or "cluster-ips" in self.cluster.shell("n1", "nft list chain ip trireme services")
+
+        # The agent notices when its own `nft` has ended, if one runs. The limit is far below the period of repairs.
+        self.eventually(is_truthful, True, seconds=3)
         self.eventually(lambda: self.lan.get(self.n1.ip, 10256)[9:12], "200")
         self.eventually(lambda: "192.0.2." in self.cluster.shell("n1", "ip address; ip route; ip neighbour"), False)
 
@@ -236,6 +244,8 @@ class DualStackOverVxlan(Case):
             for n in range(1100):
                 flood.send(struct.pack("!6H", n, 0x100, 1, 0, 0, 0) + b"\4dead\4%04d\4gone\4test\0\0\1\0\1" % n)
                 time.sleep(0.001)
+        # Until the agent has read the flood, its socket has no room for a question.
+        self.eventually(lambda: dig(pod, "+tries=1 +timeout=1 plain.example"), {"192.0.2.1"})
         for kind in ("other", "lost", "long", "cut", "marked", "old", "silent"):
             self.assertEqual(dig(pod, f"+tries=1 +timeout=9 {kind}.example"), {"192.0.2.1"}, kind)
 

@@ -105,7 +105,8 @@ class Case(unittest.TestCase):
 class Kubectl(Case):
     def test_run_port_forward_curl(self):
         self.kubectl("run", "web", "--image=nginx")
-        nodes.until("pods/web", holds)
+        address = nodes.until("pods/web", holds)["status"]["podIP"]
+        wait_for("nginx to listen", lambda: nodes.shell("n1", f"curl -sm 5 {address} || true"))
         for port, (protocol, variables) in enumerate(PROTOCOLS.items(), 8080):
             nodes.define(protocol, "lan", "env", *map("=".join, variables.items()), "kubectl", "port-forward", "web", f"{port}:80")
             self.addCleanup(nodes.kill, protocol)
@@ -142,7 +143,7 @@ class Kubectl(Case):
         with nodes.request("GET", "pods/logs/log?follow=true") as log:
             self.assertEqual(log.readline(), b"0\n")
             self.exec("logs", "touch /go")
-            wait_for("the rotation", lambda: len(list(nodes.folder.glob("n1/var/log/pods/default_logs_*/c/*"))) == 2)
+            wait_for("the rotation", lambda: len(list(nodes.folder.glob("n1/var/log/pods/default_logs_*/c/*"))) >= 2)
             nodes.kubectl("exec", "logs", "--", "touch", "/go")
             self.assertEqual([int(line) for line in log.read().split()], [*range(1, 5001), 1])
 
@@ -155,7 +156,7 @@ class Kubectl(Case):
 
     def test_top_works_and_statistics_need_a_permission(self):
         self.start("top", container(f"x=$(seq 500000); {IDLE}"))
-        wait_for("its megabytes", lambda: re.search(r"top +\d+m +[1-9]\d*Mi", self.kubectl("top", "pods")))
+        wait_for("its megabytes", lambda: re.search(r"top +\d+m +[1-9]\d*Mi", nodes.kubectl("top", "pods", text=True).stdout))
         window = nodes.get("/apis/metrics.k8s.io/v1beta1/namespaces/default/pods/top")["window"]
         self.assertTrue(1 <= float(window.removesuffix("s")) < 30, window)
         self.assertRegex(self.kubectl("top", "node", "n2"), r"n2 +[1-9]\d*m")
@@ -359,6 +360,8 @@ class Volumes(Case):
             [folder] = nodes.folder.glob("n?/var/lib/kubelet/local-volumes/*")
             node, note = f"/api/v1/nodes/{folder.relative_to(nodes.folder).parts[0]}", f"released.trireme.io/{folder.name}"
             nodes.until(node, lambda found: note in found["metadata"]["annotations"])
+            # The volume goes after the note is written.
+            nodes.until(f"/api/v1/persistentvolumes?fieldSelector=metadata.name={folder.name}", lambda found: not found["items"])
             return folder, node, note
 
         labels, db = {"app": "db"}, "/api/v1/namespaces/shop/pods/db-0"

@@ -48,9 +48,10 @@ class Host:
         return client
 
     def has(self, address):
-        with contextlib.suppress(OSError), self.socket(address) as probe:
-            probe.bind((address, 0))
-            return True
+        """A namespace that has no address yet lets a socket bind to any, so this asks for the route."""
+        with contextlib.suppress(OSError), self.socket(address, SOCK_DGRAM) as probe:
+            probe.connect((address, 9))
+            return probe.getsockname()[0] == address
 
     def serve(self, port, name=None):
         """Tells each client, by TCP and UDP, this server's name and the client's address."""
@@ -81,6 +82,9 @@ class Host:
         """The name of the server that answers, or why none does; and the address that the server sees."""
         try:
             with self.connect(address, port, kind, seconds) as client:
+                if kind == SOCK_STREAM:
+                    # A kernel has taken the connection, but the server is a thread that may have to wait for a processor.
+                    client.settimeout(max(seconds, 10))
                 return greet(client)
         except OSError as error:
             return failure(error)
