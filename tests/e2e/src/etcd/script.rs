@@ -2,9 +2,10 @@
 //!
 //! A line `$ command` runs in a shell; the lines up to the next command are what it must print, output before errors,
 //! normalised, and `[1]` at the end is its exit code when that is not 0. Lines that begin with `# ` are ignored. Besides
-//! etcdctl the shell has `lines N command…`: runs it until it has printed so many lines, then ends it; and `post PATH JSON`:
-//! calls the first member's JSON gateway, whose answer is printed without its header and without
-//! the `error` that etcd 3.4 had, and with the status of HTTP.
+//! etcdctl the shell has `lines N command…`: runs it until it has printed so many lines, then ends it; `settle`: a linearizable
+//! read on every member, before a command that any of them answers from its own state; and `post PATH JSON`: calls the first
+//! member's JSON gateway, whose answer is printed without its header and without the `error` that etcd 3.4 had, and with the
+//! status of HTTP.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,6 +21,7 @@ lines() { wanted=$1; shift; : >out.txt; : >err.txt
   while [ "$(cat out.txt err.txt | wc -l)" -lt "$wanted" ] && kill -0 $pid 2>/dev/null && [ $tries -lt 600 ]
   do sleep 0.05; tries=$((tries+1)); done
   kill $pid 2>/dev/null; wait $pid 2>/dev/null; cat out.txt err.txt; }
+settle() { etcdctl endpoint health >/dev/null 2>&1; }
 url=${ETCDCTL_ENDPOINTS%%,*}
 post() { curl -s "$url/v3/$1" -d "${2-}" -w ' %{http_code}\n' | sed -e 's/, /,/g' -e 's/"header":{[^}]*},*//' -e 's/"error":"[^}]*",\("code"\)/\1/'; }
 "#;
