@@ -4,10 +4,14 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tests_e2e::Cluster;
+
+/// Far more than the garbage collector and a node need to remove a pod, also on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Helm with its own home folder.
 struct Helm<'a> {
@@ -63,14 +67,15 @@ async fn helm_upgrades_and_rolls_back_a_chart_during_failover() -> Result<()> {
     assert_eq!(helm.history("web")?, ["superseded", "superseded", "deployed"]);
 
     helm.run(&["uninstall", "web", "--wait"])?;
-    let left = cluster.kubectl(&[
-        "get",
-        "all,serviceaccounts,secrets",
-        "-l",
-        "app.kubernetes.io/instance=web",
-        "-o",
-        "name",
-    ])?;
-    assert_eq!(String::from_utf8(left.stdout)?, "");
-    Ok(())
+    // Helm waits for its own objects. Their ReplicaSets and pods go after them.
+    let list = ["get", "all,serviceaccounts,secrets", "-l", "app.kubernetes.io/instance=web", "-o", "name"];
+    let begun = Instant::now();
+    loop {
+        let left = cluster.kubectl(&list)?;
+        if left.status.success() && left.stdout.is_empty() {
+            return Ok(());
+        }
+        ensure!(begun.elapsed() < TIMEOUT, "something is left: {left:?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use futures::FutureExt;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use rustix::process::Signal;
@@ -80,10 +81,15 @@ async fn stop_without_quorum_duplicates_no_create() -> Result<()> {
     let mut send = |numbers: std::ops::Range<usize>| {
         for number in numbers {
             let (cluster, client) = (cluster.clone(), client.clone());
-            clients.spawn(async move {
+            let mut request = Box::pin(async move {
                 let end = create(&cluster, client, number).await?;
                 anyhow::Ok((number, end))
             });
+            // The first poll hands it to the connection. A task might begin only after the master is told to stop.
+            match request.as_mut().now_or_never() {
+                Some(end) => clients.spawn(std::future::ready(end)),
+                None => clients.spawn(request),
+            };
         }
     };
     // Some are in the leader's log before it notices, some are not.
@@ -101,8 +107,8 @@ async fn stop_without_quorum_duplicates_no_create() -> Result<()> {
         ensure!(begun.elapsed() < TIMEOUT, "ready without a quorum");
     }
     cluster.signal(&name(leader), Signal::TERM)?;
-    let pid = format!("/proc/{}", cluster.pid(&name(leader))?);
-    while std::path::Path::new(&pid).exists() && !std::fs::read_to_string(format!("{pid}/stat"))?.contains(") Z ") {
+    let stat = format!("/proc/{}/stat", cluster.pid(&name(leader))?);
+    while std::fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z ")) {
         ensure!(begun.elapsed() < TIMEOUT, "it does not stop");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

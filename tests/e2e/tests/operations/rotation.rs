@@ -66,17 +66,22 @@ async fn renewed_certificates_are_used_without_failed_requests() {
     }
     // A restarted member connects with the new certificates.
     let follower = (cluster.leader().await.expect("a leader") + 1) % 3;
-    if follower == 0 {
-        // The writer's own connection ends with its master.
-        stop.store(true, Ordering::Relaxed);
-    }
     let name = format!("m{}", follower + 1);
-    cluster.local(&["stop", &name]).expect("stopped");
-    cluster.start(&name).expect("started");
+    let restart = || {
+        cluster.local(&["stop", &name]).expect("stopped");
+        cluster.start(&name).expect("started");
+    };
+    if follower != 0 {
+        restart();
+    }
     let total = written.load(Ordering::Relaxed);
     stop.store(true, Ordering::Relaxed);
     let failures = writer.await.expect("the writer");
     assert!(failures.is_empty(), "{} of {total} failed: {:?}", failures.len(), failures.first());
+    if follower == 0 {
+        // Only now: the writer's own connection ends with its master.
+        restart();
+    }
     let nodes = cluster.client(follower).await.expect("a connection").get("/api/v1/nodes").await.expect("an answer");
     assert_eq!(nodes.success().expect("nodes")["items"].as_array().map(Vec::len), Some(2));
 }

@@ -3,7 +3,6 @@
 
 #![allow(missing_docs)]
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -13,6 +12,7 @@ use api_client::{Client, Freshness, Options, Tls};
 use serde_json::{Value, json};
 use tests_e2e::cluster::{Cluster, binary};
 use tests_e2e::etcd;
+use tests_e2e::ports::Ports;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
@@ -45,12 +45,13 @@ struct Etcd {
     process: Child,
     peers: Peers,
     address: String,
+    _ports: Ports,
 }
 
 impl Etcd {
     fn start(peers: &Peers, data: &Path) -> Result<Self> {
-        let free = || Ok::<_, std::io::Error>(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
-        let (client, peer) = (format!("http://{}", free()?), format!("http://{}", free()?));
+        let ports = Ports::claim();
+        let [client, peer] = [0, 1].map(|offset| format!("http://127.0.0.1:{}", ports.base() + offset));
         let process = Command::new(&peers.etcd)
             .arg("--data-dir")
             .arg(data)
@@ -60,7 +61,7 @@ impl Etcd {
             .arg(format!("--initial-cluster=e1={peer}"))
             .stdout(Stdio::null())
             .spawn()?;
-        let etcd = Self { process, peers: peers.clone(), address: client };
+        let etcd = Self { process, peers: peers.clone(), address: client, _ports: ports };
         let begun = Instant::now();
         while etcd.ctl(&["endpoint", "health"]).is_err() {
             if begun.elapsed() > Duration::from_secs(30) {

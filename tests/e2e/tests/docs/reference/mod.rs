@@ -103,6 +103,12 @@ async fn metrics_page_matches_a_cluster() {
     let leader = cluster.client(cluster.leader().await.expect("a leader")).await.expect("a connection");
     let pod = serde_json::json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "nginx"}]}});
     leader.post("/api/v1/namespaces/default/pods", &pod).await.expect("an answer").success().expect("a pod");
+    // Retries are counted from the first plan that fails: these pods are refused for their account.
+    let spec = serde_json::json!({"serviceAccountName": "missing", "containers": pod["spec"]["containers"]});
+    let template = serde_json::json!({"metadata": {"labels": {"app": "refused"}}, "spec": spec});
+    let refused = serde_json::json!({"metadata": {"name": "refused"}, "spec": {"template": template}});
+    let controllers = "/api/v1/namespaces/default/replicationcontrollers";
+    leader.post(controllers, &refused).await.expect("an answer").success().expect("a controller");
     let after_front = |offset| (cluster.front().ip(), cluster.front().port() + offset).into();
     let mut sources = [
         ("Masters", (0..3).map(|master| cluster.api(master)).collect(), BTreeSet::new()),

@@ -1,6 +1,6 @@
 //! The history of objects on real processes: through a failover, by kubectl and gRPC, and through a backup.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use api_proto::v1;
@@ -44,6 +44,11 @@ async fn the_past_outlasts_a_failover_and_a_restore() -> Result<()> {
     ensure!(changes(&cluster, other).await? == json!([]));
     let writer = cluster.client(other).await?;
     let created = writer.post(SECRETS, &json!({"metadata": {"name": "s"}, "data": {"k": "b25l"}})).await?.success()?;
+    // A time names a whole millisecond, so the next change needs another.
+    let created_ms = UNIX_EPOCH.elapsed()?.as_millis();
+    while UNIX_EPOCH.elapsed()?.as_millis() == created_ms {
+        tokio::task::yield_now().await;
+    }
     cluster.kill(&name)?;
     writer.merge(&format!("{SECRETS}/s"), &json!({"data": {"k": "dHdv"}})).await?.ok()?;
     writer.delete(&format!("{SECRETS}/s")).await?.ok()?;
