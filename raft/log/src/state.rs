@@ -43,7 +43,16 @@ pub struct StateStore {
 pub type OnUnreadable = Box<dyn Fn(&Error) + Send + Sync>;
 
 fn options() -> Options {
-    let mut options = Options::default();
+    options_from(Options::default())
+}
+
+/// The options of a family that is written at a few places in turn. A memtable remembers where it last inserted a key with the
+/// same first bytes, and searches from there: a search from the top is most of what a small row costs.
+fn options_with_hints() -> Result<Options, Error> {
+    Ok(options_from(Options::default().get_options_from_string("memtable_insert_with_hint_prefix_extractor=capped:6")?))
+}
+
+fn options_from(mut options: Options) -> Options {
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_atomic_flush(true);
@@ -68,8 +77,11 @@ fn unlogged() -> WriteOptions {
 }
 
 fn open_database(path: &Path) -> Result<Database, Error> {
-    let families = FAMILIES.map(|name| {
-        ColumnFamilyDescriptor::new(name, if name == HISTORY { history_table::options(options()) } else { options() })
+    let hinted = options_with_hints()?;
+    let families = FAMILIES.map(|name| match name {
+        HISTORY => ColumnFamilyDescriptor::new(name, history_table::options(hinted.clone())),
+        META => ColumnFamilyDescriptor::new(name, hinted.clone()),
+        _ => ColumnFamilyDescriptor::new(name, options()),
     });
     wal::check_record_types(path)?;
     let db = DB::open_cf_descriptors(&options(), path, families)?;

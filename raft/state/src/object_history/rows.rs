@@ -27,6 +27,9 @@ const CLEARED: &[u8] = b"x";
 /// The first byte of encoded values.
 const VERSION: u8 = 1;
 
+/// The buffer in which the rows of a log entry are encoded, one after another: most objects fit.
+const ROW_BYTES: usize = 4096;
+
 /// Changes whose rows are deleted in one batch: writes of apply wait behind it.
 const EXPIRED_AT_ONCE: usize = 300;
 
@@ -66,6 +69,12 @@ pub(super) fn change_key(revision: Revision) -> [u8; 9] {
 /// order stays.
 pub(super) fn index_key(index: u8, name: &[u8], revision: Revision) -> Vec<u8> {
     let mut key = Vec::with_capacity(name.len() + 10);
+    index_key_in(&mut key, index, name, revision);
+    key
+}
+
+fn index_key_in<'a>(key: &'a mut Vec<u8>, index: u8, name: &[u8], revision: Revision) -> &'a [u8] {
+    key.clear();
     key.push(index);
     key.extend(name.iter().map(|byte| byte.saturating_add(1)));
     key.push(0);
@@ -90,10 +99,10 @@ pub(super) fn seek_revision<'a>(
     }))
 }
 
-fn encode<T: Serialize>(value: &T, size: usize) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(size + 256);
+fn encode<'a, T: Serialize>(bytes: &'a mut Vec<u8>, value: &T) -> &'a [u8] {
+    bytes.clear();
     bytes.push(VERSION);
-    bincode::serde::encode_into_std_write(value, &mut bytes, bincode::config::standard())
+    bincode::serde::encode_into_std_write(value, bytes, bincode::config::standard())
         .expect("our types encode, and memory takes any write");
     bytes
 }
@@ -129,33 +138,38 @@ impl HistoryDelta {
         mut stored: impl FnMut(RevisionKey) -> Result<VersionRecord, E>,
         mut write: impl FnMut(&[u8], Option<&[u8]>),
     ) -> Result<(), E> {
+        let buffer = &mut Vec::with_capacity(ROW_BYTES);
         for (change, previous) in &self.changes {
             let sealed = change.previous.filter(|_| previous.is_none()).map(&mut stored).transpose()?;
-            write_change(change, previous.as_ref().or(sealed.as_ref()), &mut write);
+            write_change(change, previous.as_ref().or(sealed.as_ref()), buffer, &mut write);
         }
         for (key, revisions) in &self.purged {
             revisions.iter().flat_map(|revision| keys_of(key, *revision)).for_each(|row| write(&row, None));
             let Some(&revision) = revisions.last() else { continue };
             let (key, user, client, operation) = (key.clone(), String::new(), String::new(), Operation::Purged);
             let left = Change { revision, time_ms: 0, bytes_before: 0, key, operation, user, client, previous: None };
-            write_change(&left, None, &mut write);
+            write_change(&left, None, buffer, &mut write);
         }
         if let Some(coverage) = &self.coverage {
-            write(COVERAGE, Some(&encode(coverage, 0)));
+            write(COVERAGE, Some(encode(buffer, coverage)));
         }
         if let Some(progress) = &self.progress {
-            write(PROGRESS, Some(&encode(progress, 0)));
+            write(PROGRESS, Some(encode(buffer, progress)));
         }
         Ok(())
     }
 }
 
-fn write_change(change: &Change, previous: Option<&VersionRecord>, write: &mut impl FnMut(&[u8], Option<&[u8]>)) {
-    let size = previous.and_then(|record| record.payload.as_ref()).map_or(0, |payload| payload.len() + 128);
-    write(&change_key(change.revision), Some(&encode(&(change, previous), size)));
-    write(&index_key(BY_KEY, &change.key, change.revision), Some(&[u8::from(previous.is_some())]));
+fn write_change(
+    change: &Change,
+    previous: Option<&VersionRecord>,
+    buffer: &mut Vec<u8>,
+    write: &mut impl FnMut(&[u8], Option<&[u8]>),
+) {
+    write(&change_key(change.revision), Some(encode(buffer, &(change, previous))));
+    write(index_key_in(buffer, BY_KEY, &change.key, change.revision), Some(&[u8::from(previous.is_some())]));
     if let Some(namespace) = namespace_of(&change.key) {
-        write(&index_key(BY_NAMESPACE, namespace, change.revision), Some(&[]));
+        write(index_key_in(buffer, BY_NAMESPACE, namespace, change.revision), Some(&[]));
     }
 }
 
@@ -173,7 +187,7 @@ pub fn expired_rows(rows: &mut dyn Rows) -> Result<Vec<RowWrite>, Unreadable> {
         cleared = revision;
     }
     if !writes.is_empty() {
-        writes.push((CLEARED.to_vec(), Some(encode(&cleared, 0))));
+        writes.push((CLEARED.to_vec(), Some(encode(&mut Vec::new(), &cleared).to_vec())));
     }
     Ok(writes)
 }
