@@ -480,6 +480,10 @@ impl Store for Node {
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
         self.context.reader.history_table()
     }
+
+    fn expire_history(&self, through: Revision, time_ms: i64) {
+        *self.context.reader.expired.lock() = Some((through, time_ms));
+    }
 }
 
 impl Drop for Node {

@@ -112,6 +112,11 @@ impl State {
         Ok(())
     }
 
+    /// Drops the oldest changes of the history without a command. The next entry's delta has the new floor.
+    pub fn expire_history(&mut self, through: Revision, time_ms: i64) {
+        self.history.expire(through, time_ms);
+    }
+
     /// A snapshot for readers.
     pub fn snapshot(&self) -> Snapshot {
         self.live.clone()

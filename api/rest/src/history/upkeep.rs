@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use raft_state::object_history::HistoryReader;
+use raft_state::object_history::{Change, HistoryReader};
 use raft_state::{Command, HistoryCommand};
 
 use super::table::{Table, key_prefix};
@@ -25,9 +25,10 @@ impl Api {
     pub fn keep_history(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut status = self.store.status();
+            let mut pause = POLL_EVERY;
             loop {
-                let mut pause = POLL_EVERY;
-                while !(self.config.all_keep_history)() {
+                let next_round = Instant::now() + ROUND_EVERY;
+                while !(self.config.all_keep_history)() && Instant::now() < next_round {
                     tokio::time::sleep(pause).await;
                     pause = (pause + pause / 8).min(SLOW_POLL_EVERY);
                 }
@@ -35,6 +36,10 @@ impl Api {
                 if let Err(error) = self.tend_history(leads).await {
                     tracing::warn!("the upkeep of the history failed: {}", error.message);
                 }
+                if !(self.config.all_keep_history)() {
+                    continue;
+                }
+                pause = POLL_EVERY;
                 let elected = async { status.wait_for(|status| status.leads != leads).await.is_ok() };
                 if tokio::time::timeout(ROUND_EVERY, elected).await == Ok(false) {
                     return;
@@ -43,13 +48,24 @@ impl Api {
         })
     }
 
-    /// One round of [`Api::keep_history`].
+    /// One round of [`Api::keep_history`]. Below feature level 7 each master bounds its own history.
     ///
     /// # Errors
     /// When the history cannot be read, or the command finds no quorum.
     pub async fn tend_history(&self, leads: bool) -> Result<(), Status> {
         let table = Table { api: self, live: self.store.snapshot(), deadline: Instant::now() + ROUND_EVERY };
         let (options, now_ms) = (self.config.history.clone(), self.now_us() / 1000);
+        if !(self.config.all_keep_history)() {
+            // A cluster that has gone back to a lower level still records changes, and has no command that drops them.
+            let read = move |reader: &mut HistoryReader<'_>| match reader.is_whole() {
+                true => last_expired(reader, &options, now_ms),
+                false => Ok(None),
+            };
+            if let Some(change) = table.read_any(read).await? {
+                self.store.expire_history(change.revision, change.time_ms);
+            }
+            return Ok(());
+        }
         let command = table.read_any(move |reader| due(reader, leads.then_some(&options), now_ms)).await?;
         if let Some(command) = command.filter(|_| (self.config.all_keep_history)()) {
             let proposed = self.store.propose(vec![Command::History(command)], table.deadline).await;
@@ -86,7 +102,15 @@ fn due(
     if !coverage.is_on || coverage.excluded != excluded {
         return Ok(Some(HistoryCommand::Keep { time_ms: now_ms, excluded }));
     }
-    let oldest_ms = now_ms.saturating_sub(i64::try_from(options.keep.as_millis()).unwrap_or(i64::MAX));
-    let expired = reader.last_expired(oldest_ms, options.budget_bytes)?;
+    let expired = last_expired(reader, options, now_ms)?;
     Ok(expired.map(|change| HistoryCommand::Prune { through: change.revision, time_ms: change.time_ms }))
+}
+
+fn last_expired(
+    reader: &mut HistoryReader<'_>,
+    options: &HistoryOptions,
+    now_ms: i64,
+) -> Result<Option<Change>, Status> {
+    let oldest_ms = now_ms.saturating_sub(i64::try_from(options.keep.as_millis()).unwrap_or(i64::MAX));
+    Ok(reader.last_expired(oldest_ms, options.budget_bytes)?)
 }

@@ -29,7 +29,7 @@ use crate::state::checkpoint::{Checkpoint, Checkpoints};
 use crate::state::hash_history::HashHistory;
 use crate::state::history_pruner::HistoryPruner;
 use crate::state::pending_proposals::PendingProposals;
-use crate::state::reader::StateReader;
+use crate::state::reader::{ExpiredHistory, StateReader};
 use crate::state::removed_ids::RemovedIds;
 use crate::types::{Entry, LogId, MemberAddress, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
@@ -122,6 +122,7 @@ pub(crate) fn open(
         membership_hash: membership_hash(&position.last_membership),
         position: position_sender,
         to_compact: None,
+        expired: reader.expired.clone(),
         pruner: HistoryPruner::new(storage.clone(), fence_of_pruner),
         applied: applied_sender,
     };
@@ -156,6 +157,7 @@ struct Applier {
     position: watch::Sender<SnapshotMeta>,
     /// The revision of a compaction that was applied, while the compacted versions are still on the disk.
     to_compact: Option<Revision>,
+    expired: ExpiredHistory,
     pruner: HistoryPruner,
     /// What the membership adds to the hash over the whole state.
     membership_hash: u128,
@@ -245,6 +247,9 @@ impl Applier {
         let mut commands: Vec<SequencedCommand> = proposals.into_iter().flatten().collect();
         if commands.iter().any(|stamped| (self.is_skipped)(&stamped.command)) {
             commands.clear();
+        }
+        if let Some((through, time_ms)) = self.expired.lock().take() {
+            self.state.expire_history(through, time_ms);
         }
         let mut applied = self.state.apply(&commands);
         if let Some(membership) = &membership {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use raft_state::history::{History, StoredChange};
 use raft_state::object_history::HistoryTable;
 use raft_state::store::{BoxFuture, Cursor, ReadError, WatchError};
@@ -15,7 +15,11 @@ use crate::environment::state_storage::StateStorage;
 pub(crate) struct StateReader {
     watch_cache: Arc<WatchCache>,
     history: Arc<ClosableHistory>,
+    pub(crate) expired: ExpiredHistory,
 }
+
+/// The revision and the time up to which the state machine is to drop the history of objects.
+pub(crate) type ExpiredHistory = Arc<Mutex<Option<(Revision, i64)>>>;
 
 /// Older revisions on the disk, until the member stops.
 struct ClosableHistory(RwLock<Option<Arc<dyn StateStorage>>>);
@@ -41,7 +45,7 @@ impl StateReader {
     ) -> (Arc<Self>, Arc<WatchCache>) {
         let history = Arc::new(ClosableHistory(RwLock::new(Some(storage))));
         let watch_cache = WatchCache::new(snapshot, history.clone(), keyring);
-        (Arc::new(Self { watch_cache: watch_cache.clone(), history }), watch_cache)
+        (Arc::new(Self { watch_cache: watch_cache.clone(), history, expired: Arc::default() }), watch_cache)
     }
 
     /// The latest snapshot.

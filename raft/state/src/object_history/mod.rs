@@ -66,7 +66,8 @@ pub struct Coverage {
     pub floor: Revision,
     /// The time of the floor; `None` after a gap, until a command brings a time.
     pub floor_time_ms: Option<i64>,
-    /// An older build has applied entries to this member's state, so its floor may be above that of the others.
+    /// This member's floor may be above that of the others: an older build has applied entries to its state, or it has
+    /// dropped changes while no command could.
     pub has_gap: bool,
     /// The key prefixes of the resources that are left out.
     pub excluded: Vec<Bytes>,
