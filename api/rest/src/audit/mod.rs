@@ -4,6 +4,7 @@ pub(crate) mod annotations;
 pub(crate) mod buffer;
 mod event;
 pub(crate) mod grpc_call;
+mod history;
 pub(crate) mod policy;
 pub(crate) mod record;
 mod webhook;

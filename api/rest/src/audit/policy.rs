@@ -82,7 +82,18 @@ impl FromStr for AuditPolicy {
 impl AuditPolicy {
     /// `None` when nothing is recorded.
     pub(super) fn detail(&self, identity: Option<&Identity>, attributes: Attributes<'_>) -> Option<Detail> {
-        let rule = self.rules.iter().find(|rule| rule.matches(identity, attributes))?;
+        self.detail_by(self.rules.iter().find(|rule| rule.matches(identity, attributes))?)
+    }
+
+    /// The same for a request that reads all resources: it is recorded if a read of any of them may be.
+    pub(super) fn detail_of_all(&self, identity: Option<&Identity>, attributes: Attributes<'_>) -> Option<Detail> {
+        let decides = |rule: &&Rule| rule.resources.is_empty() || rule.level != Some(Level::None);
+        self.detail_by(
+            self.rules.iter().filter(decides).find(|rule| rule.matches_but_for_resources(identity, attributes))?,
+        )
+    }
+
+    fn detail_by(&self, rule: &Rule) -> Option<Detail> {
         Some(Detail {
             level: rule.level.filter(|level| *level != Level::None)?,
             omit_stages: [&self.omit_stages[..], &rule.omit_stages[..]].concat(),
@@ -123,6 +134,10 @@ impl Rule {
     }
 
     fn matches(&self, identity: Option<&Identity>, a: Attributes<'_>) -> bool {
+        self.matches_but_for_resources(identity, a) && any(&self.resources, |resources| resources.matches(a))
+    }
+
+    fn matches_but_for_resources(&self, identity: Option<&Identity>, a: Attributes<'_>) -> bool {
         let is_member = |group: &String| identity.is_some_and(|identity| identity.all_groups().any(|own| own == group));
         any(&self.users, |user| identity.is_some_and(|identity| identity.user == *user))
             && any(&self.user_groups, is_member)
@@ -130,7 +145,6 @@ impl Rule {
             && any(&self.paths, |pattern| !a.is_resource() && path_matches(pattern, a.path))
             && (a.is_resource() || !self.is_about_resources())
             && any(&self.namespaces, |namespace| namespace == a.namespace)
-            && any(&self.resources, |resources| resources.matches(a))
     }
 }
 

@@ -22,9 +22,10 @@ use http_body::{Frame, SizeHint};
 use super::annotations::Annotations;
 use super::event::{Event, ObjectReference};
 use super::policy::{Detail, Level, Stage};
-use super::webhook;
+use super::{history, webhook};
 use crate::authorization::Attributes;
 use crate::handlers::decode;
+use crate::request::info::HISTORY_PATH;
 use crate::request::query::query_of;
 use crate::request::{RequestBody, header};
 use crate::{Api, Identity, Status, redaction};
@@ -57,7 +58,11 @@ impl Record {
         a: Attributes<'_>,
         request: &Request,
     ) -> Option<Box<Self>> {
-        let detail = api.config.access.audit.as_ref()?.policy.detail(sender, a)?;
+        let policy = &api.config.access.audit.as_ref()?.policy;
+        let (detail, object_ref) = match a.path {
+            HISTORY_PATH => history::detail(policy, sender, a, query_of(request))?,
+            _ => (policy.detail(sender, a)?, ObjectReference::of(a)),
+        };
         let header = |name| header::text(request.headers(), name).chars().take(HEADER_CHARS_MAX).collect::<String>();
         let id = Some(header(AUDIT_ID)).filter(|id| !id.is_empty()).unwrap_or_else(|| api.config.uid());
         let uri = match query_of(request) {
@@ -76,7 +81,7 @@ impl Record {
             source_ips: source_addresses(request),
             user_agent: header(USER_AGENT),
             request_received_timestamp: rfc3339_micro(api.now_us()),
-            object_ref: ObjectReference::of(a),
+            object_ref,
             stage_timestamp: String::new(),
             response_status: None,
             impersonated_user: None,
