@@ -178,7 +178,13 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone(), api.clone()));
     let router = middleware::authenticate(router.merge(trireme_ui::router()), api.clone());
     let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
-    let monitor = Monitor { store: store.clone(), api: api.clone(), tunnels: tunnels.clone(), masters: status.clone() };
+    let monitor = Monitor {
+        store: store.clone(),
+        api: api.clone(),
+        tunnels: tunnels.clone(),
+        manager: metrics.clone(),
+        masters: status.clone(),
+    };
     let node_monitor = controllers.includes(selection::NODE_LIFECYCLE).then(|| monitor.run(opened_tunnels).boxed());
     let router = router.merge(node_renewal::router(node.clone(), ca.clone()));
     let router = upgrade::with_inbox(router.merge(ca_rotation::router(ca.clone(), tls_dir)));

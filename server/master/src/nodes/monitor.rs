@@ -16,8 +16,8 @@ use api_types::core::Node;
 use api_types::{ConditionStatus, View, typed};
 use futures::StreamExt;
 use futures::future::join_all;
-use raft_state::Revision;
 use raft_state::store::Store;
+use raft_state::{Epoch, Revision};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -44,6 +44,8 @@ pub(crate) struct Monitor {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) api: Arc<Api>,
     pub(crate) tunnels: AgentTunnels,
+    /// Has the epoch of this master's manager.
+    pub(crate) manager: Arc<server_manager::Metrics>,
     /// Has the clients of the other masters.
     pub(crate) masters: Arc<MasterStatus>,
 }
@@ -130,22 +132,24 @@ impl Monitor {
     }
 
     async fn mark_if_dead(&self, node: &Node, revision: Revision) {
+        // From before the answers: the state refuses the verdict of a master that is deposed meanwhile.
+        let Some(epoch) = self.manager.status().epoch else { return };
         let name = node.metadata().name();
         let (peers, is_heard) = tokio::join!(self.ask_peers(name), self.is_heard(name));
         if is_dead(&peers, is_heard) {
-            match self.mark_unknown(node, revision).await {
+            match self.mark_unknown(node, revision, epoch).await {
                 Ok(()) => tracing::warn!(node = name, "neither masters nor peers reach the node"),
                 Err(status) => tracing::debug!(node = name, message = status.message, "cannot mark the node"),
             }
         }
     }
 
-    async fn mark_unknown(&self, node: &Node, revision: Revision) -> Result<(), Status> {
+    async fn mark_unknown(&self, node: &Node, revision: Revision, epoch: Epoch) -> Result<(), Status> {
         let (name, component) = (node.metadata().name(), "node-lifecycle-controller");
         let caller = Caller {
             identity: Identity::component(component),
             manager: "kube-controller-manager".to_owned(),
-            epoch: None,
+            epoch: Some(epoch),
             deadline: Instant::now() + WRITE_LIMIT,
             trusted: false,
         };
