@@ -77,13 +77,14 @@ def place(source: Path, target: Path) -> None:
 
 def make_deb(binary: Path, native: Path, architecture: str, work: Path, package: Path) -> None:
     place(binary, work / "usr/bin/trireme")
+    (work / "usr/bin/kubectl-trireme").symlink_to("trireme")
     place(TREE / "LICENSE", work / "usr/share/doc/trireme/copyright")
     run(native, "man", work / "usr/share/man/man1")
     run("gzip", "--recursive", "--no-name", work / "usr/share/man/man1")
     completion = work / "usr/share/bash-completion/completions/trireme"
     completion.parent.mkdir(parents=True)
     completion.write_text(run(native, "completion", "bash"))
-    size_kb = sum(file.stat().st_size for file in work.rglob("*")) // 1024
+    size_kb = sum(file.lstat().st_size for file in work.rglob("*")) // 1024
     (work / "DEBIAN").mkdir()
     # For dpkg a tilde comes before the release; a hyphen would come after it.
     (work / "DEBIAN/control").write_text(CONTROL.format(version=VERSION.replace("-", "~"), architecture=architecture, size_kb=size_kb))

@@ -19,7 +19,7 @@ VIRTUAL = "172.31.0.100"
 RUNTIME = shlex.join(["--runtime-dir=/media/runtime", *(f"--node-setting={setting}" for setting in DISK_SETTINGS)])
 REGISTRIES = f"mirrors: {{'*': {{endpoint: ['http://{LAN}:{REGISTRY_PORT}']}}}}"
 # Everything that an installation may have touched.
-TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/trireme /usr/local/lib/trireme \
+TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/*trireme /usr/local/lib/trireme \
   /var/backups/trireme /run/trireme /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers /var/lib/trireme-upgrade \
   ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
 grep trireme /etc/passwd /etc/group || true

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// The units name it.
 pub const BINARY: &str = "/usr/local/bin/trireme";
+/// A link to the binary, by which it is `kubectl trireme`.
+pub const KUBECTL_PLUGIN: &str = "/usr/local/bin/kubectl-trireme";
 /// The runtime of `--runtime-dir`, and the binary from before an upgrade.
 pub const LIB: &str = "/usr/local/lib/trireme";
 /// Settings, certificates and manifests.

@@ -27,7 +27,7 @@ use trireme_process::say;
 
 pub use self::args::Args;
 use self::args::JoinToken;
-use self::layout::{BINARY, LIB};
+use self::layout::{BINARY, KUBECTL_PLUGIN, LIB};
 pub use self::layout::{ETC, Installation, TLS};
 pub use self::master::access as administrator_access;
 pub use self::move_out::move_out;
@@ -47,6 +47,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         // First, so that `uninstall` finds an installation that has failed.
         steps.save(&installation)?;
         let is_upgrade = install_binary(&steps, &installation)?;
+        master::link(&steps, Path::new(BINARY), KUBECTL_PLUGIN)?;
         if installation.is_node {
             runtime::install(&steps, &args, &mut installation)?;
         }

@@ -175,7 +175,7 @@ pub fn issue_certificates(installation: &Installation) -> Result<()> {
 }
 
 /// Makes a link, unless something has its name.
-fn link(steps: &Steps, target: &Path, link: &str) -> Result<()> {
+pub fn link(steps: &Steps, target: &Path, link: &str) -> Result<()> {
     if fs::symlink_metadata(link).is_err() && steps.begin(format_args!("link {link} to {}", target.display())) {
         fs::create_dir_all(Path::new(link).parent().unwrap_or(target))?;
         std::os::unix::fs::symlink(target, link).with_context(|| format!("making {link}"))?;

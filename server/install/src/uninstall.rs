@@ -11,7 +11,7 @@ use futures::future::LocalBoxFuture;
 use trireme_pki::kubeconfig;
 use trireme_process::say;
 
-use crate::layout::{BACKUPS, BINARY, ETC, Installation, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, USER};
+use crate::layout::{BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, USER};
 use crate::steps::{Steps, output, own_program};
 use crate::{master, runtime, units};
 
@@ -120,6 +120,9 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
     paths.push(trireme_endpoints::upgrade::DIRECTORY.into());
     if fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED)) {
         paths.push(ROOT_KUBECONFIG.into());
+    }
+    if fs::read_link(KUBECTL_PLUGIN).is_ok_and(|target| target == Path::new(BINARY)) {
+        paths.push(KUBECTL_PLUGIN.into());
     }
     if installation.is_node {
         paths.push("/run/trireme".into());
