@@ -28,6 +28,8 @@ const JOBS: Finders = Finders { managers: Some("jobs"), ..NONE };
 const EVICTIONS: Finders = Finders { managers: Some("evictions"), ..NONE };
 const QUOTAS: Finders = Finders { managers: Some("quotas"), ..NONE };
 const JEPSEN: Finders = Finders { jepsen: true, ..NONE };
+const HISTORY: Finders = Finders { jepsen: true, ..MODEL };
+const UNDO: Finders = Finders { managers: Some("undo"), ..JEPSEN };
 const ALL_STORES: Finders = Finders { jepsen: true, ..SIM };
 
 macro_rules! bugs {
@@ -93,8 +95,10 @@ bugs! {
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
     MarkedObjectsPanic, JEPSEN, "a handler, a controller, a scheduler plugin, a view and a pod's worker panic on marked objects";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";
-    HistoryMissesWrite, MODEL, "the history leaves out a creation now and then";
-    HistoryKeepsNewVersion, MODEL, "a change in the history keeps the version that it wrote, not the one that it replaced";
+    HistoryMissesWrite, HISTORY, "the history leaves out a creation now and then";
+    HistoryKeepsNewVersion, HISTORY, "a change in the history keeps the version that it wrote, not the one that it replaced";
+    UndoForgetsDependents, UNDO, "an undo restores a deleted owner without what the garbage collector took with it";
+    UndoKeepsOldOwner, UNDO, "a restored object names its owner by the UID of the deleted one";
     BindingTwice, DEPLOYMENTS, "a pod that is bound is placed and bound again now and then";
     AssumedPodForgotten, DEPLOYMENTS, "the scheduler forgets what it has placed until it sees it bound";
     AdoptedPodCountedTwice, DEPLOYMENTS, "a pod that a ReplicaSet adopts counts as two";
