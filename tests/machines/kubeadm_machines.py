@@ -9,8 +9,8 @@ from cluster import LAN, REGISTRY_PORT
 from packages import cached, unpack
 from systemd_machines import SystemdMachines
 
-# The machines with a kubelet, and the range of their pods.
-KUBELETS = {"cp": "10.244.0.0/24", "w1": "10.244.1.0/24"}
+# The machines, and the range of their pods if they have a kubelet.
+SUBNETS = {"cp": "10.244.0.0/24", "w1": "10.244.1.0/24", "m2": "10.244.2.0/24", "m3": "10.244.3.0/24"}
 ENCRYPTION = "/etc/kubernetes/pki/encryption.yaml"
 UNIT = """[Service]
 Environment=PATH=/media/runtime/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -41,10 +41,12 @@ PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 
 
 class KubeadmMachines(SystemdMachines):
-    """`cp` has the control plane, `w1` is a worker, and `m2` and `m3` are empty."""
+    """`cp` has the control plane, `w1` is a worker, and `m2` and `m3` are empty or further control-plane machines."""
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder, [*KUBELETS, "m2", "m3"])
+    def __init__(self, folder: Path, control_planes: int) -> None:
+        super().__init__(folder, list(SUBNETS))
+        self.control_planes = ["cp", "m2", "m3"][:control_planes]
+        self.kubelets = ["w1", *self.control_planes]
 
     def make_media(self) -> None:
         super().make_media()
@@ -63,9 +65,9 @@ class KubeadmMachines(SystemdMachines):
         for image in ("pause", "etcd", "kube-proxy", "coredns", *images.CONTROL_PLANE):
             images.build(image)
         for name in self.addresses:
-            for other in KUBELETS.keys() - {name}:
-                self.on(name, f"ip route add {KUBELETS[other]} via {self.addresses[other]}")
-        for name in KUBELETS:
+            for other in set(self.kubelets) - {name}:
+                self.on(name, f"ip route add {SUBNETS[other]} via {self.addresses[other]}")
+        for name in self.kubelets:
             self.prepare_node(name)
         self.write("cp", ENCRYPTION, json.dumps({
             "apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
@@ -73,18 +75,24 @@ class KubeadmMachines(SystemdMachines):
         }))
         for pod in ("etcd", *images.CONTROL_PLANE):
             patch = {"spec": {"containers": [{"name": pod, **dict.fromkeys(PROBES)}]}}
-            self.write("cp", f"/etc/kubeadm/patches/{pod}.json", json.dumps(patch))
+            for name in self.control_planes:
+                self.write(name, f"/etc/kubeadm/patches/{pod}.json", json.dumps(patch))
         self.write("cp", "/etc/kubeadm/kubeadm.yaml", "\n---\n".join(map(json.dumps, self.configuration())))
         self.on("cp", "kubeadm init --config=/etc/kubeadm/kubeadm.yaml --ignore-preflight-errors=all")
         self.on("cp", "mkdir /root/.kube; cp /etc/kubernetes/admin.conf /root/.kube/config")
         self.on("cp", "kubectl -n kube-system patch configmap coredns --patch-file=/dev/stdin",
                 json.dumps({"data": {"Corefile": COREFILE}}))
         self.on("cp", "kubectl -n kube-system scale deployment coredns --replicas=1; kubectl -n kube-system delete pod -l k8s-app=kube-dns")
-        self.on("w1", self.on("cp", "kubeadm token create --print-join-command").strip() + " --ignore-preflight-errors=all")
+        join = self.on("cp", "kubeadm token create --print-join-command").strip() + " --ignore-preflight-errors=all"
+        self.on("w1", join)
+        shared = self.on("cp", f"cd /etc/kubernetes/pki; tar c ca.* sa.* front-proxy-ca.* etcd/ca.* {Path(ENCRYPTION).name} | base64")
+        for name in self.control_planes[1:]:
+            self.on(name, "mkdir -p /etc/kubernetes/pki; base64 -d | tar x -C /etc/kubernetes/pki", shared)
+            self.on(name, f"{join} --control-plane --patches=/etc/kubeadm/patches")
 
     def prepare_node(self, name: str) -> None:
         url = f'"http://{LAN}:{REGISTRY_PORT}"'
-        ipam = {"type": "host-local", "subnet": KUBELETS[name], "routes": [{"dst": "0.0.0.0/0"}]}
+        ipam = {"type": "host-local", "subnet": SUBNETS[name], "routes": [{"dst": "0.0.0.0/0"}]}
         network = {"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]}
         for path, text in {
             "/etc/systemd/system/containerd.service": f"{UNIT}/media/runtime/bin/containerd\n",
@@ -95,16 +103,21 @@ class KubeadmMachines(SystemdMachines):
             "/etc/cni/net.d/10-pods.conflist": json.dumps(network),
         }.items():
             self.write(name, path, text)
+        self.on(name, "cat >/usr/local/bin/nft; chmod +x /usr/local/bin/nft", '#!/bin/sh\nexec /media/runtime/bin/nft "$@"\n')
         self.on(name, PREPARE)
 
     def configuration(self) -> list[dict[str, object]]:
-        kubeadm, alone = "kubeadm.k8s.io/v1beta4", {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
+        kubeadm, is_alone = "kubeadm.k8s.io/v1beta4", len(self.control_planes) == 1
+        # A leader that shares its processors would lose a shorter lease.
+        flags = {"leader-elect": "false"} if is_alone else {"leader-elect-lease-duration": "30s", "leader-elect-renew-deadline": "25s"}
+        election = {"extraArgs": [{"name": name, "value": value} for name, value in flags.items()]}
         return [
             {"apiVersion": kubeadm, "kind": "InitConfiguration", "patches": {"directory": "/etc/kubeadm/patches"},
              "nodeRegistration": {"taints": []}},
             {"apiVersion": kubeadm, "kind": "ClusterConfiguration", "kubernetesVersion": images.KUBEADM,
              "networking": {"podSubnet": "10.244.0.0/16", "serviceSubnet": "10.112.0.0/12"},
-             "etcd": {"local": {"imageTag": "3.4.23"}}, "controllerManager": alone, "scheduler": alone,
+             "etcd": {"local": {"imageTag": "3.4.23"}}, "controllerManager": election, "scheduler": election,
+             "controlPlaneEndpoint": "" if is_alone else self.addresses["cp"],
              "apiServer": {"certSANs": ["api.example.test"], "extraArgs": [{"name": "encryption-provider-config", "value": ENCRYPTION}]}},
             {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs",
              "failCgroupV1": False, "failSwapOn": False, "evictionHard": {"memory.available": "100Mi"},

@@ -54,7 +54,8 @@ def arguments():
     compare = verbs.add_parser("compare", help="run the same pods on the agent and on a stock kubelet, and print what differs")
     compare.add_argument("--kubelet", type=os.path.abspath, required=True)
     compare.add_argument("cases", nargs="*", help=f"of {', '.join(comparison.CASES)}")
-    verbs.add_parser("migrate", help="move a cluster of kubeadm to Trireme and back, under load")
+    migrate = verbs.add_parser("migrate", help="move a cluster of kubeadm to Trireme and back, under load")
+    migrate.add_argument("--control-planes", type=int, choices=[1, 3], default=1, help="with 3, it moves in and stays")
     return parser.parse_args()
 
 
@@ -92,7 +93,7 @@ def main():
         case "compare":
             sys.exit(comparison.main(args.kubelet, args.cases))
         case "migrate":
-            migration.main()
+            migration.main(args.control_planes)
         case "images":
             for name in args.names:
                 images.build(name)

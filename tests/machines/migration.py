@@ -1,4 +1,4 @@
-"""A cluster of kubeadm moves in, grows to three masters, is changed, and moves out, under load: docs/operate/migrate.md."""
+"""A cluster of kubeadm moves in, is changed, and moves out, under load: the commands of docs/operate/migrate.md."""
 
 import base64
 import contextlib
@@ -11,7 +11,9 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from subprocess import CompletedProcess
 from typing import Any
 
 import images
@@ -23,10 +25,15 @@ PAGE = TREE / "docs/operate/migrate.md"
 WORKLOADS = Path(__file__).with_name("migration.yaml")
 # Of the Service `web`.
 WEB = "10.112.0.80"
+FLUNDERS = "/apis/wardle.example.com/v1alpha1/namespaces/shop/flunders"
+# On the machine `cp`.
+CHART = "/srv/chart"
+ETCDCTL = "cd /etc/kubernetes/pki/etcd; etcdutl --cacert=ca.crt --cert=peer.crt --key=peer.key"
 # What changes without anybody's order, what says who the masters are, and the defaults that each version brings.
 VOLATILE = re.compile(
     r"(events|leases|certificatesigningrequests|clustertrustbundles|apiservices|flowschemas|prioritylevelconfigurations)/"
-    r"|configmaps/writes/|(endpoints|endpointslices|servicecidrs)/(default)?/kubernetes$|pods/kube-system/.*-cp$"
+    r"|configmaps/writes/|(endpoints|endpointslices|servicecidrs)/(default)?/kubernetes$|pods/kube-system/.*-(cp|m2|m3)$"
+    r"|(jobs|pods)/shop/report-"
     r"|(cluster)?role(binding)?s/[^/]*/(system:|admin$|edit$|view$)|configmaps/kube-system/extension-apiserver-authentication$"
 )
 # What the controllers of 1.37 write, and those of 1.34 do not. A claim gets the condition `Unused`.
@@ -66,6 +73,8 @@ def comparable(resource: str, item: Objects) -> Objects:
         return {"uid": metadata["uid"], "endpoints": item["endpoints"], "ports": sorted(item["ports"] or [], key=str)}
     if resource == "statefulsets":
         item["spec"]["updateStrategy"]["rollingUpdate"].setdefault("maxUnavailable", 1)
+    if resource == "cronjobs":
+        return {"uid": metadata["uid"], "spec": item["spec"], "generation": metadata["generation"]}
     if resource == "csinodes":
         item.pop("status", None)
     if field := NEW_IN_STATUS.get(resource):
@@ -74,6 +83,19 @@ def comparable(resource: str, item: Objects) -> Objects:
             entry["fieldsV1"]["f:status"].pop(f"f:{field}", None), entry.pop("time")
         metadata["managedFields"].sort(key=lambda entry: (entry["manager"], entry.get("subresource", "")))
     return item
+
+
+def is_settled(resource: str, item: Objects) -> bool:
+    """Whether nothing is left to do for a pod or a workload."""
+    metadata, status = item["metadata"], item["status"]
+    if resource == "pods":
+        is_ready = any(it["type"] == "Ready" and it["status"] == "True" for it in status.get("conditions", []))
+        return metadata["name"].startswith("report-") or (is_ready and "deletionTimestamp" not in metadata)
+    if resource == "daemonsets":
+        counts = [status.get(key, 0) for key in ("desiredNumberScheduled", "updatedNumberScheduled", "numberAvailable")]
+    else:
+        counts = [item["spec"]["replicas"], *(status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas"))]
+    return status.get("observedGeneration") == metadata["generation"] and len(set(counts)) == 1
 
 
 class Migration:
@@ -116,6 +138,10 @@ class Migration:
         check(status == 200, f"{path}: {status} {body}")
         return body
 
+    def command(self, part: str) -> str:
+        """The first block of the page that has this text."""
+        return next(str(block) for block in self.commands if part in block)
+
     def passes(self, script: str) -> None:
         try:
             wait_for(script, lambda: self.machines.attempt("cp", script).returncode == 0, LIMIT_S, pause=2)
@@ -133,13 +159,41 @@ class Migration:
 
     def processes(self) -> list[str]:
         """Those of the workloads, as their machines see them."""
-        return [self.on(name, "pgrep -x 'nginx|coredns|kube-proxy|agnhost|tail'") for name in ("cp", "w1")]
+        return [self.on(name, "pgrep -x 'nginx|coredns|kube-proxy|agnhost|tail|sample-apiserve'") for name in self.machines.kubelets]
+
+    def settle(self) -> Objects:
+        """Waits until all pods and workloads of all namespaces are ready and no object changes, and returns the objects."""
+        lists = {"pods": "/api/v1", **dict.fromkeys(("deployments", "statefulsets", "daemonsets"), "/apis/apps/v1")}
+        deadline = time.monotonic() + LIMIT_S
+        earlier: Objects = {}
+        while True:
+            busy = [f"{resource}/{item['metadata']['name']}" for resource, root in lists.items()
+                    for item in self.get(f"{root}/{resource}")["items"] if not is_settled(resource, item)]
+            busy += [FLUNDERS] if self.request(FLUNDERS)[0] != 200 else []
+            present = {} if busy else self.objects()
+            if present and present == earlier:
+                return present
+            check(time.monotonic() < deadline, f"the cluster does not settle: {busy or list(differences(earlier, present))}")
+            earlier = present
+            time.sleep(2)
+
+    def runs(self) -> dict[str, str]:
+        """The UIDs of the CronJob's Jobs, by their names."""
+        return {it["metadata"]["name"]: it["metadata"]["uid"] for it in self.get("/apis/batch/v1/namespaces/shop/jobs")["items"]}
+
+    def the_cron_job_fires(self, since: float) -> None:
+        """The name of a Job ends in the minute for which it was due."""
+        def has_run() -> bool:
+            jobs = self.get("/apis/batch/v1/namespaces/shop/jobs")["items"]
+            return any(it["status"].get("succeeded") and int(it["metadata"]["name"].split("-")[1]) * 60 > since for it in jobs)
+        wait_for("a run of the CronJob", has_run, LIMIT_S, pause=2)
 
     @contextlib.contextmanager
     def unnoticed(self, what: str) -> Iterator[None]:
         """Runs a step under load, and checks that no object, process, request or acknowledged write has suffered."""
         print(f"{what}:", flush=True)
-        objects, processes, done = self.objects(), self.processes(), threading.Event()
+        objects, processes, runs, done = self.settle(), self.processes(), self.runs(), threading.Event()
+        masters = itertools.cycle(self.machines.control_planes)
         token = self.on("cp", "kubectl -n shop create token default").strip()
         answers: list[str] = []
         written: list[tuple[float, str, int]] = []
@@ -154,7 +208,7 @@ class Migration:
 
         def write() -> None:
             name = str(next(self.numbers))
-            status, body = self.request("/api/v1/namespaces/writes/configmaps", {"metadata": {"name": name}})
+            status, body = self.request("/api/v1/namespaces/writes/configmaps", {"metadata": {"name": name}}, next(masters))
             if status == 201:
                 written.append((time.monotonic(), name, int(body["metadata"]["resourceVersion"])))
 
@@ -168,9 +222,10 @@ class Migration:
         try:
             wait_for("a write", lambda: written, LIMIT_S)
             yield
-            count = len(written)
+            count, ended = len(written), time.time()
             wait_for("a write", lambda: len(written) > count, LIMIT_S)
             self.everything_works(token)
+            self.the_cron_job_fires(ended)
         finally:
             done.set()
             for thread in threads:
@@ -181,7 +236,11 @@ class Migration:
         check(list(revisions) == sorted(set(revisions)), f"revisions went back: {revisions}")
         check(set(answers) == {"HTTP/1.1 200 OK"}, f"the Service has answered {set(answers)}")
         check(self.processes() == processes, f"the processes {processes} became {self.processes()}")
-        now = self.objects()
+        check(runs.items() <= self.runs().items(), f"the Jobs {runs} became {self.runs()}")
+        pods = self.get("/api/v1/namespaces/shop/pods?labelSelector=job-name")["items"]
+        jobs = sorted(it["metadata"]["labels"]["job-name"] for it in pods)
+        check(len(set(jobs)) == len(jobs), f"a Job has run twice: {jobs}")
+        now = self.settle()
         changes = list(differences(objects, {name: now.get(name) for name in objects}))
         self.changes += [f"{what}: {change}" for change in changes]
         added = sorted(now.keys() - objects.keys())
@@ -194,101 +253,171 @@ class Migration:
         """Ends when kubelets, kube-proxy, CoreDNS, the scheduler and the controllers have all acted on a new object."""
         check(self.request("/api/v1/namespaces/shop/configmaps", token=token)[0] == 200, "an earlier token is refused")
         name, begun = f"probe-{next(self.numbers)}", time.monotonic()
-        self.on("cp", f"kubectl create deployment {name} --image=a.example.test/nginx:1")
-        self.on("cp", f"kubectl expose deployment {name} --port=80")
-        self.passes(f"kubectl -n shop exec client -- curl --silent --max-time 2 {name}.default.svc.cluster.local")
-        print(f"  a new Service answers after {time.monotonic() - begun:.0f} s")
-        self.on("cp", f"kubectl delete service,deployment {name}")
-        self.passes('test -z "$(kubectl get pods,replicasets -o name)"')
-        self.on("cp", "kubectl -n shop exec client -- sh /scripts/call-api")
-        check("kept" in self.on("cp", "kubectl -n shop logs db-0"), "the volume's content is missing")
-        self.webhook_is_asked("cp")
 
-    def webhook_is_asked(self, master: str) -> None:
+        def probe(node: str) -> str:
+            labels, container = {"app": f"{name}-{node}"}, {"name": "a", "image": "a.example.test/nginx:1"}
+            pod = {"metadata": {"labels": labels}, "spec": {"containers": [container], "nodeSelector": {"kubernetes.io/hostname": node}}}
+            metadata = {"name": labels["app"], "labels": {"probe": name}}
+            self.create("/apis/apps/v1/namespaces/default/deployments",
+                        {"metadata": metadata, "spec": {"selector": {"matchLabels": labels}, "template": pod}})
+            service = self.create("/api/v1/namespaces/default/services",
+                                  {"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80}]}})
+
+            def answers() -> bool:
+                with contextlib.suppress(OSError), self.host(node).connect(service["spec"]["clusterIP"], 80, seconds=1):
+                    return True
+                return False
+            wait_for(f"a new Service on {node}", answers, LIMIT_S, pause=0.5)
+            return f"{time.monotonic() - begun:.0f} s on {node}"
+
+        with ThreadPoolExecutor() as pool:
+            print(f"  a new Service answers after {', '.join(pool.map(probe, ('w1', 'cp')))}", flush=True)
+        self.passes(f"kubectl -n shop exec client-0 -- curl --silent --max-time 2 {name}-w1.default.svc.cluster.local")
+        self.on("cp", f"kubectl delete service,deployment -l probe={name}")
+        self.passes('test -z "$(kubectl get pods,replicasets -o name)"')
+        self.on("cp", "kubectl -n shop exec client-0 -- sh /scripts/call-api")
+        check("kept" in self.on("cp", "kubectl -n shop logs db-0"), "the volume's content is missing")
+        self.extensions_are_asked("cp", token)
+
+    def create(self, path: str, body: object) -> Any:
+        status, answer = self.request(path, body)
+        check(status == 201, f"{path}: {status} {answer}")
+        return answer
+
+    def extensions_are_asked(self, master: str, token: str) -> None:
+        wait_for(f"the aggregated API at {master}", lambda: self.request(FLUNDERS, master=master)[0] == 200, LIMIT_S, pause=1)
+        # The aggregated server authorizes the user that the front proxy names.
+        status, answer = self.request(FLUNDERS, master=master, token=token)
+        check(status == 200, f"the aggregated API refuses a ServiceAccount: {answer}")
         widget = {"apiVersion": "example.test/v1", "kind": "Widget", "metadata": {"name": "bad"},
                   "data": {"webhook-e2e-test": "webhook-disallow"}}
         _, answer = self.request("/apis/example.test/v1/namespaces/shop/widgets", widget, master)
         check("unwanted data" in str(answer), f"the webhook was not asked: {answer}")
 
     def start_workloads(self) -> None:
-        for image in ("busybox", "nginx", "glibc-dns-testing", "webhook"):
+        for image in ("busybox", "nginx", "glibc-dns-testing", "webhook", "sample-apiserver"):
             images.build(image)
-        self.on("cp", """cd /root; kubectl create namespace shop; kubectl create namespace writes
-            openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=hook -addext subjectAltName=DNS:hook.shop.svc -keyout hook.key -out hook.crt
-            kubectl -n shop create secret tls hook --cert=hook.crt --key=hook.key""")
+        begun = time.time()
+        authority = self.on("cp", """cd /srv; { kubectl create namespace shop; kubectl create namespace writes
+            openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=hook -keyout hook.key -out hook.crt \\
+                -addext subjectAltName=DNS:hook.shop.svc,DNS:wardle.shop.svc
+            kubectl -n shop create secret tls hook --cert=hook.crt --key=hook.key; } >&2; base64 -w0 hook.crt""")
         self.passes("kubectl -n shop get serviceaccount default")
-        self.on("cp", 'sed "s/CA_BUNDLE/$(base64 -w0 /root/hook.crt)/" | kubectl -n shop apply --server-side -f -', WORKLOADS.read_text())
-        self.machines.write("cp", "/root/chart/Chart.yaml", "{apiVersion: v2, name: chart, version: 1.0.0}")
-        self.machines.write("cp", "/root/chart/templates/a.yaml",
+        self.machines.write("cp", f"{CHART}/Chart.yaml", "{apiVersion: v2, name: chart, version: 1.0.0}")
+        self.machines.write("cp", f"{CHART}/templates/a.yaml",
                             "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: of-helm}\ndata: {revision: '{{ .Release.Revision }}'}\n")
-        self.on("cp", "helm -n shop install release /root/chart")
+        self.on("cp", f"helm -n shop install release {CHART}")
+        self.on("cp", "kubectl -n shop apply --server-side -f -", WORKLOADS.read_text().replace("CA_BUNDLE", authority))
+        self.settle()
         self.passes("""echo '{apiVersion: example.test/v1, kind: Widget, metadata: {name: good}, data: {a: b}}' |
             sed '1i---' | kubectl -n shop apply -f -""")
-        self.settle()
-
-    def settle(self) -> None:
-        self.passes("""for it in deployment/web deployment/hook statefulset/db daemonset/logs; do kubectl -n shop rollout status $it; done
-            test -z "$(kubectl get pods -A | grep Terminating)"
-            kubectl wait --for=condition=Ready pod --all -A; kubectl -n shop exec client -- sh /scripts/call-api""")
+        self.create(FLUNDERS, {"metadata": {"name": "kept"}})
+        self.passes("kubectl -n shop exec client-0 -- sh /scripts/call-api")
+        self.the_cron_job_fires(begun)
 
     def a_dry_run_and_a_refusal_change_nothing(self) -> None:
-        traces = "ls /etc /var/lib /usr/local/bin /etc/kubernetes/*; pgrep -x 'etcd|kube-apiserver'"
-        before = self.on("cp", traces)
-        check("would stop kube-apiserver" in self.on("cp", self.commands[0]), "the dry run names no step")
-        etcd = "cd /etc/kubernetes/pki/etcd; etcdutl --cacert=ca.crt --cert=peer.crt --key=peer.key member"
-        member = self.on("cp", f"{etcd} add second --learner --peer-urls=https://{self.machines.addresses['m2']}:2380").split()[1]
-        said = self.machines.attempt("cp", "trireme install --take-over --server-setting=backup-every=often --server-setting=name=x").stderr
-        check(all(part in said for part in ("backup-every", "setting name", "two stores must never take writes")), said)
-        self.on("cp", f"{etcd} remove {member}")
-        check(self.on("cp", traces) == before, "the machine has changed")
+        traces = "ls /etc /var/lib /usr/local/bin /etc/kubernetes/*; pgrep -fa '^(etcd|kube-apiserver) --advertise'"
+        before = [self.on(name, traces) for name in self.machines.control_planes]
+        check("would stop kube-apiserver" in self.on("cp", self.command("--dry-run")), "the dry run names no step")
+        if len(self.machines.control_planes) == 1:
+            member = self.on("cp", f"{ETCDCTL} member add second --learner --peer-urls=https://{self.machines.addresses['m2']}:2380")
+            said = self.machines.attempt("cp", "trireme install --take-over --server-setting=backup-every=often --server-setting=name=x")
+            check(all(part in said.stderr for part in ("backup-every", "setting name", "two stores must never take writes")), said.stderr)
+            self.on("cp", f"{ETCDCTL} member remove {member.split()[1]}")
+        else:
+            first, second = self.take_over("trireme install --take-over --timeout=30s", ["cp", "m2"])
+            check(f"does not run on {self.machines.addresses['m3']}" in first.stderr and "undone" in second.stderr, f"{first}\n{second}")
+        check([self.on(name, traces) for name in self.machines.control_planes] == before, "a machine has changed")
+
+    def take_over(self, script: str, names: list[str]) -> list[CompletedProcess[str]]:
+        """Runs a script on these machines at once. The first becomes the coordinator."""
+        with ThreadPoolExecutor() as pool:
+            first = pool.submit(self.machines.attempt, names[0], script)
+            if names[1:]:
+                wait_for("a transaction", lambda: first.done() or self.on("cp", f"{ETCDCTL} get /trireme/take-over"), LIMIT_S, pause=1)
+            others = [pool.submit(self.machines.attempt, name, script) for name in names[1:]]
+        return [it.result() for it in (first, *others)]
 
     def a_step_fails(self) -> None:
         files = "cd /etc/kubernetes; find . -type f | sort | xargs sha256sum; ls /etc /usr/local/bin /var/lib"
-        before = self.on("cp", files)
+        names = self.machines.control_planes
+        before = [self.on(name, files) for name in names]
         self.machines.write("cp", "/etc/systemd/system/trireme-server.service.d/broken.conf", "[Service]\nExecStartPre=/bin/false\n")
         with self.unnoticed("the last step fails"):
-            said = self.machines.attempt("cp", "trireme install --take-over").stderr
-            check("does not start" in said and "serves as before" in said, said)
+            first, *others = self.take_over("trireme install --take-over", names)
+            check("does not start" in first.stderr and "serves as before" in first.stderr, first.stderr)
+            for name, other in zip(names[1:], others, strict=True):
+                check("stop kube-apiserver" in other.stdout and "is back in place" in other.stderr, str(other))
+                wait_for(f"kube-apiserver on {name}", lambda name=name: self.request("/api", master=name)[0] == 200, LIMIT_S, pause=1)
         self.on("cp", """cd /var/lib/trireme-undone-* && test -s tls/secrets.key && test -n "$(ls data)" && rm -r $PWD""")
-        changed = set(self.on("cp", files).split("\n")) ^ set(before.split("\n"))
-        # useradd keeps copies of what it edits.
-        check(all(name.endswith("-") for name in changed), f"the machine has changed: {changed}")
+        for name, earlier in zip(names, before, strict=True):
+            changed = set(self.on(name, files).split("\n")) ^ set(earlier.split("\n"))
+            # useradd keeps copies of what it edits.
+            check(all(file.endswith("-") for file in changed), f"{name} has changed: {changed}")
 
     def move_in(self) -> list[str]:
-        """Returns the tokens of two more masters."""
+        """Returns the tokens of further masters."""
         with self.unnoticed("moving in"):
-            said = self.on("cp", self.commands[1])
-        check("trireme" in self.on("cp", "ss -Hltnp sport 6443"), "another program serves")
-        return re.findall(r"--token (\S+)", said)
+            done = self.take_over(self.command("--take-over\n"), self.machines.control_planes)
+            check(all(it.returncode == 0 for it in done), "\n".join(it.stdout + it.stderr for it in done))
+        for name in self.machines.control_planes:
+            check("trireme" in self.on(name, "ss -Hltnp sport 6443"), f"another program serves on {name}")
+            self.on(name, "! pgrep -f '^(etcd --advertise|kube-apiserver|kube-controller-manager|kube-scheduler)'")
+        return re.findall(r"--token (\S+)", done[0].stdout)
 
     def grow(self, tokens: list[str]) -> None:
         with self.unnoticed("growing to three masters"):
             for name, token in zip(("m2", "m3"), tokens, strict=True):
-                self.on(name, self.commands[2].replace("192.0.2.11", self.machines.addresses["cp"]).replace("TOKEN", token))
-            self.passes("test $(trireme cluster status -o json | grep -cE '\"role\": *\"(voter|leader)') = 3")
-            token = self.on("cp", "kubectl -n shop exec client -- cat /tmp/first-token")
-            for name in ("m2", "m3"):
-                check(self.request("/api/v1/namespaces/shop/configmaps", master=name, token=token)[0] == 200, f"{name} refuses a token")
-                self.webhook_is_asked(name)
+                self.on(name, self.command("--join").replace("192.0.2.11", self.machines.addresses["cp"]).replace("TOKEN", token))
+            self.three_masters_serve()
+
+    def three_masters_serve(self) -> None:
+        self.passes("test $(trireme cluster status -o json | grep -cE '\"role\": *\"(voter|leader)') = 3")
+        token = self.on("cp", "kubectl -n shop exec client-0 -- cat /tmp/first-token")
+        for name in ("m2", "m3"):
+            check(self.request("/api/v1/namespaces/shop/configmaps", master=name, token=token)[0] == 200, f"{name} refuses a token")
+            self.extensions_are_asked(name, token)
 
     def change(self) -> None:
-        self.on("cp", """kubectl -n shop set env deployment/web A=b; kubectl -n shop create secret generic later --from-literal=a=b
-            kubectl -n shop label widget good a=b; helm -n shop upgrade release /root/chart""")
-        self.settle()
+        self.on("cp", f"""kubectl -n shop set env deployment/web A=b; kubectl -n shop create secret generic later --from-literal=a=b
+            kubectl -n shop label widget good a=b; helm -n shop upgrade release {CHART}""")
+
+    def replace_kubelet(self, node: str) -> None:
+        said = self.machines.attempt(node, self.command("--replace-kubelet")).stderr
+        check(f"kubectl drain {node}" in said, said)
+        self.between_drain_and_uncordon(node, self.command("--replace-kubelet"), "trireme")
+
+    def restore_kubelet(self, node: str) -> None:
+        self.between_drain_and_uncordon(node, self.command("--now kubelet"), images.KUBEADM)
+
+    def between_drain_and_uncordon(self, node: str, script: str, version: str) -> None:
+        print(f"{node} changes to {version}:", flush=True)
+        before = self.settle()[f"nodes//{node}"]
+        self.on("cp", self.command("kubectl drain").replace("NODE", node))
+        self.on(node, script)
+        self.passes(f"kubectl get node {node} -o jsonpath={{.status.nodeInfo.kubeletVersion}} | grep {version}")
+        self.on("cp", self.command("kubectl uncordon").replace("NODE", node))
+        after = self.settle()[f"nodes//{node}"]
+        check(after == before, f"the Node has changed: {list(differences(before, after))}")
+        check(self.on(node, "pgrep -cx kube-proxy").strip() == "1", "kube-proxy does not run once")
+        self.passes(f"""pod=$(kubectl -n shop get pods -l app=logs --field-selector=spec.nodeName={node} -o name)
+            kubectl -n shop logs $pod | grep root; kubectl -n shop exec $pod -- timeout 5 wget -O- web""")
+        self.everything_works(self.on("cp", "kubectl -n shop create token default").strip())
 
     def move_out(self) -> None:
-        said = self.machines.attempt("cp", self.commands[4]).stderr
+        said = self.machines.attempt("cp", self.command("trireme export")).stderr
         check("the others would go on taking writes" in said, said)
         with self.unnoticed("moving out"):
             for name in ("m3", "m2"):
-                self.on(name, self.commands[3])
-            self.on("cp", self.commands[4])
+                self.on(name, next(it for it in self.commands if it == "trireme uninstall\n"))
+            for part in ("add table", "trireme export", "delete table"):
+                self.on("cp", self.command(part))
         self.on("cp", "trireme uninstall; helm -n shop rollback release 1; ! grep -r helm.sh/release.v1 /var/lib/etcd")
 
 
-def main() -> None:
+def main(control_planes: int) -> None:
     with tempfile.TemporaryDirectory(prefix="machines-") as folder:
-        machines = KubeadmMachines(Path(folder) / "cluster")
+        machines = KubeadmMachines(Path(folder) / "cluster", control_planes)
         try:
             machines.power_on()
             machines.make_cluster()
@@ -296,9 +425,18 @@ def main() -> None:
             test.start_workloads()
             test.a_dry_run_and_a_refusal_change_nothing()
             test.a_step_fails()
-            test.grow(test.move_in())
-            test.change()
-            test.move_out()
+            tokens = test.move_in()
+            if control_planes == 1:
+                test.grow(tokens)
+                test.change()
+                test.replace_kubelet("w1")
+                test.restore_kubelet("w1")
+                test.move_out()
+            else:
+                test.three_masters_serve()
+                test.change()
+                test.replace_kubelet("w1")
+                test.replace_kubelet("cp")
             check(not test.changes, "objects have changed:\n" + "\n".join(test.changes))
         finally:
             machines.power_off()

@@ -29,6 +29,7 @@ spec:
   template:
     metadata: {labels: {app: db}}
     spec:
+      terminationGracePeriodSeconds: 1
       containers:
       - name: db
         image: a.example.test/busybox:1
@@ -49,12 +50,12 @@ spec:
       containers:
       - {name: logs, image: a.example.test/busybox:1, command: [tail, -f, /etc/passwd]}
 ---
-# It is due on leap days only: a run would change its status.
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: report}
 spec:
-  schedule: 0 0 29 2 *
+  schedule: "* * * * *"
+  successfulJobsHistoryLimit: 1000
   jobTemplate:
     spec:
       template:
@@ -123,13 +124,74 @@ data:
         https://kubernetes.default.svc/api/v1/namespaces/shop/services/web
     done
 ---
-apiVersion: v1
-kind: Pod
+apiVersion: apps/v1
+kind: StatefulSet
 metadata: {name: client}
 spec:
-  volumes: [{name: scripts, configMap: {name: scripts}}]
-  containers:
-  - name: client
-    image: a.example.test/glibc-dns-testing:1
-    command: [sh, -c, "cat /var/run/secrets/kubernetes.io/serviceaccount/token >/tmp/first-token; exec tail -f /etc/passwd"]
-    volumeMounts: [{name: scripts, mountPath: /scripts}]
+  selector: {matchLabels: {app: client}}
+  template:
+    metadata: {labels: {app: client}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      volumes: [{name: scripts, configMap: {name: scripts}}]
+      containers:
+      - name: client
+        image: a.example.test/glibc-dns-testing:1
+        command: [sh, -c, "cat /var/run/secrets/kubernetes.io/serviceaccount/token >/tmp/first-token; exec tail -f /etc/passwd"]
+        volumeMounts: [{name: scripts, mountPath: /scripts}]
+---
+# An aggregated API: Kubernetes' sample server, with an etcd of its own.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: wardle}
+spec:
+  selector: {matchLabels: {app: wardle}}
+  template:
+    metadata: {labels: {app: wardle}}
+    spec:
+      serviceAccountName: wardle
+      terminationGracePeriodSeconds: 1
+      volumes: [{name: tls, secret: {secretName: hook}}]
+      containers:
+      - {name: etcd, image: a.example.test/etcd:1, command: [etcd, --data-dir=/tmp/etcd]}
+      - name: server
+        image: a.example.test/sample-apiserver:1
+        args:
+        - --etcd-servers=http://127.0.0.1:2379
+        - --tls-cert-file=/tls/tls.crt
+        - --tls-private-key-file=/tls/tls.key
+        - --enable-priority-and-fairness=false
+        # Kubernetes 1.34 does not serve the version that this plugin reads.
+        - --disable-admission-plugins=MutatingAdmissionPolicy
+        volumeMounts: [{name: tls, mountPath: /tls}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: wardle}
+spec: {selector: {app: wardle}, ports: [{port: 443}]}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: wardle}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: wardle}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+subjects: [{kind: ServiceAccount, namespace: shop, name: wardle}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: flunders, labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
+rules: [{apiGroups: [wardle.example.com], resources: [flunders], verbs: [list]}]
+---
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1alpha1.wardle.example.com}
+spec:
+  group: wardle.example.com
+  version: v1alpha1
+  groupPriorityMinimum: 1000
+  versionPriority: 15
+  caBundle: CA_BUNDLE
+  service: {namespace: shop, name: wardle}

@@ -59,6 +59,8 @@ fn the_report_names_what_would_not_work() {
     let mut node = object("v1", "Node", "n", json!({}));
     node["status"] =
         json!({"nodeInfo": {"kubeletVersion": "v1.33.4+k3s1", "containerRuntimeVersion": "containerd://2"}});
+    let of_k3s = |api_version: &str, kind: &str, metadata: Value| json!({"apiVersion": api_version, "kind": kind, "metadata": metadata});
+    let balancer = json!({"namespace": "a", "name": "d", "labels": {"svccontroller.k3s.cattle.io/svcname": "s"}});
     let gated = json!({"tolerations": [], "volumes": [{"name": "v", "emptyDir": {"mode": 448}}]});
     for (object, expected) in [
         (object("v1", "PersistentVolume", "v", json!({"rbd": {}})), "error: volumes of the in-tree plugin rbd"),
@@ -80,6 +82,8 @@ fn the_report_names_what_would_not_work() {
             "node ports outside 30000-32767",
         ),
         (object("v1", "Service", "a/s", json!({"type": "LoadBalancer"})), "masters: --cloud-provider=external"),
+        (of_k3s("v1", "Node", json!({"name": "n", "finalizers": ["wrangler.cattle.io/node"]})), "only k3s removes"),
+        (of_k3s("apps/v1", "DaemonSet", balancer), "warning: the load balancers of k3s"),
         (node.clone(), "supports kubelets from 1.34 to 1.37\n  Node n"),
         (node, "masters: --controllers=*,-node-ipam-controller,-cluster-dns-controller"),
         (control_plane("kube-apiserver", "--audit-log-path=-"), "7\nflags for the masters: --audit-log-path=-"),

@@ -54,12 +54,18 @@ pub struct Args {
     /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default: the distribution's packages]
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) runtime_dir: Option<PathBuf>,
-    /// Take the place of kubeadm's control plane on this machine, with its objects, address and keys. Pods keep running.
-    #[arg(long, conflicts_with_all = ["join", "address", "virtual_address", "cluster_cidr", "service_cluster_ip_range",
+    /// Take the place of kubeadm's control plane, with its objects, addresses and keys. Pods keep running. Run it on every
+    /// control-plane machine.
+    #[arg(long, group = "replacing", conflicts_with_all = ["join", "address", "virtual_address", "cluster_cidr", "service_cluster_ip_range",
                                       "registries", "node_settings", "runtime_dir"])]
     pub(crate) take_over: bool,
-    /// With --take-over: a flag of the old control plane that Trireme lacks, and that you do without.
-    #[arg(long = "ignore-flag", value_name = "NAME", value_delimiter = ',', requires = "take_over")]
+    /// Take the place of the kubelet on this drained node. Its container runtime, CNI plugin and kube-proxy stay.
+    #[arg(long, group = "replacing",
+          conflicts_with_all = ["join", "name", "address", "no_node", "virtual_address", "names", "cluster_cidr",
+                                "service_cluster_ip_range", "registries", "server_settings"])]
+    pub(crate) replace_kubelet: bool,
+    /// With --take-over or --replace-kubelet: a flag of the old programs that Trireme lacks, and that you do without.
+    #[arg(long = "ignore-flag", value_name = "NAME", value_delimiter = ',', requires = "replacing")]
     pub(crate) ignore_flags: Vec<String>,
     /// With --take-over: go on although some objects would not work here.
     #[arg(long, requires = "take_over")]

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use api_json::json;
 use api_kube::Client;
 use api_types::View;
@@ -30,6 +30,9 @@ pub struct Inheritance {
     pub settings: Settings,
     /// The content of files in [`TLS`], by name.
     pub files: BTreeMap<String, String>,
+    /// The id of the transaction, if several machines move in.
+    #[serde(default)]
+    pub transaction: Option<String>,
 }
 
 impl Inheritance {
@@ -55,7 +58,8 @@ impl Inheritance {
         else {
             bail!("the keyring does not encrypt");
         };
-        let data = json!({"key": key_id.to_string(), "sealed": STANDARD.encode([&nonce[..], &ciphertext].concat())});
+        let (sealed, transaction) = (STANDARD.encode([&nonce[..], &ciphertext].concat()), self.transaction.as_deref());
+        let data = json!({"key": key_id.to_string(), "sealed": sealed, "transaction": transaction.unwrap_or_default()});
         let object = json!({"metadata": {"name": NAME}, "data": data});
         let written = match client.create(CONFIG_MAPS, &object).await {
             Err(error) if error.code() == 409 => client.update(&format!("{CONFIG_MAPS}/{NAME}"), &object).await,
@@ -63,6 +67,13 @@ impl Inheritance {
         };
         written.map(drop).with_context(|| format!("writing the ConfigMap {NAME}"))
     }
+}
+
+/// Passes when the take-over of this transaction is final, and masters can join.
+pub async fn check_published(client: &Client, transaction: &str) -> Result<()> {
+    let found = client.get(&format!("{CONFIG_MAPS}/{NAME}")).await.context("the first master does not serve")?;
+    ensure!(ConfigMap::of(&found).data().get("transaction") == Some(transaction), "the first master does not serve");
+    Ok(())
 }
 
 /// Gives a master that joins the files and settings of its cluster, if that was taken over. Its own settings count more.

@@ -63,6 +63,9 @@ pub struct Installation {
     pub(crate) shared: SharedSettings,
     pub(crate) server_settings: Settings,
     pub(crate) node_settings: Settings,
+    /// The kubeconfig of the kubelet that the node has replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kubelet_kubeconfig: Option<PathBuf>,
     /// The packages that were installed for the node.
     pub(crate) packages: Vec<String>,
     /// Directories that had content before, which `uninstall` leaves.
@@ -106,9 +109,9 @@ impl Installation {
         path(&self.node_settings, "root-dir", "/var/lib/kubelet")
     }
 
-    /// The node's certificates.
+    /// The node's certificates. A replaced kubelet keeps its own.
     pub fn node_tls_dir(&self) -> PathBuf {
-        self.root_dir().join("pki")
+        self.root_dir().join(if self.kubelet_kubeconfig.is_some() { "trireme-pki" } else { "pki" })
     }
 
     /// The directories that it fills.

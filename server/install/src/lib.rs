@@ -4,6 +4,7 @@
 
 mod args;
 mod inheritance;
+mod kubelet;
 mod layout;
 mod master;
 mod move_out;
@@ -36,12 +37,13 @@ pub use self::steps::wait_until;
 pub use self::units::{MASTER as MASTER_UNIT, NODE as NODE_UNIT};
 
 /// Runs `trireme install`.
-pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
+pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         if args.take_over || take_over::is_unfinished() {
-            return Box::pin(take_over::run(&args)).await;
+            return Box::pin(take_over::run(&mut args)).await;
         }
-        let mut installation = preflight::check(&args).await?;
+        let mut installation =
+            if args.replace_kubelet { Box::pin(kubelet::check(&args)).await? } else { preflight::check(&args).await? };
         let (steps, is_first) = (Steps::new(args.dry_run), !installation.is_complete);
         say!("{}", installation.describe());
         // First, so that `uninstall` finds an installation that has failed.
@@ -55,6 +57,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             master::install(&steps, &args, &mut installation, is_upgrade).await?;
         }
         if installation.is_node {
+            kubelet::retire(&steps, &installation)?;
             node::install(&steps, &args, &installation, is_upgrade).await?;
         }
         upgrade::set_up(&steps, &installation).await?;

@@ -34,7 +34,8 @@ pub async fn check(args: &Args) -> Result<Installation> {
         errors.push("systemd does not run here: start `trireme server` and `trireme agent` in another way");
     }
     // With its certificate, a master's name and address are known to a cluster.
-    if let Some(earlier) = earlier.clone().filter(|it| it.is_complete || Path::new(TLS).join("peer.crt").exists()) {
+    let is_known = |it: &Installation| it.kubelet_kubeconfig.is_some() || Path::new(TLS).join("peer.crt").exists();
+    if let Some(earlier) = earlier.clone().filter(|it| it.is_complete || is_known(it)) {
         check_agreement(args, &earlier, &mut errors);
         return errors.into_result().map(|()| earlier);
     }
@@ -73,6 +74,7 @@ fn choose(args: &Args) -> Result<Installation> {
         shared: shared(args),
         server_settings: grouped(&args.server_settings),
         node_settings: grouped(&args.node_settings),
+        kubelet_kubeconfig: None,
         packages: Vec::new(),
         kept: Vec::new(),
         has_left: false,
@@ -110,6 +112,11 @@ fn local_addresses() -> Vec<IpAddr> {
 /// A flag that is left out agrees with everything.
 fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigErrors) {
     let differs = |pairs: &[_], settings: &Settings| !pairs.is_empty() && grouped(pairs) != *settings;
+    // A replaced kubelet has added its own settings.
+    let differs_from_node = match earlier.kubelet_kubeconfig {
+        Some(_) => grouped(&args.node_settings).iter().any(|(key, it)| earlier.node_settings.get(key) != Some(it)),
+        None => differs(&args.node_settings, &earlier.node_settings),
+    };
     let conflicts = [
         ("--name", args.name.as_ref().is_some_and(|name| *name != earlier.name)),
         ("--address", args.address.is_some_and(|address| address != earlier.address)),
@@ -118,7 +125,8 @@ fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigError
         ("--token", args.token.as_ref().is_some_and(|it| matches!(it, JoinToken::Master(_)) != earlier.is_master)),
         ("a flag of a new cluster", shared(args) != SharedSettings::default() && shared(args) != earlier.shared),
         ("--server-setting", differs(&args.server_settings, &earlier.server_settings)),
-        ("--node-setting", differs(&args.node_settings, &earlier.node_settings)),
+        ("--node-setting", differs_from_node),
+        ("--replace-kubelet", args.replace_kubelet && earlier.kubelet_kubeconfig.is_none()),
     ];
     for (flag, _) in conflicts.into_iter().filter(|(_, is_conflict)| *is_conflict) {
         errors.push(format!(

@@ -93,6 +93,15 @@ pub fn output(line: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
+/// The names and values of a command line's flags, in their order. A flag without a value is `true`.
+pub fn flags(command: &[String]) -> impl Iterator<Item = (&str, &str)> {
+    command.iter().enumerate().filter(|(_, word)| word.starts_with('-')).map(|(at, word)| {
+        let next = command.get(at + 1).filter(|next| !next.starts_with('-'));
+        let flag = word.trim_start_matches('-');
+        flag.split_once('=').unwrap_or((flag, next.map_or("true", String::as_str)))
+    })
+}
+
 /// Repeats a check until it passes. After `limit` it fails with the last reason.
 pub async fn wait_until(limit: Duration, mut check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
     let mut last = anyhow!("no answer");

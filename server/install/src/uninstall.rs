@@ -13,7 +13,7 @@ use trireme_process::say;
 
 use crate::layout::{BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, USER};
 use crate::steps::{Steps, output, own_program};
-use crate::{master, runtime, units};
+use crate::{kubelet, master, runtime, units};
 
 /// `trireme uninstall`
 #[derive(Debug, clap::Args)]
@@ -55,9 +55,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         stop(&steps, units::UPGRADE)?;
         stop(&steps, units::NODE)?;
         if units::path(units::NODE).exists() && steps.begin("remove containers, mounts, cgroups, links and rules") {
-            let path = runtime::search_path().or_else(|| std::env::var("PATH").ok()).unwrap_or_default();
-            let (path, flag) = (format!("PATH={path}:/usr/sbin"), format!("--config={NODE_SETTINGS}"));
-            tolerate(output(&["env", &path, &own_program(), "agent", &flag, "--cleanup"]).map(drop))?;
+            tolerate(clean_up_node())?;
         }
         // Now, so that a repeated run does not clean up without a runtime.
         remove(&steps, &units::path(units::NODE))?;
@@ -76,11 +74,20 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             let _ = Path::new(ROOT_KUBECONFIG).parent().map(fs::remove_dir);
         }
         steps.run(&["systemctl", "daemon-reload"])?;
-        if !installation.is_master && !args.keep_data {
+        if installation.kubelet_kubeconfig.is_some() && !args.keep_data {
+            say!("The node stays in its cluster. To give it back to the kubelet: systemctl enable --now kubelet");
+        } else if !installation.is_master && !args.keep_data {
             say!("On a master: trireme cluster remove-node {}", installation.name);
         }
         Ok(())
     })
+}
+
+/// Removes all pods of the node's runtime, and what the agent has made of the machine's network.
+pub(crate) fn clean_up_node() -> Result<()> {
+    let path = runtime::search_path().or_else(|| std::env::var("PATH").ok()).unwrap_or_default();
+    let (path, flag) = (format!("PATH={path}:/usr/sbin"), format!("--config={NODE_SETTINGS}"));
+    output(&["env", &path, &own_program(), "agent", &flag, "--cleanup"]).map(drop)
 }
 
 fn stop(steps: &Steps, unit: &str) -> Result<()> {
@@ -98,7 +105,7 @@ async fn leave(steps: &Steps, installation: &Installation) -> Result<()> {
     }
     let cluster = master::cluster_client(master::access(others)?)?;
     cluster.remove(name).await.context("leaving the cluster")?;
-    if installation.is_node {
+    if installation.is_node && installation.kubelet_kubeconfig.is_none() {
         let users = vec![format!("system:node:{name}")];
         cluster.revoke(api_client::v1::RevokeRequest { users, serials: Vec::new() }).await?;
         let masters = cluster.cluster_status().await?.members.into_iter().filter(|member| member.name != *name);
@@ -129,7 +136,10 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
     }
     if !keeps_data {
         paths.extend(installation.is_node.then(|| installation.node_tls_dir()));
-        paths.extend(installation.is_node.then(|| installation.root_dir().join("pods")));
+        // A replacement that has failed early has left them to the kubelet.
+        let has_pods =
+            installation.is_node && !(installation.kubelet_kubeconfig.is_some() && units::is_active(kubelet::UNIT));
+        paths.extend(has_pods.then(|| installation.root_dir().join("pods")));
         // A file system that is mounted there may hold the backups of all masters.
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         let is_shared = |path: &Path| path == Path::new(BACKUPS) && device(path) != path.parent().and_then(device);
@@ -142,7 +152,7 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
 }
 
 /// Never deletes through a mount: behind one that a driver has left may be a volume's data. A mount point itself stays, empty.
-fn remove(steps: &Steps, path: &Path) -> Result<()> {
+pub(crate) fn remove(steps: &Steps, path: &Path) -> Result<()> {
     let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
     if !steps.begin(format_args!("remove {}", path.display())) {
         return Ok(());

@@ -40,8 +40,8 @@ fn runs_a_replaced_binary(unit: &str) -> bool {
     std::fs::metadata(format!("/proc/{}/exe", main_pid(unit))).is_ok_and(|binary| binary.nlink() == 0)
 }
 
-/// Writes, enables and starts a unit. `service` has further lines of its section `[Service]`.
-pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Result<()> {
+/// Writes and enables a unit, and returns whether it has changed. `service` has further lines of its section `[Service]`.
+pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
     let text = match unit {
         MASTER => include_str!("../../../deploy/systemd/trireme-server.service"),
         UPGRADE_TRIGGER => include_str!("../../../deploy/systemd/trireme-upgrade.path"),
@@ -58,7 +58,12 @@ pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Re
     if output(&["systemctl", "is-enabled", "--quiet", unit]).is_err() {
         steps.run(&["systemctl", "enable", "--quiet", unit])?;
     }
-    if has_changed || must_restart || !is_active(unit) || runs_a_replaced_binary(unit) {
+    Ok(has_changed)
+}
+
+/// Does the same, and starts the unit.
+pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Result<()> {
+    if enable(steps, unit, service)? || must_restart || !is_active(unit) || runs_a_replaced_binary(unit) {
         steps.run(&["systemctl", "restart", unit]).map_err(|_| with_log(unit, &anyhow!("it does not start")))?;
     }
     Ok(())

@@ -17,14 +17,15 @@ use crate::importer::Importer;
 const REGISTRY: &str = "/registry/";
 const DEFINITIONS: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
 const SECRETS: &str = "/registry/secrets/";
-/// What API servers keep for themselves. Allocations are rebuilt from the Services.
-const BOOKKEEPING: [&str; 6] = [
+/// What API servers and a take-over keep for themselves. Allocations are rebuilt from the Services.
+const BOOKKEEPING: [&str; 7] = [
     "compact_rev_key",
     "/registry/health",
     "/registry/masterleases/",
     "/registry/peerserverleases/",
     "/registry/ranges/",
     "/registry/trireme.io/nodeports/",
+    "/trireme/take-over",
 ];
 /// The tag that begins a self-described document (RFC 8949, 3.4.6).
 const CBOR_MAGIC: [u8; 3] = [0xd9, 0xd9, 0xf7];

@@ -8,6 +8,7 @@ use api_kinds::{FeatureGates, Kind};
 use api_types::View;
 use api_types::apiregistration::APIService;
 use api_types::core::{Node, PersistentVolume, Pod, Service};
+use api_types::meta::PartialObjectMetadata;
 use api_types::networking::ServiceCIDR;
 use api_types::storage::StorageClass;
 
@@ -42,6 +43,13 @@ const IN_TREE: [&str; 18] = [
     "vsphereVolume",
 ];
 
+/// The finalizers of the controllers within the servers of k3s and RKE2.
+const K3S_FINALIZERS: [&str; 3] = [
+    "wrangler.cattle.io/managed-etcd-controller",
+    "wrangler.cattle.io/node",
+    "wrangler.cattle.io/on-helm-chart-remove",
+];
+
 /// What was seen so far.
 #[derive(Default)]
 pub(crate) struct Survey {
@@ -51,6 +59,7 @@ pub(crate) struct Survey {
 impl Survey {
     /// Looks at an object in its stored version.
     pub(crate) fn inspect(&mut self, kind: &Kind, object: &Value, place: &str, report: &mut Report) {
+        inspect_for_k3s(kind, object, place, report);
         if kind.is_custom() {
             return;
         }
@@ -130,6 +139,27 @@ impl Survey {
 /// 34 of `v1.34.3+k3s1`.
 fn minor(version: &str) -> Option<u32> {
     version.strip_prefix("v1.")?.split('.').next()?.parse().ok()
+}
+
+/// The server of k3s has controllers of its own, which do not come along as pods do.
+fn inspect_for_k3s(kind: &Kind, object: &Value, place: &str, report: &mut Report) {
+    let metadata = PartialObjectMetadata::of(object).metadata();
+    if metadata.finalizers().iter().any(|finalizer| K3S_FINALIZERS.contains(&finalizer)) {
+        report.warn("only k3s removes the finalizers wrangler.cattle.io/…: remove them, or deletions never end", place);
+    }
+    let message = match (kind.group, kind.kind) {
+        ("helm.cattle.io", "HelmChart") => {
+            "nothing acts on the HelmCharts of k3s: their releases stay, for `helm` to manage"
+        }
+        ("k3s.cattle.io", "Addon") => {
+            "nothing applies the manifests of k3s: their objects stay, and --manifests takes such files"
+        }
+        ("apps", "DaemonSet") if metadata.labels().contains_key("svccontroller.k3s.cattle.io/svcname") => {
+            "the load balancers of k3s keep their pods, but no longer follow their Services"
+        }
+        _ => return,
+    };
+    report.warn(message, place);
 }
 
 fn inspect_volume(source: &Value, place: &str, report: &mut Report) {

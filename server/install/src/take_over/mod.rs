@@ -1,33 +1,37 @@
 //! `trireme install --take-over`: a master takes the place of kubeadm's control plane, and the nodes go on.
 //!
 //! The move is first tried with a copy, while the old control plane serves. Then kube-apiserver stops, etcd's last state becomes
-//! the master's, and the master starts. etcd's data and kubeadm's files are never changed.
+//! the master's, and the master starts. etcd's objects and kubeadm's files are never changed. Where the control plane has several
+//! machines, this is the part of the coordinator of a [`transaction`], and the others join its master.
 //!
 //! Invariants:
-//! - the snapshot is taken after kube-apiserver has ended, so it has every acknowledged write;
+//! - the snapshot is taken after every kube-apiserver has ended, so it has every acknowledged write;
 //! - until the master has answered a request, a failure brings the old control plane back; afterwards nothing does;
 //! - the data of a master that was started are never deleted: it may have answered another client first;
 //! - [`SERVER_SETTINGS`] exists only while the old control plane is stopped and the data are complete.
 
 mod etcd;
 mod flags;
+mod participant;
 mod plan;
 mod static_pod;
+mod transaction;
 
 use std::fs;
-use std::net::TcpListener;
+use std::net::{IpAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use rustix::process::{Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 use trireme_pki::keyring::Keyring;
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
+use self::etcd::Etcd;
+use self::participant::Participant;
 use self::plan::Plan;
-use self::static_pod::PARKED;
+use self::static_pod::{PARKED, StaticPod};
 use crate::args::Args;
 use crate::inheritance::Inheritance;
 use crate::layout::{BACKUPS, BINARY, ETC, Installation, MANIFESTS, SERVER_SETTINGS, TLS, UPGRADE_KEY, USER};
@@ -45,32 +49,45 @@ const UNDONE: &str = "/var/lib/trireme-undone";
 
 /// Whether a take-over was cut short. An ordinary installation must not go on from there: its cluster would be empty.
 pub fn is_unfinished() -> bool {
-    Path::new(UNFINISHED).exists()
+    Path::new(UNFINISHED).exists() || Path::new(participant::UNFINISHED).exists()
 }
 
-pub async fn run(args: &Args) -> Result<()> {
+pub async fn run(args: &mut Args) -> Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "run this as root");
     // A second run would take the first for one that was cut short.
     let lock = fs::File::open(KUBERNETES).with_context(|| format!("{KUBERNETES}: this is no machine of kubeadm"))?;
     lock.try_lock().context("another take-over is running")?;
     let steps = Steps::new(args.dry_run);
+    if Path::new(participant::UNFINISHED).exists() {
+        ensure!(!args.dry_run, "a take-over was cut short here: without --dry-run, this command finishes or undoes it");
+        return Participant::read()?.run(&steps, args, None, interruption()?).await;
+    }
     if is_unfinished() {
         if Path::new(SERVER_SETTINGS).exists() {
             return finish(&steps, args).await;
         }
         say!("An earlier take-over was cut short, and is undone.");
+        let transaction = unfinished()?.transaction;
         undo(&steps, fs::read(BINARY).ok())?;
+        release_participants(&steps, args, transaction.as_deref()).await?;
         bail!("run this command again when kube-apiserver answers");
     }
     if let Some(installation) = Installation::read()? {
         bail!("there is nothing to take over: {}", installation.describe());
     }
-    let plan = plan::check(args).await?;
+    let mut plan = plan::check(args).await?;
     say!("{}", plan.installation.describe());
     let earlier_binary = fs::read(BINARY).ok();
     let interrupted = interruption()?;
+    if !plan.others.is_empty() && !args.dry_run {
+        let entered = transaction::enter(&plan).await?;
+        if entered.coordinator.address != plan.installation.address {
+            return Participant::new(&plan, &entered).run(&steps, args, Some(&plan), interrupted).await;
+        }
+        plan.inheritance.transaction = Some(entered.id);
+    }
     let moved = tokio::select! {
-        moved = Box::pin(move_in(&steps, args, &plan)) => moved,
+        moved = Box::pin(move_in(&steps, args, &mut plan)) => moved,
         () = interrupted => Err(anyhow::anyhow!("interrupted")),
     };
     let paused = match moved {
@@ -78,7 +95,7 @@ pub async fn run(args: &Args) -> Result<()> {
             say!("Nothing was changed (--dry-run).");
             return Ok(());
         }
-        Ok(paused) => start(args, &plan.installation).await.map(|()| paused),
+        Ok((paused, port)) => start(args, &plan.installation, port).await.map(|()| paused),
         Err(error) => Err(error),
     };
     match paused {
@@ -86,6 +103,8 @@ pub async fn run(args: &Args) -> Result<()> {
         Err(error) => {
             let advice = || format!("{error:#}\nUndoing that has failed too; the old manifests are in {PARKED}");
             undo(&steps, earlier_binary).with_context(advice)?;
+            let released = release_participants(&steps, args, plan.inheritance.transaction.as_deref()).await;
+            released.with_context(|| format!("{error:#}"))?;
             let client = api_kube::Client::new(plan.access.clone())?;
             let back =
                 wait_until(args.timeout, async || Ok(client.get("/api/v1/namespaces/default").await.map(drop)?));
@@ -95,6 +114,41 @@ pub async fn run(args: &Args) -> Result<()> {
         }
     }
     finish(&steps, args).await
+}
+
+fn unfinished() -> Result<Inheritance> {
+    api_json::from_slice(&fs::read(UNFINISHED)?).context(UNFINISHED)
+}
+
+/// After [`undo`]: the participants may start their control planes again.
+async fn release_participants(steps: &Steps, args: &Args, transaction: Option<&str>) -> Result<()> {
+    let Some(id) = transaction.filter(|_| steps.begin("tell the other control-plane machines")) else { return Ok(()) };
+    let etcd = Etcd::of(&StaticPod::read("kube-apiserver")?)?;
+    let told = wait_until(args.timeout, async || transaction::abort(&etcd, id, true).await).await;
+    told.context(
+        "the take-over is undone here, but not on the other machines: run this command again, here and then there",
+    )
+}
+
+/// Waits until the command runs on all machines. Every master's certificate gets the names of all.
+async fn gather(steps: &Steps, args: &Args, plan: &mut Plan) -> Result<()> {
+    let others = transaction::list(plan.others.iter().copied());
+    if others.is_empty() || !steps.begin(format_args!("wait until this command runs on {others} too")) {
+        return Ok(());
+    }
+    let id = plan.inheritance.transaction.as_deref().unwrap_or_default();
+    let gathered = transaction::wait(&plan.etcd, id, args.timeout, |found| {
+        let is_missing = |address: &IpAddr| found.participants.iter().all(|it| it.address != *address);
+        let missing = transaction::list(plan.others.iter().copied().filter(is_missing));
+        ensure!(missing.is_empty(), "this command does not run on {missing}");
+        Ok(())
+    })
+    .await?;
+    let names = &mut plan.installation.shared.names;
+    names.extend(gathered.participants.into_iter().flat_map(|machine| machine.names));
+    names.sort();
+    names.dedup();
+    Ok(())
 }
 
 /// Ends at Ctrl-C, at SIGTERM, and when the terminal is lost. None of them ends the process afterwards.
@@ -110,8 +164,10 @@ fn interruption() -> Result<impl Future<Output = ()>> {
     })
 }
 
-/// All but the start of the master. Returns when the API's pause began.
-async fn move_in(steps: &Steps, args: &Args, plan: &Plan) -> Result<Instant> {
+/// All but the start of the master. Returns when the API's pause began, and the API's port.
+async fn move_in(steps: &Steps, args: &Args, plan: &mut Plan) -> Result<(Instant, Option<TcpListener>)> {
+    gather(steps, args, plan).await?;
+    let plan = &*plan;
     let Plan { api_server, controllers, etcd_pod, installation, .. } = plan;
     prepare(steps, plan)?;
     let mut settings = settings::of_master(installation, &format!("{:016x}", rand::random::<u64>()));
@@ -125,20 +181,18 @@ async fn move_in(steps: &Steps, args: &Args, plan: &Plan) -> Result<Instant> {
         private_master::run(TRIAL_SETTINGS, args.timeout, async |_| Ok(())).await.context("the trial")?;
         fs::remove_file(TRIAL_SETTINGS)?;
         fs::remove_dir_all(&work)?;
-        plan::check_one_member(&plan.etcd).await?;
+        let others = plan::other_machines(&plan.etcd.members().await?, installation.address)?;
+        ensure!(others == plan.others, "the members of etcd have changed");
     }
-    controllers.iter().chain([api_server]).try_for_each(|pod| pod.park(steps))?;
-    let mut paused = Instant::now();
-    if steps.begin("wait until kube-apiserver has ended, and convert etcd's last state") {
-        // It closes its port when the kubelet tells it to stop, and would then wait for its watches until it is killed.
-        let is_closed = async || {
-            TcpListener::bind(installation.api()).map(drop).context("the kubelet does not stop kube-apiserver")
-        };
-        wait_until(args.timeout, is_closed).await?;
-        paused = Instant::now();
-        // An error: it has ended by itself.
-        api_server.processes().into_iter().for_each(|pid| _ = kill_process(pid, Signal::KILL));
-        wait_until(args.timeout, async || api_server.check_ended()).await?;
+    if !plan.others.is_empty() && steps.begin("wait until kube-apiserver has ended on the other machines") {
+        let id = plan.inheritance.transaction.as_deref().unwrap_or_default();
+        transaction::commit(&plan.etcd, id, args.timeout).await?;
+    }
+    let port = plan.stop_api_server(steps, args.timeout).await?;
+    let paused = Instant::now();
+    if steps.begin("convert etcd's last state") {
+        // A linearizable read: this member has then applied all that any member has acknowledged.
+        plan.etcd.get("/").await?;
         let stop_etcd = || api_server.check_ended().and_then(|()| etcd_pod.park(steps));
         let data = copy_store(args, plan, &work, stop_etcd).await?;
         for entry in fs::read_dir(data)? {
@@ -154,7 +208,7 @@ async fn move_in(steps: &Steps, args: &Args, plan: &Plan) -> Result<Instant> {
     }
     steps.write(Path::new(SERVER_SETTINGS), text.as_bytes(), 0o644)?;
     steps.begin(format_args!("start {}", units::MASTER));
-    Ok(paused)
+    Ok((paused, port))
 }
 
 fn prepare(steps: &Steps, plan: &Plan) -> Result<()> {
@@ -194,8 +248,11 @@ async fn copy_store(args: &Args, plan: &Plan, work: &Path, saved: impl FnOnce() 
 }
 
 /// Returns at the master's first answer, whatever it is: from then on it may have acknowledged a write.
-async fn start(args: &Args, installation: &Installation) -> Result<()> {
+async fn start(args: &Args, installation: &Installation, port: Option<TcpListener>) -> Result<()> {
     let client = api_kube::Client::new(master::access(vec![installation.api().to_string()])?)?;
+    units::enable(&Steps::new(false), units::MASTER, "")?;
+    // As late as possible: the connections that wait are reset, and client-go comes again after a second.
+    drop(port);
     let answers = wait_until(args.timeout, async || match client.get("/version").await {
         Err(error) if error.code() == 0 => Err(error.into()),
         _ => Ok(()),
@@ -222,14 +279,19 @@ async fn finish(steps: &Steps, args: &Args) -> Result<()> {
         return Ok(());
     }
     let (api, access) = (installation.api(), master::access(vec![installation.api().to_string()])?);
-    let inheritance: Inheritance = api_json::from_slice(&fs::read(UNFINISHED)?).context(UNFINISHED)?;
-    inheritance.publish(&api_kube::Client::new(access.clone())?).await.context(advice)?;
+    let inheritance = unfinished()?;
     upgrade::set_up(steps, &installation).await.context(advice)?;
+    // Last, for the participants join when they see it.
+    inheritance.publish(&api_kube::Client::new(access.clone())?).await.context(advice)?;
     installation.is_complete = true;
     steps.save(&installation)?;
     fs::remove_file(UNFINISHED)?;
     say!("\nTrireme serves at {api}. Kubeconfigs and tokens stay good, and the old manifests are in {PARKED}.");
     say!("Keep copies of {TLS}/secrets.key and {UPGRADE_KEY} on another machine.");
+    if inheritance.transaction.is_some() {
+        say!("The other control-plane machines join as masters. `trireme cluster status` shows who votes.");
+        return Ok(());
+    }
     say!("Within an hour, on two more machines, one command each makes three masters:\n");
     let cluster = master::cluster_client(access)?;
     for _ in 0..2 {

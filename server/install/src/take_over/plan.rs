@@ -1,11 +1,14 @@
 //! The checks before a take-over: what the old control plane is, and all that stands in the way.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use api_proto::etcd::etcdserverpb::Member;
 use api_types::View;
 use api_types::core::Endpoints;
+use rustix::process::{Signal, kill_process};
 use trireme_import::{Options, Source};
 use trireme_pki::certificates::CertificateInfo;
 use trireme_pki::kubernetes_keys::{FRONT_PROXY_CA, TOKEN_KEY, TOKEN_PUBLIC_KEYS};
@@ -18,12 +21,13 @@ use super::flags;
 use super::static_pod::{StaticPod, read};
 use crate::args::Args;
 use crate::inheritance::Inheritance;
-use crate::layout::{ETC, Installation, SharedSettings, TLS};
+use crate::layout::{API_PORT, ETC, Installation, SharedSettings, TLS};
+use crate::steps::{Steps, wait_until};
 use crate::{preflight, settings};
 
-/// What to do where one control plane has several machines.
-const ONE_MACHINE: &str = "two stores must never take writes, so the control plane moves in from one machine: run `kubeadm \
-                           reset` on the other control-plane machines, and join them as masters afterwards";
+/// Why a take-over must know every machine of the control plane.
+const ALL_MACHINES: &str = "two stores must never take writes, so the command must run beside every member of etcd and \
+                            every kube-apiserver: finish `kubeadm join` on that machine, or remove it";
 
 /// A control plane that can be taken over, and the master that takes its place.
 pub struct Plan {
@@ -37,6 +41,34 @@ pub struct Plan {
     pub access: api_kube::Options,
     pub installation: Installation,
     pub inheritance: Inheritance,
+    /// The other control-plane machines, ascending.
+    pub others: Vec<IpAddr>,
+}
+
+impl Plan {
+    /// Parks all but etcd, and ends kube-apiserver. Returns a listener on its port, at which connections wait: client-go backs
+    /// off for up to a minute after connections that are refused, and not at all after those that hang or are reset.
+    pub async fn stop_api_server(&self, steps: &Steps, limit: Duration) -> Result<Option<TcpListener>> {
+        self.controllers.iter().chain([&self.api_server]).try_for_each(|pod| pod.park(steps))?;
+        let mut port = None;
+        if steps.begin("wait until kube-apiserver has ended") {
+            let any: IpAddr = if self.installation.address.is_ipv4() {
+                Ipv4Addr::UNSPECIFIED.into()
+            } else {
+                Ipv6Addr::UNSPECIFIED.into()
+            };
+            // It closes its port when the kubelet tells it to stop, and would then wait for its watches until it is killed.
+            wait_until(limit, async || {
+                port = Some(TcpListener::bind((any, API_PORT)).context("the kubelet does not stop kube-apiserver")?);
+                Ok(())
+            })
+            .await?;
+            // An error: it has ended by itself.
+            self.api_server.processes().into_iter().for_each(|pid| _ = kill_process(pid, Signal::KILL));
+            wait_until(limit, async || self.api_server.check_ended()).await?;
+        }
+        Ok(port)
+    }
 }
 
 /// Changes nothing.
@@ -60,23 +92,30 @@ pub async fn check(args: &Args) -> Result<Plan> {
     errors.collect(front_proxy(&api_server, &mut inheritance));
     let authority = errors.collect(authority(&api_server));
     let installation = errors.collect(installation(args, &api_server, &controllers[0], &mut inheritance));
-    let mut access = None;
+    let etcd = errors.collect(Etcd::of(&api_server));
+    let (mut admin, mut others) = (None, None);
     if let Some(installation) = &installation {
         check_installation(args, installation, &mut errors);
+        if let Some(etcd) = &etcd {
+            others = errors.collect(etcd.members().await.and_then(|all| other_machines(&all, installation.address)));
+        }
         if authority.is_some() {
-            access = errors.collect(check_alone(&api_server, installation).await);
+            admin = errors.collect(access(&api_server, vec![installation.api().to_string()]));
+        }
+        if let (Some(admin), Some(others)) = (&admin, &others) {
+            errors.collect(check_api_servers(admin, installation.address, others).await);
         }
     }
-    let etcd = errors.collect(Etcd::of(&api_server));
     if let Some(etcd) = &etcd {
         errors.collect(check_store(args, etcd, &api_server).await);
     }
     errors.into_result()?;
-    let (Some(authority), Some(installation), Some(etcd), Some(access)) = (authority, installation, etcd, access)
+    let (Some(authority), Some(installation), Some(etcd), Some(access), Some(others)) =
+        (authority, installation, etcd, admin, others)
     else {
         bail!("the control plane was not read")
     };
-    Ok(Plan { api_server, controllers, etcd_pod, etcd, authority, access, installation, inheritance })
+    Ok(Plan { api_server, controllers, etcd_pod, etcd, authority, access, installation, inheritance, others })
 }
 
 /// How a snapshot of its etcd is read.
@@ -143,6 +182,7 @@ fn installation(
         },
         server_settings: inheritance.settings.clone().into_iter().chain(chosen).collect(),
         node_settings: Default::default(),
+        kubelet_kubeconfig: None,
         packages: Vec::new(),
         kept: Vec::new(),
         has_left: false,
@@ -163,30 +203,44 @@ fn check_installation(args: &Args, installation: &Installation, errors: &mut Con
     }
 }
 
-/// Every kube-apiserver of a cluster enters itself in these Endpoints. Returns the access by which it has asked.
-async fn check_alone(api_server: &StaticPod, installation: &Installation) -> Result<api_kube::Options> {
+/// An administrator's access to these masters, by the CA of the old control plane.
+pub fn access(api_server: &StaticPod, masters: Vec<String>) -> Result<api_kube::Options> {
     let path = api_server.path("client-ca-file")?;
     let authority = CertificateAuthority::open(&path, &path.with_extension("key"))?.context("the CA has no key")?;
     let admin = authority.issue(&Subject::client("admin", "system:masters"))?;
-    let masters = vec![installation.api().to_string()];
-    let access = api_kube::Options::new(masters, authority.cert_pem, admin.cert_pem, admin.key_pem);
+    Ok(api_kube::Options::new(masters, authority.cert_pem, admin.cert_pem, admin.key_pem))
+}
+
+/// Every kube-apiserver of a cluster enters itself in these Endpoints.
+async fn check_api_servers(access: &api_kube::Options, own: IpAddr, others: &[IpAddr]) -> Result<()> {
     let client = api_kube::Client::new(access.clone())?;
     let found = client.get("/api/v1/namespaces/default/endpoints/kubernetes").await.context("asking kube-apiserver")?;
     let all = Endpoints::of(&found).subsets().iter().flat_map(|subset| subset.addresses().iter());
-    let others: Vec<&str> = all.map(|it| it.ip()).filter(|ip| ip.parse() != Ok(installation.address)).collect();
-    ensure!(others.is_empty(), "kube-apiserver also runs on {}: {ONE_MACHINE}", others.join(", "));
-    Ok(access)
+    let is_known = |ip: &str| ip.parse::<IpAddr>().is_ok_and(|ip| ip == own || others.contains(&ip));
+    let unknown: Vec<&str> = all.map(|it| it.ip()).filter(|ip| !is_known(ip)).collect();
+    ensure!(unknown.is_empty(), "kube-apiserver runs without etcd on {}: {ALL_MACHINES}", unknown.join(", "));
+    Ok(())
 }
 
-pub async fn check_one_member(etcd: &Etcd) -> Result<()> {
-    let members = etcd.members().await?;
-    ensure!(members.len() == 1, "etcd has the members {}: {ONE_MACHINE}", members.join(", "));
-    Ok(())
+/// The machines of etcd's other members. kubeadm gives a member the address of its kube-apiserver.
+pub fn other_machines(members: &[Member], own: IpAddr) -> Result<Vec<IpAddr>> {
+    let mut others = Vec::new();
+    for member in members.iter().filter(|_| members.len() > 1) {
+        let url = member.peer_ur_ls.join(",");
+        // One that has not started yet has no name.
+        ensure!(!member.name.is_empty() && !member.is_learner, "etcd's member {url} has not joined: {ALL_MACHINES}");
+        let address = url.split_once("://").and_then(|(_, rest)| rest.parse::<SocketAddr>().ok());
+        others.push(address.with_context(|| format!("etcd's member {url} is not at one IP address"))?.ip());
+    }
+    others.retain(|address| *address != own);
+    others.sort_unstable();
+    others.dedup();
+    ensure!(others.len() + 1 == members.len(), "etcd has not one member on each machine, with one at {own}");
+    Ok(others)
 }
 
 async fn check_store(args: &Args, etcd: &Etcd, api_server: &StaticPod) -> Result<()> {
     let mut errors = ConfigErrors::default();
-    errors.collect(check_one_member(etcd).await);
     // /tmp may be memory.
     let directory = tempfile::tempdir_in("/var/lib").context("writing in /var/lib")?;
     let snapshot = directory.path().join("snapshot");
@@ -203,4 +257,34 @@ async fn check_store(args: &Args, etcd: &Etcd, api_server: &StaticPod) -> Result
         }
     }
     errors.into_result()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_other_machines_are_those_of_etcds_members() {
+        for (members, expected) in [
+            ("a=localhost", Ok("")),
+            ("a=10.0.0.3 b=10.0.0.1 c=[fd00::2]", Ok("10.0.0.3 fd00::2")),
+            ("a=10.0.0.1 =10.0.0.2", Err("has not joined")),
+            ("a=10.0.0.1 b=name", Err("not at one IP address")),
+            ("a=10.0.0.2 b=10.0.0.3", Err("with one at 10.0.0.1")),
+            ("a=10.0.0.1 b=10.0.0.2 c=10.0.0.2", Err("not one member on each")),
+        ] {
+            let all = members.split(' ').filter_map(|it| it.split_once('=')).map(|(name, host)| Member {
+                name: name.to_owned(),
+                peer_ur_ls: vec![format!("https://{host}:2380")],
+                ..Member::default()
+            });
+            match (other_machines(&all.collect::<Vec<_>>(), [10, 0, 0, 1].into()), expected) {
+                (Ok(found), Ok(expected)) => {
+                    assert_eq!(found.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" "), expected);
+                }
+                (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
+                (found, _) => panic!("{members}: {found:?}"),
+            }
+        }
+    }
 }

@@ -8,7 +8,7 @@ use api_types::View;
 use api_types::core::Pod;
 use rustix::process::Pid;
 
-use crate::steps::Steps;
+use crate::steps::{Steps, flags};
 
 /// The kubelet runs the pods in this directory.
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
@@ -25,8 +25,16 @@ pub struct StaticPod {
 
 impl StaticPod {
     pub fn read(name: &'static str) -> Result<Self> {
-        let path = manifest(MANIFESTS, name);
-        let read = || Self::parse(name, &fs::read(&path)?);
+        Self::read_at(name, &manifest(MANIFESTS, name))
+    }
+
+    /// For a take-over that has begun.
+    pub fn read_parked_or_not(name: &'static str) -> Result<Self> {
+        Self::read(name).or_else(|_| Self::read_at(name, &manifest(PARKED, name)))
+    }
+
+    fn read_at(name: &'static str, path: &Path) -> Result<Self> {
+        let read = || Self::parse(name, &fs::read(path)?);
         read().with_context(|| format!("{} of a control-plane machine of kubeadm", path.display()))
     }
 
@@ -44,11 +52,7 @@ impl StaticPod {
 
     /// Names and values, in their order. A flag without a value is `true`.
     pub fn flags(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.command.iter().enumerate().filter(|(_, word)| word.starts_with('-')).map(|(at, word)| {
-            let next = self.command.get(at + 1).filter(|next| !next.starts_with('-'));
-            let flag = word.trim_start_matches('-');
-            flag.split_once('=').unwrap_or((flag, next.map_or("true", String::as_str)))
-        })
+        flags(&self.command)
     }
 
     /// The last value of a flag, unless it is empty.
@@ -93,7 +97,9 @@ impl StaticPod {
 
     /// Takes the manifest from the kubelet, which then stops the pod.
     pub fn park(&self, steps: &Steps) -> Result<()> {
-        if steps.begin(format_args!("stop {}: move its manifest to {PARKED}", self.name)) {
+        if manifest(MANIFESTS, self.name).exists()
+            && steps.begin(format_args!("stop {}: move its manifest to {PARKED}", self.name))
+        {
             fs::create_dir_all(PARKED).context(PARKED)?;
             rename(&manifest(MANIFESTS, self.name), &manifest(PARKED, self.name))?;
         }

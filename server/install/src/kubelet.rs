@@ -1,0 +1,246 @@
+//! `trireme install --replace-kubelet`: the agent takes the place of the kubelet on a drained node.
+//!
+//! The node keeps its name, its container runtime, its CNI plugin and kube-proxy. The kubelet's configuration and certificates are
+//! never changed, so it can be started again after `trireme uninstall`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use api_json::Value;
+use api_kinds::path::items;
+use api_kube::{Client, Options};
+use api_types::View;
+use api_types::core::{Node, Pod};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args as _;
+use trireme_pki::certificates::CertificateInfo;
+use trireme_pki::{CertifiedKey, key_formats};
+use trireme_process::config_errors::ConfigErrors;
+
+use crate::args::Args;
+use crate::layout::{Installation, NODE_SETTINGS, Settings, SharedSettings};
+use crate::steps::{Steps, flags};
+use crate::{preflight, runtime, settings, uninstall, units};
+
+pub const UNIT: &str = "kubelet.service";
+/// The kubelet's default.
+const RUNTIME: &str = "unix:///run/containerd/containerd.sock";
+/// Flags that are read elsewhere, or that the agent has no use for.
+const DROPPED: [&str; 8] = [
+    "bootstrap-kubeconfig",
+    "cert-dir",
+    "hostname-override",
+    "kubeconfig",
+    "node-ip",
+    "pod-infra-container-image",
+    "v",
+    "vmodule",
+];
+
+/// The installation with a node in the running kubelet's place. Changes nothing.
+pub async fn check(args: &Args) -> Result<Installation> {
+    ensure!(rustix::process::geteuid().is_root(), "run this as root");
+    let earlier = Installation::read()?;
+    if earlier.as_ref().is_some_and(|it| it.is_node) {
+        return preflight::check(args).await;
+    }
+    let line = fs::read_to_string(format!("/proc/{}/cmdline", units::main_pid(UNIT)));
+    let command: Vec<String> =
+        line.with_context(|| format!("{UNIT} does not run"))?.split_terminator('\0').map(str::to_owned).collect();
+    let kubeconfig = flags(&command).filter(|(flag, _)| *flag == "kubeconfig").last();
+    let kubeconfig = PathBuf::from(kubeconfig.context("the kubelet has no --kubeconfig")?.1);
+    let access = access(&kubeconfig)?;
+    let subject = CertificateInfo::read("", &access.cert_pem)?.subject;
+    let name = subject.split(", ").find_map(|part| part.strip_prefix("CN=system:node:"));
+    let (name, client) = (name.context("the kubelet's certificate is no node's")?, Client::new(access.clone())?);
+    client.get("/trireme/masters").await.context("the kubelet's cluster must be Trireme's: see --take-over")?;
+    let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
+    let address = node.status().addresses().iter().find(|it| it.json()["type"] == "InternalIP");
+
+    let mut errors = ConfigErrors::default();
+    let pods = client.get(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")).await?;
+    errors.collect(check_drained(&node, items(&pods, "items")));
+    let mut installation = earlier.unwrap_or(Installation {
+        name: name.to_owned(),
+        address: address.context("the Node has no InternalIP")?.address().parse()?,
+        is_master: false,
+        is_node: true,
+        join: access.endpoints,
+        shared: SharedSettings::default(),
+        server_settings: Settings::new(),
+        node_settings: Settings::new(),
+        kubelet_kubeconfig: None,
+        packages: Vec::new(),
+        kept: Vec::new(),
+        has_left: false,
+        is_complete: false,
+    });
+    if installation.name != name {
+        errors.push(format!("the master is named {} and the node {name}: a machine has one name", installation.name));
+    }
+    let own = if installation.is_master { installation.directories() } else { Vec::new() };
+    (installation.is_node, installation.kubelet_kubeconfig) = (true, Some(kubeconfig));
+    installation.node_settings = translate(&command, &args.ignore_flags, &mut errors);
+    installation.node_settings.extend(preflight::grouped(&args.node_settings));
+    let used = installation.directories().into_iter().filter(|it| !own.contains(it) && preflight::has_content(it));
+    installation.kept.extend(used);
+    for key in installation.node_settings.keys().filter(|key| settings::FIXED.contains(&key.as_str())) {
+        errors.push(format!("the setting {key} follows from the kubelet"));
+    }
+    let checked = preflight::check_settings("agent", &settings::of_node(&installation, None), &mut errors);
+    errors.collect(checked);
+    errors.collect(runtime::check(args, &installation));
+    errors.into_result().map(|()| installation)
+}
+
+fn check_drained(node: &Node, pods: &[Value]) -> Result<()> {
+    let advice = format!("run `kubectl drain {} --ignore-daemonsets` first", node.metadata().name());
+    ensure!(node.spec().unschedulable() == Some(true), "the node is not cordoned: {advice}");
+    let is_left = |pod: &&Pod| {
+        let stays = pod.metadata().owner_references().iter().any(|it| matches!(it.kind(), "DaemonSet" | "Node"));
+        !stays && !matches!(pod.status().json()["phase"].as_str(), Some("Succeeded" | "Failed"))
+    };
+    let left = pods.iter().map(Pod::of).filter(is_left);
+    let left: Vec<String> =
+        left.map(|pod| format!("{}/{}", pod.metadata().namespace(), pod.metadata().name())).collect();
+    ensure!(left.is_empty(), "the node still runs {}: {advice}", left.join(", "));
+    Ok(())
+}
+
+/// The settings of an agent that behaves as the kubelet of this command line. `ignored` are flags that the user does without.
+fn translate(command: &[String], ignored: &[String], errors: &mut ConfigErrors) -> Settings {
+    let agent = trireme_agent::Args::augment_args(clap::Command::new("agent"));
+    let mut result = Settings::new();
+    let is_ignored =
+        |flag: &str| DROPPED.contains(&flag) || ignored.iter().any(|it| it.trim_start_matches('-') == flag);
+    for (flag, value) in flags(command).filter(|(flag, value)| !is_ignored(flag) && !value.is_empty()) {
+        let (key, value) = match flag {
+            "config" => (trireme_agent::kubelet_config::FLAG, value.to_owned()),
+            // The kubelet makes `kubepods` below it.
+            "cgroup-root" => (flag, format!("{}/kubepods", value.trim_end_matches('/'))),
+            _ => (flag, value.to_owned()),
+        };
+        if agent.get_arguments().any(|known| known.get_long() == Some(key)) {
+            result.entry(key.to_owned()).or_default().push(value);
+        } else {
+            errors.push(format!(
+                "the kubelet has --{flag}, which the agent lacks: --ignore-flag={flag} goes on without it"
+            ));
+        }
+    }
+    // Without this setting the agent would run a containerd of its own.
+    let config = result.get(trireme_agent::kubelet_config::FLAG).and_then(|files| yaml(Path::new(files.last()?)).ok());
+    let configured = config.as_ref().and_then(|it| it["containerRuntimeEndpoint"].as_str()).filter(|it| !it.is_empty());
+    let defaults = [
+        ("container-runtime-endpoint", configured.unwrap_or(RUNTIME)),
+        ("pod-network", "none"),
+        ("no-service-proxy", "true"),
+    ];
+    for (key, value) in defaults {
+        result.entry(key.to_owned()).or_insert_with(|| vec![value.to_owned()]);
+    }
+    result
+}
+
+fn yaml(path: &Path) -> Result<Value> {
+    Ok(api_schema::parse::yaml(&fs::read(path)?).map_err(anyhow::Error::msg)?.value)
+}
+
+/// The kubelet's access to the API. A file may hold both the certificate and the key.
+fn access(kubeconfig: &Path) -> Result<Options> {
+    let read = || {
+        let config = yaml(kubeconfig)?;
+        let ([cluster], [user]) = (items(&config, "clusters"), items(&config, "users")) else {
+            bail!("one cluster and one user are expected");
+        };
+        let (cluster, user) = (&cluster["cluster"], &user["user"]);
+        let pem = |section: &Value, key: &str| match section[format!("{key}-data").as_str()].as_str() {
+            Some(data) => Ok(String::from_utf8(STANDARD.decode(data)?)?),
+            None => {
+                let file =
+                    kubeconfig.with_file_name("").join(section[key].as_str().with_context(|| format!("no {key}"))?);
+                fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))
+            }
+        };
+        let server = cluster["server"].as_str().and_then(|url| url.strip_prefix("https://"));
+        let server = server.context("the server is no https address")?.trim_end_matches('/');
+        let has_port = server.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        let server = if has_port { server.to_owned() } else { format!("{server}:443") };
+        let cert_pem = certificates(&pem(user, "client-certificate")?);
+        let key_pem = key_formats::key_pair(&pem(user, "client-key")?)?.serialize_pem();
+        Ok(Options::new(vec![server], pem(cluster, "certificate-authority")?, cert_pem, key_pem))
+    };
+    read().with_context(|| kubeconfig.display().to_string())
+}
+
+/// A PEM text without its keys.
+fn certificates(pem: &str) -> String {
+    let blocks = pem.split("-----BEGIN ").filter(|block| block.starts_with("CERTIFICATE-----"));
+    blocks.flat_map(|block| ["-----BEGIN ", block]).collect()
+}
+
+/// Stops the kubelet and its pods, and gives the agent its certificate. It does nothing once the agent has a unit.
+pub fn retire(steps: &Steps, installation: &Installation) -> Result<()> {
+    let Some(kubeconfig) = installation.kubelet_kubeconfig.as_ref().filter(|_| !units::path(units::NODE).exists())
+    else {
+        return Ok(());
+    };
+    let tls_dir = installation.node_tls_dir();
+    if steps.begin(format_args!("copy the kubelet's certificate to {}", tls_dir.display())) {
+        let Options { ca_pem, cert_pem, key_pem, .. } = access(kubeconfig)?;
+        CertifiedKey { cert_pem, key_pem }.write(&tls_dir.join(&installation.name))?;
+        fs::write(tls_dir.join("ca.crt"), ca_pem)?;
+    }
+    let text = settings::file("agent", &settings::of_node(installation, None));
+    steps.write(Path::new(NODE_SETTINGS), text.as_bytes(), 0o600)?;
+    steps.run(&["systemctl", "disable", "--quiet", "--now", UNIT])?;
+    if steps.begin("remove the kubelet's containers, mounts and cgroups") {
+        uninstall::clean_up_node()?;
+    }
+    uninstall::remove(steps, &installation.root_dir().join("pods"))
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn flags_become_settings_and_the_rest_is_named() {
+        let line = "kubelet --kubeconfig=/k --config /c --max-pods=9 --cgroup-root=/ --new=1 --newer -v=2";
+        let (command, mut errors) = (line.split(' ').map(str::to_owned).collect::<Vec<_>>(), ConfigErrors::default());
+        let found = translate(&command, &["newer".to_owned()], &mut errors);
+        let found: Vec<String> = found.iter().map(|(key, values)| format!("{key}={}", values.concat())).collect();
+        let expected = format!(
+            "cgroup-root=/kubepods container-runtime-endpoint={RUNTIME} kubelet-config=/c max-pods=9 no-service-proxy=true \
+             pod-network=none"
+        );
+        assert_eq!(found.join(" "), expected);
+        let told = errors.into_result().unwrap_err().to_string();
+        assert!(told.contains("--ignore-flag=new ") && !told.contains("newer"), "{told}");
+    }
+
+    #[test]
+    fn a_drained_node_is_cordoned_and_has_only_the_pods_that_a_drain_leaves() {
+        for (is_cordoned, owner, phase, is_drained) in [
+            (true, "DaemonSet", "Running", true),
+            (true, "Node", "Running", true),
+            (true, "Job", "Succeeded", true),
+            (true, "ReplicaSet", "Running", false),
+            (false, "DaemonSet", "Running", false),
+        ] {
+            let node = Node::from_json(json!({"spec": {"unschedulable": is_cordoned}}));
+            let pod = json!({"metadata": {"ownerReferences": [{"kind": owner}]}, "status": {"phase": phase}});
+            assert_eq!(check_drained(&node, &[pod]).is_ok(), is_drained, "{is_cordoned} {owner} {phase}");
+        }
+    }
+
+    #[test]
+    fn a_key_beside_the_certificate_is_left_out() {
+        let block = |label: &str| format!("-----BEGIN {label}-----\nAA==\n-----END {label}-----\n");
+        assert_eq!(certificates(&(block("CERTIFICATE") + &block("EC PRIVATE KEY"))), block("CERTIFICATE"));
+    }
+}
