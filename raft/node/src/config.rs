@@ -111,6 +111,8 @@ impl NodeConfig {
             heartbeat_interval: ms(heartbeat),
             election_timeout_min: ms(election_min),
             election_timeout_max: ms(election_max),
+            // `election/heartbeats.rs` sends them.
+            enable_heartbeat: false,
             enable_pre_vote: Some(true),
             // openraft would silence a leader whose quorum answers a little late, and so have it replaced.
             // `FailureDetector` waits longer.

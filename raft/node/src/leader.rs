@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// The leader as far as this member knows.
@@ -18,12 +19,15 @@ pub(crate) struct LeaderView {
 #[derive(Debug, Default)]
 pub(crate) struct LeaderContact {
     last: Mutex<Option<(u64, Instant)>>,
+    /// Notified at each message of a leader, and at each heartbeat that this member sends.
+    pub(crate) pulse: Notify,
 }
 
 impl LeaderContact {
     /// A message of this leader has arrived.
     pub(crate) fn record(&self, leader: u64) {
         *self.last.lock() = Some((leader, Instant::now()));
+        self.pulse.notify_waiters();
     }
 
     /// When `leader` was heard last; `None` when another leader was heard since.

@@ -53,7 +53,7 @@ pub struct Node {
     pub(crate) context: Context,
     pub(crate) pending: Arc<PendingProposals>,
     pub(crate) proposals: ProposalQueue,
-    pub(crate) manager_window: ManagerWindow,
+    pub(crate) manager_window: Arc<ManagerWindow>,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) leases: LeaseQueue,
     pub(crate) write_refusal: Arc<CurrentRefusal>,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use openraft::ServerState;
 
+use crate::status::is_only_voter;
 use crate::types::{LogId, RaftMetrics};
 
 /// The role of a member in Raft.
@@ -71,7 +72,10 @@ impl RaftStatus {
             applied_index: index(now.last_applied),
             snapshot_index: index(now.snapshot),
             purged_index: index(now.purged),
-            quorum_acked: now.last_quorum_acked.map(|at| openraft::Instant::elapsed(&*at)),
+            quorum_acked: now.last_quorum_acked.map(|at| match is_only_voter(now) {
+                true => Duration::ZERO,
+                false => openraft::Instant::elapsed(&*at),
+            }),
         }
     }
 }

@@ -285,7 +285,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         context: context.clone(),
         pending,
         proposals,
-        manager_window: propose::manager_window::ManagerWindow::new(),
+        manager_window: Arc::new(propose::manager_window::ManagerWindow::new()),
         read_index: read_index.clone(),
         leases: leases.clone(),
         write_refusal: responder.write_refusal.clone(),
@@ -307,6 +307,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
             disk_space: responder.disk_space.clone(),
         },
         batch,
+        manager_window: node.manager_window.clone(),
         read_index: read_index.clone(),
         leases,
         snapshots: port.snapshot_receiver,
@@ -336,8 +337,8 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     repair::start(&context, &node.admin, responder.fence.clone(), damage_reports);
     propose::start(&context, router, queued, responder.levels.clone());
     maintenance::start(&context, maintained, responder, store.clone());
-    read::start(&context, pending_reads, is_paused);
-    election::start(&context, pending_writes, broken_streams, pause_request);
+    read::start(&context, pending_reads, is_paused.clone());
+    election::start(&context, pending_writes, broken_streams, pause_request, is_paused);
     peer::start(&context.peers, &context.status);
     members::start(&context, &node.admin, first_members, is_removed, node.closing.subscribe());
     leases::start(&context, store, node.boot_id(), read_index, lease_requests);

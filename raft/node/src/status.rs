@@ -27,6 +27,9 @@ use crate::types::{Fatal, RaftMetrics, TypeConfig};
 /// leases, and requests are retried through it, so it is no reason to send clients elsewhere.
 const OUT_OF_TOUCH: u32 = 4;
 
+/// How long the only voter rests. It has nobody to hear, and whatever changes its status wakes it.
+const ALONE_PAUSE: Duration = Duration::from_secs(1);
+
 /// Watches the Raft core and publishes what follows from it.
 pub(crate) struct StatusPublisher {
     pub(crate) context: Context,
@@ -79,13 +82,17 @@ impl StatusPublisher {
         let interval = (timing.heartbeat / 2).max(Duration::from_millis(5));
         let mut detector = FailureDetector::new(&timing, interval, Instant::now());
         let mut heard = LastHeard::default();
-        let mut ticks = tokio::time::interval(interval);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut applied = self.context.applied.clone();
+        let (mut pause, mut is_at_rest) = (Duration::ZERO, false);
         loop {
+            // At rest this task has no timer that runs out: it shares the wake-up of each heartbeat.
             let is_running = tokio::select! {
                 biased;
                 changed = changes.changed() => changed.is_ok(),
-                _ = ticks.tick() => true,
+                () = self.context.leader_contact.pulse.notified(), if is_at_rest => true,
+                () = self.write_refusal.changed(), if is_at_rest => true,
+                Ok(()) = applied.changed(), if is_at_rest => true,
+                () = tokio::time::sleep(pause) => true,
             };
             let now = metrics.borrow_watched().clone();
             let stopped = match &now.running_state {
@@ -98,12 +105,12 @@ impl StatusPublisher {
                 self.report_stop(&fatal);
                 return;
             }
-            self.detect_failure(&mut detector, &mut heard, &now);
+            let is_heard = self.detect_failure(&mut detector, &mut heard, &now);
             is_recovered |= now.cluster_committed.is_some()
                 && now.cluster_committed.map(|c| c.index) >= start
                 && now.last_applied >= now.cluster_committed;
             // A process that was itself stopped has heard nobody meanwhile, whatever waits in its buffers.
-            let was_stopped = last_run.elapsed() >= out_of_touch;
+            let was_stopped = last_run.elapsed() >= out_of_touch + pause;
             last_run = Instant::now();
             if self.has_leader(&now) {
                 last_in_touch = Some(last_run);
@@ -113,7 +120,15 @@ impl StatusPublisher {
                 readiness.reset();
             }
             let is_ready = is_recovered && in_touch && readiness.check();
-            self.publish(&now, is_ready);
+            applied.mark_unchanged();
+            let is_changed = self.publish(&now, is_ready);
+            is_at_rest =
+                is_ready && is_heard && !is_changed && now.last_applied.map(|id| id.index) >= now.last_log_index;
+            pause = match is_at_rest {
+                false => interval,
+                true if is_only_voter(&now) => ALONE_PAUSE,
+                true => timing.heartbeat + interval,
+            };
         }
     }
 
@@ -127,17 +142,17 @@ impl StatusPublisher {
         }
     }
 
-    /// Allows Raft to stand for election and to send heartbeats, or forbids it, as the failure detector says.
-    fn detect_failure(&self, detector: &mut FailureDetector, heard: &mut LastHeard, now: &RaftMetrics) {
-        let config = self.context.raft.runtime_config();
-        if now.membership_config.voter_ids().eq([now.id]) {
+    /// Allows Raft to stand for election and to send heartbeats, or forbids it, as the failure detector says. Returns
+    /// whether all who should be heard were, since the last call.
+    fn detect_failure(&self, detector: &mut FailureDetector, heard: &mut LastHeard, now: &RaftMetrics) -> bool {
+        let (config, leads) = (self.context.raft.runtime_config(), is_leader(now));
+        if is_only_voter(now) {
             // The only voter has nobody to hear. What was forbidden while there were others is allowed again.
             config.elect(true);
-            config.heartbeat(true);
+            config.tick(!leads);
             self.replication_pause.send_if_modified(std::mem::take);
-            return;
+            return true;
         }
-        let leads = is_leader(now);
         detector.set_term(now.current_term);
         detector.set_committed(now.local_committed.map(|id| id.index));
         if self.pause_request.swap(false, Ordering::Relaxed) {
@@ -146,9 +161,10 @@ impl StatusPublisher {
         let is_heard = heard.update(now, &self.context.leader_contact, leads);
         let permissions = detector.observe(Instant::now(), is_heard, leads);
         config.elect(permissions.elect);
-        config.heartbeat(permissions.lead);
+        config.tick(permissions.elect && !leads);
         let is_paused = !permissions.lead;
         self.replication_pause.send_if_modified(|paused| std::mem::replace(paused, is_paused) != is_paused);
+        is_heard
     }
 
     /// Whether this member leads with a quorum, or hears a leader.
@@ -160,7 +176,8 @@ impl StatusPublisher {
         now.current_leader.is_some_and(|leader| self.context.leader_contact.is_fresh(leader, lease))
     }
 
-    fn publish(&self, now: &RaftMetrics, is_ready: bool) {
+    /// Returns whether the status has changed.
+    fn publish(&self, now: &RaftMetrics, is_ready: bool) -> bool {
         let metrics = &self.context.metrics;
         let membership = now.membership_config.membership();
         let is_leader = is_leader(now);
@@ -202,6 +219,7 @@ impl StatusPublisher {
             removed,
             refusal: self.write_refusal.current(),
         };
+        metrics.set_replication_lag(replication_lag(now));
         self.status.send_if_modified(|old| {
             let changed = *old != status;
             if changed {
@@ -212,13 +230,12 @@ impl StatusPublisher {
                 *old = status;
             }
             changed
-        });
-        metrics.set_replication_lag(replication_lag(now));
+        })
     }
 
     /// Whether a quorum has answered this leader within the lease, so that no other can have been elected.
     fn has_lease(&self, now: &RaftMetrics) -> bool {
-        if now.membership_config.voter_ids().eq([now.id]) {
+        if is_only_voter(now) {
             return true;
         }
         let voters = now.membership_config.membership().get_joint_config();
@@ -239,6 +256,11 @@ impl StatusPublisher {
 
 fn is_leader(now: &RaftMetrics) -> bool {
     now.state == ServerState::Leader && now.current_leader == Some(now.id)
+}
+
+/// Whether this member is a quorum by itself.
+pub(crate) fn is_only_voter(now: &RaftMetrics) -> bool {
+    now.membership_config.voter_ids().eq([now.id])
 }
 
 fn members(now: &RaftMetrics) -> Vec<Member> {

@@ -75,6 +75,7 @@ bugs! {
     StaleFollowerRead, ALL_STORES, "a linearizable read is answered from the member's current state, however stale";
     StaleReadIndex, ALL_STORES, "a read takes the index of a round that began before it";
     OldAnswerConfirms, LATE_ANSWERS, "a read is confirmed by openraft's acknowledgements alone, among which late ones count as new";
+    PartnerVoteIgnored, LATE_ANSWERS, "a read is confirmed by a second voter, whichever leader that one follows";
     SnapshotIndexFromMemory, SIM, "a snapshot claims an index newer than what it holds";
     OutdatedSnapshotOffered, INSTALL, "a snapshot from before the log begins counts as the current one";
     WindowNotInSnapshot, SIM, "outcomes of retried commands are not loaded with a snapshot";

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::context::Context;
 use crate::election::fast_failover::FastFailover;
@@ -13,11 +13,12 @@ use crate::log::pending_writes::PendingWrites;
 
 pub(crate) mod failure_detector;
 pub(crate) mod fast_failover;
+pub(crate) mod heartbeats;
 pub(crate) mod quorum_loss;
 pub(crate) mod successor;
 pub(crate) mod watchdog;
 
-/// Starts fast failover, the watchdog, and the log messages about a lost quorum.
+/// Starts the heartbeats, fast failover, the watchdog, and the log messages about a lost quorum.
 ///
 /// `broken_streams` names peers whose append stream to this member broke. The watchdog sets `pause_request` when the
 /// leader is to fall silent for one election.
@@ -26,8 +27,10 @@ pub(crate) fn start(
     pending_writes: Arc<PendingWrites>,
     broken_streams: mpsc::UnboundedReceiver<u64>,
     pause_request: Arc<AtomicBool>,
+    is_paused: watch::Receiver<bool>,
 ) {
     let Context { config, raft, peers, leader, leader_contact, status, exit, .. } = context.clone();
+    tokio::spawn(heartbeats::run(raft.clone(), leader_contact.clone(), is_paused, config.timing.heartbeat));
     let failover =
         FastFailover { raft: raft.clone(), peers: peers.clone(), leader, leader_contact: leader_contact.clone() };
     tokio::spawn(failover.run(broken_streams));

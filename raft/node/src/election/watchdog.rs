@@ -139,7 +139,7 @@ impl Watchdog {
     /// disk does.
     pub(crate) async fn run(self) {
         let (stall_max, uncommitted_max) = (self.timing.fsync_stall, self.timing.election_max * UNCOMMITTED_MAX);
-        let metrics = self.raft.metrics();
+        let mut metrics = self.raft.metrics();
         let interval = (stall_max / 10).min(uncommitted_max / 6).max(Duration::from_millis(5));
         let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -149,6 +149,12 @@ impl Watchdog {
         let (mut attempts, mut has_transferred) = (HandoverAttempts::default(), false);
         loop {
             ticks.tick().await;
+            if !self.has_work(&metrics.borrow_watched()) {
+                if metrics.wait_until(|now| self.has_work(now)).await.is_err() {
+                    return;
+                }
+                detector = StallDetector::new(interval, Instant::now());
+            }
             let now = metrics.borrow_watched().clone();
             let index = |id: Option<LogId>| id.map(|id| id.index);
             // Not the published status: on a network that comes and goes the lease lapses each time, while the entries
@@ -206,6 +212,12 @@ impl Watchdog {
                 return;
             }
         }
+    }
+
+    /// Whether this member leads, and has entries to write, commit or apply. Nothing else can stall.
+    fn has_work(&self, now: &RaftMetrics) -> bool {
+        let is_applied = now.last_applied.map(|id| id.index) >= now.last_log_index;
+        now.state == ServerState::Leader && (!is_applied || self.pending_writes.oldest().is_some())
     }
 
     /// Whether a quorum has received the next entry to be committed, and is writing it.

@@ -6,11 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use crate::environment::faults::Faults;
 use crate::environment::simulation::run_blocking;
+use crate::state::applied::AppliedState;
 
 /// Interval between checks. Meanwhile a fast disk writes a quarter of the reserve at most.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
+/// How much later a check is while this member writes nothing.
+const IDLE_PAUSE: Duration = Duration::from_millis(400);
 
 /// How much space is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,11 +51,21 @@ impl DiskSpace {
     }
 
     /// Checks for as long as the member runs.
-    pub(crate) async fn watch(self: Arc<Self>, id: u64, faults: Option<Arc<Faults>>) {
+    pub(crate) async fn watch(
+        self: Arc<Self>,
+        id: u64,
+        mut applied: watch::Receiver<AppliedState>,
+        faults: Option<Arc<Faults>>,
+    ) {
         let mut ticks = tokio::time::interval(CHECK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut is_checked = false;
         loop {
             ticks.tick().await;
+            if is_checked && self.free() == FreeSpace::Enough {
+                let _ = tokio::time::timeout(IDLE_PAUSE, applied.changed()).await;
+            }
+            is_checked = true;
             let injected = faults.as_ref().and_then(|faults| faults.free_bytes(id));
             // On another thread: a disk that hangs must not delay heartbeats.
             let folder = self.folder.clone();

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use raft_state::store::WriteRefusal;
 use raft_state::txn::{Op, Txn};
 use raft_state::{Action, Command};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// A refusal counts for so long after the leader last repeated it: another leader may lift it.
@@ -14,17 +15,29 @@ const VALID_FOR: Duration = Duration::from_secs(2);
 
 /// The write refusal that the leader sent last.
 #[derive(Debug, Default)]
-pub(crate) struct CurrentRefusal(Mutex<Option<(WriteRefusal, Instant)>>);
+pub(crate) struct CurrentRefusal {
+    last: Mutex<Option<(WriteRefusal, Instant)>>,
+    changed: Notify,
+}
 
 impl CurrentRefusal {
     /// Takes in what the leader says; `None` when writes are accepted.
     pub(crate) fn set(&self, refusal: Option<WriteRefusal>) {
-        *self.0.lock() = refusal.map(|refusal| (refusal, Instant::now()));
+        let is_changed = refusal != self.current();
+        *self.last.lock() = refusal.map(|refusal| (refusal, Instant::now()));
+        if is_changed {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Waits until the leader says something else. For one caller.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     /// The refusal in force.
     pub(crate) fn current(&self) -> Option<WriteRefusal> {
-        self.0.lock().as_ref().filter(|(_, at)| at.elapsed() < VALID_FOR).map(|(refusal, _)| refusal.clone())
+        self.last.lock().as_ref().filter(|(_, at)| at.elapsed() < VALID_FOR).map(|(refusal, _)| refusal.clone())
     }
 
     /// Why these commands are refused. Those that free space are accepted.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_state::store::StoreStatus;
+use raft_state::store::{MemberKind, StoreStatus};
 use tokio::sync::watch;
 
 use crate::config::Autopilot;
@@ -13,6 +13,8 @@ use crate::members::observer::ClusterObserver;
 
 /// Interval between checks, unless somebody changes what a member is meant to be.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
+/// The same while all members are voting masters, and nothing is planned.
+const SETTLED_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the member does.
 pub(crate) async fn run(
@@ -25,13 +27,20 @@ pub(crate) async fn run(
         if status.wait_for(|status| status.leads).await.is_err() {
             return;
         }
+        let members = status.borrow().members.clone();
         let next = observer.observe().and_then(|seen| Some((next_change(&seen.view, &policy)?, seen.at)));
+        let is_settled = next.is_none() && members.iter().all(|it| it.voter && it.kind == MemberKind::Master);
         if let Some((change, at)) = next
             && let Err(NotNow(why)) = changes.apply_planned(change, at).await
         {
             tracing::info!("the membership does not change yet: {why}");
         }
-        // A notification from before this call ends the wait at once.
-        let _ = tokio::time::timeout(CHECK_EVERY, changes.kind_changed.notified()).await;
+        tokio::select! {
+            biased;
+            // A notification from before this call ends the wait at once.
+            () = changes.kind_changed.notified() => {}
+            _ = status.wait_for(|status| status.members != members) => {}
+            () = tokio::time::sleep(if is_settled { SETTLED_CHECK_EVERY } else { CHECK_EVERY }) => {}
+        }
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn others(
 pub(crate) async fn watch(
     peers: Arc<Peers>,
     configured: Vec<MemberAddress>,
-    status: watch::Receiver<StoreStatus>,
+    mut status: watch::Receiver<StoreStatus>,
     is_removed: Arc<AtomicBool>,
     mut closed: watch::Receiver<bool>,
 ) {
@@ -59,6 +59,9 @@ pub(crate) async fn watch(
         }
         let now = status.borrow().clone();
         if now.ready {
+            if status.wait_for(|now| !now.ready).await.is_err() {
+                return;
+            }
             continue;
         }
         let headers = &peers.headers;

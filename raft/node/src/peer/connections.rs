@@ -19,6 +19,7 @@ use crate::environment::faults::Faults;
 use crate::peer::acks::Acks;
 use crate::peer::address_book::AddressBook;
 use crate::peer::channel::PeerChannel;
+use crate::peer::commit_delay::FollowerRequests;
 use crate::peer::headers::MessageHeaders;
 use crate::peer::link::{Ends, Link};
 use crate::peer::log_match::LogMatch;
@@ -72,6 +73,7 @@ pub(crate) struct Peers {
     replicated: Mutex<BTreeMap<u64, ReplicatedLog>>,
     /// Which followers have answered this leader, and when.
     pub(crate) acks: Acks,
+    pub(crate) follower_requests: FollowerRequests,
     pub(crate) log_match: LogMatch,
     pub(crate) stored_logs: StoredLogs,
     refusals: Mutex<BTreeMap<u64, (String, Instant)>>,
@@ -115,6 +117,7 @@ impl Peers {
             disconnected: Mutex::default(),
             replicated: Mutex::default(),
             acks: Acks::default(),
+            follower_requests: FollowerRequests::default(),
             log_match: LogMatch::default(),
             stored_logs: StoredLogs::default(),
             refusals: Mutex::default(),

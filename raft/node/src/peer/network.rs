@@ -25,9 +25,9 @@ use crate::environment::state_storage::StateStorage;
 use crate::log::retention::LogRetention;
 use crate::peer::acks::{SendTime, UnansweredRequests};
 use crate::peer::connections::{Client, Lane, Peers};
-use crate::peer::convert;
 use crate::peer::heartbeat_stream::{HeartbeatAck, HeartbeatStream};
 use crate::peer::snapshot_transfer::{self, TransferError};
+use crate::peer::{commit_delay, convert};
 use crate::state::checkpoint::Checkpoint;
 use crate::types::{Address, LeaderId, TypeConfig, Vote};
 
@@ -304,6 +304,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         // Each stream belongs to one leader.
         let sent = Arc::new((UnansweredRequests::default(), OnceLock::new()));
         let sending = sent.clone();
+        let has_entries = |request: &AppendEntriesRequest<TypeConfig>| !request.entries.is_empty();
+        let input = Box::pin(commit_delay::coalesce(input, has_entries, peers.follower_requests.subscribe(peer)));
         let requests = pausable(input, self.is_paused.clone()).map(move |request| {
             let leader = *sending.1.get_or_init(|| request.vote.leader_id);
             peers.begin_replication(peer, leader);

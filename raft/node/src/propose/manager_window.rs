@@ -1,20 +1,33 @@
 //! A bound on the proposals of controllers and scheduler: a client's write waits behind all that are on their way.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use raft_state::Command;
 use raft_state::store::{ProposeError, Rejection};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Enough to share the cost of a log entry, and applied within a few milliseconds.
-const PROPOSALS_MAX: usize = 32;
+/// Beside clients: enough to share the cost of a log entry, and applied within a few milliseconds.
+const PROPOSALS_MAX: u32 = 32;
+/// While no client writes, so many times as many.
+const ALONE_TIMES: u32 = 8;
+/// Clients count as gone after so long without a proposal.
+const ALONE_AFTER: Duration = Duration::from_millis(50);
 
 /// The manager's proposals that are on their way.
-pub(crate) struct ManagerWindow(Semaphore);
+pub(crate) struct ManagerWindow {
+    places: Semaphore,
+    last_client: Mutex<Option<tokio::time::Instant>>,
+}
 
 impl ManagerWindow {
     pub(crate) fn new() -> Self {
-        Self(Semaphore::new(PROPOSALS_MAX))
+        Self { places: Semaphore::new((PROPOSALS_MAX * ALONE_TIMES) as usize), last_client: Mutex::default() }
+    }
+
+    /// A client's proposal has arrived, here or from a follower.
+    pub(crate) fn record_client(&self) {
+        *self.last_client.lock() = Some(tokio::time::Instant::now());
     }
 
     /// Waits for a place, if the commands are the manager's: those carry its epoch.
@@ -29,9 +42,12 @@ impl ManagerWindow {
             _ => None,
         };
         if epoch.is_none() {
+            self.record_client();
             return Ok(None);
         }
-        let place = tokio::time::timeout_at(deadline.into(), self.0.acquire()).await;
+        let is_alone = self.last_client.lock().is_none_or(|at| at.elapsed() >= ALONE_AFTER);
+        let size = if is_alone { 1 } else { ALONE_TIMES };
+        let place = tokio::time::timeout_at(deadline.into(), self.places.acquire_many(size)).await;
         place.map(Result::ok).map_err(|_| ProposeError::NotApplied(Rejection::DeadlineExceeded))
     }
 }
@@ -42,20 +58,27 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_full_window_holds_up_the_manager_alone() {
         let window = ManagerWindow::new();
         let enter = async |epoch| {
             let command = ObjectCommand { key: "k".into(), epoch, expect: Expect::Any, action: Action::Delete };
-            window.enter(&[Command::Object(command)], Instant::now()).await
+            window.enter(&[Command::Object(command)], tokio::time::Instant::now().into_std()).await
         };
-        let mut places = Vec::new();
-        for _ in 0..PROPOSALS_MAX {
-            places.push(enter(Some(1)).await.expect("a place"));
-        }
+        let fill = async || {
+            let mut places = Vec::new();
+            while let Ok(place) = enter(Some(1)).await {
+                places.push(place);
+            }
+            places
+        };
+        let places = fill().await;
+        assert_eq!(places.len(), 256, "no client has written");
         assert!(matches!(enter(Some(1)).await, Err(ProposeError::NotApplied(Rejection::DeadlineExceeded))));
         assert!(enter(None).await.is_ok());
-        places.pop();
-        assert!(enter(Some(1)).await.is_ok());
+        drop(places);
+        assert_eq!(fill().await.len(), 32, "beside a client");
+        tokio::time::advance(ALONE_AFTER).await;
+        assert_eq!(fill().await.len(), 256, "it has gone");
     }
 }

@@ -5,6 +5,7 @@ use tokio::sync::{mpsc, watch};
 use crate::context::Context;
 use crate::read::read_index::{PendingRead, ReadIndexConfirmer};
 
+pub(crate) mod pair;
 pub(crate) mod read_index;
 pub(crate) mod readiness;
 
@@ -16,6 +17,6 @@ pub(crate) fn start(
 ) {
     let timeout = context.attempt_timeout();
     let Context { raft, peers, leader, metrics, .. } = context.clone();
-    let confirmer = ReadIndexConfirmer { raft, peers, leader, metrics, timeout, is_paused, stream: None };
+    let confirmer = ReadIndexConfirmer { raft, peers, leader, metrics, timeout, is_paused };
     tokio::spawn(confirmer.run(pending_reads));
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_proto::peer as pb;
+use futures::FutureExt;
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
 use planted_bugs::planted;
@@ -16,12 +17,18 @@ use crate::leader::LeaderView;
 use crate::metrics::Metrics;
 use crate::peer::acks::SendTime;
 use crate::peer::connections::{Lane, Peers};
+use crate::peer::convert;
 use crate::peer::request_stream::RequestStream;
 use crate::propose::pacing::{BatchPacing, PacingPolicy};
 use crate::raft::Raft;
+use crate::read::pair::Standing;
+use crate::types::Vote;
 
 /// How long until a failed confirmation is tried again, unless the leader changes first.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
+
+/// How long the leader waits for its partner, before it asks all followers too.
+const PARTNER_WAIT: Duration = Duration::from_millis(10);
 
 /// A round is a confirmation. It mostly takes less than the resolution of timers, so that waiting pays only for many
 /// reads.
@@ -76,22 +83,42 @@ pub(crate) struct ReadIndexConfirmer {
     pub(crate) timeout: Duration,
     /// While it is true, this member as the leader sends nothing to followers.
     pub(crate) is_paused: watch::Receiver<bool>,
-    /// As a follower: the open stream to the leader.
-    pub(crate) stream: Option<LeaderStream>,
 }
 
-/// A stream of read index requests to a leader.
-pub(crate) struct LeaderStream {
-    leader: u64,
+/// Requests to the leader, or as the leader to a partner. Their stream stays open.
+struct PeerRequests {
+    peers: Arc<Peers>,
+    timeout: Duration,
+    open: Option<PeerStream>,
+    /// How many times a partner has failed: it chooses the next one.
+    failures: usize,
+}
+
+struct PeerStream {
+    peer: u64,
     address: String,
     stream: RequestStream<pb::ReadIndexRequest, pb::ReadIndexResponse>,
 }
 
-impl LeaderStream {
-    fn open(peers: &Peers, leader: u64, address: &str) -> Option<Self> {
-        let mut client = peers.client(leader, address, Lane::Control).ok()?;
-        let stream = RequestStream::open(|requests| async move { client.read_index(requests).await });
-        Some(Self { leader, address: address.to_owned(), stream })
+impl PeerRequests {
+    async fn send(&mut self, peer: u64, address: &str, vote: &Vote) -> Option<pb::ReadIndexResponse> {
+        let request = pb::ReadIndexRequest {
+            header: self.peers.headers.to(peer),
+            timeout_ms: u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX),
+            vote: Some(convert::vote_to_pb(vote)),
+        };
+        let mut open = match self.open.take().filter(|open| open.peer == peer && open.address == address) {
+            Some(open) => open,
+            None => {
+                let mut client = self.peers.client(peer, address, Lane::Control).ok()?;
+                let stream = RequestStream::open(|requests| async move { client.read_index(requests).await });
+                PeerStream { peer, address: address.to_owned(), stream }
+            }
+        };
+        let response = open.stream.request(request).await.ok()?;
+        self.peers.headers.check(response.header.as_ref()).ok()?;
+        self.open = Some(open);
+        Some(response)
     }
 }
 
@@ -99,6 +126,7 @@ impl ReadIndexConfirmer {
     /// Runs until all queues are dropped.
     pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
+        let mut requests = PeerRequests { peers: self.peers.clone(), timeout: self.timeout, open: None, failures: 0 };
         let (mut pacing, mut pressure) = (BatchPacing::new(PACING), CpuPressure::of_this_thread());
         loop {
             if reads.is_empty() {
@@ -125,15 +153,15 @@ impl ReadIndexConfirmer {
             let mut change = self.leader.clone();
             let confirmation = async {
                 match (leads, view.leader) {
-                    (true, _) => self.confirm().await,
-                    (false, Some(leader)) => self.ask_leader(leader, &view.address).await,
+                    (true, _) => self.confirm(&mut requests).await,
+                    (false, Some(leader)) => self.ask_leader(&mut requests, leader, &view.address).await,
                     (false, None) => None,
                 }
             };
             // An answer of a leader that was deposed meanwhile still counts, but none is waited for.
             let confirmed = tokio::select! {
                 biased;
-                confirmed = confirmation => confirmed,
+                confirmed = tokio::time::timeout(self.timeout, confirmation) => confirmed.ok().flatten(),
                 _ = change.changed() => None,
             };
             match confirmed {
@@ -163,19 +191,39 @@ impl ReadIndexConfirmer {
         }
     }
 
-    /// As the leader: a quorum must answer a request that is sent from now on.
-    async fn confirm(&self) -> Option<u64> {
+    /// As the leader: one partner confirms, or where there is none, or it is slow, any quorum.
+    async fn confirm(&self, requests: &mut PeerRequests) -> Option<u64> {
         if *self.is_paused.borrow() {
             return None;
         }
-        let begun = self.peers.acks.now();
-        let confirmation = async {
-            let (read, _) = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.ok()?;
-            // openraft may count older answers. Then those to its latest requests are still on the way.
-            self.peers.acks.wait_until(|| self.is_followed_since(begun)).await;
-            Some(read.index())
+        let Standing { vote, index, partners } = Standing::of(&self.raft).await?;
+        let Some(&partner) = partners.get(requests.failures % partners.len().max(1)) else {
+            return self.confirm_by_heartbeats().await;
         };
-        tokio::time::timeout(self.timeout, confirmation).await.ok().flatten()
+        let address = self.raft.metrics().borrow_watched().membership_config.get_node(&partner)?.peer.clone();
+        let confirmed = {
+            let follows = requests.send(partner, &address, &vote).map(|answer| answer.is_some_and(|it| it.follows));
+            let mut follows = std::pin::pin!(follows.fuse());
+            if tokio::time::timeout(PARTNER_WAIT, &mut follows).await == Ok(true) {
+                return index;
+            }
+            tokio::select! {
+                biased;
+                true = follows => return index,
+                confirmed = self.confirm_by_heartbeats() => confirmed,
+            }
+        };
+        requests.failures += 1;
+        confirmed
+    }
+
+    /// As the leader: a quorum must answer a request that is sent from now on.
+    async fn confirm_by_heartbeats(&self) -> Option<u64> {
+        let begun = self.peers.acks.now();
+        let (read, _) = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.ok()?;
+        // openraft may count older answers. Then those to its latest requests are still on the way.
+        self.peers.acks.wait_until(|| self.is_followed_since(begun)).await;
+        Some(read.index())
     }
 
     /// Whether a quorum has answered requests that were sent after this time.
@@ -190,23 +238,8 @@ impl ReadIndexConfirmer {
     }
 
     /// As a follower: the leader confirms.
-    async fn ask_leader(&mut self, leader: u64, address: &str) -> Option<u64> {
-        let request = pb::ReadIndexRequest {
-            header: self.peers.headers.to(leader),
-            timeout_ms: u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX),
-        };
-        let open = self.stream.take().filter(|stream| stream.leader == leader && stream.address == address);
-        let exchange = async {
-            let mut stream = match open {
-                Some(stream) => stream,
-                None => LeaderStream::open(&self.peers, leader, address)?,
-            };
-            let response = stream.stream.request(request).await.ok()?;
-            Some((stream, response))
-        };
-        let (stream, response) = tokio::time::timeout(self.timeout, exchange).await.ok()??;
-        self.peers.headers.check(response.header.as_ref()).ok()?;
-        self.stream = Some(stream);
+    async fn ask_leader(&self, requests: &mut PeerRequests, leader: u64, address: &str) -> Option<u64> {
+        let response = requests.send(leader, address, &Standing::of(&self.raft).await?.vote).await?;
         response.confirmed.then_some(response.index)
     }
 }

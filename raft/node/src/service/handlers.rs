@@ -23,16 +23,19 @@ use crate::peer::identity::PeerIdentity;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::stored_logs::{check_rollback, stored_entries};
 use crate::propose::batch::{LogResult, QueuedProposal, ResultSender};
+use crate::propose::manager_window::ManagerWindow;
 use crate::raft::Raft;
 use crate::read::read_index::ReadIndexQueue;
 use crate::service::append::{self, AppendContext, AppendStream};
 use crate::service::heartbeat::raft_stopped;
+use crate::service::read_index::ReadIndexHandler;
 
 /// Answers the requests of other members.
 pub(crate) struct PeerHandlers {
     pub(crate) append: AppendContext,
     /// Where forwarded proposals go.
     pub(crate) batch: mpsc::UnboundedSender<QueuedProposal>,
+    pub(crate) manager_window: Arc<ManagerWindow>,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) leases: LeaseQueue,
     pub(crate) snapshots: SnapshotReceiver,
@@ -136,7 +139,8 @@ impl PeerHandlers {
         request: Request<Streaming<pb::ForwardRequest>>,
     ) -> Result<Response<ForwardStream>, Status> {
         let (headers, batch) = (self.headers().of_call(&request), self.batch.clone());
-        let mut inbound = request.into_inner();
+        let (mut inbound, follower_requests) = (request.into_inner(), self.admin.peers.follower_requests.clone());
+        let manager_window = self.manager_window.clone();
         let (results, answered) = mpsc::unbounded_channel();
         let (failed, failure) = oneshot::channel();
         let peer = Arc::new(Mutex::new(0));
@@ -149,7 +153,11 @@ impl PeerHandlers {
                     Err(status) => break status,
                 };
                 match headers.check(message.header.as_ref()) {
-                    Ok(from) => *sender.lock() = from,
+                    Ok(from) => {
+                        *sender.lock() = from;
+                        follower_requests.record(from);
+                        manager_window.record_client();
+                    }
                     Err(status) => break status,
                 }
                 for proposal in message.proposals {
@@ -180,18 +188,15 @@ impl PeerHandlers {
         &self,
         request: Request<Streaming<pb::ReadIndexRequest>>,
     ) -> Result<Response<ReadIndexStream>, Status> {
-        let parts = Arc::new((self.headers().of_call(&request), self.read_index.clone()));
-        let answers = stream::try_unfold(request.into_inner(), move |mut requests| {
-            let parts = parts.clone();
-            async move {
-                let (headers, read_index) = &*parts;
-                let Some(request) = requests.message().await? else { return Ok(None) };
-                let from = headers.check(request.header.as_ref())?;
-                let timeout = Duration::from_millis(u64::from(request.timeout_ms));
-                let index = tokio::time::timeout(timeout, read_index.request(true)).await.ok().and_then(Result::ok);
-                let (confirmed, index) = (index.is_some(), index.unwrap_or_default());
-                Ok(Some((pb::ReadIndexResponse { header: headers.to(from), confirmed, index }, requests)))
-            }
+        let handler = Arc::new(ReadIndexHandler {
+            raft: self.raft().clone(),
+            headers: self.headers().of_call(&request),
+            queue: self.read_index.clone(),
+            follower_requests: self.admin.peers.follower_requests.clone(),
+        });
+        let answers = stream::try_unfold((request.into_inner(), handler), |(mut requests, handler)| async move {
+            let Some(request) = requests.message().await? else { return Ok(None) };
+            Ok(Some((handler.answer(request).await?, (requests, handler))))
         });
         Ok(Response::new(answers.boxed()))
     }

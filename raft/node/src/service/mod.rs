@@ -5,3 +5,4 @@ pub(crate) mod grpc;
 pub(crate) mod handlers;
 pub(crate) mod heartbeat;
 pub(crate) mod listener;
+pub(crate) mod read_index;

@@ -1,0 +1,80 @@
+//! Reads that two members confirm between them: among three voters, the leader and any one other are a quorum.
+//!
+//! A read is linearizable at the leader's commit index if no later leader was elected before it began. A later leader
+//! needs the vote of one of the pair, and votes only rise. So it is enough that each of the two, at some moment after
+//! the read began, still has its vote for this leader. No clock is involved. A follower sends its vote along with its
+//! request; the leader asks one follower for it.
+
+use std::collections::BTreeSet;
+
+use openraft::ServerState;
+use planted_bugs::planted;
+
+use crate::raft::Raft;
+use crate::types::{LeaderId, Vote};
+
+/// A member's vote and what follows from it, at one moment.
+pub(crate) struct Standing {
+    pub(crate) vote: Vote,
+    /// Its commit index, if it leads and has committed an entry of its own: before that the index may be too low.
+    pub(crate) index: Option<u64>,
+    /// With an index, the voters of which each is a quorum together with this member.
+    pub(crate) partners: Vec<u64>,
+}
+
+impl Standing {
+    /// Asks the Raft core, whose metrics may be older than a vote that it has granted. `None` when it has stopped.
+    pub(crate) async fn of(raft: &Raft) -> Option<Self> {
+        let id = *raft.node_id();
+        let standing = raft.with_raft_state(move |state| {
+            let vote = *state.vote_ref();
+            let leads = state.server_state == ServerState::Leader && vote.leader_id.node_id == id;
+            let committed = state.cluster_committed().max(state.local_committed());
+            let index = committed.filter(|last| leads && last.leader_id == vote.leader_id).map(|last| last.index);
+            let voters = state.membership_state.effective().membership().get_joint_config();
+            let partners = index.map(|_| partners(id, voters)).unwrap_or_default();
+            Self { vote, index, partners }
+        });
+        standing.await.ok()
+    }
+
+    /// Whether this member's vote is for this leader.
+    pub(crate) fn follows(&self, leader: LeaderId) -> bool {
+        self.vote.leader_id == leader || planted!(PartnerVoteIgnored)
+    }
+
+    /// As the leader: the index for the reads of a follower whose vote was for `leader` after they began.
+    pub(crate) fn index_for(&self, follower: u64, leader: LeaderId) -> Option<u64> {
+        self.index.filter(|_| self.follows(leader) && self.partners.contains(&follower))
+    }
+}
+
+/// The voters that are a quorum together with `own`, in each set while the membership is changing.
+fn partners(own: u64, voters: &[BTreeSet<u64>]) -> Vec<u64> {
+    let is_quorum =
+        |pair: [u64; 2]| voters.iter().all(|set| pair.iter().filter(|id| set.contains(id)).count() > set.len() / 2);
+    voters.first().into_iter().flatten().copied().filter(|id| *id != own && is_quorum([own, *id])).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partner_makes_a_quorum_of_each_set_of_voters() {
+        for (voters, expected) in [
+            (vec![vec![1]], vec![]),
+            (vec![vec![1, 2]], vec![2]),
+            (vec![vec![1, 2, 3]], vec![2, 3]),
+            (vec![vec![2, 3, 4]], vec![]),
+            (vec![vec![1, 2, 3, 4]], vec![]),
+            (vec![vec![1, 2, 3, 4, 5]], vec![]),
+            (vec![vec![1, 2, 3], vec![1, 2, 4]], vec![2]),
+            (vec![vec![1, 2, 3], vec![1, 4, 5]], vec![]),
+            (vec![vec![1, 2, 3], vec![1, 2, 3, 4, 5]], vec![]),
+        ] {
+            let sets: Vec<_> = voters.iter().map(|set| set.iter().copied().collect()).collect();
+            assert_eq!(partners(1, &sets), expected, "{voters:?}");
+        }
+    }
+}
