@@ -24,6 +24,7 @@ mod scan;
 mod state;
 mod state_format;
 mod tail_marker;
+mod version_reader;
 mod wal;
 
 pub use data_folder::{DataFolder, make_folder};

@@ -23,7 +23,7 @@ use crate::state_format::{
     WINDOW, encoded_size, family, lease_position, parse_version_key, read_applied_mark, read_cluster_metadata,
     read_lease, read_record, read_version, version_key, write_cluster_metadata,
 };
-use crate::{Error, codec, data_folder, wal};
+use crate::{Error, codec, data_folder, version_reader, wal};
 
 /// Size of each of the two memtables. Small ones bound the memory of a member.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
@@ -394,14 +394,11 @@ struct Loaded {
 fn load(db: &DB, keyring: Arc<dyn Keyring>) -> Result<Loaded, Error> {
     let mut state = State::new(keyring);
     let mark = read_applied_mark(db)?;
-    for item in db.iterator_cf(family(db, VERSIONS), IteratorMode::Start) {
-        let (key, stored) = item?;
-        let (at, record) = read_version(&key, &stored)?;
-        state.load_record(at, &record).map_err(|refusal| Error::Damaged {
-            what: "the state",
-            detail: format!("revision {}: {refusal}", at.revision),
-        })?;
-    }
+    version_reader::read_all(db, |at, record| {
+        let refused =
+            |refusal| Error::Damaged { what: "the state", detail: format!("revision {}: {refusal}", at.revision) };
+        state.load_record(at, record).map_err(refused)
+    })?;
     for item in db.iterator_cf(family(db, LEASES), IteratorMode::Start) {
         let (key, stored) = item?;
         let (id, lease) = read_lease(&key, &stored)?;
