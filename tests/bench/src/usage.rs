@@ -1,6 +1,8 @@
 //! What processes have used, from /proc.
 
 use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -28,6 +30,57 @@ pub fn of(pids: &[i32]) -> Result<Usage> {
         sum.memory_bytes += field(&stat, 24) * page;
     }
     Ok(sum)
+}
+
+/// What the kernel's scheduler has counted for some threads.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Scheduled {
+    /// Time on a processor.
+    pub cpu: Duration,
+    /// How often they got a processor.
+    pub switches: u64,
+}
+
+impl Scheduled {
+    fn read(schedstat: &Path) -> Option<Self> {
+        let text = std::fs::read_to_string(schedstat).ok()?;
+        let mut fields = text.split_whitespace().map(str::parse::<u64>);
+        Some(Self { cpu: Duration::from_nanos(fields.next()?.ok()?), switches: fields.nth(1)?.ok()? })
+    }
+
+    /// What was added to an earlier count.
+    pub fn since(self, before: Self) -> Self {
+        Self { cpu: self.cpu.saturating_sub(before.cpu), switches: self.switches.saturating_sub(before.switches) }
+    }
+}
+
+impl AddAssign for Scheduled {
+    fn add_assign(&mut self, other: Self) {
+        self.cpu += other.cpu;
+        self.switches += other.switches;
+    }
+}
+
+/// The counts of the calling thread.
+///
+/// # Errors
+/// When the kernel keeps none.
+pub fn of_this_thread() -> Result<Scheduled> {
+    Scheduled::read(Path::new("/proc/thread-self/schedstat")).context("the kernel has no schedstat")
+}
+
+/// The counts of these processes. Processor time includes threads that have ended; switches do not.
+///
+/// # Errors
+/// When one of them is gone.
+pub fn scheduled(pids: &[i32]) -> Result<Scheduled> {
+    let mut sum = Scheduled::default();
+    for pid in pids {
+        for task in std::fs::read_dir(format!("/proc/{pid}/task")).with_context(|| format!("process {pid}"))? {
+            sum += Scheduled::read(&task?.path().join("schedstat")).unwrap_or_default();
+        }
+    }
+    Ok(Scheduled { cpu: of(pids)?.cpu, ..sum })
 }
 
 /// A field of a `stat` file, counted from 1 as proc(5) does.

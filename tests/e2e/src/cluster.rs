@@ -88,7 +88,15 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::up`].
     pub fn store_with_variables(masters: usize, scheme: &str, variables: &[(&str, &str)]) -> Result<Self> {
-        let start = Start { binary: None, variables };
+        Self::store_started_by(&binary(), masters, scheme, variables)
+    }
+
+    /// As [`Cluster::store_with_variables`], of another binary.
+    ///
+    /// # Errors
+    /// As [`Cluster::up`].
+    pub fn store_started_by(binary: &Path, masters: usize, scheme: &str, variables: &[(&str, &str)]) -> Result<Self> {
+        let start = Start { binary: Some(binary), variables };
         Self::with(masters, &[&format!("--store-only={scheme}")], start, |_, _| Ok(()))
     }
 

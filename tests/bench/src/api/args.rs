@@ -30,6 +30,12 @@ pub struct Args {
     /// CustomResourceDefinitions to create at the end, ten to a group (0: skip this part).
     #[arg(long, default_value_t = 0)]
     pub(super) definitions: usize,
+    /// Seconds for which the idle servers are watched at first (0: skip this part).
+    #[arg(long, default_value_t = 0)]
+    pub(super) idle_seconds: u64,
+    /// Also measure this binary of an earlier release.
+    #[arg(long, value_name = "FILE")]
+    pub(super) release: Option<std::path::PathBuf>,
     /// Skip kube-apiserver.
     #[arg(long)]
     pub(super) alone: bool,

@@ -78,7 +78,7 @@ pub(crate) async fn wait_for(client: &Client, path: &str, condition: impl Fn(&Va
 pub(crate) struct Meter {
     servers: Vec<i32>,
     begun: Instant,
-    server: Duration,
+    server: usage::Scheduled,
     client: Duration,
 }
 
@@ -88,7 +88,7 @@ impl Meter {
     /// # Errors
     /// When a server has exited.
     pub(crate) fn start(servers: &[i32]) -> Result<Self> {
-        let (server, client) = (usage::of(servers)?.cpu, own()?);
+        let (server, client) = (usage::scheduled(servers)?, own()?);
         Ok(Self { servers: servers.to_owned(), begun: Instant::now(), server, client })
     }
 
@@ -101,10 +101,11 @@ impl Meter {
         #[expect(clippy::cast_precision_loss, reason = "a count is far below 2^52")]
         let operations = count.max(1) as f64;
         let each = |cpu: Duration| (cpu.as_secs_f64() / operations * 1e6).round();
-        let server = usage::of(&self.servers)?.cpu.saturating_sub(self.server);
+        let server = usage::scheduled(&self.servers)?.since(self.server);
         let client = own()?.saturating_sub(self.client);
         Ok(json!({
-            "per_second": (operations / elapsed).round(), "cpu_us": each(server), "client_cpu_us": each(client),
+            "per_second": (operations / elapsed).round(), "cpu_us": each(server.cpu), "client_cpu_us": each(client),
+            "switches": server.switches as f64 / operations,
         }))
     }
 }

@@ -40,6 +40,7 @@ impl MeasuredApi<'_> {
         // Pods are refused until the namespace has its ServiceAccount.
         self.wait_until_served("/api/v1/namespaces/default/serviceaccounts/default").await?;
         let idle = self.memory()?;
+        let at_rest = self.at_rest().await?;
         let before = self.stages().await?;
         let mut create = self.creates(PODS, POD_TYPE, args.pods).await.context("create")?;
         if let Some((before, after)) = before.zip(self.stages().await?) {
@@ -54,7 +55,7 @@ impl MeasuredApi<'_> {
         self.print("memory", &loaded);
         let mut measured = json!({
             "ready_s": (self.ready_s * 10.0).round() / 10.0,
-            "create": create, "get": get, "list": list, "idle_mb": idle, "loaded_mb": loaded,
+            "create": create, "get": get, "list": list, "idle_mb": idle, "loaded_mb": loaded, "idle": at_rest,
         });
         measured["tenant"] = self.as_tenant().await.context("tenant")?;
         self.print("tenant", &measured["tenant"]);
@@ -150,6 +151,20 @@ impl MeasuredApi<'_> {
         Ok(
             json!({"seconds": seconds, "mb": bytes / 1_000_000, "cpu_us": cpu_us, "memory_growth_mb": growth / 1_000_000}),
         )
+    }
+
+    /// What the servers use while nobody calls them, after they have had as long to settle.
+    async fn at_rest(&self) -> Result<Value> {
+        let time = Duration::from_secs(self.args.idle_seconds);
+        if time.is_zero() {
+            return Ok(Value::Null);
+        }
+        tokio::time::sleep(time).await;
+        let before = usage::scheduled(&self.pids())?;
+        tokio::time::sleep(time).await;
+        let used = usage::scheduled(&self.pids())?.since(before);
+        let per_second = used.switches / self.args.idle_seconds;
+        Ok(json!({"cpu_percent": used.cpu.div_duration_f64(time) * 100.0, "switches_per_second": per_second}))
     }
 
     /// Resident memory in MB: of each process, of the largest that answers the API, and of all together.

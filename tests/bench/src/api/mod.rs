@@ -30,7 +30,11 @@ pub use args::Args;
 /// # Errors
 /// When a server does not start or answers with an error.
 pub async fn run(args: Args) -> Result<()> {
-    let ours = if args.peer_alone { Value::Null } else { trireme(&args).await? };
+    let ours = if args.peer_alone { Value::Null } else { trireme(&tests_e2e::cluster::binary(), &args).await? };
+    let release = match &args.release {
+        Some(binary) => trireme(binary, &args).await?,
+        None => Value::Null,
+    };
     let theirs = match peers::binaries() {
         _ if args.alone => Value::Null,
         Some(bin) => kubernetes(&args, &bin).await?,
@@ -39,19 +43,19 @@ pub async fn run(args: Args) -> Result<()> {
             Value::Null
         }
     };
-    table::print(&ours, &theirs);
-    println!("{}", json!({"benchmark": "api", "trireme": ours, "kubernetes": theirs}));
+    table::print(&ours, &release, &theirs);
+    println!("{}", json!({"benchmark": "api", "trireme": ours, "release": release, "kubernetes": theirs}));
     Ok(())
 }
 
-async fn trireme(args: &Args) -> Result<Value> {
+async fn trireme(binary: &Path, args: &Args) -> Result<Value> {
     let mut measured = {
         let begun = Instant::now();
-        let cluster = Cluster::up(3, 0)?;
+        let cluster = Cluster::started_by(binary, 3, 0, &[])?;
         measure(&cluster, args, begun.elapsed().as_secs_f64()).await?
     };
     if args.agents > 0 && args.deployed > 0 {
-        let cluster = Cluster::up(3, args.agents)?;
+        let cluster = Cluster::started_by(binary, 3, args.agents, &[])?;
         let client = cluster.client(0).await?;
         measured["with_agents"] = binding::on_agents(&client, args.deployed).await?;
     }

@@ -17,13 +17,17 @@ const fn row(label: &'static str, pointer: &'static str, target: Option<f64>) ->
 
 const ROWS: &[Row] = &[
     row("ready after, s", "/ready_s", None),
+    row("idle, all processes: % of a core", "/idle/cpu_percent", None),
+    row("  wake-ups per second", "/idle/switches_per_second", None),
     row("creates per second", "/create/per_second", Some(12.0)),
     row("  server CPU each, µs", "/create/cpu_us", Some(0.06)),
+    row("  context switches each", "/create/switches", None),
     row("  client CPU each, µs", "/create/client_cpu_us", None),
     row("  p50, ms", "/create/p50_ms", None),
     row("  p99, ms", "/create/p99_ms", None),
     row("gets per second", "/get/per_second", Some(12.0)),
     row("  server CPU each, µs", "/get/cpu_us", Some(0.06)),
+    row("  context switches each", "/get/switches", None),
     row("  client CPU each, µs", "/get/client_cpu_us", None),
     row("  p50, ms", "/get/p50_ms", None),
     row("  p99, ms", "/get/p99_ms", None),
@@ -46,7 +50,7 @@ const ROWS: &[Row] = &[
     row("watch events per second", "/watch/events_per_second", None),
     row("  server CPU each, µs", "/watch/cpu_us", None),
     row("  watchers cut off", "/watch/cut_off", None),
-    row("Deployment to bound, pods per second", "/bound/per_second", Some(20.0)),
+    row("Deployment to bound, pods per second", "/bound/per_second", Some(25.0)),
     row("  server CPU each, µs", "/bound/cpu_us", None),
     row("with agents: bound per second", "/with_agents/bound_per_second", None),
     row("with agents: running per second", "/with_agents/running_per_second", None),
@@ -58,17 +62,18 @@ const ROWS: &[Row] = &[
 ];
 
 /// Prints the table.
-pub(super) fn print(ours: &Value, theirs: &Value) {
+pub(super) fn print(ours: &Value, release: &Value, theirs: &Value) {
     println!();
-    println!("{:<42}{:>12}{:>16}{:>9}  target", "", "Trireme", "kube-apiserver", "ratio");
+    println!("{:<42}{:>12}{:>12}{:>16}{:>9}  target", "", "Trireme", "release", "kube-apiserver", "ratio");
     for Row { label, pointer, target } in ROWS {
         let read = |side: &Value| side.pointer(pointer).and_then(Value::as_f64);
         let (ours, theirs) = (read(ours), read(theirs));
         let shown = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), figure);
         let ratio = ours.zip(theirs).filter(|(_, theirs)| *theirs > 0.0).map(|(ours, theirs)| ours / theirs);
         println!(
-            "{label:<42}{:>12}{:>16}{:>9}  {}",
+            "{label:<42}{:>12}{:>12}{:>16}{:>9}  {}",
             shown(ours),
+            shown(read(release)),
             shown(theirs),
             ratio.map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}")),
             target.map_or_else(String::new, |target| compare(target, ratio)),

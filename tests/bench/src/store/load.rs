@@ -9,7 +9,7 @@ use anyhow::Result;
 use hdrhistogram::Histogram;
 
 use super::client::Client;
-use crate::usage;
+use crate::usage::{self, Scheduled};
 
 /// What a load came to.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +22,8 @@ pub struct Sample {
     pub p99_ms: f64,
     /// The servers' processor time for an operation, microseconds, all members together.
     pub cpu_us: f64,
+    /// Their context switches for an operation.
+    pub switches: f64,
 }
 
 /// How much load.
@@ -64,25 +66,25 @@ impl Load {
             }));
         }
         tokio::time::sleep_until(start.into()).await;
-        let (before, first) = (usage::of(pids)?, next.load(Ordering::Relaxed));
+        let (before, first) = (usage::scheduled(pids)?, next.load(Ordering::Relaxed));
         tokio::time::sleep_until(end.into()).await;
-        let (after, last) = (usage::of(pids)?, next.load(Ordering::Relaxed));
+        let (after, last) = (usage::scheduled(pids)?, next.load(Ordering::Relaxed));
         let mut latencies = Histogram::<u64>::new(3)?;
         for worker in workers {
             latencies.add(worker.await??)?;
         }
-        let cpu = after.cpu.saturating_sub(before.cpu);
-        Ok(sample(last - first, self.duration, cpu, &latencies))
+        Ok(sample(last - first, self.duration, after.since(before), &latencies))
     }
 }
 
 /// From counts to a sample.
 #[expect(clippy::cast_precision_loss, reason = "counts and microseconds are far below 2^52")]
-pub fn sample(operations: u64, duration: Duration, cpu: Duration, latencies: &Histogram<u64>) -> Sample {
+pub fn sample(operations: u64, duration: Duration, used: Scheduled, latencies: &Histogram<u64>) -> Sample {
     Sample {
         per_second: operations as f64 / duration.as_secs_f64(),
         p50_ms: latencies.value_at_quantile(0.5) as f64 / 1e3,
         p99_ms: latencies.value_at_quantile(0.99) as f64 / 1e3,
-        cpu_us: cpu.as_secs_f64() * 1e6 / operations.max(1) as f64,
+        cpu_us: used.cpu.as_secs_f64() * 1e6 / operations.max(1) as f64,
+        switches: used.switches as f64 / operations.max(1) as f64,
     }
 }

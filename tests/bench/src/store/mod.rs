@@ -2,11 +2,15 @@
 //! of our own and with etcd's tool.
 
 pub mod client;
+mod floor;
 mod load;
 pub mod measured_store;
 mod streams;
 mod table;
 mod tool;
+
+use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Result;
 use api_proto::etcd::etcdserverpb as pb;
@@ -22,6 +26,12 @@ use measured_store::{MeasuredStore, Members};
 pub use table::Args;
 use table::{KEYS, Table, VALUE_BYTES};
 
+/// The load that the floor is compared with.
+const ONE_CLIENT: &str = "put, 1 on 1";
+
+/// The results of a store, by the names of the loads.
+type Rows = Vec<(String, Sample)>;
+
 /// Runs the benchmark and prints its tables.
 ///
 /// # Errors
@@ -32,43 +42,66 @@ pub async fn run(args: Args) -> Result<()> {
         "three members each, fsync on, {scheme}, {} s a load; latencies in ms, processor time of all members; the client is our own small one where no other is named",
         args.seconds
     );
-    println!("{:<44}{:>10}{:>9}{:>9}{:>9}", "", "per s", "p50", "p99", "CPU µs");
-    let cluster = Cluster::store(3, scheme)?;
-    let credentials = args.tls.then(|| cluster.credentials().clone());
-    let store = MeasuredStore {
-        name: "trireme",
-        addresses: (0..3).map(|index| cluster.etcd(index)).collect(),
-        pids: ["m1", "m2", "m3"].iter().map(|name| cluster.pid(name)).collect::<Result<_>>()?,
-        credentials: credentials.clone(),
-        certificates: args.tls.then(|| cluster.dir().to_owned()),
-    };
-    let ours = measure(&store.wait_for_leader().await?, &args).await?;
+    println!("{:<44}{:>10}{:>9}{:>9}{:>9}{:>10}", "", "per s", "p50", "p99", "CPU µs", "switches");
+    if ONE_CLIENT.contains(&args.only) {
+        table::print_row("floor", ONE_CLIENT, floor::measure(Duration::from_secs_f64(args.seconds))?);
+    }
+    let (cluster, ours) = trireme("trireme", &tests_e2e::cluster::binary(), scheme, &args).await?;
+    if let Some(release) = &args.release {
+        print_ratios("the release", &ours, &trireme("release", release, scheme, &args).await?.1);
+    }
     let Some(binary) = etcd::binary("etcd").filter(|_| !args.alone) else {
         println!("no etcd found (TRIREME_PEERS names no folder with it): no comparison");
         return Ok(());
     };
-    // Stopped, so that it takes nothing from the other; its certificates stay.
-    cluster.local(&["down"])?;
     let peer = Etcd::start(&binary, args.tls.then(|| cluster.dir()))?;
     let store = MeasuredStore {
         name: "etcd",
         addresses: peer.addresses(),
         pids: peer.pids(),
-        credentials,
+        credentials: args.tls.then(|| cluster.credentials().clone()),
         certificates: args.tls.then(|| cluster.dir().to_owned()),
     };
-    let theirs = measure(&store.wait_for_leader().await?, &args).await?;
-    println!("\n{:<44}{:>10}{:>9}{:>9}{:>9}", "Trireme to etcd", "per s", "p50", "p99", "CPU");
-    for ((name, ours), (_, theirs)) in ours.iter().zip(&theirs) {
+    print_ratios("etcd", &ours, &measure(&store.wait_for_leader().await?, &args).await?);
+    Ok(())
+}
+
+/// Measures a binary of Trireme. Its cluster is stopped afterwards, and its certificates stay.
+async fn trireme(name: &'static str, binary: &Path, scheme: &str, args: &Args) -> Result<(Cluster, Rows)> {
+    let cluster = Cluster::store_started_by(binary, 3, scheme, &[])?;
+    let store = MeasuredStore {
+        name,
+        addresses: (0..3).map(|index| cluster.etcd(index)).collect(),
+        pids: ["m1", "m2", "m3"].iter().map(|name| cluster.pid(name)).collect::<Result<_>>()?,
+        credentials: args.tls.then(|| cluster.credentials().clone()),
+        certificates: args.tls.then(|| cluster.dir().to_owned()),
+    };
+    let rows = measure(&store.wait_for_leader().await?, args).await?;
+    cluster.local(&["down"])?;
+    Ok((cluster, rows))
+}
+
+fn print_ratios(other: &str, ours: &Rows, theirs: &Rows) {
+    println!(
+        "\n{:<44}{:>10}{:>9}{:>9}{:>9}{:>10}",
+        format!("Trireme to {other}"),
+        "per s",
+        "p50",
+        "p99",
+        "CPU",
+        "switches"
+    );
+    for ((name, ours), (_, theirs)) in ours.iter().zip(theirs) {
         println!(
-            "{name:<44}{:>10.2}{:>9.2}{:>9.2}{:>9.2}",
+            "{name:<44}{:>10.2}{:>9.2}{:>9.2}{:>9.2}{:>10.2}",
             ours.per_second / theirs.per_second,
             ours.p50_ms / theirs.p50_ms,
             ours.p99_ms / theirs.p99_ms,
-            ours.cpu_us / theirs.cpu_us
+            ours.cpu_us / theirs.cpu_us,
+            ours.switches / theirs.switches
         );
     }
-    Ok(())
+    println!();
 }
 
 fn key(number: u64) -> Bytes {
@@ -131,7 +164,7 @@ async fn mixed(client: Client, number: u64) -> Result<()> {
     }
 }
 
-async fn measure(store: &MeasuredStore, args: &Args) -> Result<Vec<(String, Sample)>> {
+async fn measure(store: &MeasuredStore, args: &Args) -> Result<Rows> {
     let mut table = Table { store, args, rows: Vec::new() };
     fill(store).await?;
     table.load("put", Members::Leader, 1, 1, one_put).await?;

@@ -77,16 +77,16 @@ pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
         anyhow::Ok(())
     });
     tokio::time::sleep_until(start.into()).await;
-    let (before, first) = (usage::of(&store.pids)?, delivered.load(Ordering::Relaxed));
+    let (before, first) = (usage::scheduled(&store.pids)?, delivered.load(Ordering::Relaxed));
     tokio::time::sleep_until(end.into()).await;
-    let (after, last) = (usage::of(&store.pids)?, delivered.load(Ordering::Relaxed));
+    let (after, last) = (usage::scheduled(&store.pids)?, delivered.load(Ordering::Relaxed));
     stop.store(true, Ordering::Relaxed);
     writing.await??;
     let mut latencies = Histogram::<u64>::new(3)?;
     for reader in readers {
         latencies.add(reader.await??)?;
     }
-    Ok(sample(last - first, load.duration, after.cpu.saturating_sub(before.cpu), &latencies))
+    Ok(sample(last - first, load.duration, after.since(before), &latencies))
 }
 
 /// Renewals of 2,000 leases over 100 streams: every stream sends one for each of its leases, and again when all are
@@ -133,9 +133,9 @@ pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
         }));
     }
     tokio::time::sleep_until(start.into()).await;
-    let (before, first) = (usage::of(&store.pids)?, renewed.load(Ordering::Relaxed));
+    let (before, first) = (usage::scheduled(&store.pids)?, renewed.load(Ordering::Relaxed));
     tokio::time::sleep_until(end.into()).await;
-    let (after, last) = (usage::of(&store.pids)?, renewed.load(Ordering::Relaxed));
+    let (after, last) = (usage::scheduled(&store.pids)?, renewed.load(Ordering::Relaxed));
     let mut latencies = Histogram::<u64>::new(3)?;
     for stream in streams {
         latencies.add(stream.await??)?;
@@ -146,7 +146,7 @@ pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
             let _: pb::LeaseRevokeResponse = connection.call("/etcdserverpb.Lease/LeaseRevoke", &request).await?;
         }
     }
-    Ok(sample(last - first, load.duration, after.cpu.saturating_sub(before.cpu), &latencies))
+    Ok(sample(last - first, load.duration, after.since(before), &latencies))
 }
 
 /// How long a load runs, from what the command line says.

@@ -1,6 +1,7 @@
 //! The options of the benchmark, and the table of its results.
 
 use std::future::Future;
+use std::path::PathBuf;
 
 use anyhow::Result;
 
@@ -23,6 +24,9 @@ pub struct Args {
     /// Leave etcd out.
     #[arg(long)]
     pub(super) alone: bool,
+    /// Also measure this binary of an earlier release.
+    #[arg(long, value_name = "FILE")]
+    pub(super) release: Option<PathBuf>,
     /// Only loads whose names hold this.
     #[arg(long, default_value = "")]
     pub(super) only: String,
@@ -31,6 +35,11 @@ pub struct Args {
 pub(super) const VALUE_BYTES: usize = 256;
 /// Keys that are written and read.
 pub(super) const KEYS: u64 = 10_000;
+
+pub(super) fn print_row(store: &str, load: &str, sample: Sample) {
+    let Sample { per_second, p50_ms, p99_ms, cpu_us, switches } = sample;
+    println!("{store:<8}{load:<36}{per_second:>10.0}{p50_ms:>9.2}{p99_ms:>9.2}{cpu_us:>9.1}{switches:>10.2}");
+}
 
 /// The rows of a table as they come.
 pub(super) struct Table<'a> {
@@ -45,8 +54,7 @@ impl Table<'_> {
     }
 
     pub(super) fn add(&mut self, name: String, sample: Sample) {
-        let Sample { per_second, p50_ms, p99_ms, cpu_us } = sample;
-        println!("{:<8}{name:<36}{per_second:>10.0}{p50_ms:>9.2}{p99_ms:>9.2}{cpu_us:>9.1}", self.store.name);
+        print_row(self.store.name, &name, sample);
         self.rows.push((name, sample));
     }
 

@@ -1,7 +1,6 @@
 //! etcd's own client tool, `benchmark`: what published comparisons use. It needs more processor time than our client.
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
@@ -9,7 +8,7 @@ use tokio::process::Command;
 use super::load::Sample;
 use super::measured_store::MeasuredStore;
 use super::table::{KEYS, Table, VALUE_BYTES};
-use crate::usage;
+use crate::usage::{self, Scheduled};
 
 /// Operations for each second that a load is to take; etcd's tool counts operations, not seconds.
 const MANY_PER_SECOND: f64 = 12_000.0;
@@ -62,25 +61,26 @@ async fn run(
             command.arg(format!("--{flag}={}", folder.join(file).display()));
         }
     }
-    let before = usage::of(&store.pids)?;
+    let before = usage::scheduled(&store.pids)?;
     let output = command.args(load).output().await.context("running etcd's benchmark tool")?;
-    let cpu = usage::of(&store.pids)?.cpu.saturating_sub(before.cpu);
+    let used = usage::scheduled(&store.pids)?.since(before);
     let said = String::from_utf8_lossy(&output.stdout);
     ensure!(output.status.success(), "etcd's tool: {}{said}", String::from_utf8_lossy(&output.stderr));
     ensure!(!said.contains("Error distribution"), "etcd's tool met errors: {said}");
-    read(&said, cpu, total).with_context(|| format!("what etcd's tool says: {said}"))
+    read(&said, used, total).with_context(|| format!("what etcd's tool says: {said}"))
 }
 
 /// Reads the tool's report. Processor time is of the whole run, connecting included.
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
-fn read(said: &str, cpu: Duration, total: u64) -> Option<Sample> {
+fn read(said: &str, used: Scheduled, total: u64) -> Option<Sample> {
     let number = |text: &str| text.split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
     let after = |mark: &str| said.lines().find_map(|line| line.trim().strip_prefix(mark)).and_then(number);
     Some(Sample {
         per_second: after("Requests/sec:")?,
         p50_ms: after("50% in ")? * 1e3,
         p99_ms: after("99% in ")? * 1e3,
-        cpu_us: cpu.as_secs_f64() * 1e6 / total as f64,
+        cpu_us: used.cpu.as_secs_f64() * 1e6 / total as f64,
+        switches: used.switches as f64 / total as f64,
     })
 }
 
@@ -91,9 +91,10 @@ mod tests {
     #[test]
     fn the_tool_s_report_is_read() {
         let said = "\nSummary:\n  Total:\t2.0000 secs.\n  Slowest:\t0.4 secs.\n  Requests/sec:\t5000.5000\n\nResponse time histogram:\n  0.1 [1] |\n\nLatency distribution:\n  10% in 0.0010 secs.\n  50% in 0.0145 secs.\n  99% in 0.0380 secs.\n  99.9% in 0.1 secs.\n";
-        let sample = read(said, Duration::from_secs(1), 10_000).expect("a report");
-        assert_eq!((sample.per_second, sample.cpu_us), (5000.5, 100.0));
+        let used = Scheduled { cpu: std::time::Duration::from_secs(1), switches: 25_000 };
+        let sample = read(said, used, 10_000).expect("a report");
+        assert_eq!((sample.per_second, sample.cpu_us, sample.switches), (5000.5, 100.0, 2.5));
         assert!((sample.p50_ms - 14.5).abs() < 1e-9 && (sample.p99_ms - 38.0).abs() < 1e-9);
-        assert!(read("Summary:", Duration::ZERO, 1).is_none());
+        assert!(read("Summary:", used, 1).is_none());
     }
 }
