@@ -21,7 +21,7 @@ use crate::retry_window::StoredWindow;
 use crate::state_format::{
     APPLIED, AppliedMark, CLEARED, FAMILIES, FORMAT, HISTORY, LAYOUT, LEASES, LastApplied, META, ROSTER, VERSIONS,
     WINDOW, encoded_size, family, lease_position, parse_version_key, read_applied_mark, read_cluster_metadata,
-    read_lease, read_record, read_version, version_key, write_cluster_metadata,
+    read_lease, read_record, version_key, write_cluster_metadata,
 };
 use crate::{Error, codec, data_folder, version_reader, wal};
 
