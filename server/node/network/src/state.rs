@@ -10,9 +10,12 @@ use server_rule_planner::{Dataplane, LocalNode, deletion_script, probe_script};
 use tokio::sync::{Mutex, watch};
 
 use crate::clock::now_us;
-use crate::kernel::nft_monitor::{Changes, Monitor};
+use crate::kernel::nft_monitor::{Changes, Monitor, generation};
 use crate::kernel::{conntrack, nft};
 use crate::metrics;
+
+/// How often in a row all rules are loaded while other programs make transactions too. Some of them never pause.
+const LOADS_MAX: usize = 3;
 
 pub struct State {
     pub node: LocalNode,
@@ -21,8 +24,10 @@ pub struct State {
     pub is_listed: watch::Sender<bool>,
     /// Whether the kernel has taken every transaction, and no other program has changed the tables since.
     pub is_programmed: watch::Sender<bool>,
-    /// Held during a transaction. The monitor is there from the first one on.
-    transaction: Mutex<Option<Monitor>>,
+    /// Held during a commit.
+    transaction: Mutex<()>,
+    /// Held while `nft` runs, so that all that others read from it is another program's. It is there from the first transaction on.
+    monitor: Mutex<Option<Monitor>>,
     /// Whether other tables may have changed since `take_foreign_changes`.
     has_foreign_changes: AtomicBool,
     synced_us: AtomicI64,
@@ -35,7 +40,8 @@ impl State {
             node,
             is_listed: watch::Sender::new(false),
             is_programmed: watch::Sender::new(false),
-            transaction: Mutex::new(None),
+            transaction: Mutex::new(()),
+            monitor: Mutex::new(None),
             has_foreign_changes: AtomicBool::new(true),
             synced_us: AtomicI64::new(0),
         }
@@ -43,28 +49,31 @@ impl State {
 
     /// Returns when the kernel has the rules for all that the dataplane knows.
     pub async fn commit(&self) -> Result<()> {
-        let mut monitor = self.transaction.lock().await;
-        self.notice(monitor.as_ref());
-        let is_programmed = *self.is_programmed.borrow();
-        if is_programmed {
-            match self.transact(false, &mut monitor).await {
-                // Its own transaction is announced too, and may be more than the socket holds.
-                Ok(made) if self.changes(monitor.as_ref()).of_own_tables <= usize::from(made) => return Ok(()),
-                Ok(_) => tracing::warn!("loading all rules again: another program has changed them"),
+        let _transaction = self.transaction.lock().await;
+        if self.is_healthy().await {
+            match self.transact(false).await {
+                Ok(()) if *self.is_programmed.borrow() => return Ok(()),
+                Ok(()) => tracing::warn!("loading all rules again: another program has changed them"),
                 Err(error) => tracing::warn!("loading all rules anew: {error:#}"),
             }
         }
-        // Without a listener the kernel does not announce each element.
-        *monitor = None;
         for family in [Family::V4, Family::V6].into_iter().filter(|family| !self.node.families().contains(family)) {
             // An earlier agent may have had the family. A kernel without it refuses.
             let _ = nft::apply(&deletion_script(family)).await;
         }
-        self.transact(true, &mut monitor).await.map(drop)
+        for _ in 0..LOADS_MAX {
+            self.transact(true).await?;
+            if *self.is_programmed.borrow() {
+                return Ok(());
+            }
+        }
+        tracing::warn!("other programs keep changing nftables: a change of the rules may have gone unnoticed");
+        self.is_programmed.send_replace(true);
+        Ok(())
     }
 
-    /// Loads all rules, or their changes. Tells whether there were any.
-    async fn transact(&self, all: bool, monitor: &mut Option<Monitor>) -> Result<bool> {
+    /// Loads all rules, or their changes.
+    async fn transact(&self, all: bool) -> Result<()> {
         let (begun, script, udp) = loop {
             self.is_listed.subscribe().wait_for(|is_listed| *is_listed).await?;
             let mut dataplane = self.dataplane.write();
@@ -76,7 +85,7 @@ impl State {
                 );
             }
         };
-        let result = nft::apply(&script).await;
+        let result = self.apply(&script, all).await;
         if result.is_ok() {
             self.synced_us.store(now_us(), Ordering::Relaxed);
         }
@@ -85,18 +94,39 @@ impl State {
                 metrics::count_sync(family, begun.elapsed(), all, result.is_err());
             }
         }
-        if all {
-            *monitor =
-                Monitor::open().inspect_err(|error| tracing::warn!(%error, "changes of the rules go unnoticed")).ok();
-            self.has_foreign_changes.store(true, Ordering::Relaxed);
-        }
-        self.is_programmed.send_replace(result.is_ok());
         if (all || !udp.is_empty())
             && let Err(error) = tokio::task::spawn_blocking(move || conntrack::delete_stale(&udp, all)).await?
         {
             tracing::warn!(%error, "UDP flows to former endpoints cannot be deleted");
         }
-        result.map(|()| !script.is_empty())
+        result
+    }
+
+    /// Runs a script, and clears `is_programmed` if it fails or another program may have changed the rules meanwhile.
+    async fn apply(&self, script: &str, all: bool) -> Result<()> {
+        let mut monitor = self.monitor.lock().await;
+        if all {
+            // Without a listener the kernel does not announce each element.
+            *monitor = None;
+        }
+        let (before, own) = (generation(), u8::from(!script.is_empty()));
+        let result = nft::apply(script).await;
+        // Where announcements are missing, only the number of transactions tells of another program's.
+        let was_alone = || before.zip(generation()).is_none_or(|(old, new)| new.wrapping_sub(old) <= own.into());
+        let is_intact = if all {
+            *monitor =
+                Monitor::open().inspect_err(|error| tracing::warn!(%error, "changes of the rules go unnoticed")).ok();
+            self.has_foreign_changes.store(true, Ordering::Relaxed);
+            was_alone()
+        } else {
+            // Its own transaction is announced too, and may be more than the socket holds.
+            let changes = self.changes(monitor.as_ref());
+            *self.is_programmed.borrow()
+                && changes.of_own_tables <= own.into()
+                && (!changes.is_incomplete || was_alone())
+        };
+        self.is_programmed.send_replace(result.is_ok() && is_intact);
+        result
     }
 
     fn changes(&self, monitor: Option<&Monitor>) -> Changes {
@@ -119,11 +149,12 @@ impl State {
         self.synced_us.load(Ordering::Relaxed)
     }
 
-    /// Whether the kernel has the rules at this moment.
-    pub fn is_healthy(&self) -> bool {
-        if let Ok(monitor) = self.transaction.try_lock() {
-            self.notice(monitor.as_ref());
+    /// Whether the kernel has the rules at this moment. It waits for an `nft` that loads changes, not for one that loads all.
+    pub async fn is_healthy(&self) -> bool {
+        if !*self.is_programmed.borrow() {
+            return false;
         }
+        self.notice(self.monitor.lock().await.as_ref());
         *self.is_programmed.borrow()
     }
 
@@ -132,11 +163,10 @@ impl State {
         self.has_foreign_changes.swap(false, Ordering::Relaxed)
     }
 
-    /// Has the next commit load all rules when they are changed or gone. A table may go in the moment before the monitor opens.
+    /// Has the next commit load all rules when a table is gone, which needs no monitor.
     pub async fn check_tables(&self) {
         let script: String = self.node.families().into_iter().map(probe_script).collect();
-        let monitor = self.transaction.lock().await;
-        self.notice(monitor.as_ref());
+        let _transaction = self.transaction.lock().await;
         if nft::check(&script).await.is_err() {
             self.is_programmed.send_replace(false);
         }

@@ -5,14 +5,18 @@
 
 use std::io::{self, ErrorKind};
 
+use rtnetlink::packet_core::NLM_F_REQUEST;
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::netfilter::{NETFILTER_HEADER, attribute, messages};
+use super::netfilter::{NETFILTER_HEADER, NETLINK_HEADER, attribute, messages};
 
 const GROUP: u32 = 7;
 /// The message that ends a transaction.
 const NEW_GENERATION: u16 = 0x0a0f;
+/// The request for such a message, and its attribute with the number.
+const GET_GENERATION: u16 = 0x0a10;
+const GENERATION: u16 = 1;
 /// The attribute with the table's name, in the messages of all kinds of objects.
 const TABLE: u16 = 1;
 
@@ -24,6 +28,22 @@ pub struct Changes {
     pub of_other_tables: usize,
     /// There were more announcements than the socket holds.
     pub is_incomplete: bool,
+}
+
+/// A number that each transaction in this network namespace raises by one. `None` when the kernel does not tell.
+pub fn generation() -> Option<u32> {
+    const LENGTH: usize = NETLINK_HEADER + NETFILTER_HEADER;
+    let mut request = [0; LENGTH];
+    request[..4].copy_from_slice(&(LENGTH as u32).to_ne_bytes());
+    request[4..6].copy_from_slice(&GET_GENERATION.to_ne_bytes());
+    request[6..8].copy_from_slice(&NLM_F_REQUEST.to_ne_bytes());
+    let socket = Socket::new(NETLINK_NETFILTER).ok()?;
+    // The kernel answers within `send`.
+    socket.set_non_blocking(true).ok()?;
+    socket.send(&request, 0).ok()?;
+    let (datagram, _) = socket.recv_from_full().ok()?;
+    let (_, body) = messages(&datagram).find(|(kind, _)| *kind == NEW_GENERATION)?;
+    Some(u32::from_be_bytes(*attribute(body.get(NETFILTER_HEADER..)?, GENERATION)?.first_chunk()?))
 }
 
 pub struct Monitor(Socket);

@@ -36,14 +36,15 @@ pub async fn run(state: Arc<State>) {
 
 async fn serve(state: Arc<State>, (port, service): (u16, Option<Name>)) {
     let address = (Family::of(state.node.address).unspecified(), port).into();
-    let respond =
-        move |path: &str| service.as_ref().map_or_else(|| of_node(&state, path), |name| of_service(&state, name));
+    let respond = move |path: String| async move {
+        let is_programmed = state.is_healthy().await;
+        service.map_or_else(|| of_node(&state, &path, is_programmed), |name| of_service(&state, &name, is_programmed))
+    };
     http::serve(address, respond).await;
 }
 
 /// `/livez` tells of the rules alone. Every other path also fails for a node that is leaving.
-fn of_node(state: &State, path: &str) -> String {
-    let mut is_healthy = state.is_healthy();
+fn of_node(state: &State, path: &str, mut is_healthy: bool) -> String {
     let mut body = json!({
         "lastUpdated": rfc3339_micro(state.synced_us()), "currentTime": rfc3339_micro(now_us()), "healthy": is_healthy,
     });
@@ -57,8 +58,7 @@ fn of_node(state: &State, path: &str) -> String {
     response(is_healthy, "", &body)
 }
 
-fn of_service(state: &State, service: &Name) -> String {
-    let is_programmed = state.is_healthy();
+fn of_service(state: &State, service: &Name, is_programmed: bool) -> String {
     let count = local_endpoints(state.dataplane.read().cluster(), service, &state.node.name);
     let body = json!({
         "service": {"namespace": service.namespace, "name": service.name},

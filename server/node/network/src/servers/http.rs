@@ -16,7 +16,10 @@ const HEAD_BYTES_MAX: u64 = 8192;
 const BIND_PAUSE: Duration = Duration::from_secs(10);
 
 /// Answers the requests at an address, for ever. `respond` gets the path.
-pub async fn serve(address: SocketAddr, respond: impl Fn(&str) -> String + Clone + Send + 'static) {
+pub async fn serve<F>(address: SocketAddr, respond: impl FnOnce(String) -> F + Clone + Send + 'static)
+where
+    F: Future<Output = String> + Send + 'static,
+{
     loop {
         match listen::bind(address).await {
             Ok(listener) => {
@@ -36,7 +39,10 @@ pub fn response(status: &str, content_type: &str, headers: &str, body: &str) -> 
     format!("HTTP/1.1 {status}\r\n{headers}\r\n{body}")
 }
 
-async fn answer(mut client: TcpStream, respond: impl Fn(&str) -> String) -> io::Result<()> {
+async fn answer<F: Future<Output = String>>(
+    mut client: TcpStream,
+    respond: impl FnOnce(String) -> F,
+) -> io::Result<()> {
     let mut lines = BufReader::new((&mut client).take(HEAD_BYTES_MAX)).lines();
     let head = async {
         let first = lines.next_line().await.ok().flatten().filter(|line| !line.is_empty())?;
@@ -44,6 +50,6 @@ async fn answer(mut client: TcpStream, respond: impl Fn(&str) -> String) -> io::
         Some(first)
     };
     let first = tokio::time::timeout(HEAD_LIMIT, head).await?.unwrap_or_default();
-    let response = respond(first.split([' ', '?']).nth(1).unwrap_or_default());
+    let response = respond(first.split([' ', '?']).nth(1).unwrap_or_default().to_owned()).await;
     client.write_all(response.as_bytes()).await
 }

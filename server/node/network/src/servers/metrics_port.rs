@@ -10,11 +10,13 @@ use crate::metrics;
 use crate::state::State;
 
 pub async fn run(state: Arc<State>, address: SocketAddr, process_metrics: Source) {
-    let respond = move |path: &str| match path {
-        "/metrics" => response("200 OK", CONTENT_TYPE, "", &page(&state, &process_metrics)),
-        "/healthz" => response("200 OK", "text/plain", "", "ok"),
-        "/proxyMode" => response("200 OK", "text/plain", "", "nftables"),
-        _ => response("404 Not Found", "text/plain", "", "404 page not found"),
+    let respond = move |path: String| async move {
+        match path.as_str() {
+            "/metrics" => response("200 OK", CONTENT_TYPE, "", &page(&state, &process_metrics)),
+            "/healthz" => response("200 OK", "text/plain", "", "ok"),
+            "/proxyMode" => response("200 OK", "text/plain", "", "nftables"),
+            _ => response("404 Not Found", "text/plain", "", "404 page not found"),
+        }
     };
     http::serve(address, respond).await;
 }
