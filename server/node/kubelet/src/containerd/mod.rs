@@ -74,23 +74,17 @@ impl Containerd {
 
     async fn launch(&self) -> Result<()> {
         let (config, log) = (config_path(), self.flags.root_dir.join("containerd.log"));
-        let mut child = None;
-        if self.pid().await.is_none() {
-            let output =
-                fs::File::options().create(true).append(true).open(&log).with_context(|| files::shown(&log))?;
-            let mut command = Command::new("containerd");
-            command.arg("--config").arg(config).env_remove("NOTIFY_SOCKET").process_group(0);
-            child = Some(
-                command
-                    .stdin(Stdio::null())
-                    .stdout(Stdio::null())
-                    .stderr(output)
-                    .spawn()
-                    .context("starting containerd")?,
-            );
-        }
-        let deadline = Instant::now() + START_LIMIT;
+        let (mut child, deadline) = (None, Instant::now() + START_LIMIT);
         while let Err(error) = Runtime::connect(&self.flags.runtime_socket()).await {
+            // One that is ending accepts connections until its last thread is gone.
+            if child.is_none() && self.pid().await.is_none() {
+                let output =
+                    fs::File::options().create(true).append(true).open(&log).with_context(|| files::shown(&log))?;
+                let mut command = Command::new("containerd");
+                command.arg("--config").arg(&config).env_remove("NOTIFY_SOCKET").process_group(0);
+                command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
+                child = Some(command.spawn().context("starting containerd")?);
+            }
             if Instant::now() > deadline || child.as_mut().is_some_and(|child| !matches!(child.try_wait(), Ok(None))) {
                 bail!("containerd does not start ({} says why): {error:#}", log.display());
             }

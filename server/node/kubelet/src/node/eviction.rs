@@ -17,6 +17,7 @@ use crate::counters::EVICTIONS;
 use crate::host::cgroups::Cgroups;
 use crate::host::clock::seconds;
 use crate::host::machine::{self, Supply};
+use crate::host::program;
 use crate::pod_table::is_unfinished;
 use crate::stats;
 
@@ -104,8 +105,12 @@ async fn reclaim_disk(context: &Context, gauge: &Gauge, shortage: Shortage) -> R
             sleep(RECLAIM_POLL).await;
         }
     };
-    if removed && timeout(PERIOD, ended).await.is_ok() {
-        return Ok(true);
+    if removed {
+        // Another runtime, or a disk without room for a lease, leaves only the wait.
+        let _ = timeout(RELEASE_LIMIT, collect_layers(context)).await;
+        if timeout(PERIOD, ended).await.is_ok() {
+            return Ok(true);
+        }
     }
     for image in housekeeping::unused_images(context).await? {
         if context.runtime.remove_image(&image).await.is_ok() && !gauge.is_short(shortage) {
@@ -113,6 +118,14 @@ async fn reclaim_disk(context: &Context, gauge: &Gauge, shortage: Shortage) -> R
         }
     }
     Ok(false)
+}
+
+/// Returns when containerd has deleted the layers that nothing uses. CRI has no call for that; the deletion of a lease can wait for it.
+async fn collect_layers(context: &Context) -> Result<()> {
+    const LEASE: &str = "trireme-reclaim";
+    // An earlier attempt may have left it.
+    let _ = program::run(program::ctr(&context.flags).args(["leases", "create", "--id", LEASE])).await;
+    program::run(program::ctr(&context.flags).args(["leases", "delete", "--sync", LEASE])).await
 }
 
 async fn relieve(context: &Context, gauge: &Gauge, shortage: Shortage) -> Result<()> {
