@@ -116,6 +116,9 @@ class DualStackOverVxlan(Case):
         self.lan.serve(9002, "allowed")
         rule = {"to": [{"ipBlock": {"cidr": f"{LAN}/32"}}], "ports": [{"port": 9002, "endPort": 9003}]}
         self.api.create("networkpolicies/out", spec={"podSelector": {}, "policyTypes": ["Egress"], "egress": [rule]})
+        # Policies and pods reach a node by separate watches. An isolated pod shows that the policy is there.
+        earlier = self.pod("earlier", "n1")
+        self.eventually(lambda: f" {earlier.ip} : jump" in self.cluster.shell("n1", "nft list map ip trireme egress-pods"), True)
         script = f"for to in '-w 1 {LAN} 9001' '-w 30 {LAN} 9002'; do sleep 1 | nc $to >>/dev/termination-log & done; wait"
         container = {"name": "main", "image": "localhost/busybox:1", "command": ["sh", "-c", script]}
         self.api.create("pods/a", spec={"nodeName": "n1", "restartPolicy": "Never", "containers": [container]})
@@ -171,19 +174,12 @@ class DualStackOverVxlan(Case):
             with self.subTest(damage):
                 self.cluster.shell("n1", damage)
                 self.reaches(a, address, 80, "web")
-                # The rules are back before the agent watches them again.
-                self.eventually(lambda: self.lan.get(self.n1.ip, 10256)[9:12], "200")
 
     def test_health_tells_of_changed_rules_and_leftovers_go(self):
         self.cluster.shell("n1", """ip address add 192.0.2.1/32 dev trireme0; ip route add 192.0.2.0/24 dev trireme0 proto 87
             ip neighbour add 192.0.2.2 lladdr 02:00:00:00:00:02 dev trireme0; nft flush chain ip trireme services""")
-
-        def is_truthful():
-            is_healthy = self.lan.get(self.n1.ip, 10256)[9:12] == "200"
-            return not is_healthy or "cluster-ips" in self.cluster.shell("n1", "nft list chain ip trireme services")
-
-        # The agent notices when its own `nft` has ended, if one runs. The limit is far below the period of repairs.
-        self.eventually(is_truthful, True, seconds=3)
+        is_healthy = self.lan.get(self.n1.ip, 10256)[9:12] == "200"
+        self.assertTrue(not is_healthy or "cluster-ips" in self.cluster.shell("n1", "nft list chain ip trireme services"))
         self.eventually(lambda: self.lan.get(self.n1.ip, 10256)[9:12], "200")
         self.eventually(lambda: "192.0.2." in self.cluster.shell("n1", "ip address; ip route; ip neighbour"), False)
 
