@@ -8,7 +8,7 @@ use api_kinds::networking::cidr::Family;
 use server_rule_planner::UdpFrontend;
 
 use super::netlink::{Neighbour, Netlink, Route, mac_of};
-use super::nft_monitor::Monitor;
+use super::nft_monitor::{Monitor, generation};
 use super::{conntrack, docker, nft, sysctl};
 
 /// Whether the test goes on: in its namespace, which has the link `eth0` at 192.0.2.1/24.
@@ -135,13 +135,14 @@ async fn a_script_is_one_transaction_and_the_monitor_tells_whose_table_changed()
     if !is_on_machine() {
         return;
     }
-    let monitor = Monitor::open().unwrap();
+    let (monitor, first) = (Monitor::open().unwrap(), generation().unwrap());
     nft::check("add table ip checked").await.unwrap();
     let refusal = nft::apply("add table ip half\nadd rule ip half missing accept").await.unwrap_err();
     assert!(refusal.to_string().contains("missing"), "{refusal}");
     nft::apply("add table ip trireme\nadd chain ip trireme one").await.unwrap();
     shell("nft add table ip trireme2; nft add chain ip trireme2 trireme");
     assert_eq!(shell("nft list tables"), "table ip trireme table ip trireme2");
+    assert_eq!(generation(), Some(first + 3));
     for expected in [(1, 2, false), (0, 0, false)] {
         let changes = monitor.changes();
         assert_eq!((changes.of_own_tables, changes.of_other_tables, changes.is_incomplete), expected);
