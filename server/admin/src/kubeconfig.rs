@@ -156,7 +156,7 @@ fn embed_files(mut entry: Value, folder: &Path) -> Result<Value> {
     let Some(fields) = entry.as_object_mut() else { return Ok(json!({})) };
     for field in ["certificate-authority", "client-certificate", "client-key", "tokenFile"] {
         let Some(path) = fields.remove(field).and_then(|name| Some(folder.join(name.as_str()?))) else { continue };
-        let read = || std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()));
+        let read = || trireme_pki::read_file(&path);
         if field == "tokenFile" {
             fields.insert("token", read()?.trim().into());
         } else if !fields.contains_key(&format!("{field}-data")) {

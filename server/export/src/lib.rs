@@ -107,7 +107,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
 async fn download(master: String, tls_dir: &Path) -> Result<Contents> {
     let admin = CertifiedKey::read(&tls_dir.join("admin")).context("without an administrator's key, give --backup")?;
-    let ca_pem = fs::read_to_string(tls_dir.join("ca.crt")).context("reading ca.crt")?;
+    let ca_pem = trireme_pki::read_file(&tls_dir.join("ca.crt"))?;
     let tls = Some(Tls { ca_pem, cert_pem: admin.cert_pem, key_pem: admin.key_pem });
     let client = Client::new(&Options { masters: vec![master], tls, deadline: CALL_LIMIT })?;
     let request = v1::BackupRequest { format: v1::backup_request::Format::Trireme.into(), ..Default::default() };

@@ -6,15 +6,12 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use trireme_pki::keyring::Keyring;
 use trireme_pki::kubernetes_keys::{FRONT_PROXY_CA, InheritedKeys, TOKEN_KEY, TOKEN_PUBLIC_KEYS, derived_token_keys};
-use trireme_pki::write_private;
+use trireme_pki::{read_file, write_private};
 
 /// Writes the CA, and every key that may have signed a token.
 pub fn write(tls_dir: &Path, keyring: &Keyring, target: &Path) -> Result<()> {
     fs::create_dir(target)?;
-    let copy = |name: &str| {
-        let path = tls_dir.join(name);
-        write_private(&target.join(name), &fs::read(&path).with_context(|| format!("reading {}", path.display()))?)
-    };
+    let copy = |name: &str| write_private(&target.join(name), read_file(&tls_dir.join(name))?.as_bytes());
     copy("ca.crt")?;
     let optional = ["ca.key", "apiserver.crt", "apiserver.key"];
     optional.into_iter().filter(|name| tls_dir.join(name).exists()).try_for_each(copy)?;
@@ -28,7 +25,7 @@ pub fn write(tls_dir: &Path, keyring: &Keyring, target: &Path) -> Result<()> {
     // Those that kube-apiserver accepted before the cluster moved in.
     let earlier = tls_dir.join(TOKEN_PUBLIC_KEYS);
     if earlier.exists() {
-        public.push_str(&fs::read_to_string(&earlier).with_context(|| format!("reading {}", earlier.display()))?);
+        public.push_str(&read_file(&earlier)?);
     }
     write_private(&target.join(TOKEN_PUBLIC_KEYS), public.as_bytes())
 }

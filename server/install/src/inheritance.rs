@@ -90,6 +90,12 @@ pub async fn receive(steps: &Steps, client: &Client, installation: &mut Installa
     };
     let text = open().with_context(|| format!("the ConfigMap {NAME} was changed, or is of another cluster"))?;
     let inheritance: Inheritance = api_json::from_slice(&text)?;
+    // Any master's process can seal it, and root acts on it.
+    let is_plain = |name: &String| Path::new(name).file_name().is_some_and(|plain| plain == name.as_str());
+    ensure!(
+        inheritance.files.keys().all(is_plain) && !inheritance.settings.contains_key("data-dir"),
+        "the ConfigMap {NAME} names a place outside of {TLS}"
+    );
     inheritance.write(steps)?;
     for (key, values) in inheritance.settings {
         installation.server_settings.entry(key).or_insert(values);

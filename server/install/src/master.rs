@@ -16,7 +16,7 @@ use base64::engine::general_purpose::STANDARD;
 use trireme_agent::registries::{self, Registries};
 use trireme_join::{JoinOptions, NodeToken};
 use trireme_pki::keyring::Keyring;
-use trireme_pki::{CertificateAuthority, CertifiedKey, Subject, kubeconfig, write_private};
+use trireme_pki::{CertificateAuthority, CertifiedKey, Subject, kubeconfig, read_file};
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
@@ -71,7 +71,7 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
         if is_new && !installation.join.is_empty() {
             join(steps, args, installation).await?;
         }
-        if is_new && steps.begin(format_args!("issue certificates and the kubeconfig, in {TLS}")) {
+        if is_new && steps.begin(format_args!("issue certificates, in {TLS}")) {
             issue_certificates(installation)?;
         }
         steps.run(&["chown", "--recursive", "--no-dereference", &format!("{USER}:"), TLS, &data_dir, BACKUPS])?;
@@ -81,7 +81,7 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
         let text = settings::file("server", &settings::of_master(installation, &cluster_id));
         steps.write(Path::new(SERVER_SETTINGS), text.as_bytes(), 0o644)?;
     }
-    link(steps, &tls("kubeconfig"), kubeconfig::INSTALLED)?;
+    write_kubeconfig(steps, installation)?;
     link(steps, Path::new(kubeconfig::INSTALLED), ROOT_KUBECONFIG)?;
     let service = if installation.shared.virtual_address.is_some() { NETWORK_PRIVILEGES } else { "" };
     units::start(steps, units::MASTER, service, is_upgrade)?;
@@ -168,10 +168,20 @@ pub fn issue_certificates(installation: &Installation) -> Result<()> {
     names.extend(services.map(|range| nth(range.trunc(), 1).to_string()));
     authority.issue(&Subject::api_server(&names))?.write(&tls("apiserver"))?;
     authority.read_or_issue(&tls("peer"), &Subject::master(name))?;
-    let admin = authority.read_or_issue(&tls("admin"), &administrator())?;
-    let server = SocketAddr::new(shared.virtual_address.map_or(*address, Into::into), API_PORT);
-    let text = kubeconfig::administrator(&format!("https://{server}"), &authority.cert_pem, &admin);
-    write_private(&tls("kubeconfig"), text.as_bytes())
+    authority.read_or_issue(&tls("admin"), &administrator()).map(drop)
+}
+
+/// Once, for kubectl edits it. A link to the master's directory is replaced: only root may write what root's kubectl reads.
+fn write_kubeconfig(steps: &Steps, installation: &Installation) -> Result<()> {
+    let path = Path::new(kubeconfig::INSTALLED);
+    if fs::read_link(path).is_ok_and(|target| target.starts_with(TLS)) {
+        steps.run(&["rm", "--force", kubeconfig::INSTALLED, &format!("{TLS}/kubeconfig")])?;
+    } else if path.exists() {
+        return Ok(());
+    }
+    let server =
+        SocketAddr::new(installation.shared.virtual_address.map_or(installation.address, Into::into), API_PORT);
+    steps.write(path, kubeconfig::with_files(&format!("https://{server}"), TLS).as_bytes(), 0o600).map(drop)
 }
 
 /// Makes a link, unless something has its name.
@@ -186,7 +196,7 @@ pub fn link(steps: &Steps, target: &Path, link: &str) -> Result<()> {
 /// The administrator's access to these masters.
 pub fn access(masters: Vec<String>) -> Result<api_kube::Options> {
     let admin = CertifiedKey::read(&tls("admin"))?;
-    Ok(api_kube::Options::new(masters, fs::read_to_string(tls("ca.crt"))?, admin.cert_pem, admin.key_pem))
+    Ok(api_kube::Options::new(masters, read_file(&tls("ca.crt"))?, admin.cert_pem, admin.key_pem))
 }
 
 /// The same, for orders to the members.

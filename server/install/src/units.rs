@@ -52,11 +52,13 @@ pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
         let text = format!("[Service]\n{service}");
         has_changed |= steps.write(&drop_ins(unit).join("install.conf"), text.as_bytes(), 0o644)?;
     }
-    if has_changed {
-        steps.run(&["systemctl", "daemon-reload"])?;
+    let is_disabled = output(&["systemctl", "is-enabled", "--quiet", unit]).is_err();
+    if is_disabled {
+        steps.run(&["systemctl", "enable", "--quiet", "--no-reload", unit])?;
     }
-    if output(&["systemctl", "is-enabled", "--quiet", unit]).is_err() {
-        steps.run(&["systemctl", "enable", "--quiet", unit])?;
+    // Once, for it runs all of systemd's generators.
+    if has_changed || is_disabled {
+        steps.run(&["systemctl", "daemon-reload"])?;
     }
     Ok(has_changed)
 }

@@ -18,7 +18,7 @@ use api_proto::v1;
 use futures::future::BoxFuture;
 use rcgen::{CertificateParams, KeyPair};
 use tonic::Code;
-use trireme_pki::{CertifiedKey, certificates, write_private};
+use trireme_pki::{CertifiedKey, certificates, write_private, write_public};
 use trireme_process::clock::now_us;
 
 pub use first_member::{FirstMember, check_members};
@@ -157,7 +157,7 @@ async fn attempt(options: &JoinOptions, master: &str, keys: &Keys) -> Result<v1:
             let ca_pem = dial::authority(master, |ca_pem| token.trusts(ca_pem)).await?;
             request.api_csr_pem = certificate_request(api).map_err(JoinError::Permanent)?;
             request.peer_csr_pem = certificate_request(peer).map_err(JoinError::Permanent)?;
-            write_public(options, &ca_pem).map_err(JoinError::Permanent)?;
+            write_public(&options.tls_dir.join("ca.crt"), ca_pem.as_bytes()).map_err(JoinError::Permanent)?;
             dial::anonymous(master, &ca_pem).map_err(JoinError::Permanent)?
         }
         (Keys::Fresh { .. }, None) => return Err(JoinError::Permanent(anyhow::anyhow!("--token is needed"))),
@@ -170,11 +170,6 @@ fn certificate_request(key: &KeyPair) -> Result<String> {
     Ok(CertificateParams::default().serialize_request(key)?.pem()?)
 }
 
-fn write_public(options: &JoinOptions, ca_pem: &str) -> Result<()> {
-    let path = options.tls_dir.join("ca.crt");
-    std::fs::write(&path, ca_pem).with_context(|| format!("writing {}", path.display()))
-}
-
 /// Writes certificates and keys. The peer certificate is last: when it exists, all do.
 fn write_credentials(options: &JoinOptions, keys: &Keys, answer: v1::JoinResponse) -> Result<Membership> {
     let at = |name: &str| options.tls_dir.join(name);
@@ -184,10 +179,7 @@ fn write_credentials(options: &JoinOptions, keys: &Keys, answer: v1::JoinRespons
             write_secret(&at("ca.key"), &answer.ca_key_pem)?;
         }
         CertifiedKey { cert_pem: answer.api_cert_pem, key_pem: api.serialize_pem() }.write(&at("apiserver"))?;
-        let peer = CertifiedKey { cert_pem: answer.peer_cert_pem, key_pem: peer.serialize_pem() };
-        write_secret(&at("peer.key"), &peer.key_pem)?;
-        let path = at("peer.crt");
-        std::fs::write(&path, &peer.cert_pem).with_context(|| format!("writing {}", path.display()))?;
+        CertifiedKey { cert_pem: answer.peer_cert_pem, key_pem: peer.serialize_pem() }.write(&at("peer"))?;
         std::fs::remove_file(at(JOINING_KEY)).with_context(|| format!("removing {JOINING_KEY}"))?;
     }
     tracing::info!(id = answer.id, cluster = answer.cluster_id, "taken into the cluster");

@@ -15,7 +15,7 @@ use rcgen::{
 };
 
 use crate::certificates::{BundleEntry, CertificateInfo, entries};
-use crate::certified_key::{CertifiedKey, write_private};
+use crate::{CertifiedKey, read_file, write_private, write_public};
 
 /// How long certificates are valid: a year, as kubeadm's.
 pub const VALIDITY: Duration = Duration::from_hours(365 * 24);
@@ -166,16 +166,14 @@ impl CertificateAuthority {
     /// Reads `ca.crt` and `ca.key` of a folder, or makes them.
     pub fn open_or_generate(cert: &Path, key: &Path) -> Result<Self> {
         if key.exists() {
-            let cert_pem = fs::read_to_string(cert).with_context(|| format!("reading {}", cert.display()))?;
-            let key_pem = fs::read_to_string(key).with_context(|| format!("reading {}", key.display()))?;
-            return Self::from_pem(cert_pem, key_pem)
+            return Self::from_pem(read_file(cert)?, read_file(key)?)
                 .with_context(|| format!("{} and its key are no certificate authority", cert.display()));
         }
         let authority = Self::generate()?;
         for folder in [cert.parent(), key.parent()].into_iter().flatten() {
             fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
         }
-        fs::write(cert, &authority.cert_pem).with_context(|| format!("writing {}", cert.display()))?;
+        write_public(cert, authority.cert_pem.as_bytes())?;
         write_private(key, authority.key_pem.as_bytes())?;
         Ok(authority)
     }

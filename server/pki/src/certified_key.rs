@@ -1,11 +1,15 @@
 //! A certificate with its private key, in two PEM files.
 
 use std::fs;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+
+use crate::certificates::entries;
+use crate::{key_formats, read_file, write_private, write_public};
+
+/// The ending of a key that waits for its certificate.
+const NEXT_KEY: &str = "next";
 
 /// A certificate with its private key, both PEM.
 #[derive(Clone, Debug)]
@@ -19,10 +23,7 @@ pub struct CertifiedKey {
 impl CertifiedKey {
     /// Reads `<stem>.crt` and `<stem>.key`.
     pub fn read(stem: &Path) -> Result<Self> {
-        let read = |ext: &str| {
-            let path = stem.with_extension(ext);
-            fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
-        };
+        let read = |ext: &str| read_file(&stem.with_extension(ext));
         Ok(Self { cert_pem: read("crt")?, key_pem: read("key")? })
     }
 
@@ -35,30 +36,26 @@ impl CertifiedKey {
         write_private(&stem.with_extension("key"), self.key_pem.as_bytes())?;
         write_public(&stem.with_extension("crt"), self.cert_pem.as_bytes())
     }
+
+    /// As [`Self::write`], for a pair that cannot be issued again without the old one: after a crash [`Self::recover`] leaves one
+    /// of the two.
+    pub fn replace(&self, stem: &Path) -> Result<()> {
+        write_private(&stem.with_extension(NEXT_KEY), self.key_pem.as_bytes())?;
+        write_public(&stem.with_extension("crt"), self.cert_pem.as_bytes())?;
+        take_next_key(stem)
+    }
+
+    /// Finishes a [`Self::replace`] that has written its certificate.
+    pub fn recover(stem: &Path) -> Result<()> {
+        let read = |ext: &str| read_file(&stem.with_extension(ext));
+        let (Ok(key_pem), Ok(cert_pem)) = (read(NEXT_KEY), read("crt")) else { return Ok(()) };
+        let key = key_formats::key_pair(&key_pem)?;
+        let fits = entries(&cert_pem).first().is_some_and(|leaf| leaf.public_key == key.public_key_raw());
+        if fits { take_next_key(stem) } else { Ok(()) }
+    }
 }
 
-/// Writes a file that only its owner may read, replacing it whole.
-pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
-    write_whole(path, bytes, 0o600)
-}
-
-/// Writes a file that everybody may read, replacing it whole.
-pub fn write_public(path: &Path, bytes: &[u8]) -> Result<()> {
-    write_whole(path, bytes, 0o644)
-}
-
-fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
-    let partial = path.with_extension("partial");
-    // What a crash has left may have the mode of a certificate.
-    let _ = fs::remove_file(&partial);
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(&partial)
-        .with_context(|| format!("writing {}", partial.display()))?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&partial, path).with_context(|| format!("writing {}", path.display()))
+fn take_next_key(stem: &Path) -> Result<()> {
+    let key = stem.with_extension("key");
+    fs::rename(stem.with_extension(NEXT_KEY), &key).with_context(|| format!("writing {}", key.display()))
 }

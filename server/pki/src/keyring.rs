@@ -113,8 +113,7 @@ impl Keyring {
 
     /// Reads a keyring: a line a key, `<id> <base64>`.
     pub fn open(path: &Path) -> Result<Self> {
-        let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-        Self::parse(&text, &path.display().to_string())
+        Self::parse(&crate::read_file(path)?, &path.display().to_string())
     }
 
     fn parse(text: &str, what: &str) -> Result<Self> {

@@ -1,6 +1,5 @@
 //! The keys that a cluster shares with a stock control plane when it moves in or out, in the files and forms of kubeadm.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -38,7 +37,7 @@ impl InheritedKeys {
     /// Reads those that exist.
     pub fn read(tls_dir: &Path) -> Result<Self> {
         let (path, stem) = (tls_dir.join(TOKEN_KEY), tls_dir.join(FRONT_PROXY_CA));
-        let read_key = || key_formats::key_pair(&fs::read_to_string(&path)?);
+        let read_key = || key_formats::key_pair(&crate::read_file(&path)?);
         Ok(Self {
             token_key: path.exists().then(read_key).transpose().with_context(|| path.display().to_string())?,
             front_proxy_ca: stem.with_extension("key").exists().then(|| CertifiedKey::read(&stem)).transpose()?,

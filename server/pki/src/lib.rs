@@ -4,6 +4,7 @@ mod authority;
 pub mod certificates;
 mod certified_key;
 pub mod credentials;
+mod files;
 pub mod key_formats;
 pub mod keyring;
 pub mod kubeconfig;
@@ -16,4 +17,5 @@ pub mod tls;
 pub mod upgrade_key;
 
 pub use authority::{CertificateAuthority, RenewalPolicy, Subject, VALIDITY};
-pub use certified_key::{CertifiedKey, write_private, write_public};
+pub use certified_key::CertifiedKey;
+pub use files::{read_file, write_private, write_public};

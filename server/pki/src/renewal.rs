@@ -1,7 +1,8 @@
 //! Certificate renewal: a master that holds `ca.key` renews the certificates in its `--tls-dir`, also those that have expired.
 //!
-//! The ports keep their keys, so one file changes and no crash leaves a pair that does not fit. The administrator gets a new key:
-//! a certificate that was revoked must not come back with the same one.
+//! The ports keep their keys as long as the CA stays. After a rotation they get new ones, for the old may have been copied with the
+//! CA's. The administrator always does: a certificate that was revoked must not come back with the same key. The key is written
+//! first, so after a crash the certificate is still due.
 
 use std::fs;
 use std::net::IpAddr;
@@ -54,11 +55,12 @@ pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
         // What an earlier CA has issued is due at once.
         let issuer = entries(&old.cert_pem).into_iter().next().map(|leaf| leaf.issuer);
         let earlier = issuer.filter(|issuer| authority.predecessors().iter().any(|known| known.subject == *issuer));
+        let keeps_key = name != "admin" && earlier.is_none();
         let (issuer, at_s) = earlier.map_or((ca.subject.clone(), now_s), |issuer| (issuer, i64::MAX));
         let Some((subject, validity)) = due(&old.cert_pem, &issuer, at_s)? else { continue };
-        let new = match name {
-            "admin" => authority.issue_for(&subject, validity)?,
-            _ => authority.certify(&old.key_pem, &subject, validity)?,
+        let new = match keeps_key {
+            false => authority.issue_for(&subject, validity)?,
+            true => authority.certify(&old.key_pem, &subject, validity)?,
         };
         let path = tls_dir.join("kubeconfig");
         if let Some(text) = fs::read_to_string(&path).ok().filter(|text| kubeconfig::contains(text, &old)) {

@@ -13,6 +13,8 @@ class CaRotation(InstallationCase):
         self.install()
         self.on("m1", f"trireme kubeconfig --user=jane --group=system:authenticated >/tmp/jane; cp -r {TLS} /tmp/old")
         self.passes("m1", "kubectl get node n2 -o yaml | grep trireme.io/credentials")
+        keys = {name: f"cat {TLS}/peer.key" if name.startswith("m") else f"cat {PKI}/{name}.key" for name in self.machines.addresses}
+        old_keys = {self.on(name, read) for name, read in keys.items()}
         self.machines.cut_power("n2")
         self.fails("m2", "trireme certs retire-ca", "rotate-ca")
         with self.undisturbed():
@@ -37,6 +39,7 @@ class CaRotation(InstallationCase):
             self.assertEqual(self.on(name, f"cat {PKI}/ca.crt"), new)
             self.passes("m3", f"kubectl get --raw /api/v1/nodes/{name}/proxy/healthz")
         self.on("m1", "kubectl wait node n2 --for=condition=Ready --timeout=1m")
+        self.assertFalse(old_keys & {self.on(name, read) for name, read in keys.items()})
         # Every connection is made again, with the files alone.
         for name in ("m1", "m2", "m3"):
             self.on(name, "systemctl restart trireme-server; kubectl create configmap after-$(hostname)")

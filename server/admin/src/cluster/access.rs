@@ -11,8 +11,8 @@ use api_schema::parse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use trireme_local::Layout;
-use trireme_pki::CertifiedKey;
 use trireme_pki::kubeconfig::INSTALLED;
+use trireme_pki::{CertifiedKey, read_file};
 
 /// How long a call may take: longer than an election with its retries.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -101,8 +101,7 @@ pub fn masters_of(dir: &Path) -> Result<Vec<String>> {
 
 /// Masters, with the certificates in these files.
 pub fn with_certificates(masters: Vec<String>, ca: &Path, identity: &Path) -> Result<Options> {
-    let ca_pem = std::fs::read_to_string(ca)
-        .with_context(|| format!("reading {} (--ca names the cluster's CA certificate)", ca.display()))?;
+    let ca_pem = read_file(ca).context("the cluster's CA certificate (--ca names it)")?;
     let pair =
         CertifiedKey::read(identity).context("an administrator's certificate and key (--identity names them)")?;
     let tls = Tls { ca_pem, cert_pem: pair.cert_pem, key_pem: pair.key_pem };
@@ -142,7 +141,7 @@ fn pem(object: &Value, field: &str) -> Result<String> {
         return Ok(String::from_utf8(STANDARD.decode(data).with_context(|| format!("{field}-data"))?)?);
     }
     let path = object[field].as_str().with_context(|| format!("it has neither {field}-data nor {field}"))?;
-    std::fs::read_to_string(path).with_context(|| format!("reading {path}"))
+    read_file(Path::new(path))
 }
 
 #[cfg(test)]

@@ -1,7 +1,10 @@
 //! `trireme cluster recover`: makes a new cluster of one survivor.
 
 use std::net::ToSocketAddrs;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +37,7 @@ pub struct Recover {
 
 impl Recover {
     pub async fn run(self, output: Output) -> Result<()> {
+        become_owner(&self.data_dir)?;
         let keyring = Keyring::open(&self.tls_dir.join("secrets.key"));
         let keyring = keyring.context("--tls-dir is to name the folder that the survivor was started with");
         let keyring = Arc::new(keyring?);
@@ -65,6 +69,22 @@ impl Recover {
         );
         say!("again with `trireme cluster add`. Do not let clients near them: they may still serve each other.");
         Ok(())
+    }
+}
+
+/// Root runs the command again as the directory's owner: RocksDB would follow that user's links, and leave files that the master
+/// cannot write.
+fn become_owner(data_dir: &Path) -> Result<()> {
+    match std::fs::metadata(data_dir) {
+        Ok(found) if found.uid() != 0 && rustix::process::geteuid().is_root() => {
+            let error = Command::new("/proc/self/exe")
+                .args(std::env::args_os().skip(1))
+                .uid(found.uid())
+                .gid(found.gid())
+                .exec();
+            Err(error).with_context(|| format!("running as the owner of {}", data_dir.display()))
+        }
+        _ => Ok(()),
     }
 }
 

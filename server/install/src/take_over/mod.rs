@@ -221,7 +221,7 @@ fn prepare(steps: &Steps, plan: &Plan) -> Result<()> {
     steps.run(&["install", "--directory", "--mode=700", TLS, &data_dir, BACKUPS])?;
     steps.run(&["install", "--directory", "--mode=750", "--group", USER, MANIFESTS])?;
     inheritance.write(steps)?;
-    if steps.begin(format_args!("copy the CA, and issue certificates and the kubeconfig, in {TLS}")) {
+    if steps.begin(format_args!("copy the CA, and issue certificates, in {TLS}")) {
         authority.write(&Path::new(TLS).join("ca"))?;
         master::issue_certificates(installation)?;
     }

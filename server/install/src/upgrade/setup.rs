@@ -1,5 +1,6 @@
 //! What an installation needs to take upgrades: the keys that it trusts, an inbox, and root's units.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -13,6 +14,9 @@ use crate::layout::{Installation, UPGRADE_KEY, USER};
 use crate::steps::Steps;
 use crate::{master, units};
 
+/// The bits of a file's mode that give anybody but its owner a right.
+const OF_GROUP_AND_OTHERS: u32 = 0o077;
+
 pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
     // Only once: afterwards the file is the administrator's, and nothing from the cluster changes it.
     if !installation.is_complete
@@ -25,6 +29,11 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
             }
             keys => _ = steps.write(Path::new(TRUSTED_KEYS), keys.as_bytes(), 0o644)?,
         }
+    }
+    // As after a restore from a copy.
+    if std::fs::metadata(UPGRADE_KEY).is_ok_and(|key| key.uid() != 0 || key.mode() & OF_GROUP_AND_OTHERS != 0) {
+        steps.run(&["chown", "root:", UPGRADE_KEY])?;
+        steps.run(&["chmod", "600", UPGRADE_KEY])?;
     }
     if !Path::new(STATE).exists() {
         let state = MachineState { name: installation.name.clone(), challenge: new_challenge(), latest: None };

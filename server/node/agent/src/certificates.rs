@@ -1,6 +1,6 @@
 //! A node's certificates: got with a token (TLS bootstrapping), and renewed by CertificateSigningRequests.
 //!
-//! The key stays at a renewal. So only one file changes, and no crash leaves a pair that does not fit.
+//! Each request is for a new key: an old one may be in other hands, with a revoked certificate or the key of an earlier CA.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -76,6 +76,8 @@ impl NodeCertificates {
     /// Joins the cluster with the token, unless the node has a certificate that is neither expired nor revoked.
     pub async fn open(node: String, api: Vec<String>, ca: &Path, tls_dir: PathBuf, flags: Flags) -> Result<Self> {
         let stem = tls_dir.join(&node);
+        CertifiedKey::recover(&stem)?;
+        CertifiedKey::recover(&tls_dir.join(SERVING))?;
         let missing = || {
             format!(
                 "{} holds no valid certificate of {node}: give a --token (trireme cluster add-node)",
@@ -104,8 +106,7 @@ impl NodeCertificates {
         if let Some(token) = token.or_else(|| this.flags.token.clone().filter(|_| is_refused)) {
             let client =
                 Client::new(api_kube::Options::with_token(this.api.clone(), this.ca_pem.clone(), token.bearer()))?;
-            // With a new key: that of a revoked certificate may be in other hands.
-            let joined = this.request(&client, &stem, KeyPair::generate()?, &[]).await;
+            let joined = this.request(&client, &stem, &[]).await;
             joined.context("joining with the token, which may have expired")?;
         }
         Ok(this)
@@ -189,9 +190,7 @@ impl NodeCertificates {
                 if names.is_empty() && (is_of_retired_ca || is_past(&stem, 100)) {
                     return renew_expired(&self.api, &self.ca, &stem).await;
                 }
-                let pair = CertifiedKey::read(&stem);
-                let key = pair.map_or_else(|_| KeyPair::generate(), |pair| KeyPair::from_pem(&pair.key_pem))?;
-                self.request(&client, &stem, key, &names).await
+                self.request(&client, &stem, &names).await
             };
             if (is_of_earlier_ca || is_past(&stem, RENEW_AT_PERCENT))
                 && let Err(error) = renewal.await
@@ -207,8 +206,8 @@ impl NodeCertificates {
     }
 
     /// Has a certificate signed and writes it: a server's for `names`, or without any the node's client certificate.
-    async fn request(&self, client: &Client, stem: &Path, key: KeyPair, names: &[String]) -> Result<()> {
-        let mut params = CertificateParams::new(names)?;
+    async fn request(&self, client: &Client, stem: &Path, names: &[String]) -> Result<()> {
+        let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(names)?);
         params.distinguished_name.push(DnType::CommonName, format!("system:node:{}", self.node));
         params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
         let (signer, usage) = match names {
@@ -221,7 +220,7 @@ impl NodeCertificates {
             usages: [KeyUsage::DigitalSignature, usage],
             expiration_seconds: self.flags.certificate_ttl_s,
         });
-        CertifiedKey { cert_pem: signed(client, spec).await?, key_pem: key.serialize_pem() }.write(stem)
+        CertifiedKey { cert_pem: signed(client, spec).await?, key_pem: key.serialize_pem() }.replace(stem)
     }
 }
 
