@@ -320,12 +320,20 @@ cmd_bench() { ## bench failover|crash|rolling|api|history|instructions|code-orde
   target/release/tests-bench "$@"
 }
 
-cmd_machines() { ## machines test|lifecycle|conformance|compare|migrate|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
+cmd_machines() { ## machines test|lifecycle|footprint|conformance|compare|migrate|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
-  case ${1:-} in test | lifecycle | migrate | conformance | up | bench) build ;; esac
+  case ${1:-} in test | lifecycle | footprint | migrate | conformance | up | bench) build ;; esac
   if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi
-  case ${1:-} in lifecycle | migrate) test_tools "${test_packages[@]}" ;; esac
+  case ${1:-} in lifecycle | footprint | migrate) test_tools "${test_packages[@]}" ;; esac
   tests/machines/main.py "$@"
+}
+
+cmd_vm() { ## vm test [one_machine|three_machines]: the start pages' commands on Debian machines under QEMU; needs root, and is slow
+  [ "${1:-}" = test ] || die "usage: ./x vm test [one_machine|three_machines]"
+  ensure_packages qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap ssh:openssh-client mke2fs:e2fsprogs
+  test_tools "${node_packages[@]}" systemctl:systemd
+  build
+  tests/machines/main.py vm "${@:2}"
 }
 
 cmd_sim() { ## sim [--shipped] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown

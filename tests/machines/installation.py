@@ -1,6 +1,7 @@
 """The base of tests that need an installed cluster, on machines that run systemd."""
 
 import contextlib
+import os
 import re
 import tempfile
 import unittest
@@ -10,8 +11,16 @@ from pathlib import Path
 import images
 from cluster import LAN, REGISTRY_PORT, wait_for
 from systemd_machines import SystemdMachines
+from virtual_machines import VirtualMachines
 
+VIRTUAL = "172.31.0.100"
 REGISTRIES = f"mirrors: {{'*': {{endpoint: ['http://{LAN}:{REGISTRY_PORT}']}}}}"
+# Everything that an installation may have touched.
+TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/*trireme /usr/local/lib/trireme \
+  /var/backups/trireme /run/trireme /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers /var/lib/trireme-upgrade \
+  ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
+grep trireme /etc/passwd /etc/group || true
+ip -brief link | grep -o '^[^ @]*'; /media/runtime/bin/nft list tables; pgrep -l 'trireme|containerd|pause|nginx' || true"""
 # A client as in a pod: it has a token, and the CA of its start. It asks the next master only when it cannot connect (7, 35).
 CLIENT = """
 while [ ! -e /var/lib/client/stop ]; do
@@ -35,7 +44,8 @@ class InstallationCase(unittest.TestCase):
     def power_on(self, *names: str) -> None:
         images.build("nginx")
         folder = self.enterContext(tempfile.TemporaryDirectory(prefix="machines-"))
-        self.machines = SystemdMachines(Path(folder) / "cluster", list(names))
+        kind = VirtualMachines if os.environ.get("TRIREME_TEST_VM") else SystemdMachines
+        self.machines = kind(Path(folder) / "cluster", list(names))
         self.addCleanup(self.machines.power_off)
         self.machines.power_on()
         self.on, self.attempt = self.machines.on, self.machines.attempt
@@ -52,15 +62,20 @@ class InstallationCase(unittest.TestCase):
             flag = "--no-node" if name == "m3" else f"--runtime-dir={runtime}"
             self.on(name, f"{masters.pop() if name.startswith('m') else node} {flag}")
         if "m3" in self.machines.addresses:
-            self.passes("m1", "test $(trireme cluster status -o json | grep -cE '\"role\": \"(leader|voter)') = 3")
+            self.wait_for_three_voters()
         self.passes("m1", f"curl --fail --max-time 1 {self.web}")
 
+    def wait_for_three_voters(self) -> None:
+        self.passes("m1", "test $(trireme cluster status -o json | grep -cE '\"role\": \"(leader|voter)') = 3")
+
     def passes(self, machine: str, script: str, seconds: int = 120) -> None:
+        slowness = self.machines.slowness
         try:
-            wait_for(script, lambda: self.attempt(machine, script).returncode == 0, seconds, pause=0.5)
+            wait_for(script, lambda: self.attempt(machine, script).returncode == 0, seconds * slowness, pause=0.5 * slowness)
         except TimeoutError:
             logs = self.on(machine, "for unit in server node upgrade; do journalctl --unit=trireme-$unit --lines=15 --no-pager; done")
-            self.fail(f"{script}: {self.attempt(machine, script).stderr}\n{logs}")
+            done = self.attempt(machine, script)
+            self.fail(f"{script}: {done.stdout}{done.stderr}\n{logs}")
 
     def fails(self, machine: str, script: str, *parts: str) -> None:
         done = self.attempt(machine, script)

@@ -13,6 +13,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
 import bench
 import comparison
 import conformance
+import footprint
 import images
 import migration
 import results
@@ -43,6 +44,10 @@ def arguments():
     test.add_argument("--jobs", type=int, default=3, help="how many classes of tests run at a time")
     lifecycle = verbs.add_parser("lifecycle", help="run the long tests of installations: upgrade, CA rotation, package, faults")
     lifecycle.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
+    vm = verbs.add_parser("vm", help="run the start pages' commands on Debian machines under QEMU")
+    vm.add_argument("name", nargs="?", default="", help="one_machine or three_machines")
+    cost = verbs.add_parser("footprint", help="measure an installation: the time until a pod answers, idle memory and CPU")
+    cost.add_argument("--idle-seconds", type=int, default=60)
     measure = verbs.add_parser("bench", help="measure the service proxy")
     measure.add_argument("--services", type=int, nargs="+", default=[10, 10_000])
     measure.add_argument("--changes", type=int, default=300)
@@ -86,6 +91,11 @@ def main():
         case "lifecycle":
             os.environ["PYTHONPATH"] = str(TREE / "tests/machines")
             sys.exit(0 if unittests.run(TREE / "tests/machines/lifecycle", args.names, jobs=1) else 1)
+        case "vm":
+            os.environ.update(PYTHONPATH=str(TREE / "tests/machines"), TRIREME_TEST_VM="1")
+            sys.exit(0 if unittests.run(TREE / "tests/machines/lifecycle", [f"*StartPages*{args.name}*"], jobs=1) else 1)
+        case "footprint":
+            footprint.main(args.idle_seconds)
         case "bench":
             bench.main(sorted(args.services), args.changes)
         case "conformance":

@@ -2,13 +2,14 @@
 
 import contextlib
 import os
+import shlex
 import shutil
 import signal
 import subprocess
 import sys
 from pathlib import Path
 
-from cluster import BINARY, LAN, REGISTRY_PORT, TREE, Cluster, wait_for
+from cluster import BINARY, DISK_SETTINGS, LAN, REGISTRY_PORT, TREE, Cluster, wait_for
 from packages import cached, run
 
 # Only the journal and Trireme's units start. The machine gets neither this one's devices nor a writable /sys or /proc/sys/kernel.
@@ -55,6 +56,11 @@ ENTER_CGROUPS = 'for folder in $0; do echo $$ >"$folder/cgroup.procs"; done; exe
 class SystemdMachines(Cluster):
     """`lan` has the switch and the registry. The binary is /media/trireme/trireme, and containerd is in /media/runtime."""
 
+    # What `trireme install` needs on such a machine.
+    install_flags = shlex.join(["--runtime-dir=/media/runtime", *(f"--node-setting={setting}" for setting in DISK_SETTINGS)])
+    # Multiplies how long tests wait.
+    slowness = 1
+
     def __init__(self, folder: Path, names: list[str]) -> None:
         super().__init__(folder)
         self.addresses = {name: f"172.31.0.{11 + index}" for index, name in enumerate(names)}
@@ -100,12 +106,14 @@ class SystemdMachines(Cluster):
             return is_systemd and self.attempt(name, "systemctl start systemd-journald").returncode == 0
         wait_for(f"{name} to boot", has_booted, 60)
 
+    def root_shell(self, script: str) -> list[str]:
+        return ["env", "-i", "HOME=/root", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/media/trireme", "sh", "-ec", script]
+
     def attempt(self, name: str, script: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Runs a script as root of a machine, with that machine's own environment."""
         enter = ["nsenter", f"--target={self.pid(f'machine-{name}')}", "--all", "--root", "--wd"]
-        shell = ["env", "-i", "HOME=/root", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/media/trireme", "sh", "-ec", script]
         cgroups = " ".join(str(it / "init.scope" if (it / "init.scope").exists() else it) for it in self.cgroups(name))
-        command = ["sh", "-c", ENTER_CGROUPS, cgroups, *enter, *shell]
+        command = ["sh", "-c", ENTER_CGROUPS, cgroups, *enter, *self.root_shell(script)]
         return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
 
     def on(self, name: str, script: str, stdin: str = "") -> str:
@@ -122,13 +130,19 @@ class SystemdMachines(Cluster):
             os.kill(pid, signal.SIGKILL)
         self.wait_until_off(name)
 
+    def reboot(self, name: str) -> None:
+        self.attempt(name, "systemctl reboot")
+        self.wait_until_off(name)
+        self.cut_power(name)
+        self.boot_systemd(name)
+
     def wait_until_off(self, name: str) -> None:
         def remove_cgroups() -> bool:
             for cgroup in (found for root in self.cgroups(name) for found, _, _ in os.walk(root, topdown=False)):
                 with contextlib.suppress(OSError):
                     os.rmdir(cgroup)
             return not any(cgroup.exists() for cgroup in self.cgroups(name))
-        wait_for(f"{name} to be off", lambda: not self.pid(f"machine-{name}"))
+        wait_for(f"{name} to be off", lambda: not self.pid(f"machine-{name}"), 120 * self.slowness)
         wait_for(f"the cgroups of {name} to go", remove_cgroups)
 
     def power_off(self) -> None:

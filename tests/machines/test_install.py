@@ -3,7 +3,6 @@
 import contextlib
 import json
 import re
-import shlex
 import shutil
 import tempfile
 import time
@@ -12,18 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import images
-from cluster import DISK_SETTINGS, LAN, REGISTRY_PORT, wait_for
+from cluster import wait_for
+from installation import REGISTRIES, TRACES, VIRTUAL
 from systemd_machines import SystemdMachines
 
-VIRTUAL = "172.31.0.100"
-RUNTIME = shlex.join(["--runtime-dir=/media/runtime", *(f"--node-setting={setting}" for setting in DISK_SETTINGS)])
-REGISTRIES = f"mirrors: {{'*': {{endpoint: ['http://{LAN}:{REGISTRY_PORT}']}}}}"
-# Everything that an installation may have touched.
-TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/*trireme /usr/local/lib/trireme \
-  /var/backups/trireme /run/trireme /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers /var/lib/trireme-upgrade \
-  ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
-grep trireme /etc/passwd /etc/group || true
-ip -brief link | grep -o '^[^ @]*'; /media/runtime/bin/nft list tables; pgrep -l 'trireme|containerd|pause|nginx' || true"""
+RUNTIME = SystemdMachines.install_flags
 
 
 def config_map(name):
@@ -64,6 +56,7 @@ class Install(unittest.TestCase):
         self.assertEqual(self.on("m1", TRACES), untouched["m1"])
         joins = self.one_command_makes_a_cluster()
         self.a_second_run_changes_nothing()
+        self.root_trusts_no_file_of_the_masters_user()
         self.another_build_replaces_the_binary_and_keeps_the_pods()
         self.manifests_are_applied_and_pruned()
         self.a_person_gets_rights_from_rbac()
@@ -104,6 +97,18 @@ class Install(unittest.TestCase):
         self.assertIn("Nothing to do", self.on("m1", "trireme install"))
         self.assertIn("--name differs", self.attempt("m1", "trireme install --name=other").stderr)
         self.assertEqual(self.on("m1", state), before)
+
+    def root_trusts_no_file_of_the_masters_user(self):
+        user = "setpriv --reuid=trireme --regid=trireme --clear-groups"
+        self.on("m1", "chmod 644 /etc/trireme/upgrade.key; trireme install")
+        self.assertIn("Permission denied", self.attempt("m1", f"{user} cat /etc/trireme/upgrade.key").stderr)
+        self.assertEqual(self.on("m1", "realpath /root/.kube/config"), "/etc/trireme/kubeconfig\n")
+        places = "/etc/trireme /etc/systemd/system /usr/local/bin/trireme /var/lib/trireme-upgrade"
+        writable = f"find {places} ! -type l '(' -user trireme -o -group trireme -perm /020 -o -perm /002 ')' -prune -print"
+        self.assertEqual(self.on("m1", writable).split(), ["/etc/trireme/tls", "/var/lib/trireme-upgrade/inbox"])
+        self.on("m1", f"cd /etc/trireme/tls; {user} ln -s ../upgrade.key link.key; cp admin.crt link.crt")
+        ask = "trireme cluster status --server=127.0.0.1:6443 --ca=/etc/trireme/tls/ca.crt --identity=/etc/trireme/tls/link"
+        self.assertIn("to another user's file", self.attempt("m1", ask).stderr)
 
     def another_build_replaces_the_binary_and_keeps_the_pods(self):
         before = [self.on("m1", f"pgrep {name}") for name in ("nginx", "trireme")]
@@ -184,10 +189,7 @@ class Install(unittest.TestCase):
         self.passes("n1", "openssl x509 -checkend 86400 -in /var/lib/kubelet/pki/n1.crt")
 
         with self.timed("a reboot of master and node"):
-            self.attempt("m1", "systemctl reboot")
-            self.machines.wait_until_off("m1")
-            self.machines.cut_power("m1")
-            self.machines.boot_systemd("m1")
+            self.machines.reboot("m1")
             self.passes("m1", "systemctl is-active trireme-server && systemctl is-active trireme-node")
         for master in ("m1", "m2", "m3"):
             self.passes("n1", f"curl --fail --max-time 5 --cacert /var/lib/kubelet/pki/ca.crt https://{self.machines.addresses[master]}:6443/readyz")

@@ -32,7 +32,7 @@ const WITH_A_CLUSTER: &[&str] = &[
 ];
 /// Pages that also start clusters beside the first, in blocks marked `apart`.
 const APART: [&str; 2] = ["docs/operate/backups.md", "docs/reference/etcd.md"];
-/// Pages with blocks marked `systemd`: tests/machines/test_install.py has their commands, with its own addresses and names, and
+/// Pages with blocks marked `systemd`: tests/machines/lifecycle/test_start_pages.py runs those of the start pages, and
 /// tests/machines/migration.py runs those of migrate.md.
 const WITH_SYSTEMD: &[&str] =
     &["README.md", "docs/operate/migrate.md", "docs/start/one-machine.md", "docs/start/three-machines.md"];
