@@ -209,6 +209,11 @@ def nftables(root):
     install("nftables libnftables1 libnftnl11 libjansson4 libxtables12 libmnl0 libedit2", root)
 
 
+def protocols(root):
+    """Without their names nft lists numbers, and a kube-proxy that starts again deletes its own Services as stale."""
+    write(root / "etc/protocols", "tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n")
+
+
 AGNHOST = [busybox, network_tools, suite_tools, agnhost, private_registry, coredns]
 # By name, or by folder and name: the layers, lowest first, and the configuration.
 IMAGES = {
@@ -229,7 +234,7 @@ IMAGES = {
     "etcd": ([busybox, etcd], {"Cmd": ["etcd"]}),
     "traefik": ([busybox, traefik], {"Entrypoint": ["/traefik"]}),
     **{name: ([busybox, stock(f"kubernetes-server={KUBEADM}", name)], {}) for name in CONTROL_PLANE},
-    "kube-proxy": ([busybox, nftables, stock(f"kubernetes-node={KUBEADM}", "kube-proxy")], {}),
+    "kube-proxy": ([busybox, nftables, protocols, stock(f"kubernetes-node={KUBEADM}", "kube-proxy")], {}),
     "coredns": ([busybox, stock("coredns=1.8.4", "coredns")], {"Entrypoint": ["coredns"]}),
     "webhook": ([busybox, agnhost], {"Entrypoint": ["/agnhost", "webhook"]}),
 }
