@@ -11,7 +11,7 @@ use api_json::Value;
 use api_kinds::path::items;
 use api_kube::{Client, Options};
 use api_types::View;
-use api_types::core::{Node, Pod};
+use api_types::core::{Node, Pod, PodPhase};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args as _;
@@ -24,7 +24,6 @@ use crate::layout::{Installation, NODE_SETTINGS, Settings, SharedSettings};
 use crate::steps::{Steps, flags};
 use crate::{preflight, runtime, settings, uninstall, units};
 
-pub const UNIT: &str = "kubelet.service";
 /// The kubelet's default.
 const RUNTIME: &str = "unix:///run/containerd/containerd.sock";
 /// Flags that are read elsewhere, or that the agent has no use for.
@@ -46,9 +45,12 @@ pub async fn check(args: &Args) -> Result<Installation> {
     if earlier.as_ref().is_some_and(|it| it.is_node) {
         return preflight::check(args).await;
     }
-    let line = fs::read_to_string(format!("/proc/{}/cmdline", units::main_pid(UNIT)));
-    let command: Vec<String> =
-        line.with_context(|| format!("{UNIT} does not run"))?.split_terminator('\0').map(str::to_owned).collect();
+    let line = fs::read_to_string(format!("/proc/{}/cmdline", units::main_pid(units::KUBELET)));
+    let command: Vec<String> = line
+        .with_context(|| format!("{} does not run", units::KUBELET))?
+        .split_terminator('\0')
+        .map(str::to_owned)
+        .collect();
     let kubeconfig = flags(&command).filter(|(flag, _)| *flag == "kubeconfig").last();
     let kubeconfig = PathBuf::from(kubeconfig.context("the kubelet has no --kubeconfig")?.1);
     let access = access(&kubeconfig)?;
@@ -57,7 +59,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
     let (name, client) = (name.context("the kubelet's certificate is no node's")?, Client::new(access.clone())?);
     client.get("/trireme/masters").await.context("the kubelet's cluster must be Trireme's: see --take-over")?;
     let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
-    let address = node.status().addresses().iter().find(|it| it.json()["type"] == "InternalIP");
+    let address = node.status().addresses().iter().find(|it| it.type_() == "InternalIP");
 
     let mut errors = ConfigErrors::default();
     let pods = client.get(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")).await?;
@@ -100,7 +102,7 @@ fn check_drained(node: &Node, pods: &[Value]) -> Result<()> {
     ensure!(node.spec().unschedulable() == Some(true), "the node is not cordoned: {advice}");
     let is_left = |pod: &&Pod| {
         let stays = pod.metadata().owner_references().iter().any(|it| matches!(it.kind(), "DaemonSet" | "Node"));
-        !stays && !matches!(pod.status().json()["phase"].as_str(), Some("Succeeded" | "Failed"))
+        !stays && !matches!(pod.status().phase(), Some(PodPhase::Succeeded | PodPhase::Failed))
     };
     let left = pods.iter().map(Pod::of).filter(is_left);
     let left: Vec<String> =
@@ -195,7 +197,7 @@ pub fn retire(steps: &Steps, installation: &Installation) -> Result<()> {
     }
     let text = settings::file("agent", &settings::of_node(installation, None));
     steps.write(Path::new(NODE_SETTINGS), text.as_bytes(), 0o600)?;
-    steps.run(&["systemctl", "disable", "--quiet", "--now", UNIT])?;
+    steps.run(&["systemctl", "disable", "--quiet", "--now", units::KUBELET])?;
     if steps.begin("remove the kubelet's containers, mounts and cgroups") {
         uninstall::clean_up_node()?;
     }

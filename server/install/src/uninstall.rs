@@ -13,7 +13,7 @@ use trireme_process::say;
 
 use crate::layout::{BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, ROOT_KUBECONFIG, USER};
 use crate::steps::{Steps, output, own_program};
-use crate::{kubelet, master, runtime, units};
+use crate::{master, runtime, units};
 
 /// `trireme uninstall`
 #[derive(Debug, clap::Args)]
@@ -138,7 +138,7 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
         paths.extend(installation.is_node.then(|| installation.node_tls_dir()));
         // A replacement that has failed early has left them to the kubelet.
         let has_pods =
-            installation.is_node && !(installation.kubelet_kubeconfig.is_some() && units::is_active(kubelet::UNIT));
+            installation.is_node && !(installation.kubelet_kubeconfig.is_some() && units::is_active(units::KUBELET));
         paths.extend(has_pods.then(|| installation.root_dir().join("pods")));
         // A file system that is mounted there may hold the backups of all masters.
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();

@@ -11,6 +11,8 @@ use crate::steps::{Steps, output};
 pub const MASTER: &str = "trireme-server.service";
 /// The node's unit.
 pub const NODE: &str = "trireme-node.service";
+/// The stock kubelet's.
+pub const KUBELET: &str = "kubelet.service";
 
 /// Watches the inbox of upgrades.
 pub const UPGRADE_TRIGGER: &str = "trireme-upgrade.path";
