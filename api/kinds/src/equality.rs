@@ -1,9 +1,12 @@
-//! Semantic equality, as after decoding into Kubernetes' Go types: absent and empty values are equal.
+//! Semantic equality, as after decoding into Kubernetes' Go types: absent and empty values are equal, and so are
+//! the notations of one amount.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use api_json::{Map, Value};
+
+use crate::quantity::Quantity;
 
 /// Fields whose Go types are pointers, so that `false`, 0, `""` or `{}` says something else than nothing. Where the name alone does not
 /// decide, the field that holds the struct comes first. A test in `api/schema` compares this list with the table of Go's structs.
@@ -36,6 +39,7 @@ const POINTERS: &str = "
     clusterTrustBundle.signerName clusterTrustBundle.user conditions.ready dataSource.apiGroup
     dataSourceRef.apiGroup dataSourceRef.namespace deviceSelector.device deviceSelector.driver deviceSelector.pool
     devices.nodeName endpoints.hostname endpoints.nodeName fc.lun hostPath.type httpGet.protocol items.user
+    inlineCsi.fsType inlineCsi.readOnly
     local.fsType notReadyAddresses.nodeName onExitCodes.containerName options.value ownerReferences.controller
     parameters.apiGroup parameters.namespace podCertificate.user ports.error resource.apiGroup
     resourceClaimStatuses.resourceClaimName resourceClaims.resourceClaimName resources.message
@@ -73,7 +77,53 @@ pub fn same(a: &Value, b: &Value) -> bool {
 
 /// As [`same`], for two values of the field with this name, which may decide what an empty value in them says.
 pub fn same_in(field: &str, a: &Value, b: &Value) -> bool {
-    if MAPS.contains(&field) && is_flat(a) && is_flat(b) { a == b } else { same_values(field, a, b) }
+    match (a, b) {
+        (Value::Object(one), Value::Object(other)) if MAPS.contains(&field) && is_flat(a) && is_flat(b) => {
+            let has_amounts = matches!(field, "limits" | "overhead" | "requests") && one.len() == other.len();
+            a == b || (has_amounts && one.iter().all(|(name, amount)| same_amounts(amount, &b[name.as_str()])))
+        }
+        _ => same_values(field, a, b),
+    }
+}
+
+fn same_amounts(a: &Value, b: &Value) -> bool {
+    a == b || Quantity::of_json(a).is_some_and(|amount| Some(amount) == Quantity::of_json(b))
+}
+
+/// Whether every text in and below a field of this name is an amount.
+fn holds_amounts(field: &str) -> bool {
+    matches!(
+        field,
+        "allocatable"
+            | "allocatedResources"
+            | "averageValue"
+            | "capacity"
+            | "consumedCapacity"
+            | "counters"
+            | "default"
+            | "defaultRequest"
+            | "divisor"
+            | "hard"
+            | "max"
+            | "maxLimitRequestRatio"
+            | "maximumVolumeSize"
+            | "min"
+            | "podFixed"
+            | "sizeLimit"
+            | "tolerance"
+            | "used"
+    )
+}
+
+/// The name by which a field is looked up in the tables: its own, unless that means something else under this owner.
+fn alias<'a>(owner: &'a str, name: &'a str) -> &'a str {
+    match (owner, name) {
+        // The `csi` of a PersistentVolume has no pointers.
+        ("volumes", "csi") => "inlineCsi",
+        ("current" | "target", "value") => "averageValue",
+        _ if holds_amounts(owner) => owner,
+        _ => name,
+    }
 }
 
 fn same_values(field: &str, a: &Value, b: &Value) -> bool {
@@ -84,6 +134,7 @@ fn same_values(field: &str, a: &Value, b: &Value) -> bool {
         }
         (Value::Null, Value::Array(list)) | (Value::Array(list), Value::Null) => list.is_empty(),
         (Value::Null, Value::String(text)) | (Value::String(text), Value::Null) => text.is_empty(),
+        (Value::String(_), Value::String(_)) => a == b || (holds_amounts(field) && same_amounts(a, b)),
         _ => a == b,
     }
 }
@@ -91,7 +142,7 @@ fn same_values(field: &str, a: &Value, b: &Value) -> bool {
 fn same_maps(owner: &str, a: &Map, b: &Map) -> bool {
     a.iter().all(|(name, value)| match b.get(name).filter(|v| !v.is_null()) {
         Some(other) if value.is_null() => says_nothing(owner, name, other),
-        Some(other) => same_in(name, value, other),
+        Some(other) => same_in(alias(owner, name), value, other),
         None => says_nothing(owner, name, value),
     }) && b.iter().all(|(name, value)| a.contains_key(name) || says_nothing(owner, name, value))
 }
@@ -148,9 +199,29 @@ mod tests {
         check(json!({"spec": {"resources": {}}}), json!({"spec": {}}), false);
         check(json!({"local": {"fsType": ""}}), json!({"local": {}}), false);
         check(json!({"nfs": {"readOnly": false}}), json!({"nfs": {}}), true);
+        check(json!({"volumes": [{"csi": {"readOnly": false}}]}), json!({"volumes": [{"csi": {}}]}), false);
+        check(json!({"spec": {"csi": {"readOnly": false}}}), json!({"spec": {"csi": {}}}), true);
         check(Value::Null, json!([]), true);
         check(json!({"labels": {"a": ""}}), json!({"labels": {}}), false);
         check(json!({"labels": {"a": ""}}), json!({"labels": null}), false);
         check(json!({"labels": {}}), json!({"labels": null}), true);
+    }
+
+    #[test]
+    fn only_amounts_are_the_same_in_another_notation() {
+        for (template, is_amount) in [
+            (r#"{"limits": {"cpu": "?"}}"#, true),
+            (r#"{"hard": {"pods": "?"}}"#, true),
+            (r#"{"emptyDir": {"sizeLimit": "?"}}"#, true),
+            (r#"{"target": {"value": "?"}}"#, true),
+            (r#"{"capacity": {"speed": {"requestPolicy": {"validValues": ["?"]}}}}"#, true),
+            (r#"{"env": [{"value": "?"}]}"#, false),
+            (r#"{"labels": {"max": "?"}}"#, false),
+            (r#"{"requests": [{"name": "?"}]}"#, false),
+        ] {
+            let with = |amount: &str| api_json::from_str::<Value>(&template.replace('?', amount)).unwrap();
+            assert_eq!(same(&with("1k"), &with("1e3")), is_amount, "{template}");
+            assert!(!same(&with("1k"), &with("1Ki")), "{template}");
+        }
     }
 }

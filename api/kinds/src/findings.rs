@@ -171,9 +171,10 @@ impl Findings {
         self.push(Reason::Duplicate, at, format_args!("Duplicate value: {}: {detail}", value.into()));
     }
 
-    /// `Forbidden: detail`
+    /// `Forbidden[: detail]`
     pub fn forbidden(&mut self, at: Path<'_>, detail: &str) {
-        self.push(Reason::Forbidden, at, format_args!("Forbidden: {detail}"));
+        let colon = if detail.is_empty() { "" } else { ": " };
+        self.push(Reason::Forbidden, at, format_args!("Forbidden{colon}{detail}"));
     }
 
     /// `Not found: "x"`

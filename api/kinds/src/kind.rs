@@ -4,10 +4,10 @@ use api_json::{Value, json};
 use api_types::View;
 use api_types::meta::PartialObjectMetadata;
 
-use crate::Causes;
 use crate::equality::same_in;
 use crate::features::FeatureGates;
 use crate::names::NameRule;
+use crate::{Cause, Causes};
 
 /// A kind in one version. A built-in one is a `pub static` in a file of its own, listed in [`crate::registry`]; a custom one comes
 /// from [`crate::apiextensions::Crd`]. Kinds are told apart by address ([`Kind::is`]): a custom kind may be called `Service` too.
@@ -135,6 +135,8 @@ pub struct Strategy {
     pub validate_create: fn(&Value) -> Causes,
     /// Findings about an update through `/status`, in place of the two above.
     pub validate_status: fn(new: &Value, old: &Value) -> Causes,
+    /// Of the findings about a refused object, those that Kubernetes names. See [`Kind::reported`].
+    pub select_causes: fn(all: &[Cause], new: &Value, old: Option<&Value>) -> Causes,
     /// What is dubious about a new object, or about an update, that is accepted. Not asked for the writes of controllers.
     pub warnings: fn(new: &Value, old: Option<&Value>) -> Vec<String>,
     /// What is dubious about an update through `/status`.
@@ -182,6 +184,7 @@ impl Strategy {
         validate_create: |_| Causes::new(),
         validate_update: |_, _| Causes::new(),
         validate_status: |_, _| Causes::new(),
+        select_causes: |_, _, _| Causes::new(),
         warnings: |_, _| Vec::new(),
         status_warnings: |_| Vec::new(),
         unprepared_warnings: |_| Vec::new(),
@@ -360,6 +363,13 @@ impl Kind {
     /// Whether objects live in a namespace.
     pub fn namespaced(&self) -> bool {
         self.scope == Scope::Namespaced
+    }
+
+    /// The causes of a refusal. Kubernetes skips some checks after others have failed. Here all of them run, so that a stored
+    /// fault hides no new one, and the list is cut afterwards, but never to nothing.
+    pub fn reported(&self, all: Causes, new: &Value, old: Option<&Value>) -> Causes {
+        let selected = (self.strategy.select_causes)(&all, new, old);
+        if selected.is_empty() { all } else { selected }
     }
 
     /// The columns of the kind's table.

@@ -116,8 +116,9 @@ async fn dispatch(
             return Err(Status::method_not_allowed());
         }
         ResponseFormat::check_plain(accept)?;
+        let manager = manager(&query, text(request.headers(), header::USER_AGENT));
         let body = RequestBody::read(request).await?;
-        return review::answer(&api, &identity, &resource, &body, query.field_validation).await;
+        return review::answer(&api, &identity, &resource, &body, query.field_validation, &manager).await;
     }
     if subresources::is_bindings(&resource) {
         ResponseFormat::check_plain(accept)?;
@@ -265,7 +266,6 @@ fn context(
     query: &Query,
     user_agent: &str,
 ) -> Context {
-    let default_manager = user_agent.split('/').next().filter(|name| !name.is_empty()).unwrap_or("unknown");
     let timeout = query.timeout.map_or(api.config.request_timeout, |t| t.min(api.config.request_timeout));
     Context {
         identity,
@@ -275,7 +275,7 @@ fn context(
         deadline: Instant::now() + timeout,
         dry_run: query.dry_run(),
         epoch: None,
-        manager: query.field_manager.clone().unwrap_or_else(|| default_manager.chars().take(128).collect()),
+        manager: manager(query, user_agent),
         client: user_agent.split(' ').next().unwrap_or_default().chars().take(128).collect(),
         validation: query.field_validation,
         trusted: false,
@@ -309,4 +309,10 @@ fn verb(method: &Method, resource: &Resource<'_>, query: &Query) -> Result<&'sta
         Method::DELETE => "deletecollection",
         _ => return Err(Status::method_not_allowed()),
     })
+}
+
+/// The field manager of a request: the one that it names, or else its client.
+fn manager(query: &Query, user_agent: &str) -> String {
+    let client = user_agent.split('/').next().filter(|name| !name.is_empty()).unwrap_or("unknown");
+    query.field_manager.clone().unwrap_or_else(|| client.chars().take(128).collect())
 }

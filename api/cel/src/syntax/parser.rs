@@ -5,6 +5,10 @@ use super::{Expr, Form, RESERVED};
 use crate::error::Issue;
 use crate::value::Val;
 
+/// What may begin an operand, as the messages of Kubernetes' parser list it.
+const OPERAND: &str =
+    "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
+
 /// The characters of an expression, as in cel-go.
 const LENGTH_MAX: usize = 100_000;
 /// The height of a tree, as in cel-go. Checking and evaluation recurse over it.
@@ -170,7 +174,7 @@ impl<'s> Parser<'s> {
     fn primary(&mut self, sign: i128) -> Parsed {
         let Token { at, text, class } = self.peek().clone();
         if matches!(class, Class::Symbol | Class::QuotedName | Class::End) && !matches!(text, "(" | "[" | "{" | ".") {
-            return Err(self.mismatch("an expression"));
+            return Err(self.mismatch(OPERAND));
         }
         self.position += 1;
         let literal = |value| node(at, Form::Literal(value), Vec::new());

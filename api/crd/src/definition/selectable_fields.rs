@@ -13,7 +13,7 @@ const FIELDS_MAX: usize = 8;
 
 pub(super) fn validate(version: &Value, at: Path<'_>, findings: &mut Findings) {
     if !has(&version["schema"], "openAPIV3Schema") {
-        return findings.invalid(at, "", "may only be set when the version has a schema");
+        return findings.invalid(at, "", "may only be set when validations.schema is included");
     }
     let mut seen = BTreeSet::new();
     for (index, field) in items(version, "selectableFields").iter().enumerate() {

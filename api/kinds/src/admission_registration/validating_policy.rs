@@ -87,11 +87,19 @@ fn validate_audit_annotations(
 ) {
     if annotations.len() > AUDIT_ANNOTATIONS_MAX {
         let why = format!("must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations");
-        return findings.invalid(annotations.at, Shown::Omitted, &why);
+        findings.invalid(annotations.at, Shown::Omitted, &why);
     }
     for annotation in annotations.items() {
         let key = format!("{policy_name}/{}", annotation.key());
-        findings.names(annotation.at.child(AuditAnnotation::KEY), &key, names::qualified_name(&key));
+        if policy_name.is_empty() {
+            findings.invalid(
+                annotation.at.child(AuditAnnotation::KEY),
+                annotation.key(),
+                "requires metadata.name be non-empty",
+            );
+        } else {
+            findings.names(annotation.at.child(AuditAnnotation::KEY), &key, names::qualified_name(&key));
+        }
         let expression = annotation.field(AuditAnnotation::VALUE_EXPRESSION);
         require_expression(expression, "valueExpression is not specified", findings);
         if expression.text().trim().len() > AUDIT_EXPRESSION_BYTES_MAX {
@@ -112,7 +120,7 @@ fn validate_status(status: Cursor<'_, Status>, findings: &mut Findings) {
 fn validate_binding(spec: Cursor<'_, BindingSpec>, findings: &mut Findings) {
     policy::validate_binding(spec, findings);
     let actions = spec.field(BindingSpec::VALIDATION_ACTIONS);
-    actions.require("at least one validation action is required", findings);
+    actions.require("", findings);
     actions.items().for_each(|action| action.known(findings));
     actions.unique(findings);
     let has = |wanted| actions.iter().any(|action| action == Some(wanted));

@@ -223,8 +223,9 @@ fn stored_versions(stored: Cursor<'_, ListOf<String>>, spec: &Spec, findings: &m
     if stored.is_empty() {
         findings.invalid(stored.at, &Value::Null, "must have at least one stored version");
     }
-    for version in spec.versions().iter().filter(|version| version.storage() == Some(true)) {
-        if !stored.is_empty() && !stored.contains(version.name()) {
+    let mut unmatched: BTreeSet<&str> = stored.iter().collect();
+    for version in spec.versions() {
+        if !unmatched.remove(version.name()) && !stored.is_empty() && version.storage() == Some(true) {
             stored.invalid(&format!("must have the storage version {}", version.name()), findings);
         }
     }

@@ -10,11 +10,15 @@ use api_types::{Enum, View};
 
 use super::{at_most_all, bump_generation_with_annotations, number_or_percent, validate_collisions, validate_counts};
 use crate::defaults::Defaults;
+use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::findings::Findings;
 use crate::kind::{SCALE, age, column, keep_all_but_status, keep_status, status, wide};
 use crate::pod_template::{self, wide_cells};
 use crate::validation::{Cursor, findings_at};
-use crate::{Causes, Cell, Kind, Strategy};
+use crate::{Causes, Cell, Gate, Kind, Strategy};
+
+const GATED: GatedFields =
+    &[(Gate::DeploymentReplicaSetTerminatingReplicas, &[fields![Deployment::STATUS, Status::TERMINATING_REPLICAS]])];
 
 /// Deployment.
 pub static DEPLOYMENT: Kind = Kind {
@@ -28,6 +32,10 @@ pub static DEPLOYMENT: Kind = Kind {
     subresources: &[SCALE, status("Deployment")],
     strategy: Strategy {
         default: set_defaults,
+        drop_disabled: |new, old, gates| {
+            pod_template::drop_disabled(new, old, gates);
+            drop_gated(new, old, gates, GATED);
+        },
         prepare_update: |new, old| {
             keep_status(new, old);
             bump_generation_with_annotations(new, old);

@@ -38,7 +38,7 @@ fn validate_counts<S>(
 
 /// The count of colliding names only grows.
 fn validate_collisions(count: Cursor<'_, i64>, old: Option<i64>, findings: &mut Findings) {
-    if count.integer() < old.unwrap_or(0) {
+    if old.is_some_and(|old| count.integer() < old) {
         findings.invalid(count.at, count.integer(), "cannot be decremented");
     }
 }

@@ -5,10 +5,14 @@ use api_types::apps::{ReplicaSet, ReplicaSetSpec as Spec, ReplicaSetStatus as St
 use api_types::{View, typed};
 
 use super::validate_counts;
+use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::kind::{Column, SCALE, age, column, integer, set_generation, status, wide};
 use crate::pod_template::{self, wide_cells};
 use crate::validation::findings_at;
-use crate::{Causes, Cell, Kind, Strategy};
+use crate::{Causes, Cell, Gate, Kind, Strategy};
+
+const GATED: GatedFields =
+    &[(Gate::DeploymentReplicaSetTerminatingReplicas, &[fields![ReplicaSet::STATUS, Status::TERMINATING_REPLICAS]])];
 
 /// ReplicaSet.
 pub static REPLICA_SET: Kind = Kind {
@@ -26,6 +30,10 @@ pub static REPLICA_SET: Kind = Kind {
                 pod_template::default(spec.template_mut());
                 spec.set_default(Spec::REPLICAS, 1);
             }
+        },
+        drop_disabled: |new, old, gates| {
+            pod_template::drop_disabled(new, old, gates);
+            drop_gated(new, old, gates, GATED);
         },
         prepare_create: |object| {
             set_generation(object, 1);

@@ -13,6 +13,7 @@ use api_types::{ListOf, View, typed};
 
 use super::{at_most_all, number_or_percent, validate_collisions, validate_counts};
 use crate::defaults::Defaults;
+use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::findings::Findings;
 use crate::kind::{SCALE, age, column, set_generation, status, wide};
 use crate::pod_template::{self, container_cells};
@@ -32,6 +33,10 @@ pub static STATEFUL_SET: Kind = Kind {
     subresources: &[SCALE, status("StatefulSet")],
     strategy: Strategy {
         default: set_defaults,
+        drop_disabled: |new, old, gates| {
+            pod_template::drop_disabled(new, old, gates);
+            drop_gated(new, old, gates, GATED);
+        },
         prepare_create: |object| {
             set_generation(object, 1);
             StatefulSet::of_mut(object).set_status(typed!(Status { replicas: 0, available_replicas: 0 }));
@@ -50,6 +55,15 @@ pub static STATEFUL_SET: Kind = Kind {
     ..Kind::BASE
 };
 
+const GATED: GatedFields = &[(
+    Gate::MaxUnavailableStatefulSet,
+    &[fields![
+        StatefulSet::SPEC,
+        Spec::UPDATE_STRATEGY,
+        StatefulSetUpdateStrategy::ROLLING_UPDATE,
+        RollingUpdate::MAX_UNAVAILABLE
+    ]],
+)];
 const STRATEGIES: &str = "must be 'RollingUpdate' or 'OnDelete'";
 const ONLY_ROLLING: &str = "only allowed for updateStrategy 'RollingUpdate'";
 

@@ -35,6 +35,7 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
             Autoscaler::of_mut(object).set_status(typed!(Status { desired_replicas: 0, current_metrics: null }));
         },
         validate: validate::spec,
+        validate_gated: validate::scale_to_zero,
         validate_status: validate::status,
         ..Strategy::SPEC_AND_STATUS
     },

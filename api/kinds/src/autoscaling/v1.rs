@@ -1,6 +1,8 @@
 //! HorizontalPodAutoscaler in autoscaling/v1: it has one field, for the CPU. Other metrics, the behaviour and the
 //! conditions are annotations there.
 
+use std::collections::BTreeMap;
+
 use api_json::{Map, Value};
 use api_types::autoscaling::{
     ContainerResourceMetricSource, HorizontalPodAutoscaler as Autoscaler, HorizontalPodAutoscalerBehavior as Behavior,
@@ -13,6 +15,8 @@ use api_types::{Field, ListOf, MapOf, View, typed};
 
 use super::{DEFAULT_CPU_PERCENT, cpu_metric};
 use crate::Kind;
+use crate::equality::same;
+use crate::kind::set_generation;
 use crate::version::{self, Version};
 
 /// HorizontalPodAutoscaler (autoscaling/v1).
@@ -153,7 +157,7 @@ impl Version for V1 {
                 annotate(METRICS, others.into());
             }
             if let Some(behavior) = spec.remove(Spec::BEHAVIOR).filter(Value::is_object) {
-                annotate(BEHAVIOR, renamed(behavior, char::to_ascii_uppercase));
+                annotate(BEHAVIOR, renamed(in_go_order(&behavior), char::to_ascii_uppercase));
             }
         }
         if let Some(status) = autoscaler.get_mut(Autoscaler::STATUS) {
@@ -170,7 +174,7 @@ impl Version for V1 {
             }
             let has_conditions = !status.conditions().is_empty();
             if let Some(conditions) = status.remove(Status::CONDITIONS).filter(|_| has_conditions) {
-                annotate(CONDITIONS, conditions);
+                annotate(CONDITIONS, in_go_order(&conditions));
             }
         }
         if let Some(metadata) = autoscaler.get_mut(Autoscaler::METADATA).filter(|_| !annotations.is_empty()) {
@@ -213,24 +217,33 @@ fn current_share_of_cpu(metric: &MetricStatus) -> Option<i64> {
 
 /// A metric as v1 writes it into its annotations.
 fn from_v2(metric: &MetricSpec, word: &str) -> Value {
-    convert(metric, |from, source, parts| {
+    convert(metric, |kind, from, source, parts| {
         for (place, name) in parts {
             let (holder, field) = place.names(word);
             let value = &holder.map_or(from, |holder| &from[holder])[field];
             if !value.is_null() {
-                source[&name.replace('*', word)] = value.clone();
+                source[&name.replace('*', word)] = in_go_order(value);
+            } else if always_written(kind, word) == Some(field) {
+                source[&name.replace('*', word)] = "0".into();
             }
         }
     })
 }
 
 fn to_v2(metric: &MetricSpec, word: &str) -> Value {
-    convert(metric, |from, source, parts| {
+    convert(metric, |kind, from, source, parts| {
         for (place, name) in parts {
             let Some(value) = from.get(name.replace('*', word)).filter(|value| !value.is_null()) else { continue };
             match place.names(word) {
                 (Some(holder), field) => source[holder][field] = value.clone(),
                 (None, field) => source[field] = value.clone(),
+            }
+        }
+        // A zero beside another amount stands for none.
+        if let Some((Value::Object(amounts), name)) = source.get_mut(word).zip(always_written(kind, word)) {
+            let is_zero = |amount: &Value| *amount == "0" || *amount == 0;
+            if amounts.get(name).is_some_and(is_zero) && !amounts.values().all(is_zero) {
+                amounts.remove(name);
             }
         }
         if let Some(target) = ResourceMetricSource::of_mut(source).get_mut(ResourceMetricSource::TARGET) {
@@ -239,11 +252,8 @@ fn to_v2(metric: &MetricSpec, word: &str) -> Value {
     })
 }
 
-/// v1 does not say what is to be reached, but names it. It also writes an empty value beside an average.
+/// v1 does not say what is to be reached, but names it.
 fn type_of_target(target: &mut MetricTarget) {
-    if target.has(MetricTarget::AVERAGE_VALUE) && target.value().as_str() == Some("0") {
-        target.remove(MetricTarget::VALUE);
-    }
     let kind = match () {
         () if target.has(MetricTarget::AVERAGE_UTILIZATION) => "Utilization",
         () if target.has(MetricTarget::VALUE) => "Value",
@@ -252,26 +262,82 @@ fn type_of_target(target: &mut MetricTarget) {
     target.set_type(kind);
 }
 
+/// The amount of a source that v1 writes as `"0"` where v2 has none.
+fn always_written(source: &str, word: &str) -> Option<&'static str> {
+    match (source, word == CURRENT) {
+        ("object", _) | ("external", true) => Some(MetricTarget::VALUE.name()),
+        ("pods", _) | ("resource" | "containerResource", true) => Some(MetricTarget::AVERAGE_VALUE.name()),
+        _ => None,
+    }
+}
+
+/// The fields of the structs in annotations, in the order of Go's encoder, and whether it writes those that are not set.
+const STRUCTS: &[(&[&str], bool)] = &[
+    (&["scaleUp", "scaleDown"], true),
+    (&["stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance"], true),
+    (&["type", "value", "periodSeconds"], false),
+    (&["type", "status", "lastTransitionTime", "reason", "message", "observedGeneration"], false),
+    (&["kind", "name", "apiVersion"], false),
+    (&["matchLabels", "matchExpressions"], false),
+    (&["key", "operator", "values"], false),
+];
+
+/// A value as Go encodes it. An annotation is a text, in which the order of fields counts.
+fn in_go_order(value: &Value) -> Value {
+    let map = match value {
+        Value::Array(items) => return items.iter().map(in_go_order).collect(),
+        Value::Object(map) if !map.is_empty() => map,
+        _ => return value.clone(),
+    };
+    let Some((fields, is_whole)) =
+        STRUCTS.iter().find(|(fields, _)| map.keys().all(|key| fields.contains(&key.as_str())))
+    else {
+        return value.clone();
+    };
+    let keys = fields.iter().copied().filter(|key| *is_whole || map.contains_key(key));
+    let field = |key: &str| if key == "matchLabels" { sorted(&value[key]) } else { in_go_order(&value[key]) };
+    keys.map(|key| (key.to_owned(), field(key))).collect::<Map>().into()
+}
+
+fn sorted(labels: &Value) -> Value {
+    let sorted: BTreeMap<_, _> = MapOf::<Value>::of(labels).iter().collect();
+    sorted.into_iter().map(|(key, value)| (key.to_owned(), value.clone())).collect::<Map>().into()
+}
+
+/// Raises the generation of an update in v1 that rewrites the spec of `stored`, which is in v2: the metric of the CPU moves
+/// to the end.
+pub fn count_rewrite(new: &mut Value, stored: &Value) {
+    let mut rewritten = stored.clone();
+    V1::from_stored(&mut rewritten);
+    V1::to_stored(&mut rewritten);
+    let stored = Autoscaler::of(stored);
+    if !same(Autoscaler::of(&rewritten).spec().json(), stored.spec().json()) {
+        set_generation(new, stored.metadata().generation().unwrap_or(0) + 1);
+    }
+}
+
 /// A metric with each of its sources filled again. Both versions call the type and the sources the same.
-fn convert(metric: &MetricSpec, fill: impl Fn(&Value, &mut Value, &[Part])) -> Value {
+fn convert(metric: &MetricSpec, fill: impl Fn(&str, &Value, &mut Value, &[Part])) -> Value {
     let mut converted = MetricSpec::default();
     converted.set(MetricSpec::TYPE.untyped(), metric.json_at(MetricSpec::TYPE));
     for (name, parts) in SOURCES.iter().filter(|(name, _)| metric.has(*name)) {
         let mut source = Map::new().into();
-        fill(metric.get(*name), &mut source, parts);
+        fill(name.name(), metric.get(*name), &mut source, parts);
         converted.set(*name, source);
     }
     converted.into_json()
 }
 
-/// Names of fields with another first letter: the annotation of the behaviour has those of Go's structs.
+/// Names of fields with another first letter: the annotation of the behaviour has those of Go's structs, and `null`
+/// for what is not set.
 fn renamed(value: Value, first: fn(&char) -> char) -> Value {
     match value {
         Value::Object(map) => {
             let rename = |(name, value): (api_json::Text, Value)| {
                 let mut letters = name.chars();
                 let name: String = letters.next().iter().map(first).chain(letters).collect();
-                (!value.is_null()).then(|| (name, renamed(value, first)))
+                let is_kept = !value.is_null() || name.starts_with(char::is_uppercase);
+                is_kept.then(|| (name, renamed(value, first)))
             };
             map.into_iter().filter_map(rename).collect::<Map>().into()
         }
@@ -351,7 +417,7 @@ mod tests {
         );
         assert_eq!(
             text(annotations, BEHAVIOR),
-            r#"{"ScaleDown":{"SelectPolicy":"Max","Policies":[{"Type":"Percent","Value":100,"PeriodSeconds":15}]}}"#
+            r#"{"ScaleUp":null,"ScaleDown":{"StabilizationWindowSeconds":null,"SelectPolicy":"Max","Policies":[{"Type":"Percent","Value":100,"PeriodSeconds":15}],"Tolerance":null}}"#
         );
         assert_eq!(text(annotations, CONDITIONS), r#"[{"type":"AbleToScale","status":"True"}]"#);
     }

@@ -11,6 +11,7 @@ use api_types::autoscaling::{
 };
 
 use super::SOURCES;
+use crate::features::{FeatureGates, Gate};
 use crate::findings::{Findings, NEGATIVE};
 use crate::pod::container_resource;
 use crate::validation::{Cursor, findings_at};
@@ -162,4 +163,14 @@ fn metric_target(target: Cursor<'_, MetricTarget>, findings: &mut Findings) {
         }
     }
     target.field(MetricTarget::AVERAGE_UTILIZATION).within(1.., "must be greater than 0", findings);
+}
+
+/// `minReplicas: 0` needs a gate, unless it is stored. Every version has that field in the same place.
+pub(super) fn scale_to_zero(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
+    let is_zero = |object: &Value| Autoscaler::of(object).spec().min_replicas() == Some(0);
+    findings_at(new, Autoscaler::SPEC, |spec, findings| {
+        if is_zero(new) && !old.is_some_and(is_zero) && !gates.enabled(Gate::HPAScaleToZero) {
+            spec.field(Spec::MIN_REPLICAS).invalid("must be greater than or equal to 1", findings);
+        }
+    })
 }

@@ -39,6 +39,11 @@ pub static JOB: Kind = Kind {
         prepare_create,
         validate,
         validate_update,
+        validate_gated: |new, old, gates| {
+            let mut causes = pod_template::validate_gated(new, old, gates);
+            causes.extend(old.into_iter().flat_map(|old| validate_template_update(new, Job::of(old), gates)));
+            causes
+        },
         validate_create,
         validate_status: job_status::validate,
         warnings: |new, old| {
@@ -172,7 +177,7 @@ fn default_replacement_policy(spec: &JobSpec) -> PodReplacementPolicy {
 /// Labels and selects the pods of this very Job.
 fn own_pods(job: &mut Job) {
     let metadata = job.metadata().clone();
-    let (name, uid) = (metadata.text(ObjectMeta::NAME), metadata.text(ObjectMeta::UID));
+    let (name, uid) = (metadata.name(), metadata.uid());
     let Some(spec) = job.get_mut(Job::SPEC) else { return };
     let labels = spec.template_mut().metadata_mut().labels_mut();
     for (label, value) in [(OLD_NAME, name), (NAME, name), (OLD_UID, uid), (UID, uid)] {
@@ -326,7 +331,7 @@ fn restart_policy(policy: Cursor<'_, RestartPolicy>, has_failure_policy: bool, f
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_at(new, Job::SPEC, |spec, findings| {
-        let (is_idle, old) = (is_idle(Job::of(old)), Job::of(old).spec());
+        let old = Job::of(old).spec();
         if spec.completions() != old.completions() {
             let completions = spec.field(JobSpec::COMPLETIONS);
             if !is_indexed(&spec) {
@@ -336,13 +341,6 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             }
         }
         spec.immutable(JobSpec::SELECTOR, old, findings);
-        if is_idle {
-            let template = spec.field(JobSpec::TEMPLATE);
-            let pod = template.field(PodTemplateSpec::SPEC);
-            findings.immutable(pod.at, pod.value, with_mutable_fields(old.template().spec(), &pod).json());
-        } else {
-            spec.immutable(JobSpec::TEMPLATE, old, findings);
-        }
         spec.immutable(JobSpec::COMPLETION_MODE, old, findings);
         spec.immutable(JobSpec::POD_FAILURE_POLICY, old, findings);
         spec.immutable(JobSpec::BACKOFF_LIMIT_PER_INDEX, old, findings);
@@ -360,9 +358,36 @@ fn is_idle(job: &Job) -> bool {
         && (!status.has(JobStatus::START_TIME) || job_status::holds(status, "Suspended"))
 }
 
-/// The old spec of the pods with what can change while the Job is idle: the scheduling fields and resources.
-fn with_mutable_fields(old: &PodSpec, new: &PodSpec) -> PodSpec {
-    let mut pod = old.clone();
+/// Findings about a change of the template. While a Job is idle, its scheduling fields and resources may change.
+fn validate_template_update(new: &Value, old: &Job, gates: &FeatureGates) -> Causes {
+    findings_at(new, Job::SPEC, |spec, findings| {
+        let (template, mut allowed) = (spec.field(JobSpec::TEMPLATE), old.spec().template().clone());
+        let may_reschedule = if gates.enabled(Gate::MutableSchedulingDirectivesForSuspendedJobs) {
+            is_idle(old)
+        } else {
+            old.spec().suspend() == Some(true) && !old.status().has(JobStatus::START_TIME)
+        };
+        if may_reschedule {
+            copy_scheduling(&template, &mut allowed);
+        }
+        if !gates.enabled(Gate::MutablePodResourcesForSuspendedJobs) || !is_idle(old) {
+            return findings.immutable(template.at, template.value, allowed.json());
+        }
+        let pod = template.field(PodTemplateSpec::SPEC);
+        for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
+            for (container, now) in allowed.spec_mut().each_mut(list).zip(pod.get(list)) {
+                container.copy_from(now, Container::RESOURCES);
+            }
+        }
+        findings.immutable(pod.at, pod.value, allowed.spec().json());
+    })
+}
+
+/// Copies the fields that decide where pods run.
+fn copy_scheduling(from: &PodTemplateSpec, to: &mut PodTemplateSpec) {
+    to.metadata_mut().copy_from(from.metadata(), ObjectMeta::LABELS);
+    to.metadata_mut().copy_from(from.metadata(), ObjectMeta::ANNOTATIONS);
+    let (new, pod) = (from.spec(), to.spec_mut());
     pod.copy_from(new, PodSpec::NODE_SELECTOR);
     pod.copy_from(new, PodSpec::TOLERATIONS);
     pod.copy_from(new, PodSpec::SCHEDULING_GATES);
@@ -370,12 +395,6 @@ fn with_mutable_fields(old: &PodSpec, new: &PodSpec) -> PodSpec {
     if !new.has(PodSpec::AFFINITY) && *pod.affinity() == Affinity::default() {
         pod.remove(PodSpec::AFFINITY);
     }
-    for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
-        for (container, now) in pod.each_mut(list).zip(new.get(list)) {
-            container.copy_from(now, Container::RESOURCES);
-        }
-    }
-    pod
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
@@ -501,7 +520,7 @@ mod tests {
             old["spec"]["suspend"] = json!(suspend);
             let mut new = old.clone();
             new["spec"]["template"]["spec"]["nodeSelector"] = json!({"a": "b"});
-            assert_eq!(validate_update(&new, &old).len(), expected);
+            assert_eq!(validate_template_update(&new, Job::of(&old), &FeatureGates::default()).len(), expected);
         };
         check(true, 0);
         check(false, 1);
@@ -510,7 +529,12 @@ mod tests {
         old["status"] = running;
         let mut new = old.clone();
         new["spec"]["template"]["spec"]["nodeSelector"] = json!({"a": "b"});
-        assert_eq!(validate_update(&new, &old).len(), 1, "it has active pods");
+        let faults = |old: &Value, gates: FeatureGates| validate_template_update(&new, Job::of(old), &gates).len();
+        assert_eq!(faults(&old, FeatureGates::default()), 1, "it has active pods");
+        old["status"] =
+            json!({"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]});
+        let without = FeatureGates::default().with(Gate::MutableSchedulingDirectivesForSuspendedJobs, false);
+        assert_eq!([faults(&old, FeatureGates::default()), faults(&old, without)], [0, 1], "it has run before");
     }
 
     #[test]

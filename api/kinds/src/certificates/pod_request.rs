@@ -88,10 +88,12 @@ fn validate_annotations(annotations: Cursor<'_, MapOf<String>>, findings: &mut F
             findings.required(annotations.at, "");
             continue;
         }
-        findings.names(annotations.at, key, names::qualified_name(&key.to_lowercase()));
-        if !key.contains('/') {
-            findings.invalid(annotations.at, key, "must be a domain-prefixed key (such as \"acme.io/foo\")");
+        let key = key.to_lowercase();
+        let mut messages = names::qualified_name(&key);
+        if messages.is_empty() && !key.contains('/') {
+            messages.push("must be a domain-prefixed key (such as \"acme.io/foo\")".to_owned());
         }
+        findings.names(annotations.at, &key, messages);
     }
 }
 
@@ -143,13 +145,23 @@ fn outcome(status: &Status) -> Option<&'static str> {
 fn validate_status(new: &Value, old: &Value) -> Causes {
     findings_at(new, Request::STATUS, |status, findings| {
         let (list, old) = (status.field(Status::CONDITIONS), Request::of(old).status());
+        let mut has_outcome = false;
         for (index, condition) in list.items().enumerate() {
-            condition.field(Condition::TYPE).one_of(&OUTCOMES, findings);
-            condition.field(Condition::STATUS).one_of(&["True"], findings);
-            if index > 0 {
-                let message = r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#;
-                condition.field(Condition::TYPE).invalid(message, findings);
+            // Kubernetes' path has a dot before the index.
+            let step = format!("[{index}]");
+            let condition = condition.shown_at(list.at.field(&step));
+            let kind = condition.field(Condition::TYPE);
+            if !OUTCOMES.contains(&kind.text()) {
+                kind.supported(&OUTCOMES, findings);
+                continue;
             }
+            if std::mem::replace(&mut has_outcome, true) {
+                kind.invalid(
+                    r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#,
+                    findings,
+                );
+            }
+            condition.field(Condition::STATUS).supported(&["True"], findings);
         }
         conditions::validate(list, findings);
         if !findings.is_empty() || same(status.value, old.json()) {

@@ -4,18 +4,18 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use api_json::Value;
-use api_types::core::{Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, Taint};
+use api_types::core::{Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint};
 use api_types::meta::ObjectMeta;
 use api_types::{Amount, ConditionStatus, Field, ListOf, MapOf, View};
 use ipnet::IpNet;
 
 use crate::defaults::canonicalize_list;
 use crate::features::Gate;
+use crate::features::fields::{Fields, GatedFields, drop_gated, drop_unused, fields};
 use crate::findings::{Findings, quoted};
 use crate::kind::{Subresource, age, column, keep_all_but_status, keep_status, status, wide};
 use crate::path::Path;
 use crate::pod::{TAINT_EFFECTS, check_quantity};
-use crate::strategy::{GatedField, drop_gated, drop_unused};
 use crate::validation::{Cursor, findings_of};
 use crate::warnings::Warnings;
 use crate::{Causes, Cell, Kind, Scope, Strategy, names};
@@ -44,8 +44,8 @@ pub static NODE: Kind = Kind {
         prepare_status: keep_all_but_status,
         drop_disabled: |new, old, gates| {
             // Dynamic configuration of kubelets was removed.
-            drop_unused(new, old, &[Node::SPEC.name(), NodeSpec::CONFIG_SOURCE.name()]);
-            drop_unused(new, old, &[Node::STATUS.name(), NodeStatus::CONFIG.name()]);
+            drop_unused(new, old, &[CONFIG_SOURCE]);
+            drop_unused(new, old, &[CONFIG_STATUS]);
             drop_gated(new, old, gates, GATED);
         },
         validate,
@@ -75,10 +75,15 @@ pub static NODE: Kind = Kind {
     ..Kind::BASE
 };
 
-const GATED: &[GatedField] = &[(
-    Gate::InPlacePodVerticalScalingSchedulerPreemption,
-    &[Node::SPEC.name(), NodeSpec::POD_PREEMPTION_POLICY.name()],
-)];
+const GATED: GatedFields = &[
+    (Gate::InPlacePodVerticalScalingSchedulerPreemption, &[fields![Node::SPEC, NodeSpec::POD_PREEMPTION_POLICY]]),
+    (
+        Gate::KubeletInUserNamespace,
+        &[fields![Node::STATUS, NodeStatus::NODE_INFO, NodeSystemInfo::RUNNING_IN_USER_NAMESPACE]],
+    ),
+];
+const CONFIG_SOURCE: Fields = fields![Node::SPEC, NodeSpec::CONFIG_SOURCE];
+const CONFIG_STATUS: Fields = fields![Node::STATUS, NodeStatus::CONFIG];
 /// Taints in JSON, from before there was a field for them.
 const TAINTS_ANNOTATION: &str = "scheduler.alpha.kubernetes.io/taints";
 /// Pods that the node would rather not get, in JSON.

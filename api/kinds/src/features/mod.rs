@@ -1,5 +1,6 @@
 //! Feature gates and the runtime configuration: which fields and kinds an API server has.
 
+pub(crate) mod fields;
 mod gates;
 mod runtime_config;
 mod table;

@@ -56,7 +56,7 @@ gates! {
         UserNamespacesHostNetworkSupport VolumeBindMountOptions WindowsCPUAndMemoryAffinity WorkloadWithJob
     ]
     Beta, false: [
-        CoordinatedLeaderElection DRAWorkloadResourceClaims GenericWorkload
+        CoordinatedLeaderElection DRAFractionalCapacityRange DRAWorkloadResourceClaims GenericWorkload
         LocalStorageCapacityIsolationFSQuotaMonitoring PodAndContainerStatsFromCRI PodLevelResourceManagers
         SchedulerAsyncAPICalls
     ]
@@ -66,7 +66,7 @@ gates! {
         CRDObservedGenerationTracking ClearingNominatedNodeNameAfterBinding ClientsAllowCARotation
         ClientsAllowTLSCacheGC ComponentFlagz ComponentStatusz ConcurrentWatchObjectDecode ConstrainedImpersonation
         ContainerCheckpoint ContainerRestartRules ContextualLogging DRAConsumableCapacity DRADeviceBindingConditions
-        DRAFractionalCapacityRange DRAPartitionableDevices DRAResourceClaimGranularStatusAuthorization
+        DRAPartitionableDevices DRAResourceClaimGranularStatusAuthorization
         DRASchedulerFilterTimeout DeclarativeValidationBeta DeploymentReplicaSetTerminatingReplicas
         DetectCacheInconsistency EnvFiles EtcdRangeStream ExcludeAdmissionWebhookVirtualResources
         ExtendWebSocketsToKubelet GracefulNodeShutdown GracefulNodeShutdownBasedOnPodPriority HPAGeneration

@@ -79,8 +79,8 @@ fn validate(level: &Value) -> Causes {
                 validate_shares(exempt.cast(), findings);
             }
             "Limited" => {
-                exempt.forbid("must be nil if the type is Limited", findings);
-                if limited.require("must not be empty when type is Limited", findings) {
+                exempt.forbid("", findings);
+                if limited.require("", findings) {
                     validate_shares(limited, findings);
                     validate_response(limited.field(Limited::LIMIT_RESPONSE), findings);
                 }
@@ -119,7 +119,7 @@ fn validate_response(response: Cursor<'_, LimitResponse>, findings: &mut Finding
         "Queue" => findings.required(queuing.at, "must not be empty if limited.limitResponse.type is Limited"),
         _ => {
             kind.required_one_of(&["Queue", "Reject"], findings);
-            queuing.forbid("may only be set if the type is Queue", findings);
+            queuing.forbid("", findings);
         }
     }
 }

@@ -57,6 +57,11 @@ pub static ENDPOINT_SLICE: Kind = Kind {
                 slice.immutable_unshown(EndpointSlice::ADDRESS_TYPE, EndpointSlice::of(old), findings)
             })
         },
+        select_causes: |all, new, old| {
+            // Endpoints that stay are not judged by a changed `addressType`.
+            let [new, old] = [new, old.unwrap_or_default()].map(|slice| EndpointSlice::of(slice).endpoints().json());
+            all.iter().filter(|cause| !cause.field.starts_with("endpoints") || new != old).cloned().collect()
+        },
         warnings,
         ..Strategy::PLAIN
     },

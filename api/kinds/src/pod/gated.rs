@@ -2,26 +2,24 @@
 //! unless the stored object uses them already.
 
 use api_json::Value;
+use api_types::View;
 use api_types::core::{
-    ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerStatus,
-    DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, GRPCAction,
-    HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, Pod, PodCertificateProjection, PodSpec, PodStatus,
-    PodTemplateSpec, Probe, ProjectedVolumeSource as Projected, SecretProjection, SecretVolumeSource,
-    ServiceAccountTokenProjection, Volume, VolumeMount, VolumeMountStatus, VolumeProjection,
+    ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerRestartRule,
+    ContainerStatus, DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource,
+    EnvVar, EnvVarSource, GRPCAction, HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, Pod,
+    PodCertificateProjection, PodSpec, PodStatus, PodTemplateSpec, Probe, ProjectedVolumeSource as Projected,
+    ResourceHealth, ResourceStatus, SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection,
+    TopologySpreadConstraint, Volume, VolumeMount, VolumeMountStatus, VolumeProjection,
 };
-use api_types::{MapOf, View};
 
 use super::{annotations, scheduling};
+use crate::defaults::Defaults;
+use crate::features::fields::{Fields, GatedFields, drop_gated, drop_unused, fields};
 use crate::findings::Findings;
 use crate::validation::Cursor;
 use crate::{FeatureGates, Gate};
 
-/// The way to some fields: for each step, the names that it may take. Lists on the way are entered.
-type Fields = &'static [&'static [&'static str]];
-
-macro_rules! fields {
-    ($($($name:path)|+),+) => { &[$(&[$($name.name()),+]),+] };
-}
+const RESTART_ALL: &str = "RestartAllContainers";
 
 /// [`Fields`] below every container of a spec.
 macro_rules! of_containers {
@@ -35,7 +33,17 @@ macro_rules! of_projections {
     ($($steps:tt)+) => { fields![PodSpec::VOLUMES, Volume::PROJECTED, Projected::SOURCES, $($steps)+] };
 }
 
-const OF_SPEC: &[(Gate, &[Fields])] = &[
+/// [`Fields`] below the status of every container.
+macro_rules! of_statuses {
+    ($($steps:tt)+) => {
+        fields![
+            PodStatus::CONTAINER_STATUSES | PodStatus::INIT_CONTAINER_STATUSES | PodStatus::EPHEMERAL_CONTAINER_STATUSES,
+            $($steps)+
+        ]
+    };
+}
+
+const OF_SPEC: GatedFields = &[
     (
         Gate::AtomicWriteVolumeUserFields,
         &[
@@ -59,8 +67,10 @@ const OF_SPEC: &[(Gate, &[Fields])] = &[
             of_projections![VolumeProjection::POD_CERTIFICATE, PodCertificateProjection::USER],
         ],
     ),
+    (Gate::ClusterTrustBundleProjection, &[of_projections![VolumeProjection::CLUSTER_TRUST_BUNDLE]]),
     (Gate::ContainerStopSignals, &[of_containers![Container::LIFECYCLE, Lifecycle::STOP_SIGNAL]]),
     (Gate::EmptyDirVolumeMode, &[fields![PodSpec::VOLUMES, Volume::EMPTY_DIR, EmptyDirVolumeSource::MODE]]),
+    (Gate::EnvFiles, &[of_containers![Container::ENV, EnvVar::VALUE_FROM, EnvVarSource::FILE_KEY_REF]]),
     (Gate::EvictionRequestAPI, &[fields![PodSpec::EVICTION_RESPONDERS]]),
     (Gate::GenericWorkload, &[fields![PodSpec::SCHEDULING_GROUP]]),
     (
@@ -87,20 +97,27 @@ const OF_SPEC: &[(Gate, &[Fields])] = &[
             ],
         ],
     ),
+    (
+        Gate::MatchLabelKeysInPodTopologySpread,
+        &[fields![PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS, TopologySpreadConstraint::MATCH_LABEL_KEYS]],
+    ),
+    (Gate::PodCertificateRequest, &[of_projections![VolumeProjection::POD_CERTIFICATE]]),
+    (Gate::PodLevelResources, &[fields![PodSpec::RESOURCES]]),
     (Gate::VolumeBindMountOptions, &[of_containers![Container::VOLUME_MOUNTS, VolumeMount::BIND_MOUNT_OPTIONS]]),
 ];
 
-const OF_STATUS: &[(Gate, &[Fields])] = &[
+const OF_STATUS: GatedFields = &[
     (Gate::CSIVolumeHealth, &[fields![PodStatus::VOLUME_HEALTH]]),
     (Gate::DRANodeAllocatableResources, &[fields![PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES]]),
+    (Gate::ImageVolumeWithDigest, &[of_statuses![ContainerStatus::VOLUME_MOUNTS, VolumeMountStatus::VOLUME_STATUS]]),
+    (Gate::InPlacePodLevelResourcesVerticalScaling, &[fields![PodStatus::RESOURCES | PodStatus::ALLOCATED_RESOURCES]]),
+    (Gate::ResourceHealthStatus, &[of_statuses![ContainerStatus::ALLOCATED_RESOURCES_STATUS]]),
     (
-        Gate::ImageVolumeWithDigest,
-        &[fields![
-            PodStatus::CONTAINER_STATUSES
-                | PodStatus::INIT_CONTAINER_STATUSES
-                | PodStatus::EPHEMERAL_CONTAINER_STATUSES,
-            ContainerStatus::VOLUME_MOUNTS,
-            VolumeMountStatus::VOLUME_STATUS
+        Gate::ResourceHealthStatusMessage,
+        &[of_statuses![
+            ContainerStatus::ALLOCATED_RESOURCES_STATUS,
+            ResourceStatus::RESOURCES,
+            ResourceHealth::MESSAGE
         ]],
     ),
 ];
@@ -110,7 +127,7 @@ pub(super) fn drop_from_pod(new: &mut Value, old: Option<&Value>, gates: &Featur
     // A pod has the metadata and the spec of a template.
     drop_from_template(PodTemplateSpec::of_mut(new), old.map_or(PodTemplateSpec::absent(), PodTemplateSpec::of), gates);
     if let (Some(status), Some(old)) = (Pod::of_mut(new).get_mut(Pod::STATUS), old) {
-        drop_fields(OF_STATUS, status.json_mut(), Pod::of(old).status().json(), gates);
+        drop_gated(status.json_mut(), Some(Pod::of(old).status().json()), gates, OF_STATUS);
     }
 }
 
@@ -121,41 +138,57 @@ pub(crate) fn drop_from_template(new: &mut PodTemplateSpec, old: &PodTemplateSpe
         new.get_mut(PodTemplateSpec::METADATA).into_iter().for_each(annotations::drop_obsolete);
     }
     if let Some(spec) = new.get_mut(PodTemplateSpec::SPEC) {
-        drop_fields(OF_SPEC, spec.json_mut(), old.spec().json(), gates);
-    }
-}
-
-fn drop_fields(table: &[(Gate, &[Fields])], new: &mut Value, old: &Value, gates: &FeatureGates) {
-    for (_, all) in table.iter().filter(|(gate, _)| !gates.enabled(*gate)) {
-        let is_used = |object: &Value| all.iter().any(|fields| has_any(object, fields));
-        if is_used(new) && !is_used(old) {
-            all.iter().for_each(|fields| remove_all(new, fields));
+        drop_gated(spec.json_mut(), Some(old.spec().json()), gates, OF_SPEC);
+        if !gates.enabled(Gate::ContainerRestartRules) {
+            drop_restart_rules(spec, old.spec());
         }
     }
 }
 
-fn has_any(value: &Value, fields: &[&[&str]]) -> bool {
-    match (value, fields) {
-        (Value::Null, _) => false,
-        (_, []) => true,
-        (Value::Array(items), _) => items.iter().any(|item| has_any(item, fields)),
-        (_, [names, below @ ..]) => names.iter().any(|name| has_any(&value[*name], below)),
+/// Restart policies of single containers, other than that which makes a sidecar.
+fn drop_restart_rules(new: &mut PodSpec, old: &PodSpec) {
+    let is_sidecar = |container: &Container| container.text(Container::RESTART_POLICY) == Some("Always");
+    let has_policy = |container: &Container| container.has(Container::RESTART_POLICY);
+    let has_rules =
+        |init: &Container| (has_policy(init) && !is_sidecar(init)) || !init.restart_policy_rules().is_empty();
+    if old.containers().iter().any(has_policy) || old.init_containers().iter().any(has_rules) {
+        return;
     }
+    for init in new.each_mut(PodSpec::INIT_CONTAINERS).filter(|init| !is_sidecar(init)) {
+        init.remove(Container::RESTART_POLICY);
+    }
+    const OTHERS: &[Fields] = &[
+        fields![PodSpec::CONTAINERS | PodSpec::EPHEMERAL_CONTAINERS, Container::RESTART_POLICY],
+        of_containers![Container::RESTART_POLICY_RULES],
+    ];
+    drop_unused(new.json_mut(), None, OTHERS);
 }
 
-fn remove_all(value: &mut Value, fields: &[&[&str]]) {
-    match (value, fields) {
-        (Value::Array(items), _) => items.iter_mut().for_each(|item| remove_all(item, fields)),
-        (Value::Object(map), [names, below @ ..]) => map.retain(|name, field| {
-            if !names.contains(&name.as_str()) || !has_any(field, below) {
-                return true;
+/// Whether a spec needs RestartAllContainersOnContainerExits.
+fn restarts_all(spec: &PodSpec) -> bool {
+    let mut rules = spec.containers().iter().chain(spec.init_containers()).flat_map(Container::restart_policy_rules);
+    rules.any(|rule| rule.action() == RESTART_ALL) || spec.init_containers().iter().any(is_sidecar_with_rules)
+}
+
+fn is_sidecar_with_rules(init: &Container) -> bool {
+    init.text(Container::RESTART_POLICY) == Some("Always") && !init.restart_policy_rules().is_empty()
+}
+
+fn refuse_restart_of_all(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+    for (list, is_init) in [(PodSpec::INIT_CONTAINERS, true), (PodSpec::CONTAINERS, false)] {
+        for container in spec.field(list).items() {
+            let rules = container.field(Container::RESTART_POLICY_RULES);
+            if is_init && is_sidecar_with_rules(&container) {
+                rules.forbid(
+                    "restartPolicyRules are not allowed for init containers with restart policy Always",
+                    findings,
+                );
+                continue;
             }
-            remove_all(field, below);
-            // A lifecycle that had nothing but a stop signal goes with it.
-            let is_emptied = name.as_str() == Container::LIFECYCLE.name() && MapOf::<Value>::of(field).is_empty();
-            !below.is_empty() && !is_emptied
-        }),
-        _ => {}
+            for rule in rules.items().filter(|rule| rule.action() == RESTART_ALL) {
+                rule.field(ContainerRestartRule::ACTION).one_of(&["Restart"], findings);
+            }
+        }
     }
 }
 
@@ -164,6 +197,9 @@ pub(crate) fn validate(spec: Cursor<'_, PodSpec>, old: &PodSpec, gates: &Feature
     let may_compare =
         gates.enabled(Gate::TaintTolerationComparisonOperators) || old.tolerations().iter().any(scheduling::compares);
     scheduling::comparisons(spec.field(PodSpec::TOLERATIONS), may_compare, findings);
+    if !gates.enabled(Gate::RestartAllContainersOnContainerExits) && !restarts_all(old) {
+        refuse_restart_of_all(spec, findings);
+    }
     let shares_network = |spec: &PodSpec| spec.host_users() == Some(false) && spec.host_network() == Some(true);
     if shares_network(&spec) && !shares_network(old) && !gates.enabled(Gate::UserNamespacesHostNetworkSupport) {
         spec.field(PodSpec::HOST_NETWORK).forbid("when `hostUsers` is false", findings);

@@ -3,7 +3,7 @@
 use api_types::resource::{CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, DeviceCapacity};
 use api_types::{Amount, ListOf, View};
 
-use crate::findings::Findings;
+use crate::findings::{Findings, NEGATIVE};
 use crate::quantity::Quantity;
 use crate::validation::Cursor;
 
@@ -13,7 +13,8 @@ fn amount(field: Cursor<'_, Amount>) -> Quantity {
     field.quantity().unwrap_or_default()
 }
 
-pub(super) fn validate_policy(capacity: Cursor<'_, DeviceCapacity>, findings: &mut Findings) {
+/// Without `allows_fractions`, the steps of a range are counted in whole numbers, rounded up.
+pub(super) fn validate_policy(capacity: Cursor<'_, DeviceCapacity>, allows_fractions: bool, findings: &mut Findings) {
     let (policy, total) =
         (capacity.field(DeviceCapacity::REQUEST_POLICY), amount(capacity.field(DeviceCapacity::VALUE)));
     let (values, range, default) =
@@ -29,7 +30,7 @@ pub(super) fn validate_policy(capacity: Cursor<'_, DeviceCapacity>, findings: &m
             .iter()
             .all(|field| field.require("required when validRange is defined", findings))
     {
-        validate_range(range, default, total, findings);
+        validate_range(range, default, total, allows_fractions, findings);
     }
 }
 
@@ -56,7 +57,13 @@ fn validate_values(
     }
 }
 
-fn validate_range(range: Cursor<'_, Range>, default: Cursor<'_, Amount>, total: Quantity, findings: &mut Findings) {
+fn validate_range(
+    range: Cursor<'_, Range>,
+    default: Cursor<'_, Amount>,
+    total: Quantity,
+    allows_fractions: bool,
+    findings: &mut Findings,
+) {
     for name in [Range::MIN, Range::MAX].into_iter().filter(|name| amount(range.field(*name)) > total) {
         range.field(name).invalid(&format!("{name} is larger than capacity value: {total}"), findings);
     }
@@ -75,6 +82,13 @@ fn validate_range(range: Cursor<'_, Range>, default: Cursor<'_, Amount>, total: 
             default.invalid(&format!("default is more than max: {max}"), findings);
         }
     }
+    let all = [default, range.field(Range::MIN), range.field(Range::MAX), range.field(Range::STEP)];
+    let in_thousandths = allows_fractions && all.iter().any(|field| !amount(*field).is_whole());
+    if in_thousandths
+        && refuse(&all, |amount| !amount.is_whole_milli(), "value cannot be represented as a milli value", findings)
+    {
+        return;
+    }
     let Some(step) = range.find(Range::STEP) else { return };
     let size = amount(step);
     if !size.sign().is_gt() {
@@ -83,15 +97,24 @@ fn validate_range(range: Cursor<'_, Range>, default: Cursor<'_, Amount>, total: 
     if min.plus(size) > total {
         step.invalid(&format!("one step {} is larger than capacity value: {total}", min.plus(size)), findings);
     }
-    for bound in [default]
-        .into_iter()
-        .chain(max)
-        .filter(|bound| (i128::from(amount(*bound).milli()) - i128::from(min.milli())) % i128::from(size.milli()) != 0)
-    {
+    if !in_thousandths && refuse(&all, |amount| amount.sign().is_lt(), NEGATIVE, findings) {
+        return;
+    }
+    let count = |amount: Quantity| i128::from(if in_thousandths { amount.milli() } else { amount.value() });
+    let is_off_step = |bound: &Cursor<'_, Amount>| (count(amount(*bound)) - count(min)) % count(size).max(1) != 0;
+    for bound in [default].into_iter().chain(max).filter(is_off_step) {
         findings.invalid(
             step.at,
             bound.value,
             &format!("value is not a multiple of a given step ({size}) from ({min})"),
         );
     }
+}
+
+/// Refuses the faulty ones among some amounts. Returns whether there are any.
+fn refuse(all: &[Cursor<'_, Amount>], is_faulty: fn(Quantity) -> bool, why: &str, findings: &mut Findings) -> bool {
+    let mut faulty = all.iter().filter(|field| is_faulty(amount(**field))).peekable();
+    let has_any = faulty.peek().is_some();
+    faulty.for_each(|field| field.invalid(why, findings));
+    has_any
 }

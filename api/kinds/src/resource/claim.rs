@@ -3,9 +3,11 @@
 use api_json::Value;
 use api_types::meta::ObjectMeta;
 use api_types::resource::{
-    CapacityRequirements, DeviceAllocationMode, DeviceClaim, DeviceClaimConfiguration as Configuration,
-    DeviceConstraint, DeviceRequest, DeviceSubRequest, ExactDeviceRequest as Exact, ResourceClaim, ResourceClaimSpec,
-    ResourceClaimTemplate as Template, ResourceClaimTemplateSpec as TemplateSpec,
+    AllocatedDeviceStatus, AllocationResult, CapacityRequirements, DeviceAllocationMode, DeviceAllocationResult,
+    DeviceClaim, DeviceClaimConfiguration as Configuration, DeviceConstraint, DeviceRequest,
+    DeviceRequestAllocationResult as Allocated, DeviceSubRequest, ExactDeviceRequest as Exact, ResourceClaim,
+    ResourceClaimSpec, ResourceClaimStatus as Status, ResourceClaimTemplate as Template,
+    ResourceClaimTemplateSpec as TemplateSpec,
 };
 use api_types::{MapOf, View};
 
@@ -13,24 +15,57 @@ use super::fields::{self, ITEMS_MAX};
 use super::{BASE, claim_status};
 use crate::defaults::{Defaults, canonicalize};
 use crate::features::Gate;
+use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
-use crate::strategy::{GatedField, drop_gated};
 use crate::validation::{Cursor, findings_at, findings_of, immutable_fields};
 use crate::{Cell, Kind, Strategy, meta, names, strategy};
 
 const ALTERNATIVES_MAX: usize = 8;
-/// The spec of a template has the first two where a claim has them.
-const GATED: &[GatedField] = &[
-    (Gate::DRADerivedAttributes, &derived_attributes(DeviceRequest::EXACTLY.name())),
-    (Gate::DRADerivedAttributes, &derived_attributes(DeviceRequest::FIRST_AVAILABLE.name())),
-    (Gate::DRAOptionalNodeOperations, claim_status::SKIP_NODE_OPERATIONS),
-];
-
-const fn derived_attributes(request: &'static str) -> [&'static str; 5] {
-    let (devices, requests) = (ResourceClaimSpec::DEVICES.name(), DeviceClaim::REQUESTS.name());
-    [ResourceClaim::SPEC.name(), devices, requests, request, Exact::DERIVED_ATTRIBUTES.name()]
+/// The way to some fields of every request, and of every alternative.
+macro_rules! of_requests {
+    ($($steps:tt)+) => {
+        fields![
+            ResourceClaim::SPEC,
+            ResourceClaimSpec::DEVICES,
+            DeviceClaim::REQUESTS,
+            DeviceRequest::EXACTLY | DeviceRequest::FIRST_AVAILABLE,
+            $($steps)+
+        ]
+    };
 }
+
+/// The way to some fields of every allocated device.
+macro_rules! of_results {
+    ($($steps:tt)+) => {
+        fields![ResourceClaim::STATUS, Status::ALLOCATION, AllocationResult::DEVICES, DeviceAllocationResult::RESULTS, $($steps)+]
+    };
+}
+
+/// The spec of a template has the `spec` of a claim.
+const GATED: GatedFields = &[
+    (
+        Gate::DRAConsumableCapacity,
+        &[
+            of_requests![Exact::CAPACITY],
+            fields![
+                ResourceClaim::SPEC,
+                ResourceClaimSpec::DEVICES,
+                DeviceClaim::CONSTRAINTS,
+                DeviceConstraint::DISTINCT_ATTRIBUTE
+            ],
+            of_results![Allocated::SHARE_ID | Allocated::CONSUMED_CAPACITY],
+            fields![ResourceClaim::STATUS, Status::DEVICES, AllocatedDeviceStatus::SHARE_ID],
+        ],
+    ),
+    (Gate::DRADerivedAttributes, &[of_requests![Exact::DERIVED_ATTRIBUTES]]),
+    (
+        Gate::DRADeviceBindingConditions,
+        &[of_results![Allocated::BINDING_CONDITIONS | Allocated::BINDING_FAILURE_CONDITIONS]],
+    ),
+    (Gate::DRADeviceTaints, &[of_requests![Exact::TOLERATIONS]]),
+    (Gate::DRAOptionalNodeOperations, &[of_results![Allocated::SKIP_NODE_OPERATIONS]]),
+];
 
 /// ResourceClaim.
 pub static RESOURCE_CLAIM: Kind = Kind {

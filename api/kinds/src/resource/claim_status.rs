@@ -32,15 +32,6 @@ pub(super) fn set_defaults(claim: &mut ResourceClaim) {
     }
 }
 
-/// The names that lead to a gated field.
-pub(super) const SKIP_NODE_OPERATIONS: &[&str] = &[
-    ResourceClaim::STATUS.name(),
-    Status::ALLOCATION.name(),
-    AllocationResult::DEVICES.name(),
-    DeviceAllocationResult::RESULTS.name(),
-    Allocated::SKIP_NODE_OPERATIONS.name(),
-];
-
 /// The reports about devices go with their allocation, for the scheduler that deallocates may not know them.
 pub(super) fn prepare(new: &mut Value, old: &Value) {
     take_status_alone(new, old);
@@ -166,7 +157,7 @@ fn validate_reports(reports: Cursor<'_, ListOf<Report>>, allocation: &Allocation
 fn uuid(text: &str) -> Vec<String> {
     let is_valid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
         && text.chars().all(|c| matches!(c, '0'..='9' | 'a'..='f' | '-'));
-    let message = "uid must be in RFC 4122 normalized form, `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` with lowercase hexadecimal characters";
+    let message = "must be a lowercase UUID in 8-4-4-4-12 format";
     if is_valid { Vec::new() } else { vec![message.to_owned()] }
 }
 

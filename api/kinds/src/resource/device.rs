@@ -2,10 +2,9 @@
 
 use api_json::Value;
 use api_types::core::NodeSelector;
-use api_types::resource::{Counter, Device, DeviceAttribute, DeviceCapacity, DeviceCounterConsumption as Consumption};
+use api_types::resource::{Counter, Device, DeviceAttribute, DeviceCounterConsumption as Consumption};
 use api_types::{Field, MapOf, View};
 
-use super::capacity;
 use super::fields::{self, ITEMS_MAX};
 use crate::findings::Findings;
 use crate::validation::Cursor;
@@ -14,6 +13,19 @@ use crate::{names, selector};
 const TAINTS_MAX: usize = 16;
 const CONSUMPTIONS_MAX: usize = 2;
 const VALUE_BYTES_MAX: usize = 64;
+/// Values in all attributes of a device.
+const VALUES_MAX: usize = 48;
+/// An attribute has one of these.
+const VALUE_FIELDS: [Field<DeviceAttribute, Value>; 8] = [
+    DeviceAttribute::INT.untyped(),
+    DeviceAttribute::BOOL.untyped(),
+    DeviceAttribute::STRING.untyped(),
+    DeviceAttribute::VERSION.untyped(),
+    DeviceAttribute::INTS.untyped(),
+    DeviceAttribute::BOOLS.untyped(),
+    DeviceAttribute::STRINGS.untyped(),
+    DeviceAttribute::VERSIONS.untyped(),
+];
 /// The fields by which a device names its nodes. A slice has them too.
 const NODE_FIELDS: [Field<Device, Value>; 3] =
     [Device::NODE_NAME.untyped(), Device::NODE_SELECTOR.untyped(), Device::ALL_NODES.untyped()];
@@ -39,17 +51,20 @@ pub(super) fn validate(device: Cursor<'_, Device>, selects_nodes: bool, findings
 
 /// A slice or a device names its nodes in exactly one of these fields. A slice has one more, and its selector only one term.
 pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>], findings: &mut Findings) {
-    let common = owner.cast::<Device>();
+    let (common, is_slice) = (owner.cast::<Device>(), choices.len() > NODE_FIELDS.len());
     if let Some(name) = common.find(Device::NODE_NAME) {
         if name.is_blank() {
-            name.invalid("must be either unset or set to a non-empty string", findings);
+            name.invalid(
+                if is_slice { "must be either unset or set to a non-empty string" } else { "must not be empty" },
+                findings,
+            );
         }
         name.optional_name(names::dns1123_subdomain, findings);
     }
     if let Some(nodes) = common.find(Device::NODE_SELECTOR) {
         selector::validate_nodes(nodes, findings);
         let terms = nodes.field(NodeSelector::NODE_SELECTOR_TERMS);
-        if terms.len() != 1 && choices.len() > NODE_FIELDS.len() {
+        if terms.len() != 1 && is_slice {
             terms.invalid("must have exactly one node selector term", findings);
         }
     }
@@ -63,12 +78,17 @@ pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>
         }
     }
     let choices: Vec<&str> = choices.iter().map(|name| name.name()).collect();
-    let message = format!("exactly one of `{}` is required", choices.join("`, `"));
+    let message = if is_slice {
+        let several = if given.is_empty() { "" } else { ", but multiple fields are set" };
+        format!("exactly one of `{}` is required{several}", choices.join("`, `"))
+    } else {
+        "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when `perDeviceNodeSelection` is set to true in the ResourceSlice spec".to_owned()
+    };
     if given.is_empty() {
         findings.required(owner.at, &message);
     } else if given.len() > 1 {
         let shown = format!("{{`{}`}}", given.join("`, `"));
-        findings.invalid(owner.at, shown.as_str(), &format!("{message}, but multiple fields are set"));
+        findings.invalid(owner.at, shown.as_str(), &message);
     }
 }
 
@@ -88,27 +108,31 @@ fn validate_properties(device: Cursor<'_, Device>, findings: &mut Findings) {
         let message = format!("the total number of attributes and capacities must not exceed {ITEMS_MAX}");
         return findings.invalid(device.at, total as i64, &message);
     }
+    let values: usize = attributes.iter().map(|(_, attribute)| list_len(attribute).max(1)).sum();
+    if values > VALUES_MAX {
+        let message = format!("the total number of attribute values must not exceed {VALUES_MAX}");
+        return findings.invalid(device.at, values as i64, &message);
+    }
     for (name, attribute) in attributes.entries() {
         fields::attribute_name(name, attributes.at, findings);
-        if attribute.cast::<MapOf<Value>>().entries().filter(|(_, value)| value.is_set()).count() != 1 {
-            attribute.invalid("exactly one value must be specified", findings);
+        attribute.union_of_set(&VALUE_FIELDS, findings);
+        let (texts, versions) = (attribute.field(DeviceAttribute::STRINGS), attribute.field(DeviceAttribute::VERSIONS));
+        for text in attribute.find(DeviceAttribute::STRING).into_iter().chain(texts.items()) {
+            text.max_bytes(VALUE_BYTES_MAX, findings);
         }
-        attribute.field(DeviceAttribute::STRING).max_bytes(VALUE_BYTES_MAX, findings);
-        attribute.field(DeviceAttribute::VERSION).max_bytes(VALUE_BYTES_MAX, findings);
-        if let Some(version) =
-            attribute.find(DeviceAttribute::VERSION).filter(|version| !is_semantic_version(version.text()))
-        {
-            version.invalid("must be a string compatible with semver.org spec 2.0.0", findings);
-        }
-    }
-    for (name, amount) in capacities.entries() {
-        fields::attribute_name(name, capacities.at, findings);
-        if device.allow_multiple_allocations() == Some(true) {
-            capacity::validate_policy(amount, findings);
-        } else {
-            amount.field(DeviceCapacity::REQUEST_POLICY).forbid("allowMultipleAllocations must be true", findings);
+        for version in attribute.find(DeviceAttribute::VERSION).into_iter().chain(versions.items()) {
+            version.max_bytes(VALUE_BYTES_MAX, findings);
+            if !is_semantic_version(version.text()) {
+                version.invalid("must be a string compatible with semver.org spec 2.0.0", findings);
+            }
         }
     }
+    capacities.keys().for_each(|name| fields::attribute_name(name, capacities.at, findings));
+}
+
+/// The number of values in the lists of an attribute.
+pub(super) fn list_len(attribute: &DeviceAttribute) -> usize {
+    attribute.bools().len() + attribute.ints().len() + attribute.strings().len() + attribute.versions().len()
 }
 
 fn is_semantic_version(text: &str) -> bool {

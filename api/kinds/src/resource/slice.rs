@@ -1,5 +1,7 @@
 //! ResourceSlice: a part of a pool of devices, as its driver publishes it.
 
+use std::collections::BTreeMap;
+
 use api_json::Value;
 use api_types::resource::{
     CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, Counter, CounterSet, Device, DeviceAttribute,
@@ -7,40 +9,61 @@ use api_types::resource::{
 };
 use api_types::{MapOf, Time, View};
 
-use super::{BASE, device, fields};
+use super::fields::pool_name;
+use super::{BASE, capacity, device};
 use crate::defaults::{Defaults, canonicalize};
+use crate::equality::same_in;
 use crate::features::Gate;
+use crate::features::fields::{AnyKey, GatedFields, drop_gated, fields};
 use crate::findings::Findings;
-use crate::kind::{age, column};
+use crate::kind::{age, bump_generation, column};
 use crate::quantity::Quantity;
-use crate::strategy::{ANY_KEY, GatedField, drop_gated};
 use crate::validation::{Cursor, driver_name, findings_at};
-use crate::{Kind, Scope, Strategy, names, strategy};
+use crate::{Causes, FeatureGates, Kind, Scope, Strategy, names, strategy};
 
 const DEVICES_MAX: usize = 128;
-/// For a slice with taints or counters.
+/// For a slice with taints, counters or lists in attributes.
 const LARGE_DEVICES_MAX: usize = 64;
 const COUNTER_SETS_MAX: usize = 8;
 
-const SPEC: &str = ResourceSlice::SPEC.name();
-const DEVICES: &str = Spec::DEVICES.name();
-const GATED: &[GatedField] = &[
-    (Gate::DRAPartitionableDevicesType, &[SPEC, Spec::PARTITION_TYPE_ATTRIBUTE.name()]),
-    (Gate::DRAOptionalNodeOperations, &[SPEC, Spec::SKIP_NODE_OPERATIONS.name()]),
-    (Gate::DRANodeAllocatableResources, &[SPEC, DEVICES, Device::NODE_ALLOCATABLE_RESOURCES.name()]),
-    (
-        Gate::DRADeviceCompatibilityGroups,
-        &[SPEC, DEVICES, Device::CONSUMES_COUNTERS.name(), Consumption::COMPATIBILITY_GROUPS.name()],
-    ),
-    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::BOOLS.name())),
-    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::INTS.name())),
-    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::STRINGS.name())),
-    (Gate::DRAListTypeAttributes, &attribute(DeviceAttribute::VERSIONS.name())),
-];
-
-const fn attribute(field: &'static str) -> [&'static str; 5] {
-    [SPEC, DEVICES, Device::ATTRIBUTES.name(), ANY_KEY, field]
+/// The way to some fields of every device.
+macro_rules! of_devices {
+    ($($steps:tt)+) => { fields![ResourceSlice::SPEC, Spec::DEVICES, $($steps)+] };
 }
+
+const GATED: GatedFields = &[
+    (
+        Gate::DRAConsumableCapacity,
+        &[
+            of_devices![Device::ALLOW_MULTIPLE_ALLOCATIONS],
+            of_devices![Device::CAPACITY, AnyKey, DeviceCapacity::REQUEST_POLICY],
+        ],
+    ),
+    (
+        Gate::DRADeviceBindingConditions,
+        &[of_devices![Device::BINDING_CONDITIONS | Device::BINDING_FAILURE_CONDITIONS | Device::BINDS_TO_NODE]],
+    ),
+    (Gate::DRADeviceCompatibilityGroups, &[of_devices![Device::CONSUMES_COUNTERS, Consumption::COMPATIBILITY_GROUPS]]),
+    (Gate::DRADeviceTaints, &[of_devices![Device::TAINTS]]),
+    (
+        Gate::DRAListTypeAttributes,
+        &[of_devices![
+            Device::ATTRIBUTES,
+            AnyKey,
+            DeviceAttribute::BOOLS | DeviceAttribute::INTS | DeviceAttribute::STRINGS | DeviceAttribute::VERSIONS
+        ]],
+    ),
+    (Gate::DRANodeAllocatableResources, &[of_devices![Device::NODE_ALLOCATABLE_RESOURCES]]),
+    (Gate::DRAOptionalNodeOperations, &[fields![ResourceSlice::SPEC, Spec::SKIP_NODE_OPERATIONS]]),
+    (
+        Gate::DRAPartitionableDevices,
+        &[
+            fields![ResourceSlice::SPEC, Spec::SHARED_COUNTERS | Spec::PER_DEVICE_NODE_SELECTION],
+            of_devices![Device::CONSUMES_COUNTERS | Device::NODE_NAME | Device::NODE_SELECTOR | Device::ALL_NODES],
+        ],
+    ),
+    (Gate::DRAPartitionableDevicesType, &[fields![ResourceSlice::SPEC, Spec::PARTITION_TYPE_ATTRIBUTE]]),
+];
 
 /// ResourceSlice.
 pub static RESOURCE_SLICE: Kind = Kind {
@@ -51,7 +74,13 @@ pub static RESOURCE_SLICE: Kind = Kind {
     schema: "io.k8s.api.resource.v1.ResourceSlice",
     strategy: Strategy {
         default: |slice| set_defaults(ResourceSlice::of_mut(slice).spec_mut()),
-        drop_disabled: |new, old, gates| drop_gated(new, old, gates, GATED),
+        drop_disabled: |new, old, gates| {
+            // As in Kubernetes, a field that is then dropped counts as a change.
+            old.into_iter().for_each(|old| bump_generation(new, old));
+            drop_gated(new, old, gates, GATED);
+        },
+        prepare_update: |_, _| {},
+        validate_gated: validate_capacities,
         warnings: |slice, _| {
             let driver = ResourceSlice::of(slice).spec().driver();
             let message =
@@ -115,10 +144,33 @@ pub fn set_time_added(slice: &mut Value, now_us: i64) {
     }
 }
 
+/// Findings about the request policies of the devices whose capacities are new or changed.
+fn validate_capacities(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
+    let stored = old.map_or(ResourceSlice::absent(), ResourceSlice::of).spec().devices();
+    let stored: BTreeMap<_, _> = stored.iter().map(|device| (device.name(), device.capacity().json())).collect();
+    findings_at(new, ResourceSlice::SPEC, |spec, findings| {
+        for device in spec.field(Spec::DEVICES).items().take(DEVICES_MAX) {
+            let all = device.field(Device::CAPACITY);
+            if stored.get(device.name()).is_some_and(|old| same_in(Device::CAPACITY.name(), all.value, old)) {
+                continue;
+            }
+            for (_, amount) in all.entries() {
+                if device.allow_multiple_allocations() == Some(true) {
+                    capacity::validate_policy(amount, gates.enabled(Gate::DRAFractionalCapacityRange), findings);
+                } else {
+                    amount
+                        .field(DeviceCapacity::REQUEST_POLICY)
+                        .forbid("allowMultipleAllocations must be true", findings);
+                }
+            }
+        }
+    })
+}
+
 fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     driver_name(spec.field(Spec::DRIVER), findings);
     let pool = spec.field(Spec::POOL);
-    fields::pool_name(pool.field(ResourcePool::NAME), findings);
+    pool_name(pool.field(ResourcePool::NAME), findings);
     let slices = pool.field(ResourcePool::RESOURCE_SLICE_COUNT);
     if slices.integer() <= 0 {
         findings.invalid(slices.at, slices.integer(), "must be greater than zero");
@@ -135,7 +187,11 @@ fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     if devices.is_set() && counter_sets.is_set() {
         findings.invalid(spec.at, "", "only one of `sharedCounters` or `devices` is allowed");
     }
-    let is_large = |device: &Device| !device.taints().is_empty() || !device.consumes_counters().is_empty();
+    let is_large = |device: &Device| {
+        !device.taints().is_empty()
+            || !device.consumes_counters().is_empty()
+            || device.attributes().iter().any(|(_, attribute)| device::list_len(attribute) > 0)
+    };
     let max = if devices.iter().any(is_large) { LARGE_DEVICES_MAX } else { DEVICES_MAX };
     let selects_nodes = spec.per_device_node_selection() == Some(true);
     devices

@@ -31,6 +31,12 @@ pub static PERSISTENT_VOLUME_CLAIM: Kind = Kind {
     strategy: Strategy {
         default: set_defaults,
         drop_disabled,
+        select_causes: |all, _, old| {
+            // A claim that was stored with a group in its source is not asked for a valid one.
+            let old = old.map_or(Claim::absent(), Claim::of).spec();
+            let had_group = !old.data_source().api_group().is_empty() || !old.data_source_ref().api_group().is_empty();
+            all.iter().filter(|cause| !had_group || !cause.field.ends_with(".apiGroup")).cloned().collect()
+        },
         prepare_create: |object| {
             let claim = Claim::of_mut(object);
             claim.set_status(typed!(Status { phase: Phase::Pending }));

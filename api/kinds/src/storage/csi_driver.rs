@@ -5,10 +5,14 @@ use api_types::View;
 use api_types::storage::{CSIDriver, CSIDriverSpec as Spec, TokenRequest};
 
 use super::CSI_BASE;
+use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::findings::Findings;
 use crate::kind::{age, boolean, column};
 use crate::validation::{Cursor, findings_at};
-use crate::{Cell, Kind, Strategy, strategy};
+use crate::{Cell, Gate, Kind, Strategy, strategy};
+
+const GATED: GatedFields =
+    &[(Gate::VolumeLimitScaling, &[fields![CSIDriver::SPEC, Spec::PREVENT_POD_SCHEDULING_IF_MISSING]])];
 
 /// CSIDriver.
 pub static CSI_DRIVER: Kind = Kind {
@@ -18,6 +22,7 @@ pub static CSI_DRIVER: Kind = Kind {
     schema: "io.k8s.api.storage.v1.CSIDriver",
     strategy: Strategy {
         default: set_defaults,
+        drop_disabled: |new, old, gates| drop_gated(new, old, gates, GATED),
         prepare_update: |new, old| strategy::bump_generation_by(CSIDriver::SPEC, new, old),
         validate: |driver| findings_at(driver, CSIDriver::SPEC, validate),
         validate_update: |new, old| {

@@ -9,17 +9,17 @@ use api_types::storage::{CSINode, CSINodeDriver, CSINodeSpec, CSINodeStatus, Vol
 use super::CSI_BASE;
 use crate::equality::same;
 use crate::features::Gate;
+use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, drop_status, integer, keep_status, status};
-use crate::strategy::{GatedField, drop_gated, take_status_alone};
+use crate::strategy::take_status_alone;
 use crate::validation::{Cursor, driver_name, findings_at};
 use crate::{Causes, Kind, Strategy, names};
 
 /// The limit of the CSI specification.
 const NODE_ID_BYTES_MAX: usize = 256;
 
-const GATED: &[GatedField] =
-    &[(Gate::CSIVolumeHealth, &[CSINode::STATUS.name(), CSINodeStatus::STORAGE_HEALTH.name()])];
+const GATED: GatedFields = &[(Gate::CSIVolumeHealth, &[fields![CSINode::STATUS, CSINodeStatus::STORAGE_HEALTH]])];
 
 /// CSINode.
 pub static CSI_NODE: Kind = Kind {

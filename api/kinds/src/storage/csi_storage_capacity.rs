@@ -5,7 +5,7 @@ use api_types::View;
 use api_types::storage::CSIStorageCapacity as Capacity;
 
 use crate::findings::NEGATIVE;
-use crate::kind::column;
+use crate::kind::{Column, column};
 use crate::quantity::{Quantity, canonicalize};
 use crate::validation::{Cursor, findings_of, immutable_fields};
 use crate::warnings::Warnings;
@@ -38,11 +38,8 @@ pub static CSI_STORAGE_CAPACITY: Kind = Kind {
         unconditional_update: false,
         ..Strategy::PLAIN
     },
-    columns: &[column("StorageClassName"), column("Capacity")],
-    cells: |object, _| {
-        let capacity = Capacity::of(object);
-        vec![capacity.storage_class_name().into(), capacity.capacity().as_str().unwrap_or("<unset>").into()]
-    },
+    columns: &[Column { kind: "date", ..column("Created At") }],
+    cells: |object, _| vec![Capacity::of(object).metadata().creation_timestamp().json().clone()],
     ..Kind::BASE
 };
 

@@ -35,7 +35,9 @@ pub static STORAGE_VERSION_MIGRATION: Kind = Kind {
         unconditional_update: false,
         ..strategy::STATUS_ONLY
     },
-    columns: &[column("Resource"), column("Status")],
+    // Its Name column lacks the format `name`.
+    name_cell: None,
+    columns: &[column("Name"), column("Resource"), column("Status")],
     cells,
     ..Kind::BASE
 };
@@ -68,5 +70,5 @@ fn cells(object: &Value, _: i64) -> Vec<Cell> {
     let name = format!("{}.{}", resource.resource(), resource.group());
     let state =
         ["Succeeded", "Failed", "Running"].into_iter().find(|kind| migration.status().conditions().is_true(kind));
-    vec![name.trim_end_matches('.').into(), state.unwrap_or("Unknown").into()]
+    vec![migration.metadata().name().into(), name.trim_end_matches('.').into(), state.unwrap_or("Unknown").into()]
 }

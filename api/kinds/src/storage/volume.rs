@@ -322,7 +322,8 @@ fn with_renamed_labels(old: &VolumeNodeAffinity, new: &VolumeNodeAffinity) -> Vo
     let terms = terms.flat_map(|required| required.each_mut(NodeSelector::NODE_SELECTOR_TERMS));
     for (term, wanted) in terms.zip(new.required().node_selector_terms()) {
         for (expression, wanted) in term.each_mut(NodeSelectorTerm::MATCH_EXPRESSIONS).zip(wanted.match_expressions()) {
-            if RENAMED_LABELS.contains(&(expression.key(), wanted.key())) {
+            // An empty key is refused as such.
+            if wanted.key().is_empty() || RENAMED_LABELS.contains(&(expression.key(), wanted.key())) {
                 expression.set_key(wanted.key());
             }
         }

@@ -149,7 +149,12 @@ impl<'a, T> Cursor<'a, T> {
 
     /// Exactly one of these fields must be given.
     pub(crate) fn union(&self, members: &[Field<T, Value>], findings: &mut Findings) {
-        union(self.cast(), &mut members.iter().map(|member| member.name()), findings);
+        union(self.cast(), &mut members.iter().map(|member| member.name()), is_blank, findings);
+    }
+
+    /// As [`Cursor::union`], where an empty text counts as given.
+    pub(crate) fn union_of_set(&self, members: &[Field<T, Value>], findings: &mut Findings) {
+        union(self.cast(), &mut members.iter().map(|member| member.name()), Value::is_null, findings);
     }
 }
 
@@ -355,9 +360,14 @@ fn immutable(parent: Untyped<'_>, name: &str, old: &Value, findings: &mut Findin
     findings.immutable(parent.at.field(name), &parent.value[name], &old[name]);
 }
 
-fn union(parent: Untyped<'_>, members: &mut dyn Iterator<Item = &str>, findings: &mut Findings) {
+fn union(
+    parent: Untyped<'_>,
+    members: &mut dyn Iterator<Item = &str>,
+    is_absent: fn(&Value) -> bool,
+    findings: &mut Findings,
+) {
     let members: Vec<&str> = members.collect();
-    let given: Vec<&str> = members.iter().copied().filter(|member| !is_blank(&parent.value[*member])).collect();
+    let given: Vec<&str> = members.iter().copied().filter(|member| !is_absent(&parent.value[*member])).collect();
     let (shown, how_many) = match given.len() {
         1 => return,
         0 => (String::new(), "one"),

@@ -2,6 +2,7 @@
 
 use api_admission::Operation;
 use api_json::Value;
+use api_kinds::Kind;
 use api_kinds::certificates::signing_request;
 use api_kinds::resource::{device_taint_rule, slice};
 use api_types::View;
@@ -21,8 +22,16 @@ pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
         ("LimitRange", None) if LimitRange::of(object).metadata().name().is_empty() => {
             LimitRange::of_mut(object).metadata_mut().set_name(api.config.uid());
         }
-        ("DeviceTaintRule", old) => device_taint_rule::set_time_added(object, old, api.now_us()),
-        ("ResourceSlice", _) => slice::set_time_added(object, api.now_us()),
+        ("DeviceTaintRule" | "ResourceSlice", old) => date_taints(request.context.kind, object, old, api.now_us()),
+        _ => {}
+    }
+}
+
+/// Gives the taints of devices their time. For a new object that is a default, which its writer comes to own.
+pub(crate) fn date_taints(kind: &Kind, object: &mut Value, old: Option<&Value>, now_us: i64) {
+    match kind.builtin_name() {
+        "DeviceTaintRule" => device_taint_rule::set_time_added(object, old, now_us),
+        "ResourceSlice" => slice::set_time_added(object, now_us),
         _ => {}
     }
 }

@@ -236,6 +236,7 @@ async fn try_create(
     stage::DEFAULTS.run(|| {
         set_system_fields(api, &mut object, now_us);
         ty.default(&mut object);
+        admission::date_taints(kind, &mut object, None, now_us);
     });
     let duplicates = meta::deduplicate_owners(&mut object, false);
     // Before admission and allocation: no manager owns what they add.
@@ -266,7 +267,7 @@ async fn try_create(
     });
     let causes = stage::VALIDATION.run(|| validate(api, context, &object, warnings));
     if !causes.is_empty() {
-        return Err(WriteError::Final(Status::invalid(kind, name, &causes)));
+        return Err(WriteError::Final(Status::invalid(kind, name, &kind.reported(causes, &object, None))));
     }
     warnings.extend(stage::VALIDATION.run(|| warning::of(context, "", &object, None)));
     let admitted = stage::ADMISSION.run_async(pin!(admission::validate(api, &request, &object))).await;

@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use api_json::{Value, json};
 use api_kinds::path::{items, text};
-use api_schema::FieldValidation;
+use api_schema::apply::{Writer, managers_of_new};
+use api_schema::{FieldValidation, Schema};
 use axum::response::Response;
 use http::StatusCode;
 
@@ -36,8 +37,10 @@ pub(crate) async fn answer(
     resource: &Resource<'_>,
     body: &RequestBody,
     validation: FieldValidation,
+    manager: &str,
 ) -> Result<Response, Status> {
     let (mut review, warnings) = read(resource, body, validation)?;
+    let managers = managers(resource, &review, manager, api.now_us());
     if !resource.namespace.is_empty() {
         review["metadata"]["namespace"] = resource.namespace.into();
     }
@@ -51,6 +54,12 @@ pub(crate) async fn answer(
         "selfsubjectrulesreviews" => access_review::rules(api, identity, &review["spec"])?,
         _ => access_review::access(api, identity, resource, &review, &mut barrier).await?,
     };
+    match (resource.plural, managers) {
+        // Kubernetes answers these two with an object of its own.
+        ("selfsubjectreviews", _) | (_, None) => {}
+        ("selfsubjectrulesreviews", _) => (review["metadata"], review["spec"]) = (json!({}), json!({})),
+        (_, Some(managers)) => review["metadata"]["managedFields"] = managers,
+    }
     Ok(respond(StatusCode::CREATED, review.to_string(), &warnings))
 }
 
@@ -61,11 +70,21 @@ fn read(
     validation: FieldValidation,
 ) -> Result<(Value, Vec<String>), Status> {
     let kind = kind(resource).ok_or_else(Status::no_such_path)?;
-    let name = format!("io.k8s.api.{}.v1.{kind}", resource.group.trim_end_matches(".k8s.io"));
-    let (mut review, warnings) = decode::of_type(&name, body, validation)?;
+    let (mut review, warnings) = decode::of_type(&schema_name(resource, kind), body, validation)?;
     review["apiVersion"] = format!("{}/v1", resource.group).into();
     review["kind"] = kind.into();
     Ok((review, warnings))
+}
+
+fn schema_name(resource: &Resource<'_>, kind: &str) -> String {
+    format!("io.k8s.api.{}.v1.{kind}", resource.group.trim_end_matches(".k8s.io"))
+}
+
+/// The `managedFields` of a review as it was sent.
+fn managers(resource: &Resource<'_>, review: &Value, manager: &str, now_us: i64) -> Option<Value> {
+    let schema = Schema::named(&schema_name(resource, kind(resource)?))?;
+    let writer = Writer { manager, api_version: text(review, "apiVersion"), subresource: "", now_us, reset: &[] };
+    api_json::from_slice(&managers_of_new(schema, review, &writer)?).ok()
 }
 
 /// The status of a TokenReview.

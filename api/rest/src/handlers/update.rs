@@ -9,7 +9,7 @@ use api_kinds::core::namespace::validate_finalize;
 use api_kinds::ratchet::new_causes;
 use api_kinds::registry::partial_update;
 use api_kinds::storage::volume;
-use api_kinds::{Causes, Kind, meta};
+use api_kinds::{Causes, Kind, autoscaling, meta};
 use api_schema::apply::{Writer, has_same_managers, track_update_across};
 use api_schema::fill_zero_values;
 use axum::response::Response;
@@ -160,6 +160,10 @@ async fn try_update(
         "status" => (strategy.prepare_status)(&mut new, &old),
         other => partial_update(other).iter().for_each(|rules| (rules.prepare)(&mut new, &old)),
     }
+    if change.subresource.is_empty() && kind.is(&autoscaling::v1::HORIZONTAL_POD_AUTOSCALER) {
+        let stored = codec::decode(kind.stored(), &served).map_err(WriteError::OnSnapshot)?;
+        autoscaling::v1::count_rewrite(&mut new, &stored);
+    }
     if change.subresource == "status" && kind.is(&volume::PERSISTENT_VOLUME) {
         volume::stamp_phase(&mut new, &old, api.now_us());
     }
@@ -170,7 +174,7 @@ async fn try_update(
     }
     let causes = validate(api, context, change.subresource, &new, &old, warnings);
     if !causes.is_empty() {
-        return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &causes)));
+        return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &kind.reported(causes, &new, Some(&old)))));
     }
     warnings.extend(warning::of(context, change.subresource, &new, Some(&old)));
     warnings.extend(admission::validate(api, &request, &new).await.map_err(WriteError::OnSnapshot)?);

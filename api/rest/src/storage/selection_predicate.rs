@@ -44,13 +44,7 @@ impl SelectionPredicate {
                 || kind.selectable.iter().any(|(name, _)| *name == term.field)
                 || kind.custom.is_some_and(|names| names.selectable.contains(&&*term.field));
             if !known {
-                let message = if kind.selectable.is_empty() && !kind.is_custom() {
-                    let only = "only \"metadata.name\", \"metadata.namespace\"";
-                    format!("{:?} is not a known field selector: {only}", term.field)
-                } else {
-                    format!("field label not supported: {}", term.field)
-                };
-                return Err(Status::bad_request(message));
+                return Err(Status::bad_request(unknown_field(kind, &term.field)));
             }
         }
         Ok(Self { labels, fields })
@@ -117,4 +111,16 @@ pub(crate) fn address<'a>(kind: &Kind, key: &'a [u8]) -> (&'a str, &'a str) {
     let rest =
         key.splitn(5, |byte| *byte == b'/').nth(4).and_then(|rest| str::from_utf8(rest).ok()).unwrap_or_default();
     if kind.namespaced() { rest.split_once('/').unwrap_or(("", rest)) } else { ("", rest) }
+}
+
+/// Why a field selector is refused. Kubernetes words it by kind.
+fn unknown_field(kind: &Kind, field: &str) -> String {
+    match kind.builtin_name() {
+        "Job" => format!("field label {field:?} not supported for Job"),
+        "ResourceSlice" => format!("field label not supported for {}, Kind=ResourceSlice: {field}", kind.api_version()),
+        name if matches!(name, "IPAddress" | "ReplicaSet") || (kind.selectable.is_empty() && !kind.is_custom()) => {
+            format!("{field:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\"")
+        }
+        _ => format!("field label not supported: {field}"),
+    }
 }

@@ -173,6 +173,9 @@ pub(super) fn resolve(definitions: &mut [Definition]) -> Vec<Granularity> {
         .enumerate()
         .map(|(place, d)| if d.atomic || d.scalar.is_some() { Granularity::Leaf } else { Granularity::Struct(place) })
         .collect();
+    // The source of the table lacks this default of a key: an item of `imagePullSecrets` may have no name.
+    let references = definitions.iter_mut().filter(|d| &*d.name == "io.k8s.api.core.v1.LocalObjectReference");
+    references.flat_map(Definition::members_mut).for_each(|name| name.default = Some("".into()));
     // The keys' defaults stand at the fields of the items.
     let defaults: Vec<BTreeMap<Box<str>, api_json::Value>> = definitions
         .iter()

@@ -10,6 +10,7 @@ pub use syntax::json_error;
 pub(crate) fn embedded(owner: &str, field: &str) -> Option<&'static str> {
     match (owner, field) {
         ("Probe", "exec" | "grpc" | "httpGet" | "tcpSocket") => Some("ProbeHandler"),
+        ("IngressRule", "http") => Some("IngressRuleValue"),
         ("Volume", "name") => None,
         ("Volume", _) => Some("VolumeSource"),
         ("EphemeralContainer", "targetContainerName") => None,

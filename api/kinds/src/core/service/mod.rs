@@ -59,6 +59,7 @@ pub static SERVICE: Kind = Kind {
             }
         },
         validate: validate::service,
+        select_causes: validate::select_causes,
         validate_update: update::validate,
         validate_status: validate::load_balancer,
         warnings: |service, _| warnings::service(service),

@@ -16,8 +16,8 @@ use crate::core::endpoints::{endpoint_ip, port_name, protocols};
 use crate::findings::Findings;
 use crate::meta;
 use crate::pod::{check_port, check_port_number};
-use crate::validation::{Cursor, findings_of};
-use crate::{Causes, names};
+use crate::validation::{Cursor, findings_at, findings_of};
+use crate::{Cause, Causes, names};
 
 const DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameZone", "PreferSameNode"];
 /// The annotation that came before `loadBalancerSourceRanges`.
@@ -51,6 +51,13 @@ pub(super) fn service(object: &Value) -> Causes {
         balancing(spec, findings);
         traffic(spec, findings);
     })
+}
+
+/// Faults of the addresses are reported alone: Kubernetes finds them when it allocates, before all else.
+pub(super) fn select_causes(all: &[Cause], new: &Value, _old: Option<&Value>) -> Causes {
+    let mut first = findings_at(new, Service::SPEC, addresses);
+    first.retain(|cause| all.contains(cause));
+    first
 }
 
 fn annotations(all: Cursor<'_, MapOf<String>>, spec: &ServiceSpec, findings: &mut Findings) {
@@ -158,22 +165,32 @@ fn addresses(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
         }
     }
     spec.field(ServiceSpec::IP_FAMILY_POLICY).known(findings);
-    if all.first() == Some("None") {
-        if all.len() > 1 {
-            all.invalid("'None' must be the first and only value", findings);
-        }
-        return;
+    let is_headless = all.first() == Some("None");
+    if is_headless && all.len() > 1 {
+        all.invalid("'None' must be the first and only value", findings);
     }
-    for (index, address) in all.items().enumerate() {
+    let mut are_addresses = !is_headless;
+    for address in all.items().skip(usize::from(is_headless)) {
         let messages = names::legacy_ip_address(address.text());
-        let other = if address.text().contains(':') { IPFamily::IPv4 } else { IPFamily::IPv6 };
-        if messages.is_empty() && families.read().get(index) == Some(Some(other)) {
-            address.invalid(&format!("expected an {other} value as indicated by `ipFamilies[{index}]`"), findings);
-        }
+        are_addresses &= messages.is_empty();
         findings.names(address.at, address.text(), messages);
     }
     if all.len() > 2 {
         all.invalid("may only hold up to 2 values", findings);
+    }
+    if !are_addresses {
+        return;
+    }
+    if all.len() > 1
+        && all.iter().all(|address| address.contains(':') == all.first().is_some_and(|first| first.contains(':')))
+    {
+        all.invalid("may specify no more than one IP for each IP family", findings);
+    }
+    for (index, address) in all.items().enumerate() {
+        let other = if address.text().contains(':') { IPFamily::IPv4 } else { IPFamily::IPv6 };
+        if families.read().get(index) == Some(Some(other)) {
+            address.invalid(&format!("expected an {other} value as indicated by `ipFamilies[{index}]`"), findings);
+        }
     }
 }
 

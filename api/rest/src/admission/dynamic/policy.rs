@@ -82,7 +82,10 @@ fn variables(compiler: &mut Compiler, spec: &Spec, at: Path<'_>) -> Vec<(Text, P
         let (position, ty) = program
             .as_ref()
             .map_or((usize::MAX, Type::Dyn), |program| (variables.len(), program.result_type().clone()));
-        compiler.extend(|env| env.composed(name, position, ty));
+        // One without an expression is not declared at all.
+        if !variable.expression().trim().is_empty() {
+            compiler.extend(|env| env.composed(name, position, ty));
+        }
         variables.extend(program.map(|program| (name.into(), program)));
     });
     variables

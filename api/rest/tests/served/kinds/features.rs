@@ -1,6 +1,7 @@
-//! Kinds that `--runtime-config` or a feature gate turns off.
+//! Kinds and fields that `--runtime-config` or a feature gate turns off.
 
-use api_json::json;
+use api_json::{Value, json};
+use api_kinds::Gate;
 
 use crate::server::Server;
 
@@ -38,4 +39,62 @@ async fn an_alpha_version_shows_the_same_objects_on_request() {
     let stored = plain.get(&format!("{}/a", path("v1beta1"))).await.ok();
     assert_eq!(created["apiVersion"], "scheduling.k8s.io/v1alpha3");
     assert_eq!((stored["apiVersion"].as_str(), &stored["spec"]), (Some("scheduling.k8s.io/v1beta1"), &created["spec"]));
+}
+
+#[tokio::test]
+async fn a_gate_that_is_turned_off_drops_or_refuses_its_field() {
+    let container = |more: Value| {
+        let mut container = json!({"name": "c", "image": "i"});
+        more.as_object().unwrap().iter().for_each(|(name, value)| container[name.as_str()] = value.clone());
+        container
+    };
+    let template = |spec: Value| ("/api/v1/namespaces/default/podtemplates", json!({"template": {"spec": spec}}));
+    let restarts = |action: &str| {
+        let rules = json!([{"action": action, "exitCodes": {"operator": "In", "values": [1]}}]);
+        template(json!({"containers": [container(json!({"restartPolicy": "Never", "restartPolicyRules": rules}))]}))
+    };
+    let slice = |device: Value| {
+        let pool = json!({"name": "p", "resourceSliceCount": 1});
+        let spec = json!({"driver": "a.example", "allNodes": true, "pool": pool, "devices": [device]});
+        ("/apis/resource.k8s.io/v1/resourceslices", json!({"spec": spec}))
+    };
+    let shared = {
+        let policy = json!({"default": "2", "validRange": {"min": "1", "step": "1"}});
+        slice(
+            json!({"name": "d", "allowMultipleAllocations": true, "capacity": {"a": {"value": "9", "requestPolicy": policy}}}),
+        )
+    };
+    let metric = json!({"metric": {"name": "m"}, "target": {"type": "Value", "value": "1"}});
+    let autoscaler = json!({"spec": {
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"},
+        "minReplicas": 0, "maxReplicas": 1, "metrics": [{"type": "External", "external": metric}],
+    }});
+    let pod_level = template(json!({"containers": [container(json!({}))], "resources": {"limits": {"cpu": "7"}}}));
+    let tainted = slice(json!({"name": "d", "taints": [{"key": "a", "effect": "None"}]}));
+    let driver = ("/apis/storage.k8s.io/v1/csidrivers", json!({"spec": {"preventPodSchedulingIfMissing": true}}));
+    let all = Server::new().await;
+    // With the gate off, the answer has this code. One that succeeds lacks the text.
+    for (gate, (path, mut object), code, text) in [
+        (Gate::PodLevelResources, pod_level, 201, "limits"),
+        (Gate::ContainerRestartRules, restarts("Restart"), 201, "Never"),
+        (Gate::RestartAllContainersOnContainerExits, restarts("RestartAllContainers"), 422, "RestartAllContainers"),
+        (Gate::DRADeviceTaints, tainted, 201, "taints"),
+        (Gate::DRAConsumableCapacity, shared, 201, "requestPolicy"),
+        (Gate::VolumeLimitScaling, driver, 201, "preventPodSchedulingIfMissing"),
+        (
+            Gate::HPAScaleToZero,
+            ("/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers", autoscaler),
+            422,
+            "minReplicas",
+        ),
+    ] {
+        let fewer = all.member(all.store.clone(), |config| config.gates = config.gates.with(gate, false)).await;
+        object["metadata"] = json!({"name": "a"});
+        for (server, expected) in [(&all, (201, true)), (&fewer, (code, code == 422))] {
+            let answer = server.post(&format!("{path}?dryRun=All"), &object).await;
+            let mut body = answer.json();
+            body["metadata"] = Value::Null;
+            assert_eq!((answer.code.as_u16(), body.to_string().contains(text)), expected, "{gate:?}: {body}");
+        }
+    }
 }
