@@ -212,6 +212,10 @@ async fn check_machine(args: &Args, installation: &Installation, is_new: bool, e
         ports.extend((!installation.node_settings.contains_key("kubelet-port")).then_some(KUBELET_PORT));
         directories.push((installation.root_dir(), "pods"));
         errors.collect(runtime::check(args, installation));
+        // Minimal images lack it, and the node would be ready all the same.
+        if !Path::new("/etc/hosts").exists() {
+            errors.push("containerd starts no pod without /etc/hosts: echo '127.0.0.1 localhost' >/etc/hosts");
+        }
         let keys = ["root-dir", "container-runtime-endpoint"];
         let given = keys
             .into_iter()

@@ -59,3 +59,24 @@ fn take_next_key(stem: &Path) -> Result<()> {
     let key = stem.with_extension("key");
     fs::rename(stem.with_extension(NEXT_KEY), &key).with_context(|| format!("writing {}", key.display()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{CertificateAuthority, Subject};
+
+    #[test]
+    fn a_crash_in_a_replacement_leaves_a_pair() {
+        let (folder, authority) = (tempfile::tempdir().unwrap(), CertificateAuthority::generate().unwrap());
+        let (stem, issue) = (folder.path().join("n1"), || authority.issue(&Subject::node("n1")).unwrap());
+        let (old, new) = (issue(), issue());
+        // Before the certificate is written, and after.
+        for expected in [&old, &new] {
+            old.replace(&stem).unwrap();
+            fs::write(stem.with_extension(NEXT_KEY), &new.key_pem).unwrap();
+            fs::write(stem.with_extension("crt"), &expected.cert_pem).unwrap();
+            CertifiedKey::recover(&stem).unwrap();
+            assert_eq!(CertifiedKey::read(&stem).unwrap().key_pem, expected.key_pem);
+        }
+    }
+}

@@ -170,7 +170,9 @@ mod tests {
             trusted.files().install(folder.path()).unwrap();
             assert!(promoted.alone().unwrap().files().install(folder.path()).is_err(), "the second stage is skipped");
             assert!(open().has_successor() && accepts(bundles.last().unwrap(), &read("peer")));
+            let old_keys = ["apiserver", "peer", "admin"].map(|name| (name, read(name).key_pem));
             promoted.files().install(folder.path()).unwrap();
+            assert!(old_keys.into_iter().all(|(name, old)| read(name).key_pem != old));
             assert!(open().trusts_predecessor() && !open().has_successor());
             open().alone().unwrap().files().install(folder.path()).unwrap();
             assert!(!open().trusts_predecessor() && accepts(&open().cert_pem, &read("peer")));
