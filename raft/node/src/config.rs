@@ -118,7 +118,7 @@ impl NodeConfig {
             // `FailureDetector` waits longer.
             quorum_loss_probe_interval: None,
             // A restarted leader would lead on in its old term, and number entries again that had reached others but
-            // not its own disk.
+            // not its own disk. It would also confirm reads at a commit index that is too low (`read/pair.rs`).
             enable_leader_restore: Some(false),
             // `maintenance/snapshot_policy.rs` makes snapshots and purges the log, by bytes.
             snapshot_policy: SnapshotPolicy::Never,

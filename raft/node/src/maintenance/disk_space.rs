@@ -14,7 +14,7 @@ use crate::state::applied::AppliedState;
 
 /// Interval between checks. Meanwhile a fast disk writes a quarter of the reserve at most.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
-/// How much later a check is while this member writes nothing.
+/// Interval between checks while there is enough space and this member applies nothing.
 const IDLE_PAUSE: Duration = Duration::from_millis(400);
 
 /// How much space is free.
