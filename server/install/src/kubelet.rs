@@ -62,7 +62,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
     let address = node.status().addresses().iter().find(|it| it.type_() == "InternalIP");
 
     let mut errors = ConfigErrors::default();
-    let pods = client.get(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")).await?;
+    let pods = client.get(&pods_path(name)).await?;
     errors.collect(check_drained(&node, items(&pods, "items")));
     let mut installation = earlier.unwrap_or(Installation {
         name: name.to_owned(),
@@ -95,6 +95,10 @@ pub async fn check(args: &Args) -> Result<Installation> {
     errors.collect(checked);
     errors.collect(runtime::check(args, &installation));
     errors.into_result().map(|()| installation)
+}
+
+fn pods_path(node: &str) -> String {
+    format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")
 }
 
 fn check_drained(node: &Node, pods: &[Value]) -> Result<()> {
@@ -184,11 +188,18 @@ fn certificates(pem: &str) -> String {
 }
 
 /// Stops the kubelet and its pods, and gives the agent its certificate. It does nothing once the agent has a unit.
-pub fn retire(steps: &Steps, installation: &Installation) -> Result<()> {
+pub async fn retire(steps: &Steps, installation: &Installation) -> Result<()> {
     let Some(kubeconfig) = installation.kubelet_kubeconfig.as_ref().filter(|_| !units::path(units::NODE).exists())
     else {
         return Ok(());
     };
+    // Again, for the node may have taken pods since a run that failed.
+    if units::is_active(units::KUBELET) {
+        let client = Client::new(access(kubeconfig)?)?;
+        let node = Node::from_json(client.get(&format!("/api/v1/nodes/{}", installation.name)).await?);
+        let pods = client.get(&pods_path(&installation.name)).await?;
+        check_drained(&node, items(&pods, "items"))?;
+    }
     let tls_dir = installation.node_tls_dir();
     if steps.begin(format_args!("copy the kubelet's certificate to {}", tls_dir.display())) {
         let Options { ca_pem, cert_pem, key_pem, .. } = access(kubeconfig)?;

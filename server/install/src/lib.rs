@@ -57,7 +57,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
             master::install(&steps, &args, &mut installation, is_upgrade).await?;
         }
         if installation.is_node {
-            kubelet::retire(&steps, &installation)?;
+            Box::pin(kubelet::retire(&steps, &installation)).await?;
             node::install(&steps, &args, &installation, is_upgrade).await?;
         }
         upgrade::set_up(&steps, &installation).await?;

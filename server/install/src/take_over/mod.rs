@@ -34,7 +34,9 @@ use self::plan::Plan;
 use self::static_pod::{PARKED, StaticPod};
 use crate::args::Args;
 use crate::inheritance::Inheritance;
-use crate::layout::{BACKUPS, BINARY, ETC, Installation, MANIFESTS, SERVER_SETTINGS, TLS, UPGRADE_KEY, USER};
+use crate::layout::{
+    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, MANIFESTS, SERVER_SETTINGS, TLS, UPGRADE_KEY, USER,
+};
 use crate::steps::{Steps, output, own_program, wait_until};
 use crate::{master, private_master, settings, units, upgrade};
 
@@ -280,6 +282,7 @@ async fn finish(steps: &Steps, args: &Args) -> Result<()> {
     }
     let (api, access) = (installation.api(), master::access(vec![installation.api().to_string()])?);
     let inheritance = unfinished()?;
+    master::link(steps, Path::new(BINARY), KUBECTL_PLUGIN).context(advice)?;
     upgrade::set_up(steps, &installation).await.context(advice)?;
     // Last, for the participants join when they see it.
     inheritance.publish(&api_kube::Client::new(access.clone())?).await.context(advice)?;

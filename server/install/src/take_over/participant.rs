@@ -16,7 +16,7 @@ use super::plan::{self, Plan};
 use super::static_pod::{self, PARKED, StaticPod};
 use super::transaction::{self, ABORTED, Phase, Transaction};
 use crate::args::{Args, JoinToken};
-use crate::layout::{API_PORT, BINARY, ETC, Installation};
+use crate::layout::{API_PORT, BINARY, ETC, Installation, KUBECTL_PLUGIN};
 use crate::steps::{Steps, wait_until};
 use crate::{inheritance, master, upgrade};
 
@@ -121,6 +121,7 @@ impl Participant {
         let token = master::cluster_client(access)?.create_token(request).await?.token;
         args.token = Some(token.parse::<JoinToken>().map_err(anyhow::Error::msg)?);
         master::install(steps, args, &mut installation, false).await?;
+        master::link(steps, Path::new(BINARY), KUBECTL_PLUGIN)?;
         upgrade::set_up(steps, &installation).await?;
         installation.is_complete = true;
         steps.save(&installation)?;
