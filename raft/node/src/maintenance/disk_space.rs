@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use raft_state::store::StoreStatus;
 use tokio::sync::watch;
 
 use crate::environment::faults::Faults;
@@ -55,17 +56,17 @@ impl DiskSpace {
         self: Arc<Self>,
         id: u64,
         mut applied: watch::Receiver<AppliedState>,
+        status: watch::Receiver<StoreStatus>,
         faults: Option<Arc<Faults>>,
     ) {
         let mut ticks = tokio::time::interval(CHECK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut is_checked = false;
         loop {
             ticks.tick().await;
-            if is_checked && self.free() == FreeSpace::Enough {
+            // One that is not ready has just started, or may be writing a snapshot.
+            if status.borrow().ready && self.free() == FreeSpace::Enough {
                 let _ = tokio::time::timeout(IDLE_PAUSE, applied.changed()).await;
             }
-            is_checked = true;
             let injected = faults.as_ref().and_then(|faults| faults.free_bytes(id));
             // On another thread: a disk that hangs must not delay heartbeats.
             let folder = self.folder.clone();

@@ -42,7 +42,7 @@ pub(crate) fn responder(
 ) -> Arc<HashResponder> {
     let config = &context.config;
     let disk_space = Arc::new(DiskSpace::new(&config.data_dir, config.limits.reserve_bytes));
-    tokio::spawn(disk_space.clone().watch(context.id(), context.applied.clone(), faults));
+    tokio::spawn(disk_space.clone().watch(context.id(), context.applied.clone(), context.status.clone(), faults));
     Arc::new(HashResponder {
         hash_history,
         disk_space,
