@@ -134,7 +134,7 @@ impl Cluster {
 
     /// The endpoints behind one port of a Service, each with the address that connections go to.
     pub(crate) fn targets(&self, service: &Name, port: &Port) -> impl Iterator<Item = (SocketAddr, &Endpoint)> {
-        self.slices_of(service).flat_map(|slice| {
+        self.slices_of(service).filter(|slice| !slice.is_headless).flat_map(|slice| {
             let number = Port::find(&slice.ports, &port.name, port.protocol);
             slice
                 .endpoints

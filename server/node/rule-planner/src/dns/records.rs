@@ -50,35 +50,31 @@ pub fn lookup(cluster: &Cluster, name: &str) -> Option<BTreeSet<Record>> {
 fn of_service(cluster: &Cluster, name: &Name, service: &Service, below: &[&str]) -> BTreeSet<Record> {
     let ready = cluster.endpoints(name).filter(|endpoint| endpoint.is_ready);
     let address = |endpoint: &Endpoint| Record::Address(endpoint.address);
-    let (ports, locate) = (service.ports.iter(), |port| locations(cluster, name, service, port));
+    let all_ports = || locations(cluster, name, service, |_| true);
     match (below, &service.external_name) {
         ([], Some(target)) => [Record::Alias(target.trim_end_matches('.').to_owned())].into(),
-        ([], None) if service.cluster_ips.is_empty() => {
-            ready.map(address).chain(ports.flat_map(locate).take(LOCATIONS_MAX)).collect()
-        }
-        ([], None) => service
-            .cluster_ips
-            .iter()
-            .copied()
-            .map(Record::Address)
-            .chain(ports.flat_map(locate).take(LOCATIONS_MAX))
-            .collect(),
+        ([], None) if service.cluster_ips.is_empty() => ready.map(address).chain(all_ports()).collect(),
+        ([], None) => service.cluster_ips.iter().copied().map(Record::Address).chain(all_ports()).collect(),
         ([host], None) => ready.filter(|endpoint| host_label(endpoint) == *host).map(address).collect(),
-        ([port_name, protocol], None) => ports
-            .filter(|port| format!("_{}", port.name) == *port_name && format!("_{}", port.protocol) == *protocol)
-            .flat_map(locate)
-            .collect(),
+        ([port_name, protocol], None) => locations(cluster, name, service, |port| {
+            format!("_{}", port.name) == *port_name && format!("_{}", port.protocol) == *protocol
+        }),
         _ => BTreeSet::new(),
     }
 }
 
-/// The SRV records of a port.
-fn locations(cluster: &Cluster, name: &Name, service: &Service, port: &Port) -> Vec<Record> {
+/// The SRV records of some ports. Those of a headless Service are its slices', whether or not the Service lists them.
+fn locations(cluster: &Cluster, name: &Name, service: &Service, is_asked: impl Fn(&Port) -> bool) -> BTreeSet<Record> {
     if !service.cluster_ips.is_empty() {
-        return vec![Record::Service(port.number, service_name(name))];
+        let ports = service.ports.iter().filter(|port| is_asked(port));
+        return ports.map(|port| Record::Service(port.number, service_name(name))).take(LOCATIONS_MAX).collect();
     }
-    let ready = cluster.targets(name, port).filter(|(_, endpoint)| endpoint.is_ready);
-    ready.map(|(target, endpoint)| Record::Service(target.port(), endpoint_name(name, endpoint))).collect()
+    let ports = cluster.slices_of(name).flat_map(|slice| slice.ports.iter().map(move |port| (slice, port)));
+    let records = ports.filter(|(_, port)| is_asked(port)).flat_map(|(slice, port)| {
+        let ready = slice.endpoints.iter().filter(|endpoint| endpoint.is_ready);
+        ready.map(|endpoint| Record::Service(port.number, endpoint_name(name, endpoint)))
+    });
+    records.take(LOCATIONS_MAX).collect()
 }
 
 /// The PTR records of an address; `None` when it is not the cluster's.

@@ -11,6 +11,8 @@ use super::port::Port;
 #[derive(Debug)]
 pub(crate) struct EndpointSlice {
     pub service: Name,
+    /// Whether it is labelled as a headless Service's. Proxies leave such a slice out; DNS does not.
+    pub is_headless: bool,
     pub ports: Box<[Port]>,
     pub endpoints: Box<[Endpoint]>,
 }
@@ -32,6 +34,7 @@ impl EndpointSlice {
         let metadata = slice.metadata();
         Self {
             service: Name::new(metadata.namespace(), metadata.labels().at("kubernetes.io/service-name")),
+            is_headless: metadata.labels().contains_key("service.kubernetes.io/headless"),
             ports: slice.ports().iter().filter_map(Port::of_slice).collect(),
             endpoints: slice.endpoints().iter().filter_map(Endpoint::read).collect(),
         }

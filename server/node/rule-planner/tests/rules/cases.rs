@@ -109,6 +109,25 @@ fn a_host_port_goes_before_a_service_on_the_nodes_address() {
 }
 
 #[test]
+fn a_headless_slice_counts_for_dns_with_its_own_ports_and_not_for_the_proxy() {
+    let (mut dataplane, mut kernel) = programmed();
+    serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"]}), &["10.0.2.3"]);
+    serve(&mut dataplane, "db", json!({"clusterIPs": ["None"]}), &[]);
+    for service in ["web", "db"] {
+        let labels = json!({"kubernetes.io/service-name": service, "service.kubernetes.io/headless": ""});
+        let metadata = json!({"namespace": "default", "name": format!("{service}-more"), "labels": labels});
+        let ports = json!([{"name": "http", "port": 81}, {"name": "unlisted", "port": 82}]);
+        let slice = json!({"metadata": metadata, "ports": ports, "endpoints": [{"addresses": ["10.0.2.4"]}]});
+        dataplane.apply(Resource::EndpointSlices, &slice);
+    }
+    kernel.run(&dataplane.increment());
+    let reached = destinations((0..3).map(|random| kernel.route(from_pod("10.0.4.1:80"), is_local, random)));
+    assert_eq!(reached, ["10.0.2.3:8080"; 3]);
+    let expected = [Record::Service(82, "10-0-2-4.db.default.svc".into())];
+    assert_eq!(dns::lookup(dataplane.cluster(), "_unlisted._tcp.db.default.svc"), Some(expected.into()));
+}
+
+#[test]
 fn addresses_go_round_the_subnet() {
     let (subnet, mut cursor) = ("10.0.1.0/29".parse().unwrap(), 0);
     let given =
