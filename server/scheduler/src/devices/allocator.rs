@@ -25,14 +25,22 @@ pub struct Solution {
     pub rank_sum: usize,
 }
 
+/// Why claims are not allocated on a node.
+pub enum Unallocated {
+    /// The node has no devices for them.
+    Unfit(&'static str),
+    /// A selector has failed on one of its devices, with this message.
+    SelectorFailed(String),
+}
+
 /// Allocates all claims on a node, or says why not.
-pub fn allocate(claims: &[UnallocatedClaim], node: &Node, objects: &Objects) -> Result<Solution, String> {
+pub fn allocate(claims: &[UnallocatedClaim], node: &Node, objects: &Objects) -> Result<Solution, Unallocated> {
     let inventory = Inventory::of(node, objects);
     let mut requests = Vec::new();
     for unallocated in claims {
         for alternatives in &unallocated.requests {
             let offers = alternatives.iter().map(|alternative| Candidates::new(unallocated, alternative, &inventory));
-            requests.push(offers.collect::<Result<Vec<_>, _>>()?);
+            requests.push(offers.collect::<Result<Vec<_>, _>>().map_err(Unallocated::SelectorFailed)?);
         }
     }
     let mut search = Search { inventory: &inventory, chosen: Vec::new(), steps: 0, rank_sum: 0 };
@@ -42,7 +50,7 @@ pub fn allocate(claims: &[UnallocatedClaim], node: &Node, objects: &Objects) -> 
         } else {
             "cannot allocate all claims"
         };
-        return Err(reason.to_owned());
+        return Err(Unallocated::Unfit(reason));
     }
     let allocated = |unallocated| {
         super::allocation::allocated(unallocated, &search.chosen_for(unallocated).collect::<Vec<_>>(), node)

@@ -117,6 +117,9 @@ impl Cycle {
         let size = self.sample_size.min(nodes.len());
         let mut found = Vec::with_capacity(size);
         found.extend(after.iter().chain(before).filter(|node| self.fits(pod, **node, cluster)).take(size));
+        if self.stages.iter().any(|stage| stage.filters && stage.state.has_failed()) {
+            found.clear();
+        }
         found
     }
 

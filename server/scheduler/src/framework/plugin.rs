@@ -75,6 +75,11 @@ pub trait PluginState: Send {
         Scope::Node
     }
 
+    /// Whether its filter has met an error on a node. The pod then goes to none, not even to one that passed before.
+    fn has_failed(&self) -> bool {
+        false
+    }
+
     /// `NodeNames` of PreFilter: the only nodes that are worth filtering.
     fn node_names(&self) -> Option<BTreeSet<&str>> {
         None

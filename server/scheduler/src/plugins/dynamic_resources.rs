@@ -1,5 +1,6 @@
 //! DynamicResources: a node must reach the devices of the pod's allocated claims, and have devices for the others.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use api_types::resource::ResourceClaim;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, Resource, key_of};
-use crate::devices::allocator::{Solution, allocate};
+use crate::devices::allocator::{Solution, Unallocated, allocate};
 use crate::devices::requests::UnallocatedClaim;
 use crate::devices::{extended, pre_bind};
 use crate::framework::{
@@ -92,8 +93,13 @@ impl Plugin for DynamicResources {
         {
             return Ok(None);
         }
-        let mut state =
-            Claims { pod: pod.clone(), timeout: self.timeout, allocated: Vec::new(), unallocated: Vec::new() };
+        let mut state = Claims {
+            pod: pod.clone(),
+            timeout: self.timeout,
+            allocated: Vec::new(),
+            unallocated: Vec::new(),
+            selector_error: OnceCell::new(),
+        };
         claims.into_iter().try_for_each(|claim| state.add(claim, objects))?;
         Ok(Some(Box::new(state)))
     }
@@ -134,6 +140,8 @@ struct Claims {
     timeout: Duration,
     allocated: Vec<ResourceClaim>,
     unallocated: Vec<UnallocatedClaim>,
+    /// A selector that fails on one node keeps the pod from all, so that the fault is noticed.
+    selector_error: OnceCell<String>,
 }
 
 impl Claims {
@@ -150,6 +158,9 @@ impl Claims {
 
     /// All claims with their devices on a node, the one for extended resources included.
     fn solve(&self, node: &Node, objects: &Objects) -> Result<Solution, String> {
+        if let Some(error) = self.selector_error.get() {
+            return Err(error.clone());
+        }
         let mut all = std::borrow::Cow::Borrowed(self);
         if let Some(needed) = extended::claim_for(&self.pod, node, objects) {
             let claim = extended_claim(&self.pod, objects).unwrap_or(&needed.claim);
@@ -161,7 +172,10 @@ impl Claims {
         if !all.allocated.iter().all(|claim| is_usable_on(claim, node)) {
             return Err(UNAVAILABLE.to_owned());
         }
-        let mut solution = allocate(&all.unallocated, node, objects)?;
+        let mut solution = allocate(&all.unallocated, node, objects).map_err(|why| match why {
+            Unallocated::Unfit(reason) => reason.to_owned(),
+            Unallocated::SelectorFailed(error) => self.selector_error.get_or_init(|| error).clone(),
+        })?;
         solution.claims.extend_from_slice(&all.allocated);
         Ok(solution)
     }
@@ -170,6 +184,10 @@ impl Claims {
 impl PluginState for Claims {
     fn scope(&self) -> Scope {
         Scope::Pod
+    }
+
+    fn has_failed(&self) -> bool {
+        self.selector_error.get().is_some()
     }
 
     fn filter(&self, info: &NodeInfo, cluster: &Cluster) -> Result<(), Rejection> {

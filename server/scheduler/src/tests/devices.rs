@@ -46,6 +46,22 @@ fn allocate<const N: usize>(world: &mut World, claims: [Value; N]) -> [String; N
 }
 
 #[test]
+fn a_selector_that_fails_on_one_node_keeps_the_pod_from_all() {
+    let device = |name, attribute: &str| {
+        let mut device = json!({"name": name});
+        device["attributes"][attribute] = json!({"bool": true});
+        json!([device])
+    };
+    let selectors = json!([{"cel": {"expression": "device.attributes['d.io'].wanted"}}]);
+    for (attribute, expected) in [("wanted", 1), ("other", 0)] {
+        let mut world = with_devices(device("a", "wanted"));
+        slice(&mut world, "n1", &json!({"devices": device("b", attribute)}));
+        let [devices] = allocate(&mut world, [exactly(json!({"selectors": selectors}))]);
+        assert_eq!(devices.len(), expected, "{attribute}");
+    }
+}
+
+#[test]
 fn selectors_constraints_and_alternatives() {
     let device = |name, numa| json!({"name": name, "attributes": {"numa": {"int": numa}}});
     let constrained =
