@@ -55,6 +55,7 @@ const EFFECTIVE: &[Gate] = &[
     // Admission and encodings.
     Gate::APIResponseCompression,
     Gate::CBORServingAndStorage,
+    Gate::DRAResourceClaimGranularStatusAuthorization,
     Gate::MutatingAdmissionPolicy,
     Gate::PodTopologyLabelsAdmission,
     // Fields of nodes and devices.

@@ -4,6 +4,7 @@
 //! plugins are in `api/admission`.
 
 mod chain;
+mod claim_status;
 mod dynamic;
 mod event_rate_limit;
 mod image_policy;
@@ -20,6 +21,9 @@ pub(crate) use request::Request;
 pub(crate) use server_fields::date_taints;
 
 use api_json::Value;
+use api_kinds::Gate;
+use api_kinds::resource::claim::RESOURCE_CLAIM;
+use api_types::View;
 
 use crate::authorization::escalation;
 use crate::request::Context;
@@ -77,6 +81,13 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
         }
         if !identity.is_administrator() && api.config.admission.is_enabled("OwnerReferencesPermissionEnforcement") {
             Box::pin(owner_references::check(api, request, object)).await?;
+        }
+        if request.subresource == "status"
+            && kind.is(&RESOURCE_CLAIM)
+            && !identity.is_administrator()
+            && api.config.gates.enabled(Gate::DRAResourceClaimGranularStatusAuthorization)
+        {
+            Box::pin(claim_status::check(api, request, View::of(object))).await?;
         }
     }
     dynamic::validate(api, request, object, &mut warnings).await?;
