@@ -1,7 +1,7 @@
 """A CSI node plugin for tests: `csi_driver.py NODE_ID [CAPABILITY...]`.
 
 Its volumes are the folders in /run/csi. It prints each call about a volume as a line of JSON, with the request's fields by number.
-A call waits while a file named after the volume and `.slow` exists.
+A call waits while a file named after the volume and `.slow` exists. /run/csi/limit has the node's limit of volumes.
 """
 
 import json
@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 
 SOCKET = "/var/lib/kubelet/plugins_registry/test.sock"
+LIMIT = "/run/csi/limit"
 
 
 def encode(*values: int | str | bytes) -> bytes:
@@ -44,7 +45,8 @@ def mount(source: str | bytes, target: bytes) -> None:
 def answer(method: str, request: bytes, context: grpc.ServicerContext) -> bytes:
     if "Volume" not in method:
         capabilities = b"".join(encode(encode(encode(int(number)))) for number in sys.argv[2:])
-        return {"GetInfo": encode("CSIPlugin", "csi.test"), "NodeGetInfo": encode(sys.argv[1]),
+        limit = int(open(LIMIT).read() or 0) if os.path.exists(LIMIT) else 0
+        return {"GetInfo": encode("CSIPlugin", "csi.test"), "NodeGetInfo": encode(sys.argv[1], limit),
                 "NodeGetCapabilities": capabilities}.get(method, b"")
     fields = decode(request)
     shown = {number: b"".join(values).decode("latin-1") for number, values in fields.items()}

@@ -42,7 +42,7 @@ def arguments():
     test.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
     # Tests mostly wait: for a probe's period, a back-off, a packet that is dropped.
     test.add_argument("--jobs", type=int, default=3, help="how many classes of tests run at a time")
-    lifecycle = verbs.add_parser("lifecycle", help="run the long tests of installations: upgrade, CA rotation, package, faults")
+    lifecycle = verbs.add_parser("lifecycle", help="run the long tests: upgrade, CA rotation, package, faults, volumes")
     lifecycle.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
     vm = verbs.add_parser("vm", help="run the start pages' commands on Debian machines under QEMU")
     vm.add_argument("name", nargs="?", default="", help="one_machine or three_machines")

@@ -3,7 +3,9 @@
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+use api_types::core::{ContainerStateTerminated, Pod};
 use server_node_metrics::{Counter, DEFAULT_BOUNDS, Distribution, Histogram, Page};
+use server_pod_planner::spec::containers::Role;
 
 /// The kubelet's bounds, in seconds: of calls to the runtime, of the start of pods, and of work on volumes.
 const RUNTIME_BOUNDS: &[f64] = &[
@@ -66,6 +68,30 @@ pub static STORAGE_WORK: Histogram<4> = Histogram::new(
     ["migrated", "operation_name", "status", "volume_plugin"],
     STORAGE_BOUNDS,
 );
+pub static REJECTIONS: Counter<1> =
+    Counter::new("kubelet_admission_rejections_total", "Pods that the node did not take.", ["reason"]);
+static SANDBOX_STARTS: Counter<0> = Counter::new("kubelet_started_pods_total", "Starts of sandboxes.", []);
+static SANDBOX_ERRORS: Counter<0> =
+    Counter::new("kubelet_started_pods_errors_total", "Starts of sandboxes that failed.", []);
+static USER_NAMESPACE_STARTS: Counter<0> =
+    Counter::new("kubelet_started_user_namespaced_pods_total", "Starts of sandboxes with a user namespace.", []);
+static USER_NAMESPACE_ERRORS: Counter<0> = Counter::new(
+    "kubelet_started_user_namespaced_pods_errors_total",
+    "Starts of sandboxes and containers that failed in pods with a user namespace.",
+    [],
+);
+static CONTAINER_STARTS: Counter<1> =
+    Counter::new("kubelet_started_containers_total", "Starts of containers.", ["container_type"]);
+static CONTAINER_ERRORS: Counter<2> = Counter::new(
+    "kubelet_started_containers_errors_total",
+    "Starts of containers that failed.",
+    ["code", "container_type"],
+);
+static CONTAINER_ENDS: Counter<3> = Counter::new(
+    "kubelet_terminated_containers_total",
+    "Containers that have ended.",
+    ["container_type", "exit_code", "reason"],
+);
 static RUNTIME_CALLS: Counter<1> =
     Counter::new("kubelet_runtime_operations_total", "Calls to the runtime.", ["operation_type"]);
 static RUNTIME_ERRORS: Counter<1> =
@@ -76,6 +102,37 @@ static RUNTIME_TIMES: Histogram<1> = Histogram::new(
     ["operation_type"],
     RUNTIME_BOUNDS,
 );
+
+/// Counts a start of a pod's sandbox.
+pub fn sandbox_start(pod: &Pod, has_failed: bool) {
+    SANDBOX_STARTS.add([], 1);
+    SANDBOX_ERRORS.add([], has_failed.into());
+    let has_user_namespace = pod.spec().host_users() == Some(false);
+    USER_NAMESPACE_STARTS.add([], has_user_namespace.into());
+    USER_NAMESPACE_ERRORS.add([], (has_user_namespace && has_failed).into());
+}
+
+/// Counts a start of a container. `failure` is the reason in its status.
+pub fn container_start(pod: &Pod, role: Role, failure: Option<&str>) {
+    CONTAINER_STARTS.add([container_type(role)], 1);
+    if let Some(code) = failure {
+        CONTAINER_ERRORS.add([code, container_type(role)], 1);
+        USER_NAMESPACE_ERRORS.add([], (pod.spec().host_users() == Some(false)).into());
+    }
+}
+
+/// Counts the end of a container.
+pub fn container_end(role: Role, end: &ContainerStateTerminated) {
+    CONTAINER_ENDS.add([container_type(role), &end.exit_code().unwrap_or(0).to_string(), end.reason()], 1);
+}
+
+fn container_type(role: Role) -> &'static str {
+    match role {
+        Role::Init | Role::Sidecar => "init_container",
+        Role::App => "container",
+        Role::Ephemeral => "ephemeral_container",
+    }
+}
 
 /// Counts a call of a method of CRI.
 pub fn runtime_call(method: &str, time: Duration, has_failed: bool) {
@@ -125,9 +182,14 @@ impl Default for ProbeCounts {
 
 /// Adds all that has been counted to a page.
 pub fn write(page: &mut Page) {
-    for counter in [&LEASE_RENEWALS, &EVICTIONS, &RUNTIME_CALLS, &RUNTIME_ERRORS] {
+    for counter in [&LEASE_RENEWALS, &EVICTIONS, &REJECTIONS, &CONTAINER_STARTS, &RUNTIME_CALLS, &RUNTIME_ERRORS] {
         counter.write(page);
     }
+    for counter in [&SANDBOX_STARTS, &SANDBOX_ERRORS, &USER_NAMESPACE_STARTS, &USER_NAMESPACE_ERRORS] {
+        counter.write(page);
+    }
+    CONTAINER_ERRORS.write(page);
+    CONTAINER_ENDS.write(page);
     for histogram in [&POD_STARTS, &RELISTS, &RELIST_INTERVALS] {
         histogram.write(page);
     }

@@ -63,7 +63,7 @@ impl Sampler {
                 time: time.clone(),
                 available_bytes: Some(memory.available),
                 usage_bytes: memory.used(),
-                rss_bytes: None,
+                rss_bytes: Some(machine::rss_bytes()),
                 working_set_bytes: memory.used(),
             },
             fs: FsStats {
@@ -120,6 +120,7 @@ impl Sampler {
             memory: MemoryStats {
                 time,
                 usage_bytes: sum(|container| container.memory.usage_bytes),
+                rss_bytes: Some(sum(|container| container.memory.rss_bytes.unwrap_or(0))),
                 working_set_bytes: sum(|container| container.memory.working_set_bytes),
                 ..MemoryStats::default()
             },

@@ -68,6 +68,11 @@ pub fn memory() -> Supply {
     Supply { capacity: memory_bytes("MemTotal:"), available: memory_bytes("MemAvailable:") }
 }
 
+/// The memory of processes that no file backs.
+pub fn rss_bytes() -> i64 {
+    memory_bytes("AnonPages:")
+}
+
 pub fn swap() -> Supply {
     Supply { capacity: memory_bytes("SwapTotal:"), available: memory_bytes("SwapFree:") }
 }

@@ -38,6 +38,11 @@ pub fn has_labels(path: &Path) -> bool {
     })
 }
 
+/// The argument of `mount -o`.
+pub fn options(first: &str, others: &[String]) -> String {
+    [&[first.to_owned()], others].concat().join(",")
+}
+
 /// Mounts a file system, unless one is mounted there.
 pub async fn mount(kind: &str, source: impl AsRef<OsStr>, target: &Path, options: &str) -> Result<()> {
     if is_mounted(target)? {

@@ -17,6 +17,7 @@ use super::handlers::Subject;
 use super::{config, images};
 use crate::cluster::uid;
 use crate::context::Context;
+use crate::counters;
 use crate::host::clock::seconds;
 use crate::host::files;
 use crate::pod_table::PodHandle;
@@ -117,9 +118,17 @@ impl Executor {
                 let prepared = Box::pin(dra::prepare(&self.context, &self.pod)).await;
                 let prepared = prepared.context("Failed to prepare dynamic resources");
                 prepared.map_err(failed("FailedPrepareDynamicResources"))?;
-                self.run_sandbox(attempt).await.map_err(failed("FailedCreatePodSandBox"))?
+                let outcome = self.run_sandbox(attempt).await;
+                counters::sandbox_start(&self.pod, outcome.is_err());
+                outcome.map_err(failed("FailedCreatePodSandBox"))?
             }
-            Action::Start { name, attempt, backoff_us } => Box::pin(self.start(&name, attempt, backoff_us)).await?,
+            Action::Start { name, attempt, backoff_us } => {
+                let outcome = Box::pin(self.start(&name, attempt, backoff_us)).await;
+                if let Some(Container { role, .. }) = containers::named(&self.pod, &name) {
+                    counters::container_start(&self.pod, role, outcome.as_ref().err().map(|failure| failure.reason));
+                }
+                outcome?
+            }
             Action::PreStop(id) => {
                 tokio::select! {
                     () = self.pre_stop(&id) => {}

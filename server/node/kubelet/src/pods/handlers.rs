@@ -4,7 +4,9 @@ use anyhow::{Context, Result, ensure};
 use api_types::core::{ExecAction, GRPCAction, HTTPGetAction, LifecycleHandler, Probe};
 use api_types::{IntOrString, View};
 use http::header::{self, HeaderName};
-use http::{HeaderMap, Request, StatusCode};
+use http::{HeaderMap, Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use rustls::pki_types::ServerName;
 use server_pod_planner::spec::containers::Container;
 use server_pod_planner::spec::env;
@@ -21,6 +23,8 @@ use crate::host::clock::seconds;
 
 /// Redirects on the same host that a probe follows, as the kubelet.
 const REDIRECTS_MAX: usize = 10;
+/// So much of an answer is shown in an event, as by the kubelet.
+const BODY_MAX_BYTES: usize = 10 << 10;
 /// A hook has no time limit of its own.
 const HOOK_LIMIT_S: i64 = 86_400;
 
@@ -88,17 +92,16 @@ impl Subject<'_> {
 
     async fn dial(&self, probe: &Probe) -> Result<Outcome> {
         if let Some(action) = probe.http_get().present() {
-            let status = self.get(action, "kube-probe/1.37").await?;
+            let answer = self.get(action, "kube-probe/1.37").await?;
+            let status = answer.status();
             ensure!(
                 status.is_success() || status.is_redirection(),
                 "HTTP probe failed with statuscode: {}",
                 status.as_u16()
             );
             if status.is_redirection() {
-                return Ok(Outcome::Warning(format!(
-                    "Probe terminated redirects with statuscode: {}",
-                    status.as_u16()
-                )));
+                let body = start_of(answer.into_body()).await?;
+                return Ok(Outcome::Warning(format!("Probe terminated redirects, Response body: {body}")));
             }
         } else if let Some(action) = probe.grpc().present() {
             let request = HealthCheckRequest { service: action.service().to_owned() };
@@ -123,7 +126,7 @@ impl Subject<'_> {
         Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
     }
 
-    async fn get(&self, action: &HTTPGetAction, user_agent: &str) -> Result<StatusCode> {
+    async fn get(&self, action: &HTTPGetAction, user_agent: &str) -> Result<Response<Incoming>> {
         let (scheme, path) =
             (action.text(HTTPGetAction::SCHEME).unwrap_or("http"), action.path().trim_start_matches('/'));
         let (mut url, mut headers) = (
@@ -145,9 +148,9 @@ impl Subject<'_> {
         }
         for _ in 0..REDIRECTS_MAX {
             let answer = Box::pin(get(&url, headers.clone())).await.with_context(|| format!("Get \"{url}\""))?;
-            match answer.headers.get(header::LOCATION).and_then(|location| url.join(location.to_str().ok()?).ok()) {
-                Some(next) if answer.status.is_redirection() && next.host() == url.host() => url = next,
-                _ => return Ok(answer.status),
+            match answer.headers().get(header::LOCATION).and_then(|location| url.join(location.to_str().ok()?).ok()) {
+                Some(next) if answer.status().is_redirection() && next.host() == url.host() => url = next,
+                _ => return Ok(answer),
             }
         }
         anyhow::bail!("stopped after {REDIRECTS_MAX} redirects")
@@ -162,7 +165,7 @@ async fn connect(address: &str) -> Result<TcpStream> {
     TcpStream::connect(address).await.with_context(|| format!("dial tcp {address}"))
 }
 
-async fn get(url: &Url, mut headers: HeaderMap) -> Result<http::response::Parts> {
+async fn get(url: &Url, mut headers: HeaderMap) -> Result<Response<Incoming>> {
     let host = url.host_str().unwrap_or_default();
     let socket = connect(&format!("{host}:{}", url.port_or_known_default().unwrap_or(0))).await?;
     let mut request = Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(())?;
@@ -174,5 +177,16 @@ async fn get(url: &Url, mut headers: HeaderMap) -> Result<http::response::Parts>
     } else {
         api_kube::http1::send(socket, request).await?
     };
-    Ok(answer.into_parts().0)
+    Ok(answer)
+}
+
+async fn start_of(mut body: Incoming) -> Result<String> {
+    let mut bytes = Vec::new();
+    while bytes.len() < BODY_MAX_BYTES
+        && let Some(frame) = body.frame().await
+    {
+        bytes.extend(frame?.into_data().unwrap_or_default());
+    }
+    bytes.truncate(BODY_MAX_BYTES);
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 
 use anyhow::Result;
-use api_types::View;
-use api_types::core::{Pod, ResourceRequirements, TerminationMessagePolicy};
+use api_types::core::{ContainerUser, Pod, ResourceRequirements, TerminationMessagePolicy};
+use api_types::{View, typed};
 use server_pod_planner::spec::{containers, redaction};
 use server_pod_planner::sync::{Health, Instance, Observed, Sandbox, State, resize};
 
@@ -77,6 +77,9 @@ async fn inspect(context: &Context, pod: &Pod, listed: cri::Container, health: H
         message: status.message,
         image: status.annotations.remove(IMAGE_ANNOTATION).unwrap_or_default(),
         image_id: status.image_ref,
+        user: status.user.and_then(|user| user.linux).map(|cri::LinuxUser { uid, gid, supplemental_groups }| {
+            typed!(ContainerUser { linux: { uid, gid, supplemental_groups } })
+        }),
         backoff_us: status.annotations.get(BACKOFF_ANNOTATION).and_then(|us| us.parse().ok()).unwrap_or(0),
         resources: api_json::from_slice(&fs::read(dirs.resources(&name, attempt)).unwrap_or_default())
             .ok()

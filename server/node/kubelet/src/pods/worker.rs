@@ -21,7 +21,7 @@ use super::prober::Probers;
 use super::{admission, fencing, observe, status_writer};
 use crate::cluster::{pod_path, uid};
 use crate::context::Context;
-use crate::counters::{POD_STARTS, POD_WORK};
+use crate::counters::{self, POD_STARTS, POD_WORK, REJECTIONS};
 use crate::host::cgroups::{BURSTABLE, Cgroups};
 use crate::host::clock::{now_us, sleep_until};
 use crate::host::{files, mounts};
@@ -181,6 +181,9 @@ impl Worker {
             return self.handle.end(Kill::new("NodeShutdown", "Pod was rejected: the node is shutting down."));
         }
         if let Err(rejection) = admission::admit(context, &self.pod).await {
+            // Users name extended resources, which must not make series without end.
+            let is_extended = rejection.reason.contains('/') || rejection.reason.starts_with("OutOfhugepages");
+            REJECTIONS.add([if is_extended { "OutOfExtendedResources" } else { &rejection.reason }], 1);
             self.handle.end(rejection);
         }
     }
@@ -361,6 +364,9 @@ impl Worker {
         let mut status = report::status(&self.pod, &self.observed, context);
         self.context.resources.ledger().add_health(&self.pod, &mut status);
         record_backoffs(&self.context, &self.pod, &self.status, &status);
+        for (container, end) in report::newly_ended(&self.pod, &self.status, &status) {
+            counters::container_end(container.role, end);
+        }
         if let Some(since) =
             self.pending_since.take_if(|_| matches!(status.phase(), Some(PodPhase::Running | PodPhase::Succeeded)))
         {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
 use super::messages::{PluginInfo, RegistrationStatus};
 use super::{device_plugins, dra};
@@ -25,8 +26,11 @@ type Socket = (PathBuf, i64, i64);
 
 #[derive(Clone)]
 enum Plugin {
-    /// With its name.
-    Csi(String),
+    Csi {
+        name: String,
+        /// Updates its limit of volumes, until this is dropped.
+        _updater: Arc<JoinSet<()>>,
+    },
     /// With what ends its registration.
     Other(Arc<Notify>),
 }
@@ -45,8 +49,9 @@ pub async fn run(context: Arc<Context>) {
                     registered.remove(&socket);
                 }
                 // Another socket of the same driver registers again.
-                Plugin::Csi(name) => match Box::pin(csi::remove_driver(&context, &name)).await {
-                    Ok(()) => registered.retain(|_, other| !matches!(other, Plugin::Csi(other) if *other == name)),
+                Plugin::Csi { name, .. } => match Box::pin(csi::remove_driver(&context, &name)).await {
+                    Ok(()) => registered
+                        .retain(|_, other| !matches!(other, Plugin::Csi { name: other, .. } if *other == name)),
                     Err(_) => is_done = false,
                 },
             }
@@ -92,7 +97,10 @@ async fn register(context: &Arc<Context>, socket: &Path) -> Result<Plugin> {
         registrar.call("pluginregistration.Registration/GetInfo", (), csi::ANSWER_LIMIT).await?;
     let endpoint = if endpoint.is_empty() { socket.to_owned() } else { endpoint.into() };
     let outcome = match r#type.as_str() {
-        "CSIPlugin" => csi::add_driver(context, &name, Connection::new(&endpoint)).await.map(|()| Plugin::Csi(name)),
+        "CSIPlugin" => csi::add_driver(context, &name, Connection::new(&endpoint)).await.map(|()| {
+            let updater = [csi::keep_limit_fresh(context.clone(), name.clone())].into_iter().collect();
+            Plugin::Csi { name, _updater: Arc::new(updater) }
+        }),
         "DRAPlugin" => dra::register(context, name, endpoint, &supported_versions).map(Plugin::Other),
         "DevicePlugin" => {
             device_plugins::connect(context, name, endpoint, &supported_versions).await.map(Plugin::Other)

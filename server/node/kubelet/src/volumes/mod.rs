@@ -5,11 +5,13 @@ mod credentials;
 pub mod csi;
 mod host_path;
 pub mod image;
+mod local;
 mod ownership;
 mod projected;
 pub mod subpath;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,13 +19,13 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, bail, ensure};
 use api_types::View;
 use api_types::core::{
-    LocalVolumeSource, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeMode, Pod,
-    Volume as VolumeSpec,
+    PersistentVolume, PersistentVolumeAccessMode, PersistentVolumeClaim, PersistentVolumeClaimPhase,
+    PersistentVolumeMode, Pod, Volume as VolumeSpec,
 };
 use server_pod_planner::policy::eviction::size_limit;
 use server_pod_planner::spec::limits::{Limits, pod_requests};
 use server_pod_planner::spec::projection::Projection;
-use server_pod_planner::spec::volumes::{inline_source, needed};
+use server_pod_planner::spec::volumes::{claim_name, group, has_run, inline_source, mount_options, needed, refusal};
 use tokio::task::JoinSet;
 
 use crate::cluster::{path_beside, uid};
@@ -45,7 +47,9 @@ pub struct Volume {
 #[derive(Default)]
 pub struct Volumes {
     pub by_name: BTreeMap<String, Volume>,
-    /// Keep projected and CSI volumes up to date, until this is dropped.
+    /// The groups that its PersistentVolumes add to all containers.
+    pub groups: BTreeSet<u32>,
+    /// Keep projected, local and CSI volumes up to date, until this is dropped.
     refreshers: JoinSet<()>,
 }
 
@@ -62,7 +66,15 @@ impl Volumes {
             let plugin = VolumePlugin { name: plugin.clone(), is_set_up };
             handle.volume_plugins.lock().insert(source.name().to_owned(), plugin);
         };
+        // Noted before the check, so that of two pods that come at once, one at least sees the other.
         note(false);
+        if let Some(persistent) = &persistent {
+            if let Err(error) = check_access_mode(context, &handle.pod(), source, persistent) {
+                handle.volume_plugins.lock().remove(source.name());
+                return Err(error);
+            }
+            self.groups.extend(group(persistent));
+        }
         let volume = match Projection::of(source) {
             Some(projection) => self.project(context, handle, source, projection).await,
             None => Box::pin(self.store(context, handle, source, persistent)).await,
@@ -101,32 +113,41 @@ impl Volumes {
         let read_only =
             [volume.persistent_volume_claim().read_only(), source.nfs().read_only(), source.csi().read_only()]
                 .contains(&Some(true));
-        let options = |first: &str| [vec![first.to_owned()], source.mount_options().to_vec()].concat().join(",");
+        let options = persistent.as_ref().map(mount_options).unwrap_or_default();
         let (path, takes_fs_group, relabel) = if volume.empty_dir().is_present() {
             empty_dir(pod, volume, &place("empty-dir")).await?;
             (place("empty-dir"), true, true)
         } else if let Some(host_path) = source.host_path().present() {
             (host_path::prepare(host_path, &context.flags.local_volumes_dir())?, false, false)
-        } else if let Some(local) = source.local().present() {
-            let (origin, mut path) = (Path::new(local.path()), place("local-volume"));
+        } else if let Some(persistent) = persistent.as_ref().filter(|_| source.local().is_present()) {
+            let (origin, mut path) = (Path::new(source.local().path()), place("local-volume"));
             ensure!(origin.exists(), "path {origin:?} does not exist");
             if source.volume_mode() == Some(PersistentVolumeMode::Block) {
                 path = origin.to_owned();
-            } else if origin.is_dir() {
-                mounts::mount("none", origin, &path, &options("bind")).await?;
             } else {
-                mounts::mount(
-                    local.text(LocalVolumeSource::FS_TYPE).unwrap_or("auto"),
-                    origin,
-                    &path,
-                    &options("defaults"),
-                )
-                .await?;
+                Box::pin(local::mount(context, source.local(), &path, &options, read_only)).await?;
             }
-            (path, true, true)
+            if !read_only {
+                self.refreshers.spawn(csi::expansion::keep_local_expanded(
+                    context.clone(),
+                    pod.clone(),
+                    persistent.clone(),
+                    path.clone(),
+                ));
+            }
+            // A pod that runs keeps the access to its files.
+            let is_shared = other_users(context, pod, volume).contains(&true);
+            let present = path.metadata()?.gid();
+            if let Some(wanted) = ownership::fs_group(pod).filter(|wanted| is_shared && *wanted != present) {
+                let message = format!(
+                    "The requested fsGroup is {wanted}, but the volume {folder_name} has GID {present}. The volume may not be shareable."
+                );
+                context.events.warning(pod, "AlreadyMountedVolume", &message);
+            }
+            (path, !is_shared, true)
         } else if let Some(nfs) = source.nfs().present() {
             let export = format!("{}:{}", nfs.server(), nfs.path());
-            mounts::mount("nfs", export, &place("nfs"), &options("defaults")).await?;
+            mounts::mount("nfs", export, &place("nfs"), &mounts::options("defaults", &options)).await?;
             (place("nfs"), false, false)
         } else if source.csi().is_present() {
             let published = Box::pin(csi::Published::set_up(context, handle, volume, persistent.as_ref())).await?;
@@ -195,16 +216,11 @@ fn plugin_name(volume: &VolumeSpec, persistent: Option<&PersistentVolume>) -> St
 
 /// The PersistentVolume behind a volume that is a claim.
 async fn bound_volume(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Result<Option<PersistentVolume>> {
-    let ephemeral = volume.ephemeral().is_present();
-    let name = match volume.persistent_volume_claim().present() {
-        Some(claim) => claim.claim_name().to_owned(),
-        None if ephemeral => format!("{}-{}", pod.metadata().name(), volume.name()),
-        None => return Ok(None),
-    };
+    let Some(name) = claim_name(pod, volume) else { return Ok(None) };
     let claim = context.client.get(&path_beside(pod, &format!("persistentvolumeclaims/{name}"))).await?;
     let claim = PersistentVolumeClaim::from_json(claim);
     let owned = claim.metadata().owner_references().iter().any(|owner| owner.uid() == uid(pod));
-    ensure!(owned || !ephemeral, "PVC {name} was not created for this pod");
+    ensure!(owned || !volume.ephemeral().is_present(), "PVC {name} was not created for this pod");
     ensure!(claim.status().phase() == Some(PersistentVolumeClaimPhase::Bound), "PVC {name} is not bound");
     let persistent = context.client.get(&format!("/api/v1/persistentvolumes/{}", claim.spec().volume_name())).await?;
     let persistent = PersistentVolume::from_json(persistent);
@@ -212,7 +228,41 @@ async fn bound_volume(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Resu
         persistent.spec().claim_ref().uid() == claim.metadata().uid(),
         "the volume of PVC {name} is bound to another claim"
     );
+    if !has_run(pod) {
+        ensure!(!claim.metadata().deletion_timestamp().is_present(), "PVC {name} is being deleted");
+        if let Some(why) = refusal(pod, volume.name(), persistent.spec(), &context.node()) {
+            bail!(why);
+        }
+    }
     Ok(Some(persistent))
+}
+
+/// For each other pod that has begun to set up the claim of a volume: whether it has finished.
+fn other_users(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Vec<bool> {
+    let (claim, mut found) = (claim_name(pod, volume), Vec::new());
+    for handle in context.pods.active() {
+        let other = handle.pod();
+        if uid(&other) == uid(pod) || other.metadata().namespace() != pod.metadata().namespace() {
+            continue;
+        }
+        for volume in needed(&other).filter(|volume| claim_name(&other, volume) == claim) {
+            let noted = handle.volume_plugins.lock().get(volume.name()).map(|plugin| plugin.is_set_up);
+            // An agent that has just started has no notes yet.
+            found.extend(if has_run(&other) { Some(true) } else { noted });
+        }
+    }
+    found
+}
+
+/// Refuses a `ReadWriteOncePod` volume that another pod has. The scheduler sees to that only for the pods that it places.
+fn check_access_mode(context: &Context, pod: &Pod, volume: &VolumeSpec, persistent: &PersistentVolume) -> Result<()> {
+    let mut modes = persistent.spec().access_modes().iter();
+    let is_exclusive = modes.any(|mode| mode == Some(PersistentVolumeAccessMode::ReadWriteOncePod));
+    ensure!(
+        !is_exclusive || has_run(pod) || other_users(context, pod, volume).is_empty(),
+        "volume uses the ReadWriteOncePod access mode and is already in use by another pod"
+    );
+    Ok(())
 }
 
 async fn empty_dir(pod: &Pod, volume: &VolumeSpec, path: &Path) -> Result<()> {

@@ -3,12 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use api_kinds::pod::tolerations::AnyToleration;
 use api_types::ConditionStatus;
-use api_types::core::{ContainerPort, Node, Pod, PodQOSClass, PodSpec};
+use api_types::core::{ContainerPort, Node, Pod, PodQOSClass, PodSpec, Taint, TaintEffect};
 
 use super::preemption;
-use crate::spec::containers;
-use crate::spec::limits::{Amounts, add, amounts, is_critical, pod_requests, qos_class};
+use crate::spec::limits::{Amounts, add, amounts, is_critical, is_static, pod_requests, qos_class};
+use crate::spec::{containers, node_selector};
 use crate::sync::Kill;
 
 /// Sysctls that cannot affect other pods or the node.
@@ -22,7 +23,9 @@ const SAFE_SYSCTLS: &[&str] = &[
     "net.ipv4.tcp_keepalive_intvl",
     "net.ipv4.tcp_keepalive_probes",
     "net.ipv4.tcp_keepalive_time",
+    "net.ipv4.tcp_notsent_lowat",
     "net.ipv4.tcp_rmem",
+    "net.ipv4.tcp_slow_start_after_idle",
     "net.ipv4.tcp_syncookies",
     "net.ipv4.tcp_wmem",
 ];
@@ -193,11 +196,25 @@ impl Allocations {
     pub fn admit(&mut self, pod: &Pod, node: &Node, unsafe_sysctls: &[String]) -> Result<(), Kill> {
         let reject = |reason: &str, message: &str| Err(Kill::rejection(reason, message));
         let spec = pod.spec();
+        if pod.metadata().labels().get("kubernetes.io/os").is_some_and(|os| os != "linux") {
+            let message = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label";
+            return reject("PodOSSelectorNodeLabelDoesNotMatch", message);
+        }
         if !matches!(spec.os().name(), "" | "linux") {
             return reject("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
         }
-        if spec.node_selector().iter().any(|(key, value)| node.metadata().labels().get(key) != Some(value)) {
-            return reject("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
+        let fail = |name: &str, why: &str| reject(name, &format!("Predicate {name} failed: {why}"));
+        let affinity = spec.affinity().node_affinity().required_during_scheduling_ignored_during_execution();
+        if spec.node_selector().iter().any(|(key, value)| node.metadata().labels().get(key) != Some(value))
+            || !node_selector::matches(affinity, node)
+        {
+            return fail("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
+        }
+        let evicts = |taint: &Taint| {
+            taint.effect() == Some(TaintEffect::NoExecute) && !spec.tolerations().iter().any(|it| it.tolerates(taint))
+        };
+        if !is_static(pod) && node.spec().taints().iter().any(evicts) {
+            return fail("TaintToleration", "node(s) had taints that the pod didn't tolerate");
         }
         if let Some(name) = forbidden_sysctl(spec, unsafe_sysctls) {
             return reject("SysctlForbidden", &format!("forbidden sysctl: {name:?} not allowlisted"));
@@ -208,7 +225,7 @@ impl Allocations {
         let wanted = Allocation::of(pod).host_ports;
         if self.0.values().flat_map(|other| &other.host_ports).any(|taken| wanted.iter().any(|port| clash(port, taken)))
         {
-            return reject("NodePorts", "node(s) didn't have free ports for the requested pod ports");
+            return fail("NodePorts", "node(s) didn't have free ports for the requested pod ports");
         }
         self.allocate(pod, node).or_else(|shortage| reject(&format!("OutOf{}", shortage.resource), &shortage.message))
     }
@@ -307,6 +324,28 @@ mod tests {
                 expected,
                 "{pod}"
             );
+        }
+    }
+
+    #[test]
+    fn a_node_checks_affinity_and_taints_itself() {
+        let taints = json!([{"key": "a", "effect": "NoExecute"}, {"key": "b", "effect": "NoSchedule"}]);
+        let node = json!({"metadata": {"name": "n", "labels": {"zone": "1"}}, "spec": {"taints": taints},
+            "status": {"allocatable": {"pods": "1"}}});
+        let one_of = |key: &str, value: &str| json!([{"key": key, "operator": "In", "values": [value]}]);
+        let (zone, name) = (|zone| json!({"matchExpressions": one_of("zone", zone)}), one_of("metadata.name", "other"));
+        for (terms, tolerated, expected) in [
+            (json!([zone("2"), zone("1")]), "a", ""),
+            (json!([{"matchFields": one_of("metadata.name", "n")}]), "a", ""),
+            (json!([{"matchExpressions": one_of("zone", "1"), "matchFields": name}]), "a", "NodeAffinity"),
+            (json!([zone("2"), {}]), "a", "NodeAffinity"),
+            (json!([zone("1")]), "b", "TaintToleration"),
+        ] {
+            let affinity = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
+            let tolerations = json!([{"key": tolerated, "operator": "Exists"}]);
+            let pod = json!({"spec": {"affinity": {"nodeAffinity": affinity}, "tolerations": tolerations}});
+            let outcome = Allocations::default().admit(Pod::of(&pod), Node::of(&node), &[]);
+            assert_eq!(outcome.err().map(|kill| kill.reason).unwrap_or_default(), expected, "{pod}");
         }
     }
 

@@ -2,21 +2,69 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use api_types::core::{CSIPersistentVolumeSource, PersistentVolumeSpec, Pod, Volume};
+use api_types::core::{
+    CSIPersistentVolumeSource, Node, PersistentVolume, PersistentVolumeMode, PersistentVolumeSpec, Pod, Volume,
+};
 use api_types::{View, typed};
 
-use super::containers;
+use super::containers::{self, Container};
+use super::node_selector;
 
 /// The entries of `spec.volumes` that the node sets up: those that a container mounts or has as a device. Image volumes are
 /// not among them, since the runtime mounts those.
 pub fn needed(pod: &Pod) -> impl Iterator<Item = &Volume> {
-    let is_used = move |name: &str| {
-        containers::all(pod).any(|container| {
-            container.spec.volume_mounts().iter().any(|mount| mount.name() == name)
-                || container.spec.volume_devices().iter().any(|device| device.name() == name)
-        })
-    };
+    let is_used = move |name: &str| is_mounted(pod, name) || is_device(pod, name);
     pod.spec().volumes().iter().filter(move |volume| !volume.image().is_present() && is_used(volume.name()))
+}
+
+fn is_mounted(pod: &Pod, volume: &str) -> bool {
+    containers::all(pod).any(|container| container.spec.volume_mounts().iter().any(|mount| mount.name() == volume))
+}
+
+fn is_device(pod: &Pod, volume: &str) -> bool {
+    containers::all(pod).any(|container| container.spec.volume_devices().iter().any(|device| device.name() == volume))
+}
+
+/// The name of the PersistentVolumeClaim behind a volume, if it has one.
+pub fn claim_name(pod: &Pod, volume: &Volume) -> Option<String> {
+    match volume.persistent_volume_claim().present() {
+        Some(claim) => Some(claim.claim_name().to_owned()),
+        None => volume.ephemeral().is_present().then(|| format!("{}-{}", pod.metadata().name(), volume.name())),
+    }
+}
+
+/// Whether the status shows that a container was started. Such a pod keeps its volumes, whatever a new one would be refused for.
+pub fn has_run(pod: &Pod) -> bool {
+    let has_id =
+        |container: Container<'_>| container.status(pod.status()).is_some_and(|it| !it.container_id().is_empty());
+    containers::all(pod).any(has_id)
+}
+
+/// Why a node cannot give a pod a PersistentVolume as its volume of this name.
+pub fn refusal(pod: &Pod, name: &str, persistent: &PersistentVolumeSpec, node: &Node) -> Option<String> {
+    let is_block = persistent.volume_mode() == Some(PersistentVolumeMode::Block);
+    if is_block && is_mounted(pod, name) {
+        Some(format!("volume {name} has volumeMode Block, but is specified in volumeMounts"))
+    } else if !is_block && is_device(pod, name) {
+        Some(format!("volume {name} has volumeMode Filesystem, but is specified in volumeDevices"))
+    } else if !node_selector::matches(persistent.node_affinity().required(), node) {
+        Some("NodeAffinity check failed: no matching NodeSelectorTerms".to_owned())
+    } else {
+        None
+    }
+}
+
+/// The mount options of a volume that the node mounts itself. The annotation, which is older than the field, goes first.
+pub fn mount_options(persistent: &PersistentVolume) -> Vec<String> {
+    match persistent.metadata().annotations().get("volume.beta.kubernetes.io/mount-options") {
+        Some(options) => options.split(',').map(str::to_owned).collect(),
+        None => persistent.spec().mount_options().to_vec(),
+    }
+}
+
+/// The group that containers need for a volume's files, and are added to.
+pub fn group(persistent: &PersistentVolume) -> Option<u32> {
+    persistent.metadata().annotations().get("pv.beta.kubernetes.io/gid")?.parse().ok()
 }
 
 /// The source of a volume that is no claim, as a PersistentVolume would name it.
@@ -70,6 +118,32 @@ mod tests {
             "ephemeralContainers": [{"volumeMounts": [{"name": "c"}]}],
         }});
         assert_eq!(needed(Pod::of(&pod)).map(Volume::name).collect::<Vec<_>>(), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn a_persistent_volume_needs_its_mode_and_its_node() {
+        let node = json!({"metadata": {"labels": {"host": "here"}}});
+        for (mode, list, host, expected) in [
+            ("Filesystem", "volumeMounts", "here", None),
+            ("Block", "volumeDevices", "here", None),
+            ("Block", "volumeMounts", "here", Some("volume v has volumeMode Block, but is specified in volumeMounts")),
+            (
+                "Filesystem",
+                "volumeDevices",
+                "here",
+                Some("volume v has volumeMode Filesystem, but is specified in volumeDevices"),
+            ),
+            ("Filesystem", "volumeMounts", "there", Some("NodeAffinity check failed: no matching NodeSelectorTerms")),
+        ] {
+            let mut pod = json!({"spec": {"containers": [{}]}});
+            pod["spec"]["containers"][0][list] = json!([{"name": "v"}]);
+            let terms = json!([{"matchExpressions": [{"key": "host", "operator": "In", "values": [host]}]}]);
+            let spec = json!({"volumeMode": mode, "nodeAffinity": {"required": {"nodeSelectorTerms": terms}}});
+            assert_eq!(
+                refusal(Pod::of(&pod), "v", PersistentVolumeSpec::of(&spec), Node::of(&node)).as_deref(),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_kinds::pod::requests::ResourceList;
 use api_types::View;
-use api_types::core::{ContainerStateTerminated, Pod, PodStatus, ResourceRequirements};
+use api_types::core::{ContainerStateTerminated, ContainerUser, Pod, PodStatus, ResourceRequirements};
 
 use super::probe::Health;
 use crate::spec::containers;
@@ -173,6 +173,8 @@ pub struct Instance {
     pub image: String,
     /// The digest of that image.
     pub image_id: String,
+    /// The user and groups that it started with, where the runtime tells them.
+    pub user: Option<ContainerUser>,
     /// How long after its end the next instance starts.
     pub backoff_us: i64,
     /// The requests and limits in force, where they are known.
@@ -241,6 +243,7 @@ impl Observed {
                 message: end.message().to_owned(),
                 image: container.spec.image().to_owned(),
                 image_id: entry.image_id().to_owned(),
+                user: entry.user().present().cloned(),
                 ..Instance::default()
             });
         }

@@ -261,6 +261,7 @@ impl Planner<'_> {
         let backoff_us = self.progress.backoff_us(container, last);
         last.state == State::Exited
             && (container.role == Role::Init || self.progress.restarts(container, last))
+            && !self.progress.awaits_restart_all(container, last)
             && self.has_passed(backoff_us, last.finished_us)
             && self.propose(Action::Start {
                 name,

@@ -3,7 +3,7 @@
 use api_types::View;
 use api_types::core::{Pod, PodPhase};
 
-use super::observed::{Instance, Observed, State};
+use super::observed::{Instance, Observed, State, Target};
 use crate::spec::containers::{self, Container, Role};
 
 /// An instance that ran for this time is followed by the next without back-off, as with the kubelet.
@@ -16,8 +16,32 @@ const RESTART_ALL_PAUSE_US: i64 = 1_000_000;
 pub(super) struct Progress<'a> {
     pub pod: &'a Pod,
     pub observed: &'a Observed,
-    /// When an exit last matched a rule `RestartAllContainers`.
+    /// When a rule `RestartAllContainers` last ended a run.
     restart_all_us: Option<i64>,
+}
+
+/// When the run ends in which an exit has matched a rule `RestartAllContainers`; `None` while it goes on.
+///
+/// The kubelet starts all of `spec.containers` before it notices an exit. So the containers that follow the one that has ended get
+/// their first start before the next run begins, unless that start fails.
+fn end_of_run_us(pod: &Pod, observed: &Observed, exit: &Instance) -> Option<i64> {
+    let successors = observed.history(&exit.name).filter(|instance| instance.attempt > exit.attempt);
+    let next_run_us = successors.map(|instance| instance.created_us).min();
+    let can_start = next_run_us.is_none() && observed.sandbox().is_some_and(|sandbox| sandbox.id == exit.sandbox_id);
+    let apps = containers::all(pod).filter(|container| container.role == Role::App);
+    let mut end_us = exit.finished_us.max(exit.created_us);
+    for later in apps.skip_while(|container| container.name != exit.name).skip(1) {
+        match observed.history(later.name).last() {
+            Some(first) if first.attempt == 0 && next_run_us.is_none_or(|us| first.created_us < us) => {
+                end_us = end_us.max(first.created_us);
+            }
+            None if can_start && !observed.failures.contains_key(&Target::Container(later.name.to_owned())) => {
+                return None;
+            }
+            _ => {}
+        }
+    }
+    Some(end_us)
 }
 
 impl<'a> Progress<'a> {
@@ -26,11 +50,15 @@ impl<'a> Progress<'a> {
             let rule = || containers::named(pod, &instance.name)?.rule_for(instance.exit_code);
             instance.state == State::Exited && rule() == Some(RESTART_ALL)
         };
-        Self {
-            pod,
-            observed,
-            restart_all_us: observed.instances.iter().filter(restarts_all).map(|i| i.finished_us).max(),
-        }
+        let ends = observed.instances.iter().filter(restarts_all).filter_map(|exit| end_of_run_us(pod, observed, exit));
+        Self { pod, observed, restart_all_us: ends.max() }
+    }
+
+    /// Whether an instance has ended with a rule `RestartAllContainers` that waits for other containers to start.
+    pub fn awaits_restart_all(&self, container: Container<'_>, ended: &Instance) -> bool {
+        container.role == Role::App
+            && container.rule_for(ended.exit_code) == Some(RESTART_ALL)
+            && !self.superseded(ended)
     }
 
     pub fn of_role(&self, role: Role) -> impl Iterator<Item = Container<'a>> {

@@ -67,6 +67,22 @@ pub fn newly_waiting<'a>(pod: &'a Pod, reason: &str, before: &PodStatus, after: 
     containers::all(pod).filter(|c| waits(c, after) && !waits(c, before)).collect()
 }
 
+/// The containers that have ended between two statuses, each with its end. One that has restarted meanwhile counts too.
+pub fn newly_ended<'a>(
+    pod: &'a Pod,
+    before: &'a PodStatus,
+    after: &'a PodStatus,
+) -> impl Iterator<Item = (Container<'a>, &'a ContainerStateTerminated)> {
+    let last_end = |container: Container<'_>, status: &'a PodStatus| {
+        let entry = container.status(status)?;
+        entry.state().terminated().present().or_else(|| entry.last_state().terminated().present())
+    };
+    containers::all(pod).filter_map(move |container| {
+        let (known, end) = (last_end(container, before), last_end(container, after)?);
+        known.is_none_or(|known| known.container_id() != end.container_id()).then_some((container, end))
+    })
+}
+
 struct Reporter<'a> {
     progress: Progress<'a>,
     context: Context<'a>,
@@ -121,7 +137,7 @@ impl Reporter<'_> {
             self.condition(kind, problem.is_none(), reason, &message)
         };
         let mut conditions = vec![
-            self.condition("PodReadyToStartContainers", observed.sandbox().is_some() && !observed.released, "", ""),
+            unless("PodReadyToStartContainers", self.without_sandbox()),
             match self.outcome {
                 Some(PodPhase::Succeeded) => self.condition("Initialized", true, "PodCompleted", ""),
                 _ => unless("Initialized", self.uninitialized()),
@@ -175,6 +191,12 @@ impl Reporter<'_> {
             condition.set_observed_generation(generation);
         }
         condition
+    }
+
+    fn without_sandbox(&self) -> Option<(&'static str, String)> {
+        let observed = self.progress.observed;
+        let message = if observed.sandboxes.is_empty() { "no pod sandbox exists" } else { "pod sandbox is not ready" };
+        (observed.sandbox().is_none() || observed.released).then(|| ("PodSandboxNotReady", message.to_owned()))
     }
 
     fn uninitialized(&self) -> Option<(&'static str, String)> {
@@ -240,6 +262,7 @@ impl Reporter<'_> {
             container_id: latest.map(|instance| self.id(instance)),
             allocated_resources: container.spec.resources().requests(),
             resources: latest.map(Instance::resources),
+            user: latest.and_then(|instance| instance.user.as_ref()),
             volume_mounts: (!mounts.is_empty()).then_some(mounts),
         }));
         status.set_image_id(latest.map_or("", |instance| instance.image_id.as_str()));
@@ -267,8 +290,10 @@ impl Reporter<'_> {
         }
         let backoff_s = self.progress.backoff_us(container, latest?) / 1_000_000;
         let [name, namespace, uid] = [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
+        let minutes = if backoff_s < 60 { String::new() } else { format!("{}m", backoff_s / 60) };
         let message = format!(
-            "back-off {backoff_s}s restarting failed container={} pod={name}_{namespace}({uid})",
+            "back-off {minutes}{}s restarting failed container={} pod={name}_{namespace}({uid})",
+            backoff_s % 60,
             container.name
         );
         (backoff_s > 0).then_some(("CrashLoopBackOff", message))

@@ -313,6 +313,55 @@ fn restarting_all_containers_has_no_grace_and_no_back_off() {
 }
 
 #[test]
+fn every_container_has_its_first_start_before_all_restart() {
+    let rules = json!([{"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}]);
+    let containers = json!([{"name": "a", "restartPolicy": "Never", "restartPolicyRules": rules}, {"name": "b"}]);
+    let b = Target::Container("b".to_owned());
+    for (b_fails, expected) in [(false, "+b0 -b0 +a1 +b1"), (true, "+a1")] {
+        let mut world = World::new(json!({"containers": containers}));
+        world.observed.busy.insert(b.clone());
+        assert_eq!(world.settle(), "mount sandbox0 +a0");
+        world.observed.busy.clear();
+        if b_fails {
+            world.observed.fail(b.clone(), "ErrImagePull", String::new(), world.now_us);
+        }
+        assert_eq!(world.exit("a0", 42).settle(), expected);
+        world.observed.failures.clear();
+        assert_eq!(world.settle(), if b_fails { "+b0" } else { "" });
+    }
+}
+
+#[test]
+fn each_end_of_a_container_is_new_once() {
+    let mut world = World::new(json!({"containers": [{"name": "a"}]}));
+    world.settle();
+    let mut statuses = vec![world.status(), world.exit("a0", 1).status()];
+    world.settle();
+    statuses.extend([world.status(), world.exit("a1", 2).status(), world.status()]);
+    let codes = statuses.windows(2).map(|pair| {
+        let mut ended = report::newly_ended(Pod::of(&world.pod), PodStatus::of(&pair[0]), PodStatus::of(&pair[1]));
+        ended.next().and_then(|(_, end)| end.exit_code())
+    });
+    assert_eq!(codes.collect::<Vec<_>>(), [Some(1), None, Some(2), None]);
+}
+
+#[test]
+fn the_status_has_the_user_and_the_back_off_in_minutes() {
+    let mut world = World::new(json!({"containers": [{"name": "a"}]}));
+    world.settle();
+    assert!(world.status()["containerStatuses"][0]["user"].is_null());
+    let user = json!({"linux": {"uid": 1, "gid": 2, "supplementalGroups": [2, 3]}});
+    world.instance("a0").user = Some(View::from_json(user.clone()));
+    assert_eq!(world.status()["containerStatuses"][0]["user"], user);
+    for (backoff_s, shown) in [(40, "40s"), (80, "1m20s"), (300, "5m0s")] {
+        world.instance("a0").backoff_us = backoff_s * SECOND_US;
+        let status = world.exit("a0", 1).status();
+        let message = PodStatus::of(&status).container_statuses()[0].state().waiting().message();
+        assert!(message.starts_with(&format!("back-off {shown} restarting")), "{message}");
+    }
+}
+
+#[test]
 fn a_failed_probe_restarts_despite_a_clean_exit() {
     let (probe, mut streak) = (json!({"failureThreshold": 2, "successThreshold": 1}), probe::Streak::default());
     assert_eq!(

@@ -61,6 +61,11 @@ impl NewInstance<'_> {
         let expanded = |words| env::expand(words, &env).map_err(Error::msg);
         let mut security =
             security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
+        for group in self.volumes.groups.iter().map(|group| i64::from(*group)) {
+            if !security.supplemental_groups.contains(&group) {
+                security.supplemental_groups.push(group);
+            }
+        }
         if context.flags.seccomp_default && security::lacks_seccomp_profile(pod, spec) {
             security.seccomp = Some(SecurityProfile::default());
         }

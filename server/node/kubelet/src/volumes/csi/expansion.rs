@@ -1,4 +1,8 @@
-//! The node's part in the expansion of a claim: the driver grows the file system after its controller has grown the volume.
+//! The node's part in the expansion of a claim: the file system grows after its volume has.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use api_types::core::{
@@ -15,7 +19,10 @@ use crate::cluster::path_beside;
 use crate::context::Context;
 use crate::grpc;
 use crate::host::clock::now_us;
+use crate::volumes::local;
 
+/// Between two looks at a claim: the kubelet's period.
+pub const PERIOD: Duration = Duration::from_secs(60);
 /// The conditions of a claim that tell of an expansion.
 const CONDITIONS: [&str; 4] = ["Resizing", "FileSystemResizePending", "ControllerResizeError", "NodeResizeError"];
 /// The resizer's annotation of a claim whose volume needs nothing of nodes.
@@ -23,13 +30,45 @@ const NOT_REQUIRED: &str = "volume.kubernetes.io/node-expansion-not-required";
 /// The one resource of claims and volumes.
 const STORAGE: &str = "storage";
 
-/// Expands a published volume if its claim waits for that, and tells whether it did. `persistent` is the PersistentVolume as
-/// it was at the last expansion, and is brought up to date.
-pub async fn expand(
+/// Who grows a volume's file system.
+pub enum Method<'a> {
+    /// Its driver, with a request that lacks size and secrets.
+    Driver(Box<ExpandRequest>),
+    /// The node, which has the local volume at this path.
+    Local(&'a Path),
+}
+
+/// Expands a mounted volume if its claim waits for that, and records the outcome as an event. `persistent` is the
+/// PersistentVolume as it was at the last expansion, and is brought up to date.
+pub async fn expand(context: &Context, pod: &Pod, persistent: &mut PersistentVolume, method: Method<'_>) {
+    let (name, node) = (persistent.metadata().name().to_owned(), &context.name);
+    match try_expand(context, pod, persistent, method).await {
+        Ok(false) => {}
+        Ok(true) => {
+            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {name:?} {node}");
+            context.events.normal(pod, "FileSystemResizeSuccessful", &message);
+        }
+        Err(error) => {
+            let message = format!("NodeExpandVolume failed for volume {name:?}: {error:#}");
+            context.events.warning(pod, "VolumeResizeFailed", &message);
+        }
+    }
+}
+
+/// Expands the local volume that is at `path` whenever its claim waits for that.
+pub async fn keep_local_expanded(context: Arc<Context>, pod: Pod, mut persistent: PersistentVolume, path: PathBuf) {
+    loop {
+        Box::pin(expand(&context, &pod, &mut persistent, Method::Local(&path))).await;
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// Tells whether the volume was expanded.
+async fn try_expand(
     context: &Context,
     pod: &Pod,
     persistent: &mut PersistentVolume,
-    mut request: ExpandRequest,
+    mut method: Method<'_>,
 ) -> Result<bool> {
     let path = path_beside(pod, &format!("persistentvolumeclaims/{}", persistent.spec().claim_ref().name()));
     let mut claim = PersistentVolumeClaim::from_json(context.client.get(&path).await?);
@@ -45,17 +84,22 @@ pub async fn expand(
     let grown = context.client.get(&format!("/api/v1/persistentvolumes/{}", persistent.metadata().name())).await?;
     let grown = PersistentVolume::from_json(grown);
     let (csi, status_path) = (grown.spec().csi(), format!("{path}/status"));
-    request.capacity_range = Some(CapacityRange { required_bytes: bytes(grown.spec().capacity()) });
-    request.secrets = driver::secrets(context, pod, csi.node_expand_secret_ref()).await?;
+    if let Method::Driver(request) = &mut method {
+        request.capacity_range = Some(CapacityRange { required_bytes: bytes(grown.spec().capacity()) });
+        request.secrets = driver::secrets(context, pod, csi.node_expand_secret_ref()).await?;
+    }
     if is_pending {
         fill!(claim, status: { allocated_resource_statuses: { STORAGE => ClaimResourceStatus::NodeResizeInProgress } });
         claim = PersistentVolumeClaim::from_json(context.client.update(&status_path, claim.json()).await?);
     }
-    let outcome = {
-        let _turn = driver::lock(context, csi.driver(), &request.volume_id).await;
-        driver::call::<()>(context, csi.driver(), "NodeExpandVolume", request).await
+    let outcome = match method {
+        Method::Driver(request) => {
+            let _turn = driver::lock(context, csi.driver(), &request.volume_id).await;
+            driver::call::<()>(context, csi.driver(), "NodeExpandVolume", *request).await
+        }
+        Method::Local(path) => local::grow(grown.spec().local(), path).await,
     };
-    if is_pending && outcome.as_ref().err().is_none_or(driver::is_final) {
+    if is_pending && (!csi.is_present() || outcome.as_ref().err().is_none_or(driver::is_final)) {
         conclude(claim.status_mut(), grown.spec().capacity().at(STORAGE), outcome.as_ref().err());
         context.client.update(&status_path, claim.json()).await?;
     }

@@ -1,11 +1,12 @@
 //! CSI volumes: staged once on the node, published for each pod.
 
 mod driver;
-mod expansion;
+pub mod expansion;
 mod messages;
 mod published;
 mod record;
 pub mod registration;
 
+pub use driver::lock;
 pub use published::Published;
 pub use record::{report_in_use, unpublish_all};

@@ -5,7 +5,6 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api_json::Value;
@@ -17,11 +16,12 @@ use api_types::core::{
 use api_types::storage::{CSIDriver, CSIDriverSpec, VolumeAttachment};
 use api_types::time::rfc3339;
 use serde::Serialize;
-use server_pod_planner::spec::volumes::{inline_source, needed};
+use server_pod_planner::spec::volumes::{has_run, inline_source, needed};
+use server_pod_planner::sync::Kill;
 
 use super::messages::*;
 use super::record::{self, Record};
-use super::{driver, expansion};
+use super::{driver, expansion, registration};
 use crate::cluster::{owned_entries, request_token, uid};
 use crate::context::Context;
 use crate::host::clock::now_us;
@@ -30,8 +30,8 @@ use crate::pod_table::PodHandle;
 use crate::summary::{ClaimReference, VolumeStats};
 use crate::volumes::ownership::fs_group;
 
-/// Between two rounds of publishing again, expanding and measuring, unless the pod changes sooner: the kubelet's period.
-const PERIOD: Duration = Duration::from_secs(60);
+/// A pod waits so long for a volume that its node has no room to attach, as with the kubelet: another may be about to go.
+const ATTACH_LIMIT_US: i64 = 120_000_000;
 /// The prefix of what Kubernetes adds to a volume's attributes.
 const PREFIX: &str = "csi.storage.k8s.io";
 
@@ -154,10 +154,7 @@ impl Published {
         let mut published_for = self.handle.pod();
         loop {
             let pod = versions.borrow_and_update().clone();
-            if let Err(error) = Box::pin(self.expand(&pod)).await {
-                let message = format!("NodeExpandVolume failed for volume {:?}: {error:#}", self.volume.name());
-                context.events.warning(&pod, "VolumeResizeFailed", &message);
-            }
+            Box::pin(self.expand(&pod)).await;
             if let Err(error) = Box::pin(self.measure()).await {
                 tracing::debug!(volume = self.record.volume_id, "cannot measure a volume: {error:#}");
             }
@@ -167,7 +164,8 @@ impl Published {
                 (new.labels(), new.annotations(), new.generation())
                     != (old.labels(), old.annotations(), old.generation())
             };
-            let _ = tokio::time::timeout(PERIOD, async { versions.wait_for(is_edited).await.map(drop) }).await;
+            let _ =
+                tokio::time::timeout(expansion::PERIOD, async { versions.wait_for(is_edited).await.map(drop) }).await;
             published_for = self.handle.pod();
             if self.settings.requires_republish() == Some(true)
                 && let Err(error) = Box::pin(self.republish(&published_for)).await
@@ -321,6 +319,12 @@ impl Published {
         let path = format!("{STORAGE}/volumeattachments/{}", self.attachment_name());
         let attachment = self.context.client.get(&path).await.context("the volume is not attached")?;
         let attachment = VolumeAttachment::of(&attachment);
+        let error = attachment.status().attach_error();
+        if error.error_code() == Some(tonic::Code::ResourceExhausted as i64)
+            && attachment.status().attached() != Some(true)
+        {
+            Box::pin(self.give_up_attaching(error.message())).await;
+        }
         ensure!(
             attachment.status().attached() == Some(true) && !attachment.metadata().deletion_timestamp().is_present(),
             "the volume is not attached"
@@ -328,7 +332,20 @@ impl Published {
         Ok(owned_entries(attachment.status().attachment_metadata()).collect())
     }
 
-    async fn expand(&mut self, pod: &Pod) -> Result<()> {
+    /// Fails a pod whose volume the node has no room for, so that its controller makes one for another node. A driver asks
+    /// for that by `nodeAllocatableUpdatePeriodSeconds`.
+    async fn give_up_attaching(&self, why: &str) {
+        let (pod, driver) = (self.handle.pod(), &self.record.driver);
+        let is_overdue = pod.status().start_time().us().is_some_and(|us| now_us() - us >= ATTACH_LIMIT_US);
+        if is_overdue && !has_run(&pod) && registration::update_period(&self.settings).is_some() {
+            // The scheduler must not send the next pod here.
+            registration::update_limit(&self.context, driver).await;
+            let message = format!("Node has reached its volume attachment limit, rejecting pod: {why}");
+            self.handle.end(Kill::rejection("VolumeAttachmentLimitExceeded", message));
+        }
+    }
+
+    async fn expand(&mut self, pod: &Pod) {
         let is_read_only = self.volume.persistent_volume_claim().read_only() == Some(true);
         let request = ExpandRequest {
             volume_id: self.record.volume_id.clone(),
@@ -340,13 +357,9 @@ impl Published {
         if let Some(persistent) = &mut self.persistent
             && self.features.contains(&Feature::ExpandVolume)
             && !is_read_only
-            && expansion::expand(&self.context, pod, persistent, request).await?
         {
-            let (name, node) = (persistent.metadata().name(), &self.context.name);
-            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {name:?} {node}");
-            self.context.events.normal(pod, "FileSystemResizeSuccessful", &message);
+            expansion::expand(&self.context, pod, persistent, expansion::Method::Driver(Box::new(request))).await;
         }
-        Ok(())
     }
 
     async fn measure(&self) -> Result<()> {
