@@ -81,12 +81,15 @@ def observed(nodes: Nodes, case: str, node: str) -> list[str]:
     """The log and the status of a pod, without what tells one pod or node from another."""
     found = nodes.until(f"pods/{case}-{node}", has_ended)
     found["status"]["conditions"].sort(key=lambda condition: condition["type"])
+    # The kubelet reads them from the pod's cgroup, which it is removing: they differ from run to run.
+    found["status"].pop("resources", None)
     text: str = nodes.get(f"pods/{case}-{node}/log") + json.dumps(found["status"], indent=1, sort_keys=True)
     for pattern, placeholder in [
         (rf"\b{node}\b", "NODE"), (re.escape(NODES[node]), "NODE-IP"), (r"10\.42\.\d+\.\d+", "POD-IP"), (r"\b[0-9a-f]{64}\b", "ID"),
         (r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME"), (r"kube-api-access-\w+", "TOKEN"),
         # The differences that docs/reference/differences.md names.
         (r'"image": "[^"]*/', '"image": "'), (r"(?m)^(mount /v/downward \S+) .*", r"\1"), (r"(/v/downward directory) \d+", r"\1"),
+        (r"(/token' symbolic link 777) \d+", r"\1"),
     ]:
         text = re.sub(pattern, placeholder, text)
     return text.splitlines()

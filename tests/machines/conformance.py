@@ -9,6 +9,11 @@ from cluster import NODES, TREE
 from node_api import Nodes, holds, pod
 from stock_kubelet import use_stock_kubelet
 
+# The suite expects a runtime handler of this name.
+TEST_HANDLER = """[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.test-handler]
+runtime_type = "io.containerd.runc.v2"
+"""
+
 
 def main(options, kubelet, faults_every_s):
     """Returns the exit code. `options` are those of `./x conformance`."""
@@ -21,6 +26,7 @@ def main(options, kubelet, faults_every_s):
             nodes.restart(master, list)
         nodes.until("pods", bool)
         for node in NODES:
+            add_test_handler(nodes, node)
             if kubelet:
                 print(f"{node} runs kubelet {use_stock_kubelet(nodes, node, kubelet)}", flush=True)
             nodes.call("POST", "pods", pod(f"witness-{node}", nodeName=node, tolerations=[{"operator": "Exists"}]))
@@ -31,6 +37,12 @@ def main(options, kubelet, faults_every_s):
         if (after := witnesses(nodes)) != before:
             raise RuntimeError(f"containers were restarted: {before} became {after}")
         return suite.returncode
+
+
+def add_test_handler(nodes, node):
+    images.write(nodes.folder / node / "var/lib/kubelet/containerd.conf.d/test-handler.toml", TEST_HANDLER)
+    nodes.restart(node, list)
+    nodes.until(f"/api/v1/nodes/{node}", lambda found: "test-handler" in [it.get("name") for it in found["status"]["runtimeHandlers"]])
 
 
 def witnesses(nodes):

@@ -222,6 +222,8 @@ IMAGES = {
     "e2e-test-images/busybox": ([busybox, suite_tools], {"Cmd": ["sh"]}),
     "distroless-iptables": ([busybox, conntrack], {"Cmd": ["sh"]}),
     "regression-issue-74839": ([conntrack_regression], {"Entrypoint": ["/regression-issue-74839"]}),
+    # The tests of DRA that leave nodes out only have its shell wait.
+    "hostpathplugin": ([busybox], {"Cmd": ["sh"]}),
     "nonroot": ([busybox], {"Cmd": ["sh"], "User": "1234"}),
     "nonewprivs": ([busybox, nonewprivs], {"Cmd": ["/nnp"]}),
     "nginx": ([busybox, nginx], {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"}),
