@@ -27,7 +27,7 @@ use crate::storage::attribution::is_heartbeat;
 use crate::storage::cached_forms;
 use crate::storage::codec::{self, EncodedObject};
 use crate::storage::retry::{self, AnswerBasis};
-use crate::storage::write::{WriteError, Written, metadata, propose, put_heartbeat};
+use crate::storage::write::{WriteError, Written, command, commit, metadata, propose};
 use crate::{Api, Status, custom, service_allocator};
 
 /// An update, as a function from the old object to the new one.
@@ -195,16 +195,22 @@ async fn try_update(
         return Ok((written, AnswerBasis::Snapshot));
     }
     let expect = Expect::At(entry.mod_revision);
-    let outcome = if completes_deletion(kind, &new) {
+    let is_removed = completes_deletion(kind, &new);
+    let outcome = if is_removed {
         propose(api, context, context.key(name), expect, Action::Delete).await
     } else if is_heartbeat(context, change.subresource, &new, &old) {
-        put_heartbeat(api, context, name, expect, &encoded).await
+        let key = context.key(name);
+        let put = Action::Put(encoded.payload(kind, key.as_bytes(), &*api.config.keyring));
+        commit(&*api.store, api.as_heartbeat(command(context, key, expect, put)), context.deadline).await
     } else {
         admission::put(api, &request, &new, expect, &encoded).await
     };
     match outcome {
         Ok(revision) => {
-            service_allocator::release_unused(api, context, Some(&old), Some(&new)).await;
+            service_allocator::release_unused(api, context, Some(&old), (!is_removed).then_some(&new)).await;
+            if is_removed {
+                allocations.release(api, context).await;
+            }
             let written = Written { bytes: encoded.at(revision), revision, created: false, warnings: take(warnings) };
             Ok((written, AnswerBasis::Committed))
         }

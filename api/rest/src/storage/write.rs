@@ -34,8 +34,13 @@ pub(crate) async fn propose(
     expect: Expect,
     action: Action,
 ) -> Result<Revision, WriteError> {
-    let command = Command::Object(ObjectCommand { key: Bytes::from(key), epoch: context.epoch, expect, action });
+    let command = command(context, key, expect, action);
     commit(&*api.store, api.attributed(command, || vec![author(context)]), context.deadline).await
+}
+
+/// The command of a request on one object.
+pub(crate) fn command(context: &Context, key: String, expect: Expect, action: Action) -> Command {
+    Command::Object(ObjectCommand { key: Bytes::from(key), epoch: context.epoch, expect, action })
 }
 
 /// Proposes a command on one object or several, and returns the revision of the first.
@@ -62,20 +67,6 @@ pub(crate) async fn put(
     let key = context.key(name);
     let payload = encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring);
     propose(api, context, key, expect, Action::Put(payload)).await
-}
-
-/// As [`put`], for an update that the history leaves out.
-pub(crate) async fn put_heartbeat(
-    api: &Api,
-    context: &Context,
-    name: &str,
-    expect: Expect,
-    encoded: &EncodedObject,
-) -> Result<Revision, WriteError> {
-    let key = Bytes::from(context.key(name));
-    let action = Action::Put(encoded.payload(context.kind, &key, &*api.config.keyring));
-    let command = Command::Object(ObjectCommand { key, epoch: context.epoch, expect, action });
-    commit(&*api.store, api.as_heartbeat(command), context.deadline).await
 }
 
 /// `metadata` of an object, created when it is missing.

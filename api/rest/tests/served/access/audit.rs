@@ -38,8 +38,11 @@ async fn events_hold_what_the_policy_asks_for() {
     let created = server.post(&format!("{DEFAULT}/configmaps"), &object).await;
     assert_eq!([server.code("jane", DEFAULT).await, server.code("john", DEFAULT).await], [403, 401]);
     drop(server.watch("/api/v1/pods?watch").await);
+    server.get("/trireme/v1/history?resource=secrets&namespace=default&name=a").await;
 
-    let [secret, map, forbidden, unknown, started, ended] = events.0.lock().clone().try_into().unwrap();
+    let [secret, map, forbidden, unknown, started, ended, past] = events.0.lock().clone().try_into().unwrap();
+    let reference = json!({"resource": "secrets", "namespace": "default", "name": "a", "subresource": "history"});
+    assert_eq!((&past["objectRef"], &past["level"]), (&reference, &json!("Metadata")));
     assert!(secret["objectRef"]["name"] == "a" && !secret.to_string().contains("aHVzaA"), "{secret}");
     assert_eq!((&map["requestObject"], &map["responseObject"]), (&object, &created.ok()));
     assert_eq!(map["auditID"], created.headers["audit-id"].to_str().unwrap());

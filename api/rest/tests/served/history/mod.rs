@@ -186,6 +186,18 @@ async fn times_name_revisions_and_bound_the_history() {
 }
 
 #[tokio::test]
+async fn a_master_below_the_level_bounds_its_own_history() {
+    let server = server().await;
+    server.set(MAPS, "a", "1").await;
+    let lowered =
+        |config: &mut Config| (config.all_keep_history, config.history.budget_bytes) = (Arc::new(|| false), 1);
+    let two = server.set(MAPS, "a", "2").await;
+    server.keeping(lowered).await.set(MAPS, "a", "3").await;
+    assert_eq!(server.get(HISTORY).await.ok()["oldestRevision"], two.to_string());
+    assert_eq!(server.changes("").await, ["update a"]);
+}
+
+#[tokio::test]
 async fn heartbeats_and_excluded_kinds_are_left_out() {
     let server = Server::new().await.keeping(|config| config.history.excluded.push("configmaps".to_owned())).await;
     let lease = json!({"metadata": {"name": "l"}});

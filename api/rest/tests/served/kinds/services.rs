@@ -73,3 +73,14 @@ async fn a_load_balancer_keeps_node_ports_that_it_names() {
     let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": ports});
     assert_eq!(numbers(&create(&server, "web", &spec).await), [0, 30_081]);
 }
+
+#[tokio::test]
+async fn the_last_finalizer_frees_address_and_node_port() {
+    let (server, path) = (Server::new().await, format!("{SERVICES}/web"));
+    let made = create(&server, "web", &json!({"type": "NodePort", "ports": [port("TCP", 80)]})).await;
+    let finalizers = |names: Value| json!({"metadata": {"finalizers": names}});
+    server.patch(&path, MERGE, &finalizers(json!(["example.com/wait"]))).await.ok();
+    server.delete(&path, &json!({})).await.ok();
+    server.patch(&path, MERGE, &finalizers(Value::Null)).await.ok();
+    assert_eq!(create(&server, "web", &made["spec"]).await["spec"], made["spec"]);
+}
