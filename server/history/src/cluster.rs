@@ -1,15 +1,19 @@
 //! The cluster that a command works on: its history, and the resources that users name.
 
-use anyhow::{Context, Result, bail, ensure};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
 use api_json::Value;
 use api_kube::{Client, Options};
 use api_types::View;
 use api_types::meta::{APIGroupList, APIResource, APIResourceList};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use trireme_admin::kubeconfig::KubeconfigArgs;
 use trireme_admin::moment::Moment;
+use trireme_undo::api::{Api, Error, Request};
+use trireme_undo::change::{Change, Key, escape};
 
-use crate::change::{Change, Key, escape};
+use crate::terminal::print;
 
 /// The path of the history.
 pub const HISTORY: &str = "/trireme/v1/history";
@@ -23,6 +27,7 @@ pub struct Cluster {
     pub address: String,
     /// The namespace of the kubeconfig's context.
     pub namespace: String,
+    begun: Instant,
 }
 
 /// Which changes to read.
@@ -86,23 +91,23 @@ impl Cluster {
     pub fn connect(access: &KubeconfigArgs, client: &'static str) -> Result<Self> {
         let current = access.current()?;
         let options = Options { user_agent: Some(client), ..access.options_of(&current)? };
-        Ok(Self { address: options.endpoints.join(", "), client: Client::new(options)?, namespace: current.namespace })
-    }
-
-    /// An object; `None` if there is none.
-    pub async fn find(&self, path: &str) -> Result<Option<Value>, api_kube::Error> {
-        match self.client.get(path).await {
-            Err(error) if error.code() == 404 => Ok(None),
-            answer => answer.map(Some),
-        }
+        Ok(Self {
+            address: options.endpoints.join(", "),
+            client: Client::new(options)?,
+            namespace: current.namespace,
+            begun: Instant::now(),
+        })
     }
 
     /// Calls `each` with the items of the history, the oldest first. Returns the time from which the history is whole.
-    pub async fn read_history(&self, query: &Query, each: &mut dyn FnMut(&Value)) -> Result<String> {
+    pub async fn read_history(&self, query: &Query, each: &mut (dyn FnMut(&Value) + Send)) -> Result<String> {
         let mut next = String::new();
         loop {
-            let page = self.find(&format!("{HISTORY}?objects=true&limit={PAGE}&{}{next}", query.text())).await?;
-            let page = page.with_context(|| format!("the cluster at {} keeps no history", self.address))?;
+            let page =
+                match self.client.get(&format!("{HISTORY}?objects=true&limit={PAGE}&{}{next}", query.text())).await {
+                    Err(error) if error.code() == 404 => bail!("the cluster at {} keeps no history", self.address),
+                    page => page?,
+                };
             page["items"].as_array().into_iter().flatten().for_each(&mut *each);
             match page["continue"].as_str().filter(|token| !token.is_empty()) {
                 Some(token) => next = format!("&continue={}", escape(token)),
@@ -132,8 +137,13 @@ impl Cluster {
             }
         }
         let mut resources: Vec<Resource> = Vec::new();
-        // An aggregated API that is down must not hide the others.
-        for list in join_all(paths.iter().map(|path| self.client.get(path))).await.into_iter().flatten() {
+        let lists: Vec<_> = paths.iter().map(|path| self.client.get(path)).collect();
+        for list in join_all(lists).await {
+            let list = match list {
+                // An aggregated API that is down must not hide the others.
+                Err(error) if error.code() != 0 => continue,
+                list => list?,
+            };
             let list = APIResourceList::of(&list);
             for about in list.resources().iter().filter(|about| !about.name().contains('/')) {
                 let resource = Resource { api_version: list.group_version().to_owned(), about: about.clone() };
@@ -161,5 +171,44 @@ impl Cluster {
             bail!("the cluster has no resource type {kind:?}; name one whose definition is deleted as PLURAL.GROUP");
         };
         Ok((Key { group: group.to_owned(), ..Key::core(resource, namespace, name) }, String::new()))
+    }
+}
+
+impl Api for Cluster {
+    fn send<'a>(&'a self, path: &'a str, request: Request<'a>) -> BoxFuture<'a, Result<Value, Error>> {
+        Box::pin(async move {
+            let answer = match request {
+                Request::Get => self.client.get(path).await,
+                Request::Create(object) => self.client.create(path, object).await,
+                Request::Update(object) => self.client.update(path, object).await,
+                Request::Delete(options) => self.client.delete(path, options).await,
+            };
+            answer.map_err(|error| Error { code: error.code(), message: error.to_string() })
+        })
+    }
+
+    fn changes_since<'a>(&'a self, key: &'a Key, revision: u64) -> BoxFuture<'a, Result<Vec<Change>>> {
+        let query = Query { key: key.clone(), since: Some(Moment::Revision(revision)), ..Query::default() };
+        Box::pin(async move { self.changes(&query).await })
+    }
+
+    fn collections<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Result<Vec<(Key, String)>>> {
+        Box::pin(async move {
+            let resources = self.resources("").await?.into_iter().filter(|it| it.about.verbs().contains("delete"));
+            let collections = resources.map(|resource| (resource.key(namespace, ""), resource.api_version));
+            Ok(collections.filter(|(key, _)| key.namespace == namespace).collect())
+        })
+    }
+
+    fn now(&self) -> Duration {
+        self.begun.elapsed()
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep(duration))
+    }
+
+    fn tell(&self, line: &str) {
+        print(line);
     }
 }

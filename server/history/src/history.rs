@@ -14,10 +14,10 @@ use trireme_admin::kubeconfig::KubeconfigArgs;
 use trireme_admin::moment::{Moment, local_zone};
 use trireme_admin::output::Output;
 use trireme_process::clock::now_us;
+use trireme_undo::change::{Change, Key, meta, meta_mut};
+use trireme_undo::diff;
 
-use crate::change::{Change, Key, meta, meta_mut};
 use crate::cluster::{Cluster, HISTORY, Query};
-use crate::diff;
 use crate::terminal::{confirm, escaped, local_time, print, print_diff};
 
 /// How far back the timeline of many objects goes by default: as long as Events are kept.

@@ -1,8 +1,6 @@
 //! The commands that work with a cluster's past: `history`, `undo` and `fork`. They are clients of the API, with the caller's rights.
 
-mod change;
 mod cluster;
-mod diff;
 pub mod fork;
 pub mod history;
 mod terminal;

@@ -6,6 +6,7 @@ pub mod manager;
 pub mod node;
 pub mod objects;
 mod pod_worker;
+pub mod undo_client;
 pub mod user;
 
 use std::sync::Arc;
@@ -43,6 +44,10 @@ impl TokenKeys for NoTokens {
 
 /// The API over a member's store, with the clock and the random bits of the task that calls it.
 pub fn api(store: Arc<dyn Store>) -> Arc<Api> {
+    Api::new(store, config())
+}
+
+fn config() -> Config {
     let config = Config::new(Arc::new(TestKeyring), Arc::new(NoTokens), AUTHORITY.to_owned());
-    Api::new(store, Config { now_us: clock::wall_us, random: clock::random_bits, ..config })
+    Config { now_us: clock::wall_us, random: clock::random_bits, ..config }
 }

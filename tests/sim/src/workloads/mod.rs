@@ -17,6 +17,7 @@ mod owners;
 pub(crate) mod quotas;
 pub(crate) mod scenario;
 pub(crate) mod stateful_sets;
+mod undo;
 mod watches;
 
 use std::sync::Arc;
@@ -82,6 +83,8 @@ pub static ALL: &[Workload] = &[
     // It outlasts other worlds by far, and runs only when it is named.
     Workload { name: "failover", chance_permille: 0, most: 1, needs: Needs::Managers, start: failover::start },
     Workload { name: "history", chance_permille: 100, most: 1, needs: Needs::Stores, start: history::start },
+    // It runs only when it is named: `history` would prune what it needs.
+    Workload { name: "undo", chance_permille: 0, most: 1, needs: Needs::Managers, start: undo::start },
 ];
 
 /// Whether one of these rows needs managers.

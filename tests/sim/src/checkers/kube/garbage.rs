@@ -26,7 +26,9 @@ impl Garbage {
 impl Checker for Garbage {
     fn committed(&mut self, entry: &CommittedEntry<'_>, violations: &mut Vec<String>) {
         for event in &entry.applied.events {
-            let Some(object) = objects::object(event, CONFIG_MAPS) else { continue };
+            // The ConfigMaps of the workload `undo` have owners of other kinds too.
+            let is_of_undo = event.entry.key.strip_prefix(CONFIG_MAPS).is_some_and(|rest| rest.starts_with(b"undo-"));
+            let Some(object) = objects::object(event, CONFIG_MAPS).filter(|_| !is_of_undo) else { continue };
             let (meta, revision) = (object.metadata, event.revision);
             if !event.deleted {
                 self.objects.insert(event.entry.key.clone(), meta);

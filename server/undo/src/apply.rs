@@ -9,20 +9,18 @@ use api_types::apiextensions::CustomResourceDefinition;
 use api_types::core::{PersistentVolume, ResourceQuota};
 use api_types::meta::{DeleteOptions, ObjectMeta, OwnerReference};
 use api_types::{View, typed};
-use tokio::time::{Instant, sleep};
+use planted_bugs::planted;
 
-use super::kinds;
-use super::plan::{Action, Plan, Step};
-use crate::change::{CLAIMS, DEFINITIONS, NAMESPACES, is_terminating, meta, meta_mut};
-use crate::cluster::Cluster;
-use crate::diff;
-use crate::terminal::print;
+use crate::api::{Api, Request};
+use crate::change::{CLAIMS, Change, DEFINITIONS, Key, NAMESPACES, is_terminating, meta, meta_mut};
+use crate::plan::{Action, Plan, Step, is_work, scope, work_on};
+use crate::{diff, kinds};
 
 /// Between two looks at what a controller is about to do.
 const POLL: Duration = Duration::from_millis(100);
 
 struct Run<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a dyn Api,
     /// For each wait.
     timeout: Duration,
     /// New UIDs by old ones.
@@ -31,20 +29,25 @@ struct Run<'a> {
     missing: BTreeSet<&'a str>,
     /// The steps that have created an object, each with its UID.
     created: Vec<(&'a Step, String)>,
+    /// For each part of the history, the first revision that was not read.
+    unread: BTreeMap<Key, u64>,
+    /// What people have created and changed since the plan.
+    later: Vec<Change>,
 }
 
-/// Carries out all steps that it can, and prints each outcome. Returns how many have failed.
-pub async fn apply(cluster: &Cluster, plan: &Plan, timeout: Duration) -> usize {
+/// Carries out all steps that it can, and tells each outcome. Returns how many have failed.
+pub async fn apply(cluster: &dyn Api, plan: &Plan, timeout: Duration) -> usize {
     let restored = plan.steps.iter().filter(|step| matches!(step.action, Action::Restore(_)));
     let missing = restored.map(|step| meta(&step.object).uid()).collect();
-    let mut run = Run { cluster, timeout, successors: plan.successors.clone(), missing, created: Vec::new() };
+    let (successors, unread) = (plan.successors.clone(), plan.unread.clone());
+    let mut run = Run { cluster, timeout, successors, missing, created: Vec::new(), unread, later: Vec::new() };
     let mut failures = 0;
     let mut report = |step: &Step, outcome: Result<String>| match outcome {
         Ok(said) if said.is_empty() => {}
-        Ok(said) => print(&format!("{:#}: {said}", step.key)),
+        Ok(said) => cluster.tell(&format!("{:#}: {said}", step.key)),
         Err(error) => {
             failures += 1;
-            print(&format!("{:#}: FAILED: {error:#}", step.key));
+            cluster.tell(&format!("{:#}: FAILED: {error:#}", step.key));
         }
     };
     let (links, steps): (Vec<&Step>, Vec<&Step>) =
@@ -85,7 +88,9 @@ impl<'a> Run<'a> {
         let uid = meta(&step.object).uid();
         match &step.action {
             Action::Delete => {
-                self.delete(step).await?;
+                if let Some(why) = self.delete(step).await? {
+                    return Ok(format!("left alone: {why}"));
+                }
                 if plan.steps.iter().any(|other| other.key == step.key && other.action != Action::Delete) {
                     self.wait(step, "it is still being deleted", &|now| now.is_none_or(|now| meta(now).uid() != uid))
                         .await?;
@@ -110,27 +115,31 @@ impl<'a> Run<'a> {
         }
     }
 
+    fn has_time(&self, begun: Duration) -> bool {
+        self.cluster.now() < begun + self.timeout
+    }
+
     /// Waits until the step's object, or its absence, satisfies a condition.
     async fn wait(
         &self,
         step: &Step,
         otherwise: &str,
-        is_met: &dyn Fn(Option<&Value>) -> bool,
+        is_met: &(dyn Fn(Option<&Value>) -> bool + Sync),
     ) -> Result<Option<Value>> {
-        let begun = Instant::now();
+        let begun = self.cluster.now();
         loop {
             let now = self.cluster.find(&path(step)).await?;
             if is_met(now.as_ref()) {
                 return Ok(now);
             }
-            ensure!(begun.elapsed() < self.timeout, "{otherwise}");
-            sleep(POLL).await;
+            ensure!(self.has_time(begun), "{otherwise}");
+            self.cluster.sleep(POLL).await;
         }
     }
 
     /// Reads, changes and writes an object, again while others write it in between.
-    async fn update(&self, step: &Step, uid: &str, change: &mut dyn FnMut(&mut Value)) -> Result<()> {
-        let begun = Instant::now();
+    async fn update(&self, step: &Step, uid: &str, change: &mut (dyn FnMut(&mut Value) + Send)) -> Result<()> {
+        let begun = self.cluster.now();
         loop {
             let now = self.cluster.find(&path(step)).await?.filter(|now| meta(now).uid() == uid);
             let now = now.context("it has been deleted since")?;
@@ -139,21 +148,38 @@ impl<'a> Run<'a> {
             if changed == now {
                 return Ok(());
             }
-            match self.cluster.client.update(&path(step), &changed).await {
-                Err(error) if error.code() == 409 && begun.elapsed() < self.timeout => {}
+            match self.cluster.send(&path(step), Request::Update(&changed)).await {
+                Err(error) if error.code == 409 && self.has_time(begun) => {}
                 answer => return Ok(answer.map(drop)?),
             }
         }
     }
 
-    async fn delete(&self, step: &Step) -> Result<()> {
-        let options = typed!(DeleteOptions {
-            preconditions: { uid: meta(&step.object).uid() },
-            propagation_policy: "Background",
-        });
-        match self.cluster.client.delete(&path(step), options.json()).await {
-            Err(error) if error.code() != 404 => Err(error.into()),
-            _ => Ok(()),
+    /// Deletes an object, or says who has worked on it since the plan. Writes of controllers do not keep it.
+    async fn delete(&mut self, step: &Step) -> Result<Option<String>> {
+        let (begun, uid, scope) = (self.cluster.now(), meta(&step.object).uid(), scope(&step.key, "created"));
+        let mut resource_version = meta(&step.object).resource_version().to_owned();
+        loop {
+            // The version was read before the history, so this has all writes that the precondition lets pass.
+            let unread = self.unread.entry(scope.clone()).or_default();
+            let changes = self.cluster.changes_since(&scope, *unread).await?;
+            *unread = changes.last().map_or(*unread, |change| change.revision + 1);
+            self.later.extend(changes.into_iter().filter(|change| is_work(change) && !change.is_deletion()));
+            if let Some(why) = self.later.iter().find_map(|change| work_on(&step.key, uid, change)) {
+                return Ok(Some(why));
+            }
+            let options = typed!(DeleteOptions {
+                preconditions: { uid, resource_version },
+                propagation_policy: "Background",
+            });
+            match self.cluster.send(&path(step), Request::Delete(options.json())).await {
+                Err(error) if error.code == 409 && self.has_time(begun) => {}
+                Err(error) if error.code != 404 => bail!(error),
+                _ => return Ok(None),
+            }
+            let now = self.cluster.find(&path(step)).await?.filter(|now| meta(now).uid() == uid);
+            let Some(now) = now else { return Ok(None) };
+            resource_version = meta(&now).resource_version().to_owned();
         }
     }
 
@@ -161,7 +187,7 @@ impl<'a> Run<'a> {
     fn add_owners(&self, object: &mut Value, owners: &[OwnerReference]) {
         for owner in owners.iter().filter(|owner| !self.missing.contains(owner.uid())) {
             let mut owner = owner.clone();
-            if let Some(uid) = self.successors.get(owner.uid()) {
+            if let Some(uid) = self.successors.get(owner.uid()).filter(|_| !planted!(UndoKeepsOldOwner)) {
                 owner.set_uid(uid);
             }
             // A controller may have adopted the object.
@@ -177,18 +203,18 @@ impl<'a> Run<'a> {
     async fn restore(&mut self, step: &'a Step, body: &Value) -> Result<String> {
         let (old, mut body) = (meta(&step.object), body.clone());
         self.add_owners(&mut body, old.owner_references().as_slice());
-        let (client, collection) = (&self.cluster.client, step.key.collection(api_version(step)));
-        let (mut answer, mut said) = (client.create(&collection, &body).await, "restored".to_owned());
-        if step.key.is("services") && answer.as_ref().is_err_and(|error| error.code() == 422) {
+        let (client, collection) = (self.cluster, step.key.collection(api_version(step)));
+        let (mut answer, mut said) = (client.send(&collection, Request::Create(&body)).await, "restored".to_owned());
+        if step.key.is("services") && answer.as_ref().is_err_and(|error| error.code == 422) {
             for (service, loss) in kinds::service_fallbacks(&body) {
-                if let Ok(created) = client.create(&collection, &service).await {
+                if let Ok(created) = client.send(&collection, Request::Create(&service)).await {
                     (answer, said) = (Ok(created), format!("restored {loss}"));
                     break;
                 }
             }
         }
         let uid = match answer {
-            Err(error) if error.code() == 409 => {
+            Err(error) if error.code == 409 => {
                 let Some(other) = self.cluster.find(&path(step)).await? else { bail!(error) };
                 let uid = meta(&other).uid().to_owned();
                 let is_same =
@@ -251,12 +277,16 @@ impl<'a> Run<'a> {
 
     /// Makes a claim's volume exist and wait for the claim. The provisioner may be deleting it at this moment.
     async fn reserve(&self, step: &Step) -> Result<String> {
-        let (client, old) = (&self.cluster.client, PersistentVolume::of(&step.object).spec().claim_ref());
-        let begun = Instant::now();
+        let (client, old) = (self.cluster, PersistentVolume::of(&step.object).spec().claim_ref());
+        let begun = self.cluster.now();
         loop {
             let answer =
                 match self.wait(step, "it is still being deleted", &|now| !now.is_some_and(is_terminating)).await? {
-                    None => client.create(&step.key.collection("v1"), &kinds::fresh(&step.key, &step.object)).await,
+                    None => {
+                        client
+                            .send(&step.key.collection("v1"), Request::Create(&kinds::fresh(&step.key, &step.object)))
+                            .await
+                    }
                     Some(mut volume) => {
                         let claim = PersistentVolume::of(&volume).spec().claim_ref();
                         let is_ours = (claim.namespace(), claim.name()) == (old.namespace(), old.name())
@@ -268,11 +298,11 @@ impl<'a> Run<'a> {
                             claim.name()
                         );
                         kinds::reserve_by_name(&mut volume);
-                        client.update(&path(step), &volume).await
+                        client.send(&path(step), Request::Update(&volume)).await
                     }
                 };
             match answer {
-                Err(error) if [404, 409].contains(&error.code()) && begun.elapsed() < self.timeout => {}
+                Err(error) if [404, 409].contains(&error.code) && self.has_time(begun) => {}
                 answer => return Ok(answer.map(|_| "reserved for its claim".to_owned())?),
             }
         }

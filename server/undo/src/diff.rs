@@ -102,7 +102,9 @@ fn text_lines(old: &str, new: &str) -> Vec<String> {
 /// An update of an object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Edit {
+    /// The version that it replaced.
     pub before: Value,
+    /// The version that it wrote.
     pub after: Value,
 }
 

@@ -2,9 +2,9 @@
 
 use api_json::{Value, json};
 
-use super::last_change;
-use super::plan::{Action, Past, Plan, plan};
 use crate::change::{Change, Key, meta};
+use crate::last_change;
+use crate::plan::{Action, Past, Plan, plan};
 
 const SYSTEM: &str = "system:controller";
 

@@ -33,10 +33,13 @@ pub fn is_terminating(object: &Value) -> bool {
 /// The name of an object. With empty parts, it stands for all objects that have the other parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
+    /// Empty for core.
     pub group: String,
     /// The plural.
     pub resource: String,
+    /// Empty for resources that have none.
     pub namespace: String,
+    /// The object's name.
     pub name: String,
 }
 
@@ -79,8 +82,9 @@ impl fmt::Display for Key {
     }
 }
 
-/// The resources whose objects hold others.
+/// The resource of namespaces, which hold other objects.
 pub const NAMESPACES: &str = "namespaces";
+/// The resource of CustomResourceDefinitions, which hold their custom objects.
 pub const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 /// The resource of claims.
 pub const CLAIMS: &str = "persistentvolumeclaims";
@@ -88,11 +92,17 @@ pub const CLAIMS: &str = "persistentvolumeclaims";
 /// One write.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
+    /// The revision that it took.
     pub revision: u64,
+    /// Microseconds since 1970.
     pub time_us: i64,
+    /// Empty when the author is not known.
     pub user: String,
+    /// The user's program.
     pub client: String,
+    /// The object's name.
     pub key: Key,
+    /// The object's UID.
     pub uid: String,
     /// `null` for a creation.
     pub previous: Value,

@@ -10,10 +10,11 @@ use api_json::Value;
 use api_types::View;
 use api_types::core::{PersistentVolume, PersistentVolumeClaim};
 use api_types::meta::{ObjectMeta, OwnerReference};
+use planted_bugs::planted;
 
-use super::kinds;
 use crate::change::{CLAIMS, Change, DEFINITIONS, Key, NAMESPACES, is_terminating, meta, meta_mut};
 use crate::diff::{self, Edit};
+use crate::kinds;
 
 /// What a plan is made from.
 #[derive(Debug, Default)]
@@ -24,11 +25,14 @@ pub struct Past {
     pub log: Vec<Change>,
     /// The volume of each deleted claim as it was then, by name.
     pub volumes: BTreeMap<String, Value>,
+    /// For each [`scope`] in the log, the first revision that was not read.
+    pub unread: BTreeMap<Key, u64>,
 }
 
 /// The writes, in order, and what is not written.
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
+    /// The writes.
     pub steps: Vec<Step>,
     /// What is left as it is, and why.
     pub notes: Vec<(Key, String)>,
@@ -36,20 +40,27 @@ pub struct Plan {
     pub pending: Vec<Key>,
     /// For deleted objects, by UID, the UID of the object that has their name now.
     pub successors: BTreeMap<String, String>,
+    /// For each part of the history that the plan is made from, the first revision that it does not know.
+    pub unread: BTreeMap<Key, u64>,
 }
 
 /// What is done about one object.
 #[derive(Debug, PartialEq)]
 pub struct Step {
+    /// The object's name.
     pub key: Key,
     /// The object that the step is about: its last version, or the one to restore.
     pub object: Value,
+    /// The write.
     pub action: Action,
 }
 
+/// A write of an undo.
 #[derive(Debug, PartialEq)]
 pub enum Action {
+    /// Deletes the object, unless a person has worked on it or in it since the plan.
     Delete,
+    /// Takes these updates back.
     Revert(Vec<Edit>),
     /// Creates this in the object's place, and links it to the object's owners.
     Restore(Value),
@@ -139,7 +150,7 @@ pub fn plan(past: &Past) -> Plan {
         created_at,
         lost: BTreeMap::new(),
         doomed: BTreeSet::new(),
-        plan: Plan::default(),
+        plan: Plan { unread: past.unread.clone(), ..Plan::default() },
     };
     planner.find_lost();
     planner.delete_created();
@@ -155,6 +166,28 @@ fn contains(container: &Key, key: &Key) -> bool {
     container.is(NAMESPACES) && key.namespace == container.name
         || container.is(DEFINITIONS) && key.is(&container.name)
         || container.is("services") && *key == Key::core("endpoints", &container.namespace, &container.name)
+}
+
+/// The part of the history that a change may have affected. `verb` is its [`Change::verb`].
+pub fn scope(key: &Key, verb: &str) -> Key {
+    match verb {
+        "changed" => key.clone(),
+        _ if key.is(NAMESPACES) => Key::core("", &key.name, ""),
+        "created" if key.namespace.is_empty() && !key.is(DEFINITIONS) => key.clone(),
+        _ => Key::core("", &key.namespace, ""),
+    }
+}
+
+/// Whether a change is a person's work.
+pub fn is_work(change: &Change) -> bool {
+    !change.is_by_system() && !is_noise(change)
+}
+
+/// Says what a change has done to an object, or to one that its deletion would take with it.
+pub fn work_on(key: &Key, uid: &str, change: &Change) -> Option<String> {
+    let touches = change.uid == uid || contains(key, &change.key) || owners(&change.object).any(|owner| owner == uid);
+    let what = || if change.uid == uid { "it".to_owned() } else { change.key.to_string() };
+    touches.then(|| format!("{} has {} {} since", change.user, change.verb(), what()))
 }
 
 /// The UIDs of the objects without which the cluster deletes this one.
@@ -195,7 +228,8 @@ impl<'a> Planner<'a> {
             let kept = diff::revert(&mut object, &life.edits(cause));
             self.plan.notes.extend(changed_since(life.key, &kept));
             self.lost.insert(uid, Lost { object, cause });
-            queue.extend(dependents.get(uid).into_iter().flatten().map(|dependent| (*dependent, cause)));
+            let collected = dependents.get(uid).filter(|_| !planted!(UndoForgetsDependents));
+            queue.extend(collected.into_iter().flatten().map(|dependent| (*dependent, cause)));
             if [NAMESPACES, DEFINITIONS, "services"].iter().any(|kind| life.key.is(kind)) {
                 let end =
                     if life.last.object.is_null() && !life.key.is("services") { life.last.revision } else { u64::MAX };
@@ -209,11 +243,8 @@ impl<'a> Planner<'a> {
 
     /// Deletes what the chosen changes created, unless another person has worked on it or in it.
     fn delete_created(&mut self) {
-        let is_foreign = |change: &&Change| {
-            !change.is_by_system()
-                && !self.past.chosen.contains(&(change.revision, change.key.clone()))
-                && !is_noise(change)
-        };
+        let is_foreign =
+            |change: &&Change| !self.past.chosen.contains(&(change.revision, change.key.clone())) && is_work(change);
         let foreign: Vec<&Change> = self.past.log.iter().filter(is_foreign).collect();
         let mut created: Vec<_> = self
             .lives
@@ -222,15 +253,9 @@ impl<'a> Planner<'a> {
             .collect();
         created.sort_by_key(|(_, life)| Reverse(life.changes[0].revision));
         for (uid, life) in created {
-            let touches = |change: &&&Change| {
-                change.revision > life.changes[0].revision
-                    && (change.uid == *uid
-                        || contains(life.key, &change.key)
-                        || owners(&change.object).any(|owner| owner == *uid))
-            };
-            if let Some(change) = foreign.iter().find(touches) {
-                let what = if change.uid == *uid { "it".to_owned() } else { change.key.to_string() };
-                self.plan.notes.push((life.key.clone(), format!("{} has {} {what} since", change.user, change.verb())));
+            let mut later = foreign.iter().filter(|change| change.revision > life.changes[0].revision);
+            if let Some(why) = later.find_map(|change| work_on(life.key, uid, change)) {
+                self.plan.notes.push((life.key.clone(), why));
             } else {
                 self.doomed.insert(uid);
                 self.plan.steps.push(Step {
@@ -360,7 +385,7 @@ impl<'a> Planner<'a> {
             self.plan.successors.insert(uid.to_owned(), holder.uid.clone());
             if !diff::lines(key, &body, &kinds::fresh(key, &holder.object), false).is_empty() {
                 self.plan.notes.push((key.clone(), "another object has its name now".to_owned()));
-            } else if meta(&holder.object).owner_references().is_empty() && !owners.is_empty() {
+            } else if self.lacks_some(&holder.object, &owners) {
                 // An undo that was interrupted has created it.
                 self.plan.steps.push(Step {
                     key: key.clone(),
@@ -369,6 +394,18 @@ impl<'a> Planner<'a> {
                 });
             }
         }
+    }
+
+    /// The UID that an owner has now, or its old one if it is not back.
+    fn successor<'s>(&'s self, owner: &'s OwnerReference) -> &'s str {
+        self.plan.successors.get(owner.uid()).map_or(owner.uid(), String::as_str)
+    }
+
+    /// Whether an object lacks some of these owners, and has no others.
+    fn lacks_some(&self, object: &Value, wanted: &[OwnerReference]) -> bool {
+        let present = meta(object).owner_references();
+        present.len() < wanted.len()
+            && present.iter().all(|owner| wanted.iter().any(|old| self.successor(old) == owner.uid()))
     }
 
     /// Plans for the volume of a claim. `holder` is a claim that has its name now.
@@ -412,13 +449,16 @@ impl<'a> Planner<'a> {
 
     /// Gives their owners back to the dependents that a deletion has left alive.
     fn link_orphans(&mut self) {
+        // An undo that was interrupted has created the owner.
+        let is_restored = |uid: &String| self.lives[uid.as_str()].changes[0].is_by_undo();
         for life in self.lives.values().filter(|life| life.is_alive()) {
             let now = meta(&life.last.object).owner_references();
             let has_controller = now.iter().any(|owner| owner.controller() == Some(true));
             let former = life.changes.iter().filter(|change| change.is_by_system()).flat_map(|change| {
                 meta(&change.previous).owner_references().iter().filter(|owner| {
                     self.lost.get(owner.uid()).is_some_and(|lost| lost.cause <= change.revision)
-                        && !self.plan.successors.contains_key(owner.uid())
+                        && self.plan.successors.get(owner.uid()).is_none_or(is_restored)
+                        && now.iter().all(|present| present.uid() != self.successor(owner))
                         && (!has_controller || owner.controller() != Some(true))
                         && owners(&change.object).all(|kept| kept != owner.uid())
                 })
