@@ -280,8 +280,8 @@ cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=tr
   step "the instructions of a create, stage by stage" target/debug/tests-bench instructions
   step "ten power failures of a whole cluster under load" target/debug/tests-bench crash --crashes 10 --check
   step "real containers and their network, on two nodes" tests/machines/main.py test
-  step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --minutes 1 --seed 1
-  step "planted bugs in the black box" "${hunt_planted[@]}"
+  step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --sample --minutes 1 --seed 1
+  step "planted bugs in the black box" "${hunt_planted[@]}" --sample
   tests/suite/suite.py report
 }
 

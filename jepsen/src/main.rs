@@ -58,6 +58,9 @@ struct Arguments {
     /// Shows that planted bugs are found: all, or the one that is named. TRIREME_BIN must name a binary that has them.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "all")]
     planted: Option<String>,
+    /// Only the workloads and planted bugs of `./x test`.
+    #[arg(long, conflicts_with = "workload")]
+    sample: bool,
     /// Keeps the cluster's folder with its logs and data.
     #[arg(long)]
     keep: bool,
@@ -150,7 +153,9 @@ fn possible(nemeses: Vec<&'static Nemesis>, site: &dyn Site, disks: bool, named:
 /// Keeps the workloads that this binary can serve; prints which it cannot.
 fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static Workload> {
     workloads.retain(|workload| {
-        if std::env::var_os("TRIREME_PREVIOUS").is_some() && ["rbac", "quota", "crds"].contains(&workload.name) {
+        if std::env::var_os("TRIREME_PREVIOUS").is_some()
+            && ["rbac", "quota", "crds", "history", "undo"].contains(&workload.name)
+        {
             tests_skip::skip(format_args!("workload {}: the build of TRIREME_PREVIOUS may lack it", workload.name));
             return false;
         }
@@ -181,7 +186,7 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         && Disk::check_support().inspect_err(|why| print(&format!("no simulated disks: {why:#}"))).is_ok();
     if let Some(bug) = &arguments.planted {
         let create = |masters, seed| process_site(masters, seed, &arguments, &isolated);
-        planted::run(Some(bug.as_str()).filter(|bug| *bug != "all"), &create, disks).await?;
+        planted::run(Some(bug.as_str()).filter(|bug| *bug != "all"), arguments.sample, &create, disks).await?;
         return Ok(0);
     }
     let etcd = binary::serves_etcd()?;
@@ -190,11 +195,13 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         print(&format!("seed {seed}, {masters} masters, {:.0} s", length.as_secs_f64()));
         let site = site(masters, seed, &arguments, &isolated)?;
         let nemeses = chosen(&arguments.nemesis, nemeses::ALL, nemeses::find)?;
+        let mut workloads = chosen(&arguments.workload, workloads::ALL, workloads::find)?;
+        workloads.retain(|workload| !arguments.sample || !workloads::BEYOND_SAMPLE.contains(&workload.name));
         let plan = RoundPlan {
             masters,
             length,
             seed,
-            workloads: servable(chosen(&arguments.workload, workloads::ALL, workloads::find)?, etcd),
+            workloads: servable(workloads, etcd),
             nemeses: possible(nemeses, &*site, disks, !arguments.nemesis.is_empty()),
             site,
             disks,
@@ -249,7 +256,9 @@ fn replay(arguments: &Arguments, seed: u64, masters: usize) -> String {
     if arguments.latency > 0 {
         command.push_str(&format!(" --latency {}", arguments.latency));
     }
-    for (option, given) in [(" --loopback", arguments.loopback), (" --compose", arguments.compose)] {
+    for (option, given) in
+        [(" --loopback", arguments.loopback), (" --compose", arguments.compose), (" --sample", arguments.sample)]
+    {
         command.push_str(if given { option } else { "" });
     }
     for (option, names) in [("workload", &arguments.workload), ("nemesis", &arguments.nemesis)] {

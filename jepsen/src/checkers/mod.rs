@@ -5,6 +5,7 @@ mod availability;
 mod backups;
 mod bank;
 mod deployments;
+mod history;
 mod leases;
 pub mod linearizable;
 mod locks;
@@ -16,6 +17,7 @@ mod revisions;
 pub mod serializable;
 mod set;
 mod toggles;
+mod undos;
 mod watches;
 
 use crate::common::checker::Checker;
@@ -33,6 +35,8 @@ pub static ALL: &[&Checker] = &[
     &nodes::CHECKER,
     &toggles::CHECKER,
     &quotas::CHECKER,
+    &history::CHECKER,
+    &undos::CHECKER,
     &revisions::CHECKER,
     &replicas::CHECKER,
     &backups::CHECKER,

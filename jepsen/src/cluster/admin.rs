@@ -58,9 +58,21 @@ impl Cluster {
         serde_json::from_str(&printed).with_context(|| format!("it printed {printed:?}"))
     }
 
-    /// Runs the binary in the clients' network, and returns what it prints.
+    /// Runs `trireme undo` against one master, for the change at a revision.
+    ///
+    /// # Errors
+    /// When a step fails, or it takes longer than `limit`.
+    pub async fn undo(&self, master: usize, namespace: &str, revision: &str, limit: Duration) -> Result<()> {
+        let kubeconfig = format!("--kubeconfig={}", self.folder().join("admin/kubeconfig").display());
+        let api = format!("--api={}", self.site.api(master));
+        let arguments = ["undo", "--yes", "--namespace", namespace, "--revision", revision, &kubeconfig, &api];
+        self.trireme(&arguments.map(str::to_owned), limit).await.map(drop)
+    }
+
+    /// Runs the binary in the clients' network, with the masters' planted bug, and returns what it prints.
     async fn trireme(&self, arguments: &[String], limit: Duration) -> Result<String> {
         let mut command = tokio::process::Command::from(binary::command());
+        command.envs(self.environment.iter().filter(|(name, _)| name == planted_bugs::VARIABLE).cloned());
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
         let output = tokio::time::timeout(limit, command.output()).await;
         let output = output.with_context(|| format!("{} takes longer than {limit:?}", arguments[..2].join(" ")))??;

@@ -51,19 +51,26 @@ static SCENARIOS: &[Scenario] = &[
     Scenario { bug: Bug::RenewalForgotten, workloads: &["lease"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::MarkedObjectsPanic, workloads: &["controllers", "set"], nemeses: &["kill"], length: SHORT },
     Scenario { bug: Bug::FenceIgnored, workloads: &["append", "bank", "lock"], nemeses: &[], length: SHORT },
+    Scenario { bug: Bug::HistoryMissesWrite, workloads: &["history"], nemeses: &[], length: SHORT },
+    Scenario { bug: Bug::HistoryKeepsNewVersion, workloads: &["history"], nemeses: &[], length: SHORT },
+    Scenario { bug: Bug::UndoForgetsDependents, workloads: &["undo"], nemeses: &[], length: SHORT },
+    Scenario { bug: Bug::UndoKeepsOldOwner, workloads: &["undo"], nemeses: &[], length: SHORT },
 ];
 
 /// Creates a site for a number of masters and a seed.
 pub type CreateSite<'a> = &'a dyn Fn(usize, u64) -> Arc<dyn Site>;
 
-/// Searches for all bugs, one after another, or for the one that is named.
+/// Searches for all bugs or for those of the sample, one after another, or for the one that is named.
 ///
 /// # Errors
 /// When a bug is not found, does not exist, or a round cannot be run.
-pub async fn run(only: Option<&str>, site: CreateSite<'_>, disks: bool) -> Result<()> {
+pub async fn run(only: Option<&str>, is_sample: bool, site: CreateSite<'_>, disks: bool) -> Result<()> {
     let bugs: Vec<Bug> = match only {
         Some(name) => vec![Bug::named(name).with_context(|| format!("there is no bug {name}"))?],
-        None => planted_bugs::ALL.iter().copied().filter(|bug| bug.finders().jepsen).collect(),
+        None => {
+            let is_beyond = |it: &Scenario| it.workloads.iter().any(|name| workloads::BEYOND_SAMPLE.contains(name));
+            SCENARIOS.iter().filter(|it| !is_sample || !is_beyond(it)).map(|scenario| scenario.bug).collect()
+        }
     };
     let mut missed = Vec::new();
     for bug in bugs {

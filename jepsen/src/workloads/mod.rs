@@ -5,6 +5,7 @@ pub mod bank;
 mod cas;
 pub mod controllers;
 mod crds;
+mod history;
 mod lease;
 mod lock;
 mod nodes;
@@ -15,6 +16,7 @@ mod rbac;
 mod register;
 mod set;
 mod toggle;
+mod undo;
 mod watch;
 mod watcher;
 pub mod workload;
@@ -37,7 +39,12 @@ pub static ALL: &[&Workload] = &[
     &bank::WORKLOAD,
     &lease::WORKLOAD,
     &lock::WORKLOAD,
+    &history::WORKLOAD,
+    &undo::WORKLOAD,
 ];
+
+/// The workloads that `--sample` leaves out, with their planted bugs.
+pub const BEYOND_SAMPLE: [&str; 2] = ["history", "undo"];
 
 /// Finds a workload by its name.
 pub fn find(name: &str) -> Option<&'static Workload> {

@@ -1,0 +1,136 @@
+//! The history of objects: clients write ConfigMaps and list them, and later ask any master for the same lists and for the
+//! changes of each object.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use rand::Rng;
+use serde_json::{Value, json};
+
+use super::object_client::{collection, holds};
+use super::workload::Workload;
+use crate::common::history::{Call, Ticket};
+use crate::round::kubernetes::{Answer, Session};
+use crate::round::{NAMESPACE, Round};
+
+/// New objects are used after so long, so that lists and histories stay short.
+const GENERATION: Duration = Duration::from_secs(5);
+/// The objects of a generation.
+const OBJECTS: u128 = 3;
+/// Changes in a page: most histories have several.
+const PAGE: usize = 20;
+
+/// The workload.
+pub static WORKLOAD: Workload = Workload {
+    name: "history",
+    text: "ConfigMaps created, changed and deleted; earlier lists read again as the past, and each object's changes",
+    clients: 2,
+    nodes: 0,
+    uses_etcd: false,
+    run: |round, number| run(round, number).boxed(),
+    finish: Some(|round, number| finish(round, number).boxed()),
+};
+
+/// Waits until the cluster keeps history, or the round is over.
+pub(super) async fn wait_for_history(round: &Round) {
+    let is_kept = || async { round.cluster.client(0).await?.get("/trireme/v1/history?limit=1").await?.ok() };
+    while !round.is_over() && !matches!(tokio::time::timeout(Duration::from_secs(1), is_kept()).await, Ok(Ok(()))) {
+        round.pause(Duration::from_millis(100)).await;
+    }
+}
+
+/// All changes that a query selects, with their versions.
+pub(super) async fn changes(session: &mut Session, master: usize, query: &str) -> Answer {
+    let (mut items, mut token) = (Vec::new(), String::new());
+    loop {
+        let path = format!("/trireme/v1/history?objects=true&limit={PAGE}&{query}&continue={token}");
+        let answer = session.get(master, &path).await;
+        let Answer::Done(page) = answer else { return answer };
+        items.extend(page["items"].as_array().into_iter().flatten().cloned());
+        page["continue"].as_str().unwrap_or_default().clone_into(&mut token);
+        if token.is_empty() {
+            return Answer::Done(items.into());
+        }
+    }
+}
+
+fn generation(round: &Round) -> u128 {
+    round.recorder.now().as_millis() / GENERATION.as_millis()
+}
+
+/// Each call is a process of its own: the checker needs no order among them.
+fn invoke(round: &Round, master: usize, f: &'static str, key: &str, input: Value) -> Ticket {
+    let process = round.recorder.process();
+    round.recorder.invoke(Call { process, workload: "history", f, key: key.to_owned(), input, master })
+}
+
+async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
+    let (mut random, mut session) = (round.random(&format!("history {number}")), Session::new(round.clone()));
+    // Each generation and revision that was listed, with what the list had.
+    let mut lists: Vec<(String, Value)> = Vec::new();
+    wait_for_history(&round).await;
+    for count in (0u64..).take_while(|_| !round.is_over()) {
+        let (master, set) =
+            (random.random_range(0..round.cluster.masters()), format!("history-{}", generation(&round)));
+        let (name, value) =
+            (format!("{set}-{}", random.random_range(0..OBJECTS)), (number as u64 + 1) * 1_000_000 + count);
+        let object = json!({"metadata": {"name": name, "labels": {"history": set}}, "data": {"v": value.to_string()}});
+        let path = format!("{}/{name}", collection());
+        match random.random_range(0..10) {
+            choice @ 0..5 => {
+                let ticket = invoke(&round, master, if choice < 2 { "create" } else { "write" }, &name, json!(value));
+                let answer = match choice < 2 {
+                    true => session.post(master, &collection(), &object).await,
+                    false => session.merge(master, &path, &object).await,
+                };
+                round.recorder.complete(ticket, answer.end_of_write(|body| json!({"version": holds(&body)})));
+            }
+            5 => {
+                let ticket = invoke(&round, master, "delete", &name, Value::Null);
+                let answer = session.delete(master, &path, &Value::Null).await;
+                round.recorder.complete(ticket, answer.end_of_write(|_| Value::Null));
+            }
+            6 => {
+                if let Answer::Done(list) = session.get(master, &selected(&set)).await {
+                    lists.push((set, json!({"at": list["metadata"]["resourceVersion"], "seen": list["items"]})));
+                }
+            }
+            7 | 8 if !lists.is_empty() => {
+                let (set, seen) = &lists[random.random_range(0..lists.len())];
+                let ticket = invoke(&round, master, "past", set, seen.clone());
+                let path = format!("/trireme/at/{}{}", seen["at"].as_str().unwrap_or_default(), selected(set));
+                let answer = session.get(master, &path).await;
+                round.recorder.complete(ticket, answer.end_of_read(|list| list["items"].clone()));
+            }
+            _ => read_changes(&round, &mut session, master, &name).await,
+        }
+        let pause = random.random_range(0..40);
+        round.pause(Duration::from_millis(pause)).await;
+    }
+    Ok(())
+}
+
+fn selected(set: &str) -> String {
+    format!("{}?labelSelector=history%3D{set}", collection())
+}
+
+async fn read_changes(round: &Round, session: &mut Session, master: usize, name: &str) {
+    let ticket = invoke(round, master, "changes", name, Value::Null);
+    let answer = changes(session, master, &format!("namespace={NAMESPACE}&resource=configmaps&name={name}")).await;
+    let summary = |item: &Value| json!({"previous": holds(&item["previous"]), "version": holds(&item["object"])});
+    let end = answer.end_of_read(|items| items.as_array().into_iter().flatten().map(summary).collect());
+    round.recorder.complete(ticket, end);
+}
+
+/// Reads the changes of every object from every master.
+async fn finish(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
+    let mut session = Session::new(round.clone());
+    for master in (number..round.cluster.masters()).step_by(WORKLOAD.clients) {
+        for object in 0..(generation(&round) + 1) * OBJECTS {
+            let name = format!("history-{}-{}", object / OBJECTS, object % OBJECTS);
+            read_changes(&round, &mut session, master, &name).await;
+        }
+    }
+    Ok(())
+}
