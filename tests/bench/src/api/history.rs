@@ -1,13 +1,14 @@
 //! `./x bench history`: what the history of objects costs a write and the disk, and how fast a large one is read.
 
-use std::path::Path;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use http::Method;
 use serde_json::{Value, json};
 use tests_e2e::{Client, Cluster};
 
+use super::history_fill::fill;
 use super::load::{load, wait_for};
 use crate::usage;
 
@@ -16,16 +17,18 @@ const HISTORY: &str = "/trireme/v1/history";
 const OBJECTS: usize = 100;
 /// Enough to keep a master busy.
 const WORKERS: usize = 64;
+/// The masters with history and without take so many turns at the same writes: the machine's speed changes by the second.
+const TURNS: usize = 20;
 /// Each read is timed so often, for other objects.
 const READS: usize = 21;
 
 /// Options.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Updates whose cost is measured, with history and without.
+    /// Updates whose cost is measured, with history and without; 0 leaves that out.
     #[arg(long, default_value_t = 100_000)]
     writes: usize,
-    /// Versions in the history that is read. Ten million take a quarter of an hour, and about 10 GB of disk for a while.
+    /// Versions in the history that is read; 0 leaves that out. They are written into the files of a stopped master; ten million take 2 GB.
     #[arg(long, default_value_t = 1_000_000)]
     versions: usize,
     /// Namespaces of a hundred objects each.
@@ -95,6 +98,37 @@ impl Bench {
         Ok(json!({"p50_ms": times[READS / 2], "max_ms": times[READS - 1]}))
     }
 
+    fn cpu(&self) -> Result<Duration> {
+        Ok(usage::of(&[self.pid])?.cpu)
+    }
+
+    /// Stops the master, which flushes its state, and returns the state's directory.
+    fn stop(&self) -> Result<PathBuf> {
+        self.cluster.local(&["stop", "m1"])?;
+        Ok(self.cluster.dir().join("m1/data/state"))
+    }
+
+    /// Adds versions behind the master's back, and starts it again.
+    async fn fill(&mut self, count: usize) -> Result<()> {
+        fill(&self.stop()?, count)?;
+        self.cluster.start("m1")?;
+        (self.client, self.pid) = (self.cluster.client(0).await?, self.cluster.pid("m1")?);
+        wait_for(&self.client, HISTORY, |_| true).await
+    }
+
+    /// The times of reads of the past, and the memory after them.
+    async fn read(&self, versions: usize, past: jiff::Timestamp) -> Result<Value> {
+        let object = |namespace| format!("{HISTORY}?resource=configmaps&namespace=n{namespace}&name=c7");
+        Ok(json!({
+            "versions": versions, "versions_of_an_object": versions / (self.namespaces * OBJECTS),
+            "object_history": self.time(object).await?,
+            "object_history_with_versions": self.time(|namespace| object(namespace) + "&objects=true").await?,
+            "namespace_history": self.time(|namespace| format!("{HISTORY}?namespace=n{namespace}&since={past}")).await?,
+            "namespace_at_a_past_time": self.time(|namespace| format!("/trireme/at/{past}{}", maps(namespace))).await?,
+            "memory_mib": self.memory_mib()?,
+        }))
+    }
+
     fn memory_mib(&self) -> Result<u64> {
         Ok(usage::of(&[self.pid])?.memory_bytes >> 20)
     }
@@ -108,14 +142,28 @@ fn table_bytes(path: &Path) -> Result<u64> {
     std::fs::read_dir(path)?.map(|entry| table_bytes(&entry?.path())).sum()
 }
 
-/// Creates and updates, and the size of the state after them.
-async fn writes(args: &Args, keep: &str) -> Result<(Value, u64)> {
-    let (bench, objects) = (Bench::start(keep, args.namespaces).await?, args.namespaces * OBJECTS);
-    let measured =
-        json!({"create": bench.write(0, objects).await?, "update": bench.write(objects, args.writes).await?});
-    // A master that stops flushes its state.
-    bench.cluster.local(&["stop", "m1"])?;
-    Ok((measured, table_bytes(&bench.cluster.dir().join("m1/data/state"))?))
+/// Processor time for each of the same writes, without history and with it. What a master does between its turns counts too.
+async fn compare(pair: &[Bench; 2], first: usize, count: usize) -> Result<Value> {
+    let before = [pair[0].cpu()?, pair[1].cpu()?];
+    for turn in 0..TURNS {
+        let (from, to) = (count * turn / TURNS, count * (turn + 1) / TURNS);
+        for bench in [&pair[turn % 2], &pair[1 - turn % 2]] {
+            bench.write(first + from, to - from).await?;
+        }
+    }
+    let used = [pair[0].cpu()?.saturating_sub(before[0]), pair[1].cpu()?.saturating_sub(before[1])];
+    let [without, with] = used.map(|cpu| cpu.as_micros() / count as u128);
+    let more_percent = (used[1].div_duration_f64(used[0]) * 1000.0 - 1000.0).round() / 10.0;
+    Ok(json!({"cpu_us_without": without, "cpu_us_with": with, "more_percent": more_percent}))
+}
+
+async fn writes(args: &Args) -> Result<Value> {
+    let pair = [Bench::start("0s", args.namespaces).await?, Bench::start("7d", args.namespaces).await?];
+    let objects = args.namespaces * OBJECTS;
+    let (create, update) = (compare(&pair, 0, objects).await?, compare(&pair, objects, args.writes).await?);
+    let object_bytes = pair[1].client.get(&format!("{}/c7", maps(0))).await?.body.len();
+    let each = table_bytes(&pair[1].stop()?)?.saturating_sub(table_bytes(&pair[0].stop()?)?) / args.writes as u64;
+    Ok(json!({"create": create, "update": update, "object_bytes": object_bytes, "disk_bytes_per_version": each}))
 }
 
 /// Measures, and prints the results.
@@ -123,29 +171,22 @@ async fn writes(args: &Args, keep: &str) -> Result<(Value, u64)> {
 /// # Errors
 /// When a request fails.
 pub async fn run(args: Args) -> Result<()> {
-    let objects = args.namespaces * OBJECTS;
-    ensure!(objects > 0 && args.writes > 0 && args.versions >= 2 * objects, "--versions must be two for each object");
-    let ((without, plain_bytes), (with, bytes)) = (writes(&args, "0s").await?, writes(&args, "7d").await?);
-    let each = bytes.saturating_sub(plain_bytes) / args.writes as u64;
-    println!("{}", json!({"without_history": without, "with_history": with, "disk_bytes_per_version": each}));
-
-    let (bench, half) = (Bench::start("7d", args.namespaces).await?, args.versions / 2);
+    let (objects, tenth) = (args.namespaces * OBJECTS, args.versions / 10);
+    ensure!(objects > 0 && (args.versions == 0 || tenth >= 2 * objects), "--versions must be twenty for each object");
+    if args.writes > 0 {
+        println!("{}", writes(&args).await?);
+    }
+    if args.versions == 0 {
+        return Ok(());
+    }
+    let mut bench = Bench::start("7d", args.namespaces).await?;
     bench.write(0, objects).await?;
-    bench.write(objects, half - objects).await?;
-    let (middle, memory_at_half) = (jiff::Timestamp::now(), bench.memory_mib()?);
-    bench.write(half, args.versions - half).await?;
-    let memory = bench.memory_mib()?;
-    let object = |namespace| format!("{HISTORY}?resource=configmaps&namespace=n{namespace}&name=c7");
-    let one = bench.client.get(&format!("{}/c7", maps(0))).await?;
-    one.success().context("an object")?;
-    let measured = json!({
-        "versions": args.versions, "object_bytes": one.body.len(),
-        "object_history": bench.time(object).await?,
-        "object_history_with_versions": bench.time(|namespace| object(namespace) + "&objects=true").await?,
-        "namespace_history": bench.time(|namespace| format!("{HISTORY}?namespace=n{namespace}&since={middle}")).await?,
-        "namespace_at_a_past_time": bench.time(|namespace| format!("/trireme/at/{middle}{}", maps(namespace))).await?,
-        "memory_mib": {"half": memory_at_half, "all": memory, "after_reads": bench.memory_mib()?},
-    });
-    println!("{measured}");
+    for (before, versions) in [(objects, tenth), (tenth, args.versions)] {
+        let half = (versions - before) / 2;
+        bench.fill(half).await?;
+        let past = jiff::Timestamp::now();
+        bench.fill(versions - before - half).await?;
+        println!("{}", bench.read(versions, past).await?);
+    }
     Ok(())
 }

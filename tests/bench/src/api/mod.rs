@@ -5,6 +5,7 @@ mod args;
 mod binding;
 mod custom;
 pub mod history;
+mod history_fill;
 pub mod instructions;
 pub(crate) mod load;
 mod measured_api;
