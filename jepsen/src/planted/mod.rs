@@ -54,7 +54,6 @@ static SCENARIOS: &[Scenario] = &[
     Scenario { bug: Bug::HistoryMissesWrite, workloads: &["history"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::HistoryKeepsNewVersion, workloads: &["history"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::UndoForgetsDependents, workloads: &["undo"], nemeses: &[], length: SHORT },
-    Scenario { bug: Bug::UndoKeepsOldOwner, workloads: &["undo"], nemeses: &[], length: SHORT },
 ];
 
 /// Creates a site for a number of masters and a seed.

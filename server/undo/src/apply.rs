@@ -9,7 +9,6 @@ use api_types::apiextensions::CustomResourceDefinition;
 use api_types::core::{PersistentVolume, ResourceQuota};
 use api_types::meta::{DeleteOptions, ObjectMeta, OwnerReference};
 use api_types::{View, typed};
-use planted_bugs::planted;
 
 use crate::api::{Api, Request};
 use crate::change::{CLAIMS, Change, DEFINITIONS, Key, NAMESPACES, is_terminating, meta, meta_mut};
@@ -187,7 +186,7 @@ impl<'a> Run<'a> {
     fn add_owners(&self, object: &mut Value, owners: &[OwnerReference]) {
         for owner in owners.iter().filter(|owner| !self.missing.contains(owner.uid())) {
             let mut owner = owner.clone();
-            if let Some(uid) = self.successors.get(owner.uid()).filter(|_| !planted!(UndoKeepsOldOwner)) {
+            if let Some(uid) = self.successors.get(owner.uid()) {
                 owner.set_uid(uid);
             }
             // A controller may have adopted the object.

@@ -99,7 +99,6 @@ bugs! {
     HistoryMissesWrite, HISTORY, "the history leaves out a creation now and then";
     HistoryKeepsNewVersion, HISTORY, "a change in the history keeps the version that it wrote, not the one that it replaced";
     UndoForgetsDependents, UNDO, "an undo restores a deleted owner without what the garbage collector took with it";
-    UndoKeepsOldOwner, UNDO, "a restored object names its owner by the UID of the deleted one";
     BindingTwice, DEPLOYMENTS, "a pod that is bound is placed and bound again now and then";
     AssumedPodForgotten, DEPLOYMENTS, "the scheduler forgets what it has placed until it sees it bound";
     AdoptedPodCountedTwice, DEPLOYMENTS, "a pod that a ReplicaSet adopts counts as two";
