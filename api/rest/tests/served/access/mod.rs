@@ -4,6 +4,7 @@ mod admission_settings;
 mod audit;
 mod authentication;
 mod authorizers;
+mod claim_status;
 mod flow_control;
 mod node;
 mod oidc;
