@@ -44,12 +44,17 @@ fn api_benchmark_runs_without_kubernetes() {
 
 #[test]
 fn history_benchmark_reads_the_past() {
-    check(&["history", "--namespaces=1", "--writes=50", "--versions=400"], &["namespace_at_a_past_time"]);
+    check(&["history", "--namespaces=1", "--writes=50", "--versions=2000"], &["namespace_at_a_past_time"]);
 }
 
 #[test]
 fn store_benchmark_runs_without_etcd() {
     check(&["store", "--alone", "--seconds=0.05", "--only=put, 100 on 4"], &["trireme put, 100 on 4"]);
+}
+
+#[test]
+fn store_benchmark_has_the_floor_for_one_client() {
+    check(&["store", "--alone", "--seconds=0.05", "--only=put, 1 on 1"], &["floor   put, 1 on 1", "switches"]);
 }
 
 #[test]
