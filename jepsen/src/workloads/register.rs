@@ -20,7 +20,11 @@ pub static WORKLOAD: Workload = Workload {
                 let key = client.key();
                 match client.random.random_range(0..100) {
                     0..8 => client.create(&key).await,
-                    8..45 => client.write(&key).await,
+                    8..45 => {
+                        client.write(&key).await;
+                        // At once: a read is likeliest to be stale while the commit is on its way to the other masters.
+                        client.read(&key).await
+                    }
                     _ => client.read(&key).await,
                 }
                 client.pause().await;
