@@ -26,10 +26,16 @@ apt() {
     sudo=(sudo)
   fi
   say "installing $*"
+  # Two commands at once take turns.
+  local lock
+  exec {lock}<"$here/x"
+  flock "$lock"
   if ! "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$@" >/dev/null 2>&1; then
     "${sudo[@]}" apt-get update -qq >/dev/null || die "apt-get update failed"
     "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$@" >/dev/null || die "apt-get install $* failed"
   fi
+  flock --unlock "$lock"
+  exec {lock}<&-
 }
 
 # libclang itself, as clang-sys looks for it: libclang-cpp.so, which other packages bring, is another library.
