@@ -3,6 +3,7 @@
 mod cluster_role;
 mod field;
 mod node;
+mod node_match;
 mod object;
 mod parse;
 
@@ -15,6 +16,7 @@ use api_types::{MapOf, View};
 pub use cluster_role::aggregated_rules;
 pub use field::{FieldTerm, parse_fields};
 pub(crate) use node::{validate_nodes, validate_preferred_term};
+pub use node_match::{NodeSelector, NodeTerm, SelectedNode};
 pub use object::{format, format_labels};
 pub(crate) use object::{validate_key_and_values, validate_label_selector, validate_operator};
 

@@ -7,12 +7,13 @@ mod reader;
 mod resources;
 mod terms;
 
+pub use api_kinds::selector::NodeSelector;
 pub use class::{ClassId, PodClass};
 pub use node::{Node, Taint};
 pub use pod::{Pod, PodKey};
 pub use reader::PodReader;
 pub use resources::Resources;
-pub use terms::{NodeAffinity, NodeSelector, PodTerm, SpreadConstraint, Toleration};
+pub use terms::{NodeAffinity, PodTerm, SpreadConstraint, Toleration};
 
 /// The labels of an object.
 pub type Labels = api_types::MapOf<String>;

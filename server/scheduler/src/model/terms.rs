@@ -1,13 +1,11 @@
 //! The terms by which a pod selects nodes and other pods.
 
-use std::collections::BTreeSet;
-
 use api_json::Text;
 use api_kinds::pod::tolerations::{AnyTaint, AnyToleration, TaintFields};
-use api_kinds::selector::{Operator, Requirement, Selector};
+use api_kinds::selector::{NodeSelector, NodeTerm, Operator, Requirement, SelectedNode, Selector};
 use api_types::core::{
-    self, NodeInclusionPolicy, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, TopologySpreadConstraint,
-    UnsatisfiableConstraintAction, WeightedPodAffinityTerm,
+    self, NodeInclusionPolicy, PodAffinityTerm, TopologySpreadConstraint, UnsatisfiableConstraintAction,
+    WeightedPodAffinityTerm,
 };
 use api_types::meta::{LabelSelector, ObjectMeta};
 use api_types::{ListOf, View};
@@ -37,52 +35,13 @@ impl AnyToleration for Toleration {
     }
 }
 
-/// A `NodeSelectorTerm`: all its requirements must hold; one without requirements matches no node.
-#[derive(Clone, Debug)]
-pub struct NodeTerm {
-    labels: Selector,
-    fields: Selector,
-}
-
-impl NodeTerm {
-    fn of(term: &NodeSelectorTerm) -> Self {
-        let read = |list: &ListOf<NodeSelectorRequirement>| {
-            Selector(list.iter().map(|requirement| Selector::expression(requirement.json())).collect())
-        };
-        Self { labels: read(term.match_expressions()), fields: read(term.match_fields()) }
+impl SelectedNode for Node {
+    fn name(&self) -> &str {
+        &self.name
     }
 
-    pub fn matches(&self, node: &Node) -> bool {
-        !(self.labels.is_empty() && self.fields.is_empty())
-            && self.labels.matches_json(node.labels.json())
-            && self.fields.matches(|key| (key == "metadata.name").then_some(&*node.name))
-    }
-
-    fn names(&self) -> Option<&[String]> {
-        self.fields.0.iter().find_map(|requirement| match &requirement.operator {
-            Operator::In(names) => Some(&names[..]),
-            _ => None,
-        })
-    }
-}
-
-/// A `NodeSelector`: one of its terms must match. An absent one matches every node.
-#[derive(Clone, Debug, Default)]
-pub struct NodeSelector(Option<Vec<NodeTerm>>);
-
-impl NodeSelector {
-    pub fn of(selector: &core::NodeSelector) -> Self {
-        Self(selector.is_present().then(|| selector.node_selector_terms().iter().map(NodeTerm::of).collect()))
-    }
-
-    pub fn matches(&self, node: &Node) -> bool {
-        self.0.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node)))
-    }
-
-    /// The only nodes that can match, if every term names some: so it is for the pods of a DaemonSet.
-    pub fn names(&self) -> Option<BTreeSet<&str>> {
-        let lists: Option<Vec<_>> = self.0.as_ref()?.iter().map(NodeTerm::names).collect();
-        Some(lists?.into_iter().flatten().map(String::as_str).collect())
+    fn labels(&self) -> &Labels {
+        &self.labels
     }
 }
 

@@ -48,7 +48,7 @@ impl PluginState for Terms {
 
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         Rejection::unresolvable("node(s) didn't match scheduler-enforced node affinity")
-            .unless(self.added.required.matches(&info.node))?;
+            .unless(self.added.required.matches(&*info.node))?;
         Rejection::unresolvable("node(s) didn't match Pod's node affinity/selector")
             .unless(self.class.admits(&info.node))
     }

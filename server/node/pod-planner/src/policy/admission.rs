@@ -4,12 +4,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use api_kinds::pod::tolerations::AnyToleration;
+use api_kinds::selector::NodeSelector;
 use api_types::ConditionStatus;
 use api_types::core::{ContainerPort, Node, Pod, PodQOSClass, PodSpec, Taint, TaintEffect};
 
 use super::preemption;
+use crate::spec::containers;
 use crate::spec::limits::{Amounts, add, amounts, is_critical, is_static, pod_requests, qos_class};
-use crate::spec::{containers, node_selector};
 use crate::sync::Kill;
 
 /// Sysctls that cannot affect other pods or the node.
@@ -206,7 +207,7 @@ impl Allocations {
         let fail = |name: &str, why: &str| reject(name, &format!("Predicate {name} failed: {why}"));
         let affinity = spec.affinity().node_affinity().required_during_scheduling_ignored_during_execution();
         if spec.node_selector().iter().any(|(key, value)| node.metadata().labels().get(key) != Some(value))
-            || !node_selector::matches(affinity, node)
+            || !NodeSelector::of(affinity).matches(node)
         {
             return fail("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
         }

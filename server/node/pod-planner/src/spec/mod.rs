@@ -8,7 +8,6 @@ pub mod env;
 pub mod image;
 pub mod limits;
 pub mod manifest;
-pub mod node_selector;
 pub mod projection;
 pub mod redaction;
 pub mod registry;

@@ -2,13 +2,13 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use api_kinds::selector::NodeSelector;
 use api_types::core::{
     CSIPersistentVolumeSource, Node, PersistentVolume, PersistentVolumeMode, PersistentVolumeSpec, Pod, Volume,
 };
 use api_types::{View, typed};
 
 use super::containers::{self, Container};
-use super::node_selector;
 
 /// The entries of `spec.volumes` that the node sets up: those that a container mounts or has as a device. Image volumes are
 /// not among them, since the runtime mounts those.
@@ -47,7 +47,7 @@ pub fn refusal(pod: &Pod, name: &str, persistent: &PersistentVolumeSpec, node: &
         Some(format!("volume {name} has volumeMode Block, but is specified in volumeMounts"))
     } else if !is_block && is_device(pod, name) {
         Some(format!("volume {name} has volumeMode Filesystem, but is specified in volumeDevices"))
-    } else if !node_selector::matches(persistent.node_affinity().required(), node) {
+    } else if !NodeSelector::of(persistent.node_affinity().required()).matches(node) {
         Some("NodeAffinity check failed: no matching NodeSelectorTerms".to_owned())
     } else {
         None

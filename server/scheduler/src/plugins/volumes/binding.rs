@@ -218,7 +218,7 @@ impl PluginState for Claims {
 
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         for node_affinity in &self.bound {
-            UNREACHABLE.unless(node_affinity.as_ref().ok_or(GONE)?.matches(&info.node))?;
+            UNREACHABLE.unless(node_affinity.as_ref().ok_or(GONE)?.matches(&*info.node))?;
         }
         self.volume_matches(&info.node).map(drop)
     }

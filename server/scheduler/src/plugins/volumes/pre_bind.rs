@@ -86,7 +86,7 @@ impl ClaimBinding {
         };
         if is_bound(claim) {
             return match objects.volume_of(claim) {
-                Some(volume) if node_affinity(volume).matches(&self.node) => Step::Done,
+                Some(volume) if node_affinity(volume).matches(&*self.node) => Step::Done,
                 Some(_) => self.failed("the node affinity of its volume does not match the node"),
                 None => Step::Wait,
             };
