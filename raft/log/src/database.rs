@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rocksdb::DB;
 
+use crate::history_table::Expiry;
+
 /// An open database. An installed snapshot can make it obsolete while a checkpoint, a compaction or a read of history is
 /// under way: these finish, and the files stay until the last handle is dropped.
 pub(crate) struct Database {
@@ -14,11 +16,12 @@ pub(crate) struct Database {
     db: Option<DB>,
     folder: PathBuf,
     obsolete: AtomicBool,
+    pub(crate) expiry: Expiry,
 }
 
 impl Database {
-    pub(crate) fn new(db: DB, folder: PathBuf) -> Self {
-        Self { db: Some(db), folder, obsolete: AtomicBool::new(false) }
+    pub(crate) fn new(db: DB, folder: PathBuf, expiry: Expiry) -> Self {
+        Self { db: Some(db), folder, obsolete: AtomicBool::new(false), expiry }
     }
 
     /// Marks the database as obsolete: the last drop removes its folder.
@@ -76,7 +79,7 @@ mod tests {
         let folder = root.path().join("state-1");
         let mut options = Options::default();
         options.create_if_missing(true);
-        let database = Arc::new(Database::new(DB::open(&options, &folder).unwrap(), folder.clone()));
+        let database = Arc::new(Database::new(DB::open(&options, &folder).unwrap(), folder.clone(), Expiry::default()));
         let user = database.clone();
         database.mark_obsolete();
         drop(database);

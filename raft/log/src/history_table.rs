@@ -1,70 +1,178 @@
-//! The table of the objects' history: a column family of the state's database, so that it is flushed and sent with the state.
+//! The table of the objects' history: in the state's database, so that it is flushed and sent with the state.
+//!
+//! The large rows of changes have a column family to themselves. They come in ascending order, so RocksDB moves their files and
+//! never writes them again, and they expire as whole files. The small rows of the indexes are among the state's marks, and expire
+//! when RocksDB merges them. No row is deleted for its age: that would cost more than writing it.
 
-use raft_state::object_history::{Row, Rows, Unreadable, expired_rows};
-use raft_state::{RevisionKey, StateDelta};
-use rocksdb::{BlockBasedIndexType, DB, DBRawIterator, Options, WriteBatch};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
-use crate::state_format::{HISTORY, VERSIONS, family, read_record, version_key};
+use raft_state::object_history::{
+    COVERAGE_KEY, Row, Rows, Unreadable, change_key, floor_in, is_change_key, revision_of_row,
+};
+use raft_state::{Revision, RevisionKey, StateDelta};
+use rocksdb::{
+    BlockBasedIndexType, BottommostLevelCompaction, CompactOptions, CompactionDecision, DB, DBCompactionStyle,
+    DBRawIterator, Options, ReadOptions, ReadTier, WriteBatch,
+};
+
+use crate::state_format::{HISTORY, META, VERSIONS, family, read_record, version_key};
 use crate::{Error, database};
 
 /// Versions of an object, and objects of a kind, are much alike: they compress well together.
-const BLOCK_BYTES: usize = 16 << 10;
-/// The size of the first level. Every few flushes write its index rows again, so it is small.
-const FIRST_LEVEL_BYTES: u64 = 16 << 20;
-/// The size of a file: half of the first level.
-const FILE_BYTES: u64 = 8 << 20;
+const CHANGES_BLOCK_BYTES: usize = 16 << 10;
+/// A seek in an index reads a block of each sorted run.
+const INDEX_BLOCK_BYTES: usize = 4 << 10;
+/// Sorted runs of the indexes before some are merged. Fewer make a seek quicker, and a row is written more often.
+const INDEX_RUNS: i32 = 8;
+/// A file of changes below this size comes from a flush that other writes, such as heartbeats, have caused.
+const SMALL_FILE_BYTES: usize = 128 << 10;
+/// So many small files are merged: each is held open.
+const SMALL_FILES_MAX: usize = 32;
 
-/// The options of the column family, from those of the others.
-pub(crate) fn options(mut options: Options) -> Options {
-    let mut tables = database::small_cache();
-    tables.set_block_size(BLOCK_BYTES);
-    // A file's index is read through the cache, but for a top level of some hundred bytes: memory does not grow with history.
-    tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    options.set_block_based_table_factory(&tables);
-    // A seek reads every file of level 0.
-    options.set_level_zero_file_num_compaction_trigger(6);
-    options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
-    options.set_target_file_size_base(FILE_BYTES);
-    options
+/// The revision up to which rows may leave the files. The floor on the disk is never below it, so a crash misses none.
+#[derive(Clone, Default)]
+pub(crate) struct Expiry(Arc<RwLock<Revision>>);
+
+impl Expiry {
+    /// The options of the family of changes, from those of the others.
+    pub(crate) fn options_of_changes(&self, options: Options) -> Options {
+        let mut options = self.options(options, CHANGES_BLOCK_BYTES);
+        // A seek reads every file of level 0, and moving one on costs nothing.
+        options.set_level_zero_file_num_compaction_trigger(2);
+        options
+    }
+
+    /// The options of the family with the indexes.
+    pub(crate) fn options_of_indexes(&self, options: Options) -> Options {
+        let mut options = self.options(options, INDEX_BLOCK_BYTES);
+        // Each flush adds a few rows all over the key space: by levels, a whole level would be written again for them.
+        options.set_compaction_style(DBCompactionStyle::Universal);
+        options.set_level_zero_file_num_compaction_trigger(INDEX_RUNS);
+        options
+    }
+
+    fn options(&self, mut options: Options, block_bytes: usize) -> Options {
+        let mut tables = database::small_cache();
+        tables.set_block_size(block_bytes);
+        // A file's index is read through the cache, but for a top level of some hundred bytes: memory does not grow with history.
+        tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        options.set_block_based_table_factory(&tables);
+        let expiry = self.clone();
+        options.set_compaction_filter("expiry", move |_, key: &[u8], _: &[u8]| {
+            let through = *expiry.0.read().unwrap_or_else(PoisonError::into_inner);
+            match revision_of_row(key) {
+                Some(revision) if revision <= through => CompactionDecision::Remove,
+                _ => CompactionDecision::Keep,
+            }
+        });
+        options
+    }
+
+    /// The rows as they are now. Their files stay for as long as they are read.
+    pub(crate) fn rows<'a>(&self, db: &'a DB) -> StoredRows<'a> {
+        let _held = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        StoredRows::of(db)
+    }
+
+    /// No rows are opened until the result is dropped: they would see a part of what is taken away meanwhile.
+    pub(crate) fn hold_readers(&self) -> RwLockWriteGuard<'_, Revision> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lets go of the rows up to the floor that was last flushed, and removes the files that have no others.
+    pub(crate) fn advance(&self, db: &DB) -> Result<(), Error> {
+        let mut flushed = ReadOptions::default();
+        flushed.set_read_tier(ReadTier::Persisted);
+        let Some(coverage) = db.get_cf_opt(family(db, META), COVERAGE_KEY, &flushed)? else { return Ok(()) };
+        let floor = floor_in(&coverage).map_err(damaged)?;
+        *self.hold_readers() = floor;
+        Ok(db.delete_file_in_range_cf(family(db, HISTORY), change_key(0), change_key(floor))?)
+    }
 }
 
-/// The rows as an iterator sees them.
+fn damaged(Unreadable(detail): Unreadable) -> Error {
+    Error::Damaged { what: "the history", detail }
+}
+
+/// Merges the small files of changes, if there are many.
+pub(crate) fn merge_small_files(db: &DB) -> Result<(), Error> {
+    let mut files = db.live_files()?;
+    files.retain(|file| file.column_family_name == HISTORY && file.size < SMALL_FILE_BYTES);
+    if files.len() >= SMALL_FILES_MAX {
+        let first = files.iter().filter_map(|file| file.start_key.as_deref()).min();
+        rewrite(db, HISTORY, first, files.iter().filter_map(|file| file.end_key.as_deref()).max());
+    }
+    Ok(())
+}
+
+/// Writes all files again, without the rows that were deleted or have expired.
+pub(crate) fn erase(db: &DB) {
+    for name in [HISTORY, META] {
+        rewrite(db, name, None, None);
+    }
+}
+
+fn rewrite(db: &DB, name: &str, first: Option<&[u8]>, last: Option<&[u8]>) {
+    let mut options = CompactOptions::default();
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+    db.compact_range_cf_opt(family(db, name), first, last, &options);
+}
+
+/// The rows as they were when they were opened.
 pub(crate) struct StoredRows<'a> {
-    iterator: DBRawIterator<'a>,
+    changes: DBRawIterator<'a>,
+    indexes: DBRawIterator<'a>,
     /// The last error of the database.
     pub(crate) failure: Option<Error>,
 }
 
 impl<'a> StoredRows<'a> {
+    /// For a database from which no row is taken meanwhile; else [`Expiry::rows`].
     pub(crate) fn of(db: &'a DB) -> Self {
-        Self { iterator: db.raw_iterator_cf(family(db, HISTORY)), failure: None }
+        // In this order, each row of an index finds its change. RocksDB's snapshots are no way: the end of one has files written again.
+        let [indexes, changes] = [META, HISTORY].map(|name| db.raw_iterator_cf(family(db, name)));
+        Self { changes, indexes, failure: None }
     }
 
     /// Calls a function with the rows. Its error is the database's, or else damage.
     pub(crate) fn read<T>(mut self, read: impl FnOnce(&mut dyn Rows) -> Result<T, Unreadable>) -> Result<T, Error> {
         let result = read(&mut self);
-        result.map_err(|Unreadable(detail)| self.failure.unwrap_or(Error::Damaged { what: "the history", detail }))
+        result.map_err(|unreadable| self.failure.unwrap_or_else(|| damaged(unreadable)))
     }
 
     /// Reads every block, and so checks its checksum.
-    pub(crate) fn verify(mut self) -> Result<(), Error> {
-        self.iterator.seek_to_first();
-        while self.iterator.valid() {
-            self.iterator.next();
+    pub(crate) fn verify(self) -> Result<(), Error> {
+        for mut iterator in [self.changes, self.indexes] {
+            iterator.seek_to_first();
+            while iterator.valid() {
+                iterator.next();
+            }
+            iterator.status()?;
         }
-        Ok(self.iterator.status()?)
+        Ok(())
     }
 }
 
 impl Rows for StoredRows<'_> {
     fn seek(&mut self, from: &[u8]) -> Result<Option<Row<'_>>, Unreadable> {
-        self.iterator.seek(from);
-        if let Err(error) = self.iterator.status() {
+        let iterator = if is_change_key(from) { &mut self.changes } else { &mut self.indexes };
+        // Most reads want the row that they have, or the next one.
+        let is_found = match iterator.key().map(|key| key.cmp(from)) {
+            Some(std::cmp::Ordering::Less) => {
+                iterator.next();
+                iterator.key().is_some_and(|key| key >= from)
+            }
+            order => order.is_some_and(std::cmp::Ordering::is_eq),
+        };
+        if !is_found {
+            iterator.seek(from);
+        }
+        if let Err(error) = iterator.status() {
             let unreadable = Unreadable(error.to_string());
             self.failure = Some(error.into());
             return Err(unreadable);
         }
-        Ok(self.iterator.item())
+        Ok(iterator.item())
     }
 }
 
@@ -82,21 +190,12 @@ pub(crate) fn write(db: &DB, batch: &mut WriteBatch, delta: &StateDelta) -> Resu
             read_record(at, &db.get_cf(family(db, VERSIONS), version_key(at))?.ok_or_else(missing)?)
         }
     };
-    let history = family(db, HISTORY);
-    delta.history.write_rows(stored, |key, value| match value {
-        Some(value) => batch.put_cf(history, key, value),
-        None => batch.delete_cf(history, key),
-    })
-}
-
-/// The next batch that deletes expired changes; `None` when there are none.
-pub(crate) fn expired(db: &DB) -> Result<Option<WriteBatch>, Error> {
-    let mut batch = WriteBatch::default();
-    for (key, value) in StoredRows::of(db).read(expired_rows)? {
+    let (changes, indexes) = (family(db, HISTORY), family(db, META));
+    delta.history.write_rows(stored, |key, value| {
+        let family = if is_change_key(key) { changes } else { indexes };
         match value {
-            Some(value) => batch.put_cf(family(db, HISTORY), key, value),
-            None => batch.delete_cf(family(db, HISTORY), key),
+            Some(value) => batch.put_cf(family, key, value),
+            None => batch.delete_cf(family, key),
         }
-    }
-    Ok((!batch.is_empty()).then_some(batch))
+    })
 }

@@ -16,7 +16,7 @@ use rocksdb::{
 
 use crate::codec::number;
 use crate::database::{self, Database};
-use crate::history_table::{self, StoredRows};
+use crate::history_table::{self, Expiry, StoredRows};
 use crate::retry_window::StoredWindow;
 use crate::state_format::{
     APPLIED, AppliedMark, CLEARED, FAMILIES, FORMAT, HISTORY, LAYOUT, LEASES, LastApplied, META, ROSTER, VERSIONS,
@@ -77,10 +77,10 @@ fn unlogged() -> WriteOptions {
 }
 
 fn open_database(path: &Path) -> Result<Database, Error> {
-    let hinted = options_with_hints()?;
+    let (hinted, expiry) = (options_with_hints()?, Expiry::default());
     let families = FAMILIES.map(|name| match name {
-        HISTORY => ColumnFamilyDescriptor::new(name, history_table::options(hinted.clone())),
-        META => ColumnFamilyDescriptor::new(name, hinted.clone()),
+        HISTORY => ColumnFamilyDescriptor::new(name, expiry.options_of_changes(options())),
+        META => ColumnFamilyDescriptor::new(name, expiry.options_of_indexes(hinted.clone())),
         _ => ColumnFamilyDescriptor::new(name, options()),
     });
     wal::check_record_types(path)?;
@@ -98,7 +98,7 @@ fn open_database(path: &Path) -> Result<Database, Error> {
             return Err(Error::UnknownVersion { what: "the state", found, supported: LAYOUT });
         }
     }
-    Ok(Database::new(db, path.to_owned()))
+    Ok(Database::new(db, path.to_owned(), expiry))
 }
 
 impl StateStore {
@@ -171,6 +171,7 @@ impl StateStore {
         self.window.lock().unwrap_or_else(PoisonError::into_inner).write(&mut batch, family(&db, WINDOW), delta);
         let mark = AppliedMark { applied: applied.clone(), scalars: delta.scalars };
         batch.put_cf(meta, APPLIED, codec::add_checksum(0, &codec::encode(&mark)));
+        let _held = (!delta.history.purged.is_empty()).then(|| db.expiry.hold_readers());
         self.report_damage(db.write_opt(batch, &unlogged()).map_err(Error::from))
     }
 
@@ -225,20 +226,21 @@ impl StateStore {
         Ok(db.write_opt(batch, &unlogged())?)
     }
 
-    /// Deletes the changes of the history up to its floor. With `erase` it then writes the table's files again, so that nothing
-    /// that was deleted stays in them. Other operations go on meanwhile.
+    /// Frees the disk of the history's changes up to its floor, where that is cheap. With `erase` it writes the table's files again,
+    /// so that nothing that has expired or was deleted stays in them. Other operations go on meanwhile.
     ///
     /// # Errors
     /// When the database fails.
     pub fn prune_history(&self, erase: bool) -> Result<(), Error> {
         let db = self.db();
-        while let Some(batch) = history_table::expired(&db)? {
-            db.write_opt(batch, &unlogged())?;
-        }
         if erase {
-            db.compact_range_cf(family(&db, HISTORY), None::<&[u8]>, None::<&[u8]>);
+            flush(&db)?;
         }
-        Ok(())
+        db.expiry.advance(&db)?;
+        if erase {
+            history_table::erase(&db);
+        }
+        history_table::merge_small_files(&db)
     }
 
     /// Creates a checkpoint: a folder of hard links with the state at the returned applied index. Apply goes on meanwhile.
@@ -420,7 +422,7 @@ fn load(db: &DB, keyring: Arc<dyn Keyring>) -> Result<Loaded, Error> {
 impl HistoryTable for StateStore {
     fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
         let db = self.db();
-        let mut rows = StoredRows::of(&db);
+        let mut rows = db.expiry.rows(&db);
         read(&mut rows);
         // The reader has had the error.
         let _ = self.report_damage(rows.failure.map_or(Ok(()), Err));

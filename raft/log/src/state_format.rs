@@ -15,9 +15,9 @@ pub(crate) const LEASES: &str = "leases";
 pub(crate) const WINDOW: &str = "window";
 /// Column family of the cluster metadata.
 pub(crate) const ROSTER: &str = "roster";
-/// Column family of the marks below.
+/// Column family of the marks below, and of the indexes and marks of the objects' history.
 pub(crate) const META: &str = "meta";
-/// Column family of the objects' history. Every database has this one, so builds without history open it; they would refuse
+/// Column family of the changes in the objects' history. Every database has this one, so builds without history open it; they would refuse
 /// a family of another name.
 pub(crate) const HISTORY: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 pub(crate) const FAMILIES: [&str; 6] = [VERSIONS, LEASES, WINDOW, ROSTER, META, HISTORY];

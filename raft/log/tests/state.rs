@@ -387,7 +387,7 @@ fn the_past_survives_compaction_restart_and_snapshot() {
     };
     check(&world, 0);
     world.run(Command::History(HistoryCommand::Prune { through: seen[30].0, time_ms: 1 }));
-    world.store.prune_history(false).unwrap();
+    world.store.prune_history(true).unwrap();
     let sent = folder.path().join("sent");
     world.store.checkpoint(&sent).unwrap();
     drop(world);
@@ -399,6 +399,37 @@ fn the_past_survives_compaction_restart_and_snapshot() {
     let verified = StateStore::verify(&sent, Arc::new(TestKeyring)).unwrap();
     (other.state, _) = other.store.install(&sent, verified).unwrap();
     check(&other, 30);
+}
+
+#[test]
+fn expired_changes_leave_the_disk_once_the_floor_is_on_it_and_small_files_are_merged() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut world, _) = World::open(folder.path());
+    let files = world.store.folder().unwrap();
+    let tables = || {
+        std::fs::read_dir(&files)
+            .unwrap()
+            .filter(|file| file.as_ref().unwrap().file_name().to_str().unwrap().ends_with(".sst"))
+            .count()
+    };
+    world.keep_history();
+    for number in 0..80 {
+        world.put("1", plain(&number.to_string()));
+        world.store.flush().unwrap();
+    }
+    let (before, through) = (tables(), world.state.snapshot().revision());
+    world.store.prune_history(false).unwrap();
+    assert!(tables() + 40 < before, "{} of {before} files are left", tables());
+
+    let live = world.live();
+    world.put("2", plain("later"));
+    world.run(Command::History(HistoryCommand::Prune { through, time_ms: 1 }));
+    world.store.prune_history(false).unwrap();
+    assert!(world.read_history(|reader| reader.stored_change(through).is_ok()), "a crash would lower the floor");
+    world.store.flush().unwrap();
+    world.store.prune_history(false).unwrap();
+    assert!(world.read_history(|reader| reader.stored_change(through).is_err()));
+    assert_eq!(world.past(through), live);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use imbl::OrdMap;
-use raft_state::object_history::{HistoryDelta, Row, Rows, Unreadable, expired_rows};
+use raft_state::object_history::{COVERAGE_KEY, HistoryDelta, Row, Rows, Unreadable, floor_in, revision_of_row};
 use raft_state::{RevisionKey, VersionRecord};
 
 /// The rows of a history. Cheap to clone.
@@ -21,14 +21,10 @@ impl HistoryImage {
     /// # Panics
     /// When a row cannot be decoded.
     pub fn delete_expired(&mut self) {
-        loop {
-            let writes = expired_rows(self).expect("memory is readable");
-            if writes.is_empty() {
-                return;
-            }
-            for (key, value) in writes {
-                self.set(&key, value.as_deref());
-            }
+        let floor = self.0.get(COVERAGE_KEY).map_or(0, |value| floor_in(value).expect("memory is readable"));
+        let expired = self.0.keys().filter(|key| revision_of_row(key).is_some_and(|revision| revision <= floor));
+        for key in expired.cloned().collect::<Vec<_>>() {
+            self.0.remove(&key);
         }
     }
 

@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::reader::{HistoryReader, PastVersion, Scope};
 pub(crate) use self::recorder::Recorder;
-pub use self::rows::{HistoryTable, Row, RowWrite, Rows, Unreadable, expired_rows};
+pub use self::rows::{
+    COVERAGE_KEY, HistoryTable, Row, Rows, Unreadable, change_key, floor_in, is_change_key, revision_of_row,
+};
 use crate::Revision;
 use crate::snapshot::partition;
 use crate::version_record::{RevisionKey, VersionRecord};

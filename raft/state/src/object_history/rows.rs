@@ -6,9 +6,8 @@
 //! | `k` key 0 revision | one byte: whether the change replaced a version |
 //! | `n` namespace 0 revision | empty |
 //! | `p`, `s` | [`Progress`], [`Coverage`] |
-//! | `x` | the revision up to which expired rows are deleted |
 //!
-//! The large rows come first and in ascending order, so that RocksDB does not write old ones again when it merges new ones.
+//! Rows of changes up to the floor may be there or not.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -21,17 +20,14 @@ pub(super) const CHANGES: u8 = b'c';
 pub(super) const BY_KEY: u8 = b'k';
 pub(super) const BY_NAMESPACE: u8 = b'n';
 const PROGRESS: &[u8] = b"p";
-const COVERAGE: &[u8] = b"s";
-const CLEARED: &[u8] = b"x";
+/// The key of the [`Coverage`].
+pub const COVERAGE_KEY: &[u8] = b"s";
 
 /// The first byte of encoded values.
 const VERSION: u8 = 1;
 
 /// The buffer in which the rows of a log entry are encoded, one after another: most objects fit.
 const ROW_BYTES: usize = 4096;
-
-/// Changes whose rows are deleted in one batch: writes of apply wait behind it.
-const EXPIRED_AT_ONCE: usize = 300;
 
 /// The history cannot be read: the disk has failed, or a row is damaged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,12 +37,9 @@ pub struct Unreadable(pub String);
 /// Key and value.
 pub type Row<'a> = (&'a [u8], &'a [u8]);
 
-/// A key with its new value; `None` deletes the row.
-pub type RowWrite = (Vec<u8>, Option<Vec<u8>>);
-
 /// The rows as they were at one instant.
 pub trait Rows {
-    /// The first row whose key is not below `from`. May block.
+    /// The first row whose key is not below `from`. One with another first byte may be missed. May block.
     ///
     /// # Errors
     /// When the disk fails.
@@ -59,10 +52,32 @@ pub trait HistoryTable: Send + Sync + 'static {
     fn read(&self, read: &mut dyn FnMut(&mut dyn Rows));
 }
 
-pub(super) fn change_key(revision: Revision) -> [u8; 9] {
+/// The key of the row with a [`Change`].
+pub fn change_key(revision: Revision) -> [u8; 9] {
     let mut key = [CHANGES; 9];
     key[1..].copy_from_slice(&revision.to_be_bytes());
     key
+}
+
+/// Whether a key is a [`change_key`].
+pub fn is_change_key(key: &[u8]) -> bool {
+    key.len() == 9 && key[0] == CHANGES
+}
+
+/// The revision of the change that a row belongs to; `None` for other keys.
+pub fn revision_of_row(key: &[u8]) -> Option<Revision> {
+    match key.split_last_chunk()? {
+        ([CHANGES] | [BY_KEY | BY_NAMESPACE, .., 0], revision) => Some(Revision::from_be_bytes(*revision)),
+        _ => None,
+    }
+}
+
+/// The floor in the value of [`COVERAGE_KEY`].
+///
+/// # Errors
+/// When it is damaged.
+pub fn floor_in(value: &[u8]) -> Result<Revision, Unreadable> {
+    Ok(decode::<Coverage>(value)?.floor)
 }
 
 /// The key of an index row. The bytes of the name, which is UTF-8, are raised by one: so none is the 0 that ends it, and the
@@ -119,7 +134,7 @@ fn mark<T: DeserializeOwned + Default>(rows: &mut dyn Rows, key: &[u8]) -> Resul
 }
 
 pub(super) fn marks(rows: &mut dyn Rows) -> Result<(Coverage, Progress), Unreadable> {
-    Ok((mark(rows, COVERAGE)?, mark(rows, PROGRESS)?))
+    Ok((mark(rows, COVERAGE_KEY)?, mark(rows, PROGRESS)?))
 }
 
 /// The keys of all rows of a change.
@@ -151,7 +166,7 @@ impl HistoryDelta {
             write_change(&left, None, buffer, &mut write);
         }
         if let Some(coverage) = &self.coverage {
-            write(COVERAGE, Some(encode(buffer, coverage)));
+            write(COVERAGE_KEY, Some(encode(buffer, coverage)));
         }
         if let Some(progress) = &self.progress {
             write(PROGRESS, Some(encode(buffer, progress)));
@@ -171,23 +186,4 @@ fn write_change(
     if let Some(namespace) = namespace_of(&change.key) {
         write(index_key_in(buffer, BY_NAMESPACE, namespace, change.revision), Some(&[]));
     }
-}
-
-/// The next batch of writes that delete the changes up to the floor; none when all are deleted.
-///
-/// # Errors
-/// When the rows cannot be read.
-pub fn expired_rows(rows: &mut dyn Rows) -> Result<Vec<RowWrite>, Unreadable> {
-    let (floor, mut cleared) = (mark::<Coverage>(rows, COVERAGE)?.floor, mark::<Revision>(rows, CLEARED)?);
-    let mut writes = Vec::new();
-    for _ in 0..EXPIRED_AT_ONCE {
-        let next = seek_revision(rows, &change_key(cleared + 1))?;
-        let Some((revision, value)) = next.filter(|(revision, _)| *revision <= floor) else { break };
-        writes.extend(keys_of(&decode::<Change>(value)?.key, revision).map(|key| (key, None)));
-        cleared = revision;
-    }
-    if !writes.is_empty() {
-        writes.push((CLEARED.to_vec(), Some(encode(&mut Vec::new(), &cleared).to_vec())));
-    }
-    Ok(writes)
 }
