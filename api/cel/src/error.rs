@@ -1,19 +1,49 @@
 //! Errors of compilation and evaluation, worded as cel-go's.
 
+/// Bytes of a report after which no further fault is added: each one quotes its line.
+const REPORT_BYTES_MAX: usize = 8192;
+
+/// The pass of cel-go that finds a fault. A pass runs only if the earlier ones have found nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Pass {
+    Macros,
+    Types,
+    Literals,
+}
+
 /// A fault at a byte offset of the source.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Issue {
+    pass: Pass,
     at: usize,
     message: String,
 }
 
 impl Issue {
     pub(crate) fn new(at: usize, message: impl Into<String>) -> Self {
-        Self { at, message: message.into() }
+        Self { pass: Pass::Types, at, message: message.into() }
+    }
+
+    pub(crate) fn of(self, pass: Pass) -> Self {
+        Self { pass, ..self }
+    }
+
+    /// The faults of the first pass that has any, in the order of the source.
+    pub(crate) fn report(mut issues: Vec<Self>, source: &str) -> CompileError {
+        issues.sort_by_key(|issue| (issue.pass, issue.at));
+        issues.dedup();
+        let mut text = String::new();
+        for issue in issues.iter().take_while(|issue| issue.pass == issues[0].pass) {
+            if text.len() > REPORT_BYTES_MAX {
+                break;
+            }
+            text.extend([if text.is_empty() { "" } else { "\n" }, &issue.located(source)]);
+        }
+        CompileError::Source(text)
     }
 
     /// The message with its position, and the line with a caret under it.
-    pub(crate) fn located(self, source: &str) -> CompileError {
+    fn located(&self, source: &str) -> String {
         /// Longer lines are not quoted, as in cel-go.
         const QUOTED_BYTES_MAX: usize = 16_384;
         let before = &source[..self.at];
@@ -21,7 +51,7 @@ impl Issue {
         let (row, column) = (before.matches('\n').count() + 1, before[start..].chars().count());
         let line = source[start..].lines().next().filter(|line| line.len() <= QUOTED_BYTES_MAX);
         let quoted = line.map(|line| format!("\n | {line}\n | {}^", ".".repeat(column))).unwrap_or_default();
-        CompileError::Source(format!("ERROR: <input>:{row}:{}: {}{quoted}", column + 1, self.message))
+        format!("ERROR: <input>:{row}:{}: {}{quoted}", column + 1, self.message)
     }
 }
 

@@ -133,7 +133,9 @@ impl<'v, 'a> Evaluator<'v, 'a> {
             *value = self.eval(argument)?;
             self.meter.read(if matches!(value, Val::List(_) | Val::Map(_)) { 0 } else { value.size() })?;
         }
-        let overload = overloads.iter().find(|overload| overload.accepts(values)).ok_or_else(no_overload)?;
+        let Some(overload) = overloads.iter().find(|overload| overload.accepts(values)) else {
+            return Err(overloads.first().map_or_else(no_overload, |overload| overload.mismatch(values)));
+        };
         let price = match (overload.price, arguments) {
             // Kubernetes makes a set of the literal in `x in [1, 2]`.
             (Price::Membership, [_, Plan::Constant(Val::List(_))]) => Price::Unit,

@@ -2,7 +2,7 @@
 
 use super::estimate::{Estimate, total};
 use super::{Checked, Checker, Typed, no_overload, undeclared};
-use crate::error::Issue;
+use crate::error::{Issue, Pass};
 use crate::library::{self, Overload, Price};
 use crate::meter::{Budget, CALL_COST_MAX, Meter};
 use crate::pattern::{check_syntax, compile_regex};
@@ -23,7 +23,7 @@ impl Checker<'_> {
             ("has", [expr @ Expr { form: Form::Select { field, is_optional: false }, .. }]) => {
                 self.select(expr, field, Access::Presence)
             }
-            ("has", [other]) => Err(Issue::new(other.at, "invalid argument to has() macro")),
+            ("has", [other]) => Err(Issue::new(other.at, "invalid argument to has() macro").of(Pass::Macros)),
             _ => {
                 let arguments = self.arguments(name, false, operands)?;
                 self.call(at, name, false, arguments)
@@ -43,7 +43,7 @@ impl Checker<'_> {
             _ => self.expand(at, name, operands).unwrap_or_else(|| {
                 let arguments = self.arguments(name, true, operands)?;
                 let call = self.call(at, name, true, arguments)?;
-                if name == "format" && self.env.is_strict {
+                if name == "format" && self.env.is_strict && self.issues.is_empty() {
                     self.check_format(at, operands)?;
                 }
                 Ok(call)
@@ -67,8 +67,9 @@ impl Checker<'_> {
         else {
             return Ok(());
         };
-        library::check_clauses(format, &self.listed)
-            .map_err(|(position, why)| Issue::new(position.map_or(at, |position| list.operands[position].at), why))
+        library::check_clauses(format, &self.listed).map_err(|(position, why)| {
+            Issue::new(position.map_or(at, |position| list.operands[position].at), why).of(Pass::Literals)
+        })
     }
 
     fn arguments(&mut self, function: &str, is_method: bool, operands: &[Expr]) -> Checked<Vec<Typed>> {
@@ -76,8 +77,8 @@ impl Checker<'_> {
         self.is_in_format |= function == "format";
         let mut arguments = Vec::new();
         for (position, operand) in operands.iter().enumerate() {
-            let mut argument = self.check(operand)?;
-            let invalid = || Issue::new(operand.at, format!("invalid {function} argument"));
+            let mut argument = self.check(operand);
+            let invalid = || Issue::new(operand.at, format!("invalid {function} argument")).of(Pass::Literals);
             if let Form::Literal(Val::String(text)) = &operand.form {
                 match (function, position) {
                     ("duration", 0) if api_duration::parse_ns(text).is_none() => return Err(invalid()),

@@ -2,6 +2,7 @@
 
 use super::estimate::{Entries, Estimate, total};
 use super::{Checked, Checker, Typed, mismatch, undeclared, undefined_field};
+use crate::error::Pass;
 use crate::meter::{LIST_COST, MAP_COST};
 use crate::plan::Plan;
 use crate::syntax::{Expr, Form, unescape};
@@ -73,9 +74,9 @@ impl Checker<'_> {
         for [key, value] in expr.operands.as_chunks().0 {
             let Form::Literal(Val::String(field)) = &key.form else { continue };
             let value = match (name, field.as_str()) {
-                ("JSONPatch", "op" | "path" | "from") => self.check_as(value, &Type::String)?,
+                ("JSONPatch", "op" | "path" | "from") => self.check_as(value, &Type::String),
                 ("JSONPatch", other) if other != "value" => return Err(undefined_field(key.at, other)),
-                _ => self.check(value)?,
+                _ => self.check(value),
             };
             cost = total([cost, value.estimate.cost]);
             fields.push((Plan::Constant(unescape(field).into()), value.plan));
@@ -84,21 +85,21 @@ impl Checker<'_> {
         Ok(Typed::new(Plan::Map(fields), ty, Estimate::costing(cost)))
     }
 
-    pub(super) fn if_present(&mut self, optional: &Expr) -> Checked {
-        let Typed { plan, ty, estimate } = self.check_as(optional, &Type::optional(Type::Dyn))?;
-        Ok(Typed::new(Plan::IfPresent(plan.into()), ty.item().clone(), estimate))
+    pub(super) fn if_present(&mut self, optional: &Expr) -> Typed {
+        let Typed { plan, ty, estimate } = self.check_as(optional, &Type::optional(Type::Dyn));
+        Typed::new(Plan::IfPresent(plan.into()), ty.item().clone(), estimate)
     }
 
     /// Checks expressions that must be of one type. In a new expression `dyn` is a type like any other for this.
     fn homogeneous(&mut self, exprs: &mut dyn Iterator<Item = &Expr>) -> Checked<Elements> {
         let mut all = Elements { plans: Vec::new(), types: Vec::new(), common: Type::Unbound, cost: 0, size_max: 0 };
         for expr in exprs {
-            let Typed { plan, ty, estimate } = self.check(expr)?;
+            let Typed { plan, ty, estimate } = self.check(expr);
             let fits = if self.env.is_strict { all.common.is_same(&ty) } else { all.common.is_compatible(&ty) };
             all.common = match (fits, self.is_in_format) {
                 (true, _) => all.common.join(&ty),
                 (false, true) => Type::Dyn,
-                (false, false) => return Err(mismatch(expr.at, &all.common, &ty)),
+                (false, false) => return Err(mismatch(expr.at, &all.common, &ty).of(Pass::Literals)),
             };
             (all.cost, all.size_max) = (total([all.cost, estimate.cost]), all.size_max.max(estimate.size_max()));
             all.plans.push(plan);

@@ -2,7 +2,7 @@
 
 use super::estimate::{Entries, Estimate, Step, is_scalar, total};
 use super::{Checked, Checker, Local, Typed, no_overload};
-use crate::error::Issue;
+use crate::error::{Issue, Pass};
 use crate::meter::{LIST_COST, MAP_COST};
 use crate::plan::{Comprehension, Fold, Plan};
 use crate::syntax::{Expr, Form};
@@ -32,12 +32,13 @@ impl Checker<'_> {
             [filter, body] => (Some(filter), body),
             _ => (None, &rest[0]),
         };
-        Some(self.check(target).and_then(|range| self.comprehension(fold, range, variables, filter, body)))
+        let range = self.check(target);
+        Some(self.comprehension(fold, range, variables, filter, body))
     }
 
     fn declare(&mut self, variable: &Expr, ty: Type, estimate: Estimate) -> Checked<()> {
         let Form::Identifier(name) = &variable.form else {
-            return Err(Issue::new(variable.at, "argument must be a simple name"));
+            return Err(Issue::new(variable.at, "argument must be a simple name").of(Pass::Macros));
         };
         self.locals.push(Local { name: name.clone(), ty, estimate });
         Ok(())
@@ -59,7 +60,7 @@ impl Checker<'_> {
             if self.env.is_strict
                 && let Some(name) = first.qualified_name().filter(|name| Some(name) == second.qualified_name().as_ref())
             {
-                return Err(Issue::new(second.at, format!("duplicate variable name: {name}")));
+                return Err(Issue::new(second.at, format!("duplicate variable name: {name}")).of(Pass::Macros));
             }
             self.declare_entry(first, key.clone(), range, if is_list { Step::Index } else { Step::Key })?;
             self.declare_entry(second, range.ty.item().clone(), range, Step::Item)?;
@@ -86,13 +87,13 @@ impl Checker<'_> {
         body: &Expr,
     ) -> Checked {
         let key = self.declare_loop(&range, variables)?;
-        let filter = filter.map(|filter| self.check_as(filter, &Type::Bool)).transpose()?;
+        let filter = filter.map(|filter| self.check_as(filter, &Type::Bool));
         let expected = match fold {
             Fold::All | Fold::Exists | Fold::ExistsOne => Type::Bool,
             Fold::List | Fold::Values => Type::Dyn,
             Fold::Entries => Type::map(Type::Dyn, Type::Dyn),
         };
-        let body = self.check_as(body, &expected)?;
+        let body = self.check_as(body, &expected);
         self.locals.truncate(self.locals.len() - variables.len());
         let rounds = range.estimate.size_max();
         let items = Entries { key: 1, value: body.estimate.size_max(), is_list: true };
@@ -119,15 +120,15 @@ impl Checker<'_> {
 
     /// `cel.bind(variable, value, body)`.
     pub(super) fn bind(&mut self, variable: &Expr, value: &Expr, body: &Expr) -> Checked {
-        let value = self.check(value)?;
+        let value = self.check(value);
         self.declare(variable, value.ty.clone(), value.estimate.clone())?;
-        let body = self.check(body)?;
+        let body = self.check(body);
         self.locals.pop();
         Ok(bound(value, body))
     }
 
     fn sort_by(&mut self, at: usize, list: &Expr, arguments: &[Expr]) -> Checked {
-        let list = self.check(list)?;
+        let list = self.check(list);
         let local = Local { name: "@list".into(), ty: list.ty.clone(), estimate: list.estimate.clone() };
         let (range, target) = (local.read(0), local.read(0));
         self.locals.push(local);
@@ -138,7 +139,7 @@ impl Checker<'_> {
     }
 
     fn fallback(&mut self, at: usize, name: &str, optional: &Expr, other: &Expr) -> Checked {
-        let (optional, other) = (self.check(optional)?, self.check(other)?);
+        let (optional, other) = (self.check(optional), self.check(other));
         // In Kubernetes the fallback of a `dyn` gives the result its type.
         let is_open = self.env.is_strict && *optional.ty.bare() == Type::Dyn;
         let ty = if is_open { Type::Unbound } else { optional.ty.item().clone() };
@@ -154,13 +155,14 @@ impl Checker<'_> {
 
     fn optional_map(&mut self, is_flat: bool, optional: &Expr, arguments: &[Expr]) -> Checked {
         let (any, body) = (Type::optional(Type::Dyn), &arguments[1]);
-        let optional = self.check_as(optional, &any)?;
+        let optional = self.check_as(optional, &any);
         self.declare(&arguments[0], optional.ty.item().clone(), Estimate::default())?;
         let body = if is_flat {
             self.check_as(body, &any)
         } else {
-            self.check(body).and_then(|value| self.call(body.at, "optional.of", false, vec![value]))
-        }?;
+            let value = self.check(body);
+            self.call(body.at, "optional.of", false, vec![value])?
+        };
         self.locals.pop();
         // cel-go expands it to `hasValue()` and a binding of `value()`, and so evaluates the optional twice.
         let read = total([optional.estimate.cost, 1]);

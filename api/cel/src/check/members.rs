@@ -18,7 +18,7 @@ impl Checker<'_> {
         {
             return Ok(if access == Access::Presence { constant(Val::Bool(true)) } else { variable });
         }
-        let container = self.check(&expr.operands[0])?;
+        let container = self.check(&expr.operands[0]);
         let (key, ty) = match content(&container.ty) {
             Type::Object(_, fields) => fields
                 .get_key_value(&*unescape(field))
@@ -43,7 +43,7 @@ impl Checker<'_> {
     }
 
     pub(super) fn index(&mut self, expr: &Expr, access: Access) -> Checked {
-        let (container, key) = (self.check(&expr.operands[0])?, self.check(&expr.operands[1])?);
+        let (container, key) = (self.check(&expr.operands[0]), self.check(&expr.operands[1]));
         let is_optional = matches!(container.ty.bare(), Type::Optional(_));
         let found = |ty: &Type| result(&container.ty, ty.clone(), access);
         let ty = match content(&container.ty) {

@@ -90,7 +90,7 @@ impl Env {
         Self { has_constructors, ..self }
     }
 
-    /// Parses and checks an expression. The error is its first fault.
+    /// Parses and checks an expression. The error names all its faults, but only the first of syntax.
     pub fn compile(&self, source: &str) -> Result<Program, CompileError> {
         match self.compile_once(source) {
             // Strict inference is not always the narrower one, and all that it lets in must run.
@@ -107,10 +107,14 @@ impl Env {
             is_in_format: false,
             listed: Vec::new(),
             patterns: 0,
+            issues: Vec::new(),
             failure: None,
         };
-        let checked = syntax::parse(source, self.is_strict).and_then(|expr| checker.check(&expr));
-        let Typed { plan, ty, estimate } = checked.map_err(|issue| issue.located(source))?;
+        let expr = syntax::parse(source, self.is_strict).map_err(|issue| Issue::report(vec![issue], source))?;
+        let Typed { plan, ty, estimate } = checker.check(&expr);
+        if !checker.issues.is_empty() {
+            return Err(Issue::report(checker.issues, source));
+        }
         match checker.failure {
             Some(why) => Err(CompileError::Instantiation(why)),
             None => Ok(Program { plan: plan.into(), ty, cost: estimate.cost, used: checker.used }),
@@ -163,32 +167,53 @@ struct Checker<'e> {
     listed: Vec<Type>,
     /// The regular expressions that were compiled.
     patterns: usize,
+    /// The faults so far.
+    issues: Vec<Issue>,
     /// The first constant that a function refuses. Faults of types are reported before it.
     failure: Option<String>,
 }
 
 impl Checker<'_> {
-    fn check(&mut self, expr: &Expr) -> Checked {
-        let typed = match &expr.form {
+    /// An expression with a fault counts as `dyn`, so that the faults around it are found too.
+    fn check(&mut self, expr: &Expr) -> Typed {
+        let (depth, was_in_format) = (self.locals.len(), self.is_in_format);
+        match self.check_form(expr) {
+            Ok(typed) if parts(&typed.ty) > TYPE_PARTS_MAX => Typed { ty: Type::Dyn, ..typed },
+            Ok(typed) => typed,
+            Err(issue) => {
+                self.locals.truncate(depth);
+                self.is_in_format = was_in_format;
+                self.fault(issue)
+            }
+        }
+    }
+
+    /// Records a fault, and returns what stands for its expression.
+    fn fault(&mut self, issue: Issue) -> Typed {
+        self.issues.push(issue);
+        Typed::new(Plan::Constant(Val::Null), Type::Dyn, Estimate::default())
+    }
+
+    fn check_form(&mut self, expr: &Expr) -> Checked {
+        match &expr.form {
             Form::Literal(value) => Ok(literals::constant(value.clone())),
             Form::Identifier(name) => self.resolve(expr.at, name)?.ok_or_else(|| undeclared(expr.at, name)),
             Form::Select { field, is_optional } => self.select(expr, field, access(*is_optional)),
             Form::Index { is_optional } => self.index(expr, access(*is_optional)),
             Form::Call(name) => self.function(expr.at, name, &expr.operands),
             Form::Method(name) => self.method(expr.at, name, &expr.operands),
-            Form::Logic { decisive } => self.logic(*decisive, &expr.operands),
+            Form::Logic { decisive } => Ok(self.logic(*decisive, &expr.operands)),
             Form::Conditional => self.conditional(expr),
             Form::List => self.list(&expr.operands),
             Form::Map(None) => self.map(&expr.operands),
             Form::Map(Some(name)) => self.object(expr, name),
-            Form::IfPresent => self.if_present(&expr.operands[0]),
-        }?;
-        Ok(if parts(&typed.ty) > TYPE_PARTS_MAX { Typed { ty: Type::Dyn, ..typed } } else { typed })
+            Form::IfPresent => Ok(self.if_present(&expr.operands[0])),
+        }
     }
 
-    fn check_as(&mut self, expr: &Expr, expected: &Type) -> Checked {
-        let typed = self.check(expr)?;
-        if typed.ty.is_compatible(expected) { Ok(typed) } else { Err(mismatch(expr.at, expected, &typed.ty)) }
+    fn check_as(&mut self, expr: &Expr, expected: &Type) -> Typed {
+        let typed = self.check(expr);
+        if typed.ty.is_compatible(expected) { typed } else { self.fault(mismatch(expr.at, expected, &typed.ty)) }
     }
 
     /// The variable or type that has a name, which may have dots.
@@ -213,16 +238,16 @@ impl Checker<'_> {
         Ok(Some(Typed::new(plan, ty, Estimate::at(origin, 1))))
     }
 
-    fn logic(&mut self, decisive: bool, operands: &[Expr]) -> Checked {
-        let terms = operands.iter().map(|term| self.check_as(term, &Type::Bool)).collect::<Checked<Vec<_>>>()?;
+    fn logic(&mut self, decisive: bool, operands: &[Expr]) -> Typed {
+        let terms: Vec<_> = operands.iter().map(|term| self.check_as(term, &Type::Bool)).collect();
         let estimate = Estimate::costing(total(terms.iter().map(|term| term.estimate.cost)));
         let terms = terms.into_iter().map(|term| term.plan).collect();
-        Ok(Typed::new(Plan::Logic { decisive, terms }, Type::Bool, estimate))
+        Typed::new(Plan::Logic { decisive, terms }, Type::Bool, estimate)
     }
 
     fn conditional(&mut self, expr: &Expr) -> Checked {
         let [test, then, otherwise] =
-            [self.check(&expr.operands[0])?, self.check(&expr.operands[1])?, self.check(&expr.operands[2])?];
+            [self.check(&expr.operands[0]), self.check(&expr.operands[1]), self.check(&expr.operands[2])];
         // Stored audit annotations may have `… ? 'text' : null`.
         let is_nullable = !self.env.is_strict && (then.ty == Type::Null || otherwise.ty == Type::Null);
         if !test.ty.is_compatible(&Type::Bool) || !(is_nullable || then.ty.fits(&otherwise.ty, self.env.is_strict)) {

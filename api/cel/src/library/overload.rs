@@ -4,7 +4,7 @@
 //! with `?` may be left out. `A` and `B` stand for any type, and `where T: int uint` repeats the signature for each of these.
 
 use super::price::Price;
-use crate::error::Result;
+use crate::error::{EvalError, Result, failed, no_overload};
 use crate::meter::Meter;
 use crate::types::Type;
 use crate::value::{Stage, Val};
@@ -66,6 +66,7 @@ impl Row {
             for left_out in 0..=usize::from(types.contains('?')) {
                 let parameters = parameters[..parameters.len() - left_out].to_vec();
                 let overload = Overload {
+                    name: name.trim_start_matches('.'),
                     is_method: name.starts_with('.'),
                     parameters,
                     result: result.clone(),
@@ -107,6 +108,7 @@ fn read_type(words: &mut dyn Iterator<Item = &'static str>) -> Option<Type> {
 /// One way to call a function.
 #[derive(Debug)]
 pub(crate) struct Overload {
+    name: &'static str,
     pub(crate) is_method: bool,
     parameters: Vec<Type>,
     result: Type,
@@ -118,6 +120,15 @@ pub(crate) struct Overload {
 type Bindings = [Option<Type>; 2];
 
 impl Overload {
+    /// The error about values that no overload of this function takes. As in cel-go, that of an operator names nothing.
+    pub(crate) fn mismatch(&self, values: &[Val<'_>]) -> EvalError {
+        if !self.name.starts_with(|c: char| c.is_ascii_alphabetic()) {
+            return no_overload();
+        }
+        let types: Vec<&str> = values.iter().map(Val::type_name).collect();
+        failed(format!("no such overload: {}({})", self.name, types.join(", ")))
+    }
+
     /// The type of the result; `None` when the arguments do not fit.
     pub(crate) fn result_for(&self, arguments: &[Type], is_strict: bool) -> Option<Type> {
         let mut bindings = Bindings::default();

@@ -89,6 +89,25 @@ fn errors_point_at_their_place() {
 }
 
 #[test]
+fn all_faults_of_the_first_pass_are_reported() {
+    for (source, expected) in [
+        ("b == a", &["1:1: undeclared reference to 'b'", "1:6: undeclared reference to 'a'"][..]),
+        ("1 && self.z.y.size() > 0", &["1:1: expected type 'bool' but found 'int'", "1:10: undefined field 'z'"]),
+        ("[1].all(x, y) && x", &["1:12: undeclared reference to 'y'", "1:18: undeclared reference to 'x'"]),
+        ("[a, 1].size() == duration('').getHours()", &["1:2: undeclared reference to 'a'"]),
+        ("a && has(b)", &["1:10: invalid argument to has() macro"]),
+    ] {
+        let error = run_in(Env::new().strict(), source).unwrap_err();
+        let found: Vec<&str> = error.split("ERROR: <input>:").skip(1).collect();
+        let is_same =
+            found.len() == expected.len() && found.iter().zip(expected).all(|(it, start)| it.starts_with(start));
+        assert!(is_same, "{source}: {error}");
+    }
+    let many = run(&format!("[{}]", "a, ".repeat(2000))).unwrap_err();
+    assert!(many.len() < 32_768, "{} bytes", many.len());
+}
+
+#[test]
 fn constructors_become_json() {
     let built = run("Object{spec: Object.spec{a__dash__b: [1], ?none: any.?none}}");
     assert_eq!(built, Ok(json!({"spec": {"a-b": [1]}})));
