@@ -4,6 +4,7 @@
 //! half after. Whatever waits is left to `api/rest`: the [`Permission`]s that plugins demand, webhooks, policies, and the write
 //! that charges a [`quota`].
 
+mod admin_access;
 mod chain;
 mod claim;
 mod plugins;
@@ -15,6 +16,7 @@ pub mod settings;
 #[cfg(test)]
 mod tests;
 
+pub use admin_access::validate_admin_access;
 pub use chain::{Chain, ChainError};
 pub use pod::mounted_secrets;
 pub use review::{Cluster, Operation, Outcome, Permission, Refusal, Review};

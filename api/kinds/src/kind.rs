@@ -2,10 +2,10 @@
 
 use api_json::{Value, json};
 use api_types::View;
-use api_types::meta::PartialObjectMetadata;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 
 use crate::equality::same_in;
-use crate::features::FeatureGates;
+use crate::features::{FeatureGates, Gate};
 use crate::names::NameRule;
 use crate::{Cause, Causes};
 
@@ -117,6 +117,10 @@ pub struct Subresource {
 pub struct Strategy {
     /// Fills in defaults (Kubernetes' `SetDefaults_*`). Idempotent.
     pub default: fn(&mut Value),
+    /// The gates of those fields that `default` fills in. See [`Strategy::default_enabled`].
+    pub gates_of_defaults: &'static [Gate],
+    /// The gate without which `prepare_…` has no say in `metadata.generation`.
+    pub gate_of_generation: Option<Gate>,
     /// Before `prepare_…`, of any subresource: drops the fields whose gates are off, unless the old object uses them.
     pub drop_disabled: fn(new: &mut Value, old: Option<&Value>, gates: &FeatureGates),
     /// Findings that depend on gates, about a create or an update through the main resource.
@@ -175,6 +179,8 @@ impl Strategy {
     /// A kind without defaults, status or rules of its own.
     pub const PLAIN: Self = Self {
         default: |_| {},
+        gates_of_defaults: &[],
+        gate_of_generation: None,
         drop_disabled: |_, _, _| {},
         validate_gated: |_, _, _| Causes::new(),
         prepare_create: |_| {},
@@ -208,6 +214,25 @@ impl Strategy {
         prepare_status: keep_all_but_status,
         ..Self::PLAIN
     };
+
+    /// Runs `default`, and takes back what it has put into fields whose gates are off.
+    pub fn default_enabled(&self, object: &mut Value, gates: &FeatureGates, default: impl FnOnce(&mut Value)) {
+        let sent = self.gates_of_defaults.iter().any(|gate| !gates.enabled(*gate)).then(|| object.clone());
+        default(object);
+        if let Some(sent) = sent {
+            (self.drop_disabled)(object, Some(&sent), gates);
+        }
+    }
+
+    /// Runs `prepare`, and takes back its change of the generation if that has a gate which is off.
+    pub fn prepare_enabled(&self, object: &mut Value, gates: &FeatureGates, prepare: impl FnOnce(&mut Value)) {
+        let is_kept = self.gate_of_generation.is_some_and(|gate| !gates.enabled(gate));
+        let before = is_kept.then(|| PartialObjectMetadata::of(object).metadata().clone());
+        prepare(object);
+        if let Some(before) = before {
+            PartialObjectMetadata::of_mut(object).metadata_mut().copy_from(&before, ObjectMeta::GENERATION);
+        }
+    }
 }
 
 /// The fields that any kind may have, built-in or custom, each with a type of its own.

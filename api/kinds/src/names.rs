@@ -245,6 +245,20 @@ pub fn legacy_cidr(text: &str) -> Vec<String> {
     network(text).err().map(str::to_owned).into_iter().collect()
 }
 
+/// As [`legacy_cidr`], but the address may be that of a host in the network: `10.9.8.7/24`.
+pub fn host_cidr(text: &str) -> Vec<String> {
+    if has_host_bits(text) { Vec::new() } else { legacy_cidr(text) }
+}
+
+/// What [`legacy_cidr`] finds and [`host_cidr`] does not.
+pub fn masked_cidr(text: &str) -> Vec<String> {
+    if has_host_bits(text) { legacy_cidr(text) } else { Vec::new() }
+}
+
+fn has_host_bits(text: &str) -> bool {
+    network(text) == Err(HOST_BITS)
+}
+
 /// A network as it should be written, or what is wrong with it.
 fn network(text: &str) -> Result<String, &'static str> {
     let Some((address, bits)) = text.split_once('/') else { return Err(NOT_A_CIDR) };
@@ -261,11 +275,12 @@ fn network(text: &str) -> Result<String, &'static str> {
         return Err("must not have an IPv4-mapped IPv6 address");
     }
     if host_bits(address, length) {
-        return Err("must not have bits set beyond the prefix length");
+        return Err(HOST_BITS);
     }
     Ok(format!("{address}/{length}"))
 }
 
+const HOST_BITS: &str = "must not have bits set beyond the prefix length";
 const NOT_AN_IP: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
 const NOT_A_CIDR: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
@@ -394,5 +409,9 @@ mod tests {
         check(cidr, "2001:DB8::/32", false);
         check(legacy_cidr, "2001:DB8::/32", true);
         check(legacy_cidr, "10.0.0.1/8", false);
+        check(host_cidr, "10.0.0.1/8", true);
+        check(host_cidr, "010.0.0.1/8", false);
+        check(masked_cidr, "10.0.0.1/8", false);
+        check(masked_cidr, "10.0.0.0/8", true);
     }
 }

@@ -4,7 +4,6 @@ mod certificates;
 mod claim_resize;
 mod default_class;
 mod deny_external_ips;
-mod device_admin_access;
 mod in_use_protection;
 mod lease_silence;
 mod limit_ranger;
@@ -61,5 +60,4 @@ pub(crate) static ALL: &[Plugin] = &[
 ];
 
 /// Rules of a kind that need the user or other objects. No flag turns them off.
-pub(crate) static MANDATORY: &[Plugin] =
-    &[certificates::POD_SIGNING, device_admin_access::PLUGIN, lease_silence::PLUGIN];
+pub(crate) static MANDATORY: &[Plugin] = &[certificates::POD_SIGNING, lease_silence::PLUGIN];

@@ -124,14 +124,6 @@ fn acting_for_a_signer_needs_a_permission() {
 }
 
 #[test]
-fn admin_access_to_devices_needs_a_label() {
-    let claim = json!({"spec": {"devices": {"requests": [{"exactly": {"adminAccess": true}}]}}});
-    Scene::new().expect("resourceclaims/c", claim.clone(), "spec.devices.requests[0].adminAccess");
-    let namespace = json!({"metadata": {"labels": {"resource.kubernetes.io/admin-access": "true"}}});
-    Scene::new().with("namespaces/ns", namespace).expect("resourceclaims/c", claim, "");
-}
-
-#[test]
 fn optional_plugins_act_once_they_are_enabled() {
     let service = json!({"spec": {"externalIPs": ["192.0.2.1"]}});
     let chain = Chain::new(&["DenyServiceExternalIPs", "ExtendedResourceToleration"].map(str::to_owned), &[]).unwrap();

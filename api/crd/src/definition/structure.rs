@@ -69,8 +69,10 @@ fn typed(schema: &Value, role: &str, at: Path<'_>, findings: &mut Findings) {
     if is_list && !has(schema, "items") {
         findings.required(at.field("items"), "must be specified");
     }
-    let role_below = if is_list { "for specified array items" } else { "for specified object fields" };
-    walk::parts(schema, at, |below, at| typed(below, role_below, at, findings));
+    walk::parts(schema, at, |below, at| {
+        let is_item = std::ptr::eq(below, &schema["items"]);
+        typed(below, if is_item { "for specified array items" } else { "for specified object fields" }, at, findings);
+    });
     junctors(schema, at, findings);
     if is_true(schema, EMBEDDED) {
         embedded(schema, at, findings);

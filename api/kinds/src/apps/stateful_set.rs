@@ -33,6 +33,7 @@ pub static STATEFUL_SET: Kind = Kind {
     subresources: &[SCALE, status("StatefulSet")],
     strategy: Strategy {
         default: set_defaults,
+        gates_of_defaults: &[Gate::MaxUnavailableStatefulSet],
         drop_disabled: |new, old, gates| {
             pod_template::drop_disabled(new, old, gates);
             drop_gated(new, old, gates, GATED);

@@ -15,7 +15,7 @@ use api_types::{Amount, Assign, Field, View, typed};
 use crate::defaults::Defaults;
 use crate::defaults::canonicalize;
 use crate::kind::{age, column, set_generation, status};
-use crate::{Cell, Kind, Strategy};
+use crate::{Cell, Gate, Kind, Strategy};
 
 /// HorizontalPodAutoscaler.
 pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
@@ -30,6 +30,7 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
     subresources: &[status("HorizontalPodAutoscaler")],
     strategy: Strategy {
         default: set_defaults,
+        gate_of_generation: Some(Gate::HPAGeneration),
         prepare_create: |object| {
             set_generation(object, 1);
             Autoscaler::of_mut(object).set_status(typed!(Status { desired_replicas: 0, current_metrics: null }));

@@ -29,6 +29,7 @@ const EFFECTIVE: &[Gate] = &[
     Gate::EvictionRequestAPI,
     Gate::GRPCContainerProbeTLS,
     Gate::H2CContainerProbe,
+    Gate::HPAGeneration,
     Gate::HPAScaleToZero,
     Gate::ImageVolumeWithDigest,
     Gate::InPlacePodLevelResourcesVerticalScaling,
@@ -42,6 +43,7 @@ const EFFECTIVE: &[Gate] = &[
     Gate::ResourceHealthStatusMessage,
     Gate::RestartAllContainersOnContainerExits,
     Gate::StatefulSetRecreateStrategy,
+    Gate::StrictIPCIDRValidation,
     Gate::TaintTolerationComparisonOperators,
     Gate::UserNamespacesHostNetworkSupport,
     Gate::VolumeBindMountOptions,
@@ -52,12 +54,14 @@ const EFFECTIVE: &[Gate] = &[
     Gate::GenericWorkload,
     Gate::PodCertificateRequest,
     Gate::StorageVersionMigrator,
-    // Admission and encodings.
+    // Requests, admission and encodings.
     Gate::APIResponseCompression,
     Gate::CBORServingAndStorage,
     Gate::DRAResourceClaimGranularStatusAuthorization,
     Gate::MutatingAdmissionPolicy,
     Gate::PodTopologyLabelsAdmission,
+    Gate::TokenRequestServiceAccountUIDValidation,
+    Gate::WatchList,
     // Fields of nodes and devices.
     Gate::DRAConsumableCapacity,
     Gate::DRADerivedAttributes,

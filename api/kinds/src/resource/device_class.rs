@@ -6,7 +6,7 @@ use super::BASE;
 use super::fields::{self, ITEMS_MAX};
 use crate::findings::Findings;
 use crate::validation::{Cursor, findings_at};
-use crate::{Kind, Scope, Strategy, names, pod, strategy};
+use crate::{Kind, Scope, Strategy, names, strategy};
 
 /// DeviceClass.
 pub static DEVICE_CLASS: Kind = Kind {
@@ -24,9 +24,18 @@ fn validate(spec: Cursor<'_, DeviceClassSpec>, findings: &mut Findings) {
     spec.field(DeviceClassSpec::CONFIG).each(ITEMS_MAX, findings, &|config, findings| {
         fields::configuration(config.field(DeviceClassConfiguration::OPAQUE), findings);
     });
-    if let Some(name) = spec.find(DeviceClassSpec::EXTENDED_RESOURCE_NAME)
-        && !(pod::is_extended_resource(name.text()) && names::qualified_name(name.text()).is_empty())
-    {
-        name.invalid("must be a valid extended resource name", findings);
+    if let Some(name) = spec.find(DeviceClassSpec::EXTENDED_RESOURCE_NAME) {
+        name.name(extended_resource, findings);
     }
+}
+
+fn extended_resource(name: &str) -> Vec<String> {
+    let faults = [
+        (!name.contains('/'), "a name must be a domain-prefixed path, such as 'example.com/my-prop'"),
+        (name.contains("kubernetes.io/"), "must not have \"kubernetes.io/\" domain"),
+        (name.starts_with("requests."), "must not have \"requests.\" prefix"),
+    ];
+    let messages = faults.into_iter().filter(|(is_faulty, _)| *is_faulty).map(|(_, message)| message.to_owned());
+    // A quota names it with this prefix.
+    messages.chain(names::qualified_name(&format!("requests.{name}"))).collect()
 }

@@ -22,6 +22,7 @@ pub static CSI_DRIVER: Kind = Kind {
     schema: "io.k8s.api.storage.v1.CSIDriver",
     strategy: Strategy {
         default: set_defaults,
+        gates_of_defaults: &[Gate::VolumeLimitScaling],
         drop_disabled: |new, old, gates| drop_gated(new, old, gates, GATED),
         prepare_update: |new, old| strategy::bump_generation_by(CSIDriver::SPEC, new, old),
         validate: |driver| findings_at(driver, CSIDriver::SPEC, validate),

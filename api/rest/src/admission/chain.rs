@@ -1,9 +1,9 @@
 //! Runs the built-in plugins on this member's state, and checks the permissions that they demand.
 
-use api_admission::{Cluster, Outcome, Permission, Refusal, Review};
+use api_admission::{Cluster, Outcome, Permission, Refusal, Review, validate_admin_access};
 use api_json::Value;
-use api_kinds::Kind;
 use api_kinds::pod::POD;
+use api_kinds::{Causes, Kind};
 use raft_state::store::ReadLevel;
 use raft_state::{Entry, Snapshot};
 
@@ -29,6 +29,20 @@ pub(super) async fn validate(
     warnings: &mut Vec<String>,
 ) -> Result<(), Status> {
     run(api, request, &mut |review| api.config.admission.validate(review, object), warnings).await
+}
+
+/// Findings about the `adminAccess` of a claim or its template.
+pub(super) async fn check_admin_access(api: &Api, request: &Request<'_>, object: &Value) -> Result<Causes, Status> {
+    let check = |snapshot| run_on(api, snapshot, request, &mut |review| validate_admin_access(review, object)).0;
+    let mut verdict = check(api.store.snapshot());
+    if verdict.is_err() {
+        verdict = check(current_snapshot(api, request).await?);
+    }
+    match verdict {
+        Ok(()) => Ok(Causes::new()),
+        Err(Refusal::Invalid(causes)) => Ok(causes),
+        Err(other) => Err(request.refused(other)),
+    }
 }
 
 /// One half of the plugins.

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use api_admission::Refusal;
 use api_kinds::equality::same;
-use api_kinds::{Cause, Reason};
+use api_kinds::{Cause, Causes, Reason};
 use api_types::View;
 use api_types::core::NodeSelectorOperator;
 use api_types::resource::{AllocatedDeviceStatus, AllocationResult, ResourceClaim, ResourceClaimStatus};
@@ -13,10 +12,10 @@ use api_types::resource::{AllocatedDeviceStatus, AllocationResult, ResourceClaim
 use super::request::Request;
 use crate::authorization::Attributes;
 use crate::authorization::chain::{authorize, forbidden};
-use crate::{Api, Identity, Status};
+use crate::{Api, Identity};
 
-/// Checks an update of the status. The rights to update and to patch count alike.
-pub(super) async fn check(api: &Api, request: &Request<'_>, claim: &ResourceClaim) -> Result<(), Status> {
+/// Findings about an update of the status. The rights to update and to patch count alike.
+pub(super) async fn check(api: &Api, request: &Request<'_>, claim: &ResourceClaim) -> Causes {
     let (context, new) = (request.context, claim.status());
     let (old, mut causes) = (ResourceClaim::of(request.old.unwrap_or_default()).status(), Vec::new());
     let mut refuse = |field: &str, why: String| {
@@ -47,7 +46,7 @@ pub(super) async fn check(api: &Api, request: &Request<'_>, claim: &ResourceClai
             refuse("status.devices", format!("changing status.devices requires {needed} permission: {why}"));
         }
     }
-    if causes.is_empty() { Ok(()) } else { Err(request.refused(Refusal::Invalid(causes))) }
+    causes
 }
 
 /// Why the user may not do something, with its own verb or one of `others`.

@@ -1,6 +1,6 @@
 //! Admission: what may change or refuse a request between authorization and storage.
 //!
-//! A write goes through [`mutate`], the validation of its kind, [`validate`] and [`put`], which charges quotas. The built-in
+//! A write goes through [`mutate`], the validation of its kind, [`refuse_invalid`], [`validate`] and [`put`], which charges quotas. The built-in
 //! plugins are in `api/admission`.
 
 mod chain;
@@ -21,8 +21,8 @@ pub(crate) use request::Request;
 pub(crate) use server_fields::date_taints;
 
 use api_json::Value;
-use api_kinds::Gate;
-use api_kinds::resource::claim::RESOURCE_CLAIM;
+use api_kinds::resource::claim::{RESOURCE_CLAIM, RESOURCE_CLAIM_TEMPLATE};
+use api_kinds::{Causes, Gate};
 use api_types::View;
 
 use crate::authorization::escalation;
@@ -62,6 +62,31 @@ pub(crate) async fn mutate_new(
     Ok(warnings)
 }
 
+/// Refuses an object about which validation has findings. Those about a claim are joined by what its user or its namespace may not
+/// have: Kubernetes names all of them at once.
+pub(crate) async fn refuse_invalid(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+    found: Causes,
+) -> Result<(), Status> {
+    let Context { kind, identity, .. } = request.context;
+    let mut causes = Causes::new();
+    if kind.is(&RESOURCE_CLAIM) || kind.is(&RESOURCE_CLAIM_TEMPLATE) {
+        causes = Box::pin(chain::check_admin_access(api, request, object)).await?;
+        if request.subresource == "status"
+            && !identity.is_administrator()
+            && api.config.gates.enabled(Gate::DRAResourceClaimGranularStatusAuthorization)
+        {
+            causes.extend(Box::pin(claim_status::check(api, request, View::of(object))).await);
+        }
+    }
+    if !found.is_empty() {
+        causes.extend(kind.reported(found, object, request.old));
+    }
+    if causes.is_empty() { Ok(()) } else { Err(Status::invalid(kind, request.name, &causes)) }
+}
+
 /// The validating phase, on the object as it will be stored. Returns warnings.
 pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -> Result<Vec<String>, Status> {
     let mut warnings = Vec::new();
@@ -81,13 +106,6 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
         }
         if !identity.is_administrator() && api.config.admission.is_enabled("OwnerReferencesPermissionEnforcement") {
             Box::pin(owner_references::check(api, request, object)).await?;
-        }
-        if request.subresource == "status"
-            && kind.is(&RESOURCE_CLAIM)
-            && !identity.is_administrator()
-            && api.config.gates.enabled(Gate::DRAResourceClaimGranularStatusAuthorization)
-        {
-            Box::pin(claim_status::check(api, request, View::of(object))).await?;
         }
     }
     dynamic::validate(api, request, object, &mut warnings).await?;

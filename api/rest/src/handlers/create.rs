@@ -225,7 +225,7 @@ async fn try_create(
 ) -> Result<Written, WriteError> {
     let Request { context, name, .. } = request;
     custom::check_creation(api, context, name).map_err(WriteError::Final)?;
-    let (kind, ty) = (context.kind, context.object_type());
+    let (kind, ty, gates) = (context.kind, context.object_type(), &api.config.gates);
     let now_us = api.now_us();
     let applied = (ownership == Ownership::Apply).then(|| object.clone());
     if applied.is_some() {
@@ -235,7 +235,7 @@ async fn try_create(
     let versioned = version.parse::<u64>().is_ok_and(|version| version != 0);
     stage::DEFAULTS.run(|| {
         set_system_fields(api, &mut object, now_us);
-        ty.default(&mut object);
+        kind.strategy.default_enabled(&mut object, gates, |object| ty.default(object));
         admission::date_taints(kind, &mut object, None, now_us);
     });
     let duplicates = meta::deduplicate_owners(&mut object, false);
@@ -257,18 +257,16 @@ async fn try_create(
     let name = name.as_str().unwrap_or_default();
     let request = Request::create(context, name);
     stage::DEFAULTS.run(|| {
-        ty.default(&mut object);
+        kind.strategy.default_enabled(&mut object, gates, |object| ty.default(object));
         // A controller copies a stored template. Without a field of it, a ReplicaSet would never match its Deployment.
         if context.epoch.is_none() {
-            (kind.strategy.drop_disabled)(&mut object, None, &api.config.gates);
+            (kind.strategy.drop_disabled)(&mut object, None, gates);
             warnings.extend((kind.strategy.unprepared_warnings)(&object));
         }
-        (kind.strategy.prepare_create)(&mut object);
+        kind.strategy.prepare_enabled(&mut object, gates, kind.strategy.prepare_create);
     });
     let causes = stage::VALIDATION.run(|| validate(api, context, &object, warnings));
-    if !causes.is_empty() {
-        return Err(WriteError::Final(Status::invalid(kind, name, &kind.reported(causes, &object, None))));
-    }
+    admission::refuse_invalid(api, &request, &object, causes).await.map_err(WriteError::Final)?;
     warnings.extend(stage::VALIDATION.run(|| warning::of(context, "", &object, None)));
     let admitted = stage::ADMISSION.run_async(pin!(admission::validate(api, &request, &object))).await;
     warnings.extend(admitted.map_err(WriteError::Final)?);

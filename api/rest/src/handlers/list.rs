@@ -89,7 +89,7 @@ pub(crate) async fn page(
     query: &Query,
     filter: &SelectionPredicate,
 ) -> Result<Page, Status> {
-    list_options::check(query, false)?;
+    list_options::check(query, false, &api.config.gates)?;
     if query.continue_token.is_some() && query.resource_version.as_deref().is_some_and(|version| version != "0") {
         return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
     }

@@ -141,8 +141,8 @@ async fn try_update(
         // Validation refuses it with everything else that is wrong.
         new["metadata"]["uid"] = uid.into();
     }
-    let strategy = &kind.strategy;
-    ty.default(&mut new);
+    let (strategy, gates) = (&kind.strategy, &api.config.gates);
+    strategy.default_enabled(&mut new, gates, |new| ty.default(new));
     let request = Request::update(context, name, change.subresource, &old);
     // No manager owns what webhooks and policies add. Without them the strategy comes first, so that none owns what it resets.
     let tracks_early = !change.tracked && admission::may_mutate(api, &request);
@@ -152,17 +152,17 @@ async fn try_update(
     *warnings = admission::mutate(api, &request, &mut new).await.map_err(WriteError::OnSnapshot)?;
     warnings.extend(duplicates.into_iter().chain(meta::deduplicate_owners(&mut new, true)));
     if change.subresource != "status" {
-        ty.default(&mut new);
+        strategy.default_enabled(&mut new, gates, |new| ty.default(new));
     }
-    (strategy.drop_disabled)(&mut new, Some(&old), &api.config.gates);
+    (strategy.drop_disabled)(&mut new, Some(&old), gates);
     match change.subresource {
-        "" | "scale" => (strategy.prepare_update)(&mut new, &old),
+        "" | "scale" => strategy.prepare_enabled(&mut new, gates, |new| (strategy.prepare_update)(new, &old)),
         "status" => (strategy.prepare_status)(&mut new, &old),
         other => partial_update(other).iter().for_each(|rules| (rules.prepare)(&mut new, &old)),
     }
     if change.subresource.is_empty() && kind.is(&autoscaling::v1::HORIZONTAL_POD_AUTOSCALER) {
         let stored = codec::decode(kind.stored(), &served).map_err(WriteError::OnSnapshot)?;
-        autoscaling::v1::count_rewrite(&mut new, &stored);
+        strategy.prepare_enabled(&mut new, gates, |new| autoscaling::v1::count_rewrite(new, &stored));
     }
     if change.subresource == "status" && kind.is(&volume::PERSISTENT_VOLUME) {
         volume::stamp_phase(&mut new, &old, api.now_us());
@@ -173,9 +173,7 @@ async fn try_update(
         track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
     }
     let causes = validate(api, context, change.subresource, &new, &old, warnings);
-    if !causes.is_empty() {
-        return Err(WriteError::OnSnapshot(Status::invalid(kind, name, &kind.reported(causes, &new, Some(&old)))));
-    }
+    admission::refuse_invalid(api, &request, &new, causes).await.map_err(WriteError::OnSnapshot)?;
     warnings.extend(warning::of(context, change.subresource, &new, Some(&old)));
     warnings.extend(admission::validate(api, &request, &new).await.map_err(WriteError::OnSnapshot)?);
     let allocations = match change.subresource {

@@ -108,7 +108,7 @@ pub(super) async fn begin(
     if !name.is_empty() {
         filter = filter.named(name);
     }
-    list_options::check(query, true)?;
+    list_options::check(query, true, &api.config.gates)?;
     let (start, initial) = start_position(api, context, query, &filter).await?;
     let cursor = match (context.custom(), filter.indexed(context.kind)) {
         (Some(version), _) => custom::cursor(api, version.clone(), &context.prefix(), start),

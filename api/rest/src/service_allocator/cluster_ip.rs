@@ -58,12 +58,19 @@ async fn claim(
     wanted: IpAddr,
     allocations: &mut Allocations,
 ) -> Result<(), Status> {
-    let why = if !usable_ranges(api).iter().any(|range| has_host(*range, wanted)) {
-        "the provided network does not match the current range"
+    let ranges = usable_ranges(api);
+    let why = if !ranges.iter().any(|range| has_host(*range, wanted)) {
+        // Kubernetes names the range only in a dry run. Tools learn the range of Services from this message.
+        match ranges.iter().find(|range| context.dry_run && Family::of(range.addr()) == Family::of(wanted)) {
+            Some(range) => {
+                format!("the provided IP ({wanted}) is not in the valid range. The range of valid IPs is {range}")
+            }
+            None => "the provided network does not match the current range".to_owned(),
+        }
     } else if add(api, context, service, wanted, allocations).await? {
         return Ok(());
     } else {
-        "provided IP is already allocated"
+        "provided IP is already allocated".to_owned()
     };
     let message = format!("Invalid value: {}: failed to allocate IP {wanted}: {why}", service["spec"]["clusterIPs"]);
     let cause = Cause { reason: Reason::Invalid, field: "spec.clusterIPs".to_owned(), message };

@@ -4,7 +4,7 @@ use api_json::Value;
 use api_kinds::core::node::NODE;
 use api_kinds::core::secret::SECRET;
 use api_kinds::pod::POD;
-use api_kinds::{Cause, Kind, Reason};
+use api_kinds::{Cause, FeatureGates, Gate, Kind, Reason};
 use api_types::authentication::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus};
 use api_types::core::Pod;
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
@@ -45,7 +45,7 @@ pub(super) async fn serve(
     let admitted = Request::subresource(context, Operation::Create, name, "token");
     warnings.extend(admission::admit(api, &admitted, request.json_mut()).await?);
     let (issuer, own_audiences) = api.config.issuer.of_new(api.config.tokens.all_know_es256());
-    complete(context, name, &account.uid, &own_audiences, &mut request)?;
+    complete(context, &api.config.gates, name, &account.uid, &own_audiences, &mut request)?;
     let seconds = request.spec().expiration_seconds().unwrap_or(DEFAULT_S);
     let now_us = api.now_us();
     let mut claims = Claims {
@@ -82,6 +82,7 @@ fn reference(object: &Value) -> Reference {
 /// Defaults and validation of a TokenRequest.
 fn complete(
     context: &Context,
+    gates: &FeatureGates,
     name: &str,
     uid: &str,
     audiences: &[String],
@@ -96,7 +97,7 @@ fn complete(
         request.metadata_mut().set(field, wanted);
     }
     let given = request.metadata().uid();
-    if !given.is_empty() && given != uid {
+    if !given.is_empty() && given != uid && gates.enabled(Gate::TokenRequestServiceAccountUIDValidation) {
         let why =
             format!("the UID in the token request ({given}) does not match the UID of the service account ({uid})");
         let message = format!("Operation cannot be fulfilled on TokenRequest.{GROUP} {name:?}: {why}");

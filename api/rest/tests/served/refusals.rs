@@ -231,6 +231,7 @@ async fn objects_that_lack_what_they_need() {
         (Method::POST, MAPS, JSON, &big, 422, "ConfigMap \"big\" is invalid: []: Too long: may not be more than 1048576 bytes"),
         (Method::POST, DEPLOYMENTS, JSON, r#"{"metadata":{"name":"e"},"spec":{}}"#, 422, "is invalid: [spec.selector: Required value, spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`, spec.template.spec.containers: Required value]"),
         (Method::POST, SERVICES, JSON, r#"{"metadata":{"name":"s"},"spec":{"clusterIP":"1.2.3.4","ports":[{"port":80}]}}"#, 422, "failed to allocate IP 1.2.3.4: the provided network does not match the current range"),
+        (Method::POST, &format!("{SERVICES}?dryRun=All"), JSON, r#"{"metadata":{"name":"s"},"spec":{"clusterIP":"1.2.3.4","ports":[{"port":80}]}}"#, 422, "The range of valid IPs is 10.96.0.0/16"),
     ])
     .await;
 }

@@ -17,7 +17,7 @@ use crate::findings::Findings;
 use crate::meta;
 use crate::pod::{check_port, check_port_number};
 use crate::validation::{Cursor, findings_at, findings_of};
-use crate::{Cause, Causes, names};
+use crate::{Cause, Causes, FeatureGates, Gate, names};
 
 const DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameZone", "PreferSameNode"];
 /// The annotation that came before `loadBalancerSourceRanges`.
@@ -72,7 +72,7 @@ fn annotations(all: Cursor<'_, MapOf<String>>, spec: &ServiceSpec, findings: &mu
         ranges.forbid(ONLY, findings);
     }
     for range in ranges.text().split(',').map(str::trim).filter(|_| !ranges.text().trim().is_empty()) {
-        findings.names(ranges.at, range, names::legacy_cidr(range));
+        findings.names(ranges.at, range, names::host_cidr(range));
     }
 }
 
@@ -194,6 +194,27 @@ fn addresses(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     }
 }
 
+/// Findings about source ranges that are written with the address of a host.
+pub(super) fn masked_ranges(object: &Value, _: Option<&Value>, gates: &FeatureGates) -> Causes {
+    if !gates.enabled(Gate::StrictIPCIDRValidation) {
+        return Causes::new();
+    }
+    findings_of::<Service>(object, |service, findings| {
+        let (metadata, spec) = (service.field(Service::METADATA), service.field(Service::SPEC));
+        let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
+        let annotated = annotations.key(SOURCE_RANGES);
+        let ranges =
+            spec.field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES).shown_at(spec.at.field("LoadBalancerSourceRanges"));
+        for text in annotated.text().split(',').map(str::trim).filter(|_| ranges.is_empty()) {
+            findings.names(annotated.at, text, names::masked_cidr(text));
+        }
+        for range in ranges.items() {
+            let text = range.text().trim();
+            findings.names(range.at, text, names::masked_cidr(text));
+        }
+    })
+}
+
 fn balancing(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     let is_balanced = spec.is(ServiceType::LoadBalancer);
     let ranges =
@@ -203,7 +224,7 @@ fn balancing(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     }
     for range in ranges.items() {
         let text = range.text().trim();
-        findings.names(range.at, text, names::legacy_cidr(text));
+        findings.names(range.at, text, names::host_cidr(text));
     }
     let class = spec.field(ServiceSpec::LOAD_BALANCER_CLASS);
     if !is_balanced {

@@ -58,3 +58,23 @@ async fn allocations_and_device_reports_need_their_own_rights() {
     assert!(write(&server, "n2", &report("b.io")).await.contains(r#""a.io" is forbidden"#), "it removes a.io's report");
     assert_eq!(write(&server, "n1", &report("b.io")).await, "");
 }
+
+#[tokio::test]
+async fn admin_access_needs_a_label_and_is_named_with_other_faults() {
+    let server = Server::new().await;
+    let faults = async |count: i64| {
+        let requests =
+            json!([{"name": "r", "exactly": {"deviceClassName": "gpu", "count": count, "adminAccess": true}}]);
+        let claim = json!({"metadata": {"name": "c"}, "spec": {"devices": {"requests": requests}}});
+        let answer = server.post(&format!("{CLAIMS}?dryRun=All"), &claim).await.json();
+        let causes = answer["details"]["causes"].as_array().cloned().unwrap_or_default();
+        causes.iter().map(|cause| cause["field"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let (access, count) = ("spec.devices.requests[0].adminAccess", "spec.devices.requests[0].exactly.count");
+    assert_eq!(faults(1).await, [access]);
+    assert_eq!(faults(-1).await, [access, count]);
+    let label = json!({"metadata": {"labels": {"resource.kubernetes.io/admin-access": "true"}}});
+    let headers = [("content-type", "application/merge-patch+json")];
+    server.send(Method::PATCH, "/api/v1/namespaces/default", &headers, label.to_string()).await.ok();
+    assert_eq!(faults(1).await, [""; 0]);
+}

@@ -7,10 +7,7 @@ use api_types::View;
 use api_types::core::Namespace;
 use api_types::resource::{ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate};
 
-use crate::review::{Plugin, Refusal, Review};
-
-pub(super) const PLUGIN: Plugin =
-    Plugin { validate, ..Plugin::new("DeviceAdminAccess", &["ResourceClaim", "ResourceClaimTemplate"]) };
+use crate::review::{Refusal, Review};
 
 const LABEL: &str = "resource.kubernetes.io/admin-access";
 
@@ -31,7 +28,8 @@ fn first_request(spec: &ResourceClaimSpec) -> Option<usize> {
     spec.devices().requests().iter().position(|request| request.exactly().admin_access() == Some(true))
 }
 
-fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
+/// Checks a ResourceClaim or a ResourceClaimTemplate. It is a part of their validation, and no plugin.
+pub fn validate_admin_access(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     for (path, first) in LISTS {
         if let (Some(index), None) = (first(object), first(review.old))
             && review.existing::<Namespace>(&NAMESPACE, review.namespace)?.metadata().labels().at(LABEL) != "true"
