@@ -15,11 +15,11 @@ PORT = 8080
 
 
 @contextlib.contextmanager
-def running_cluster(image_names, **options):
+def running_cluster(image_names, kind=Cluster, **options):
     for name in image_names:
         images.build(name)
     with tempfile.TemporaryDirectory(prefix="machines-") as folder:
-        cluster = Cluster(Path(folder) / "cluster")
+        cluster = kind(Path(folder) / "cluster")
         try:
             cluster.up(BINARY, **options)
             wait_for("the nodes to be ready", Client(cluster).nodes_are_ready)

@@ -71,16 +71,19 @@ class Cluster:
         self.wire()
         self.define("registry", "lan", sys.executable, Path(__file__).with_name("registry.py"), LAN, REGISTRY_PORT)
         endpoints = self.start_masters(binary, range(1, masters + 1), server_flags)
-        for node, address in NODES.items():
+        for node in NODES:
             # Kubernetes' tests run a registry of their own on a node.
             for registry, server in (("_default", f"{LAN}:{REGISTRY_PORT}"), ("localhost:5000", "localhost:5000")):
                 hosts, url = self.folder / node / "var/lib/kubelet/certs.d" / registry / "hosts.toml", f'"http://{server}"'
                 hosts.parent.mkdir(parents=True)
                 hosts.write_text(f'server = {url}\n[host.{url}]\ncapabilities = ["pull", "resolve"]\n')
             kubelet = [f"cgroup-root=/{self.cgroup}-{node}", *DISK_SETTINGS] if agent == "agent" else []
-            self.define(node, node, binary, agent, *(f"--api={endpoint}" for endpoint in endpoints),
-                        f"--ca={self.folder}/trust/ca.crt", f"--tls-dir={self.folder}/{node}/tls", f"--node={node}",
-                        f"--node-ip={address}", *(f"--{setting}" for setting in kubelet), *agent_flags)
+            self.start_node(node, [binary, agent, *(f"--api={endpoint}" for endpoint in endpoints),
+                                   f"--ca={self.folder}/trust/ca.crt", f"--tls-dir={self.folder}/{node}/tls", f"--node={node}",
+                                   f"--node-ip={NODES[node]}", *(f"--{setting}" for setting in kubelet), *agent_flags])
+
+    def start_node(self, node, command):
+        self.define(node, node, *command)
 
     def boot(self, machine):
         (self.folder / machine).mkdir()
@@ -97,13 +100,17 @@ class Cluster:
                 "type", "veth", "peer", "name", "eth0", "netns", self.pid(f"machine-{node}"))
             self.shell(node, f"ip address add {address}/24 dev eth0; ip link set eth0 up; ip route add default via {LAN}")
 
+    def issue_certificates(self, binary, numbers):
+        at, front_door = self.folder, "%s:%d" % FRONT_DOOR
+        run(binary, "certs", "issue", f"--authority={at}/authority", f"--admin={at}/admin", f"--trust={at}/trust",
+            f"--server=https://{front_door}", f"--san={LAN}", *(f"--master=m{n}={at}/m{n}/tls" for n in numbers),
+            *(f"--node={node}={at}/{node}/tls" for node in NODES))
+
     def start_masters(self, binary, numbers, flags):
         at, front_door = self.folder, "%s:%d" % FRONT_DOOR
         api = {n: f"{LAN}:{6442 + n}" for n in numbers}
         peer = {n: f"127.0.0.1:{2380 + n}" for n in numbers}
-        run(binary, "certs", "issue", f"--authority={at}/authority", f"--admin={at}/admin", f"--trust={at}/trust",
-            f"--server=https://{front_door}", f"--san={LAN}", *(f"--master=m{n}={at}/m{n}/tls" for n in numbers),
-            *(f"--node={node}={at}/{node}/tls" for node in NODES))
+        self.issue_certificates(binary, numbers)
         members = [f"--member={n}=m{n},{peer[n]},{api[n]}" for n in numbers]
         for n in numbers:
             self.define(f"m{n}", "lan", binary, "server", f"--name=m{n}", "--cluster-id=machines", *members, *flags,

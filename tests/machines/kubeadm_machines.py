@@ -38,6 +38,18 @@ systemctl daemon-reload; systemctl start containerd"""
 COREFILE = ".:53 {\n errors\n health\n ready\n kubernetes cluster.local\n}\n"
 # Debian's etcd has no /livez and /readyz, and a control plane that shares its processors would be restarted by its probes.
 PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
+KUBE_PROXY = {"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "nftables",
+              "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"}}
+
+
+def cni_plugins() -> Path:
+    return Path(cached("cni-plugins", lambda root: unpack("containernetworking-plugins", root)), "usr/lib/cni")
+
+
+def pod_network(subnet: str) -> str:
+    """A node's CNI configuration. Other machines need a route to the subnet."""
+    ipam = {"type": "host-local", "subnet": subnet, "routes": [{"dst": "0.0.0.0/0"}]}
+    return json.dumps({"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]})
 
 
 class KubeadmMachines(SystemdMachines):
@@ -56,7 +68,7 @@ class KubeadmMachines(SystemdMachines):
         shutil.copy(shutil.which("helm") or "helm", media)
         # etcdutl was a part of etcdctl until etcd 3.5.
         shutil.copy(shutil.which("etcdctl") or "etcdctl", media / "etcdutl")
-        shutil.copytree(cached("cni-plugins", lambda root: unpack("containernetworking-plugins", root)) / "usr/lib/cni", media / "cni")
+        shutil.copytree(cni_plugins(), media / "cni")
 
     def write(self, name: str, path: str, text: str) -> None:
         self.on(name, f"mkdir -p $(dirname {path}); cat >{path}", text)
@@ -92,15 +104,13 @@ class KubeadmMachines(SystemdMachines):
 
     def prepare_node(self, name: str) -> None:
         url = f'"http://{LAN}:{REGISTRY_PORT}"'
-        ipam = {"type": "host-local", "subnet": SUBNETS[name], "routes": [{"dst": "0.0.0.0/0"}]}
-        network = {"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]}
         for path, text in {
             "/etc/systemd/system/containerd.service": f"{UNIT}/media/runtime/bin/containerd\n",
             "/etc/systemd/system/kubelet.service": f"{UNIT}{KUBELET}\n",
             "/etc/resolv.conf": f"nameserver {LAN}\n",
             "/etc/containerd/config.toml": CONTAINERD,
             "/etc/containerd/certs.d/_default/hosts.toml": f'server = {url}\n[host.{url}]\ncapabilities = ["pull", "resolve"]\n',
-            "/etc/cni/net.d/10-pods.conflist": json.dumps(network),
+            "/etc/cni/net.d/10-pods.conflist": pod_network(SUBNETS[name]),
         }.items():
             self.write(name, path, text)
         self.on(name, "cat >/usr/local/bin/nft; chmod +x /usr/local/bin/nft", '#!/bin/sh\nexec /media/runtime/bin/nft "$@"\n')
@@ -122,6 +132,5 @@ class KubeadmMachines(SystemdMachines):
             {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs",
              "failCgroupV1": False, "failSwapOn": False, "evictionHard": {"memory.available": "100Mi"},
              "imageGCHighThresholdPercent": 100},
-            {"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "nftables",
-             "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"}},
+            KUBE_PROXY,
         ]

@@ -21,8 +21,10 @@ from node_api import Nodes, container, holds, pod
 ORDINALS = ("db-0", "db-1")
 # A node that is marked Unknown during a fault was found by the masters' monitor, however slow the machine is.
 SERVER_FLAGS = ["--node-monitor-grace-period=1h"]
-WRITER = """trap exit TERM; mkdir /www; echo $UID >/www/index.html; httpd -p 8080 -h /www
-while :; do echo $UID >>/writes/$(hostname); usleep 50000; done"""
+FAILOVER = {"trireme.io/failover-within": "15s"}
+# Answers with the pod's UID.
+SERVER = "trap exit TERM; mkdir /www; echo $UID >/www/index.html; httpd -p 8080 -h /www"
+WRITER = "while :; do echo $UID >>/writes/$(hostname); usleep 50000; done"
 
 
 def send(pids: list[int], number: signal.Signals) -> None:
@@ -126,24 +128,52 @@ FAULTS = {
 
 
 class Load(threading.Thread):
-    """Requests from a node to a Service. Notes when each pod answered first, and when a request was last lost."""
+    """Requests from a node to a Service. Notes when each pod answered first and last, and when a request was last lost."""
 
-    def __init__(self, nodes: Nodes, node: str, address: str) -> None:
+    def __init__(self, nodes: Nodes, node: str, address: str, pause_seconds: float = 0.02) -> None:
         super().__init__(daemon=True)
         self.client, self.address, self.done = machine(nodes, node), address, threading.Event()
         self.first_answers: dict[str, float] = {}
-        self.last_loss = 0.0
+        self.last_answers: dict[str, float] = {}
+        self.last_loss, self.pause_seconds = 0.0, pause_seconds
 
     def run(self) -> None:
-        while not self.done.wait(0.02):
+        while not self.done.wait(self.pause_seconds):
             begun = time.monotonic()
             try:
                 with self.client.connect(self.address, 80, seconds=0.2) as connection:
                     connection.settimeout(2)
                     connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
-                    self.first_answers.setdefault(connection.makefile().read().split()[-1], time.monotonic())
+                    uid = connection.makefile().read().split()[-1]
+                self.first_answers.setdefault(uid, time.monotonic())
+                self.last_answers[uid] = begun
             except (OSError, IndexError):
                 self.last_loss = begun
+
+
+def server(script: str, **fields: Any) -> Any:
+    """A container that begins with `SERVER`."""
+    uid = {"name": "UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
+    return container(f"{SERVER}\n{script}", env=[uid], readinessProbe={"tcpSocket": {"port": 8080}, "periodSeconds": 1}, **fields)
+
+
+def deploy(nodes: Nodes, plural: str, name: str, annotations: dict[str, str], spec: dict[str, Any]) -> str:
+    """Creates a workload with a replica for each node, and a Service, whose address it returns."""
+    labels = {"app": name}
+    apart = {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}}
+    affinity = {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [apart]}}
+    nodes.call("POST", f"/apis/apps/v1/namespaces/default/{plural}", {"metadata": {"name": name}, "spec": {
+        "replicas": len(NODES), "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels, "annotations": annotations}, "spec": {**spec, "affinity": affinity}},
+        **({"podManagementPolicy": "Parallel"} if plural == "statefulsets" else {}),
+    }})
+    service = {"metadata": {"name": name}, "spec": {"selector": labels, "ports": [{"port": 80, "targetPort": 8080}]}}
+    return str(nodes.call("POST", "services", service)["spec"]["clusterIP"])
+
+
+def wait_until_monitored(nodes: Nodes, node: str) -> None:
+    for log in nodes.folder.glob("processes/m?.log"):
+        wait_for(f"{log.stem} to monitor {node}", lambda log=log: f'it is monitored node="{node}"' in log.read_text())
 
 
 class Failover:
@@ -152,21 +182,9 @@ class Failover:
         self.writes.mkdir()
         # The UIDs of pods that were paused with their machine. They run for a moment when it wakes.
         self.woken: set[str] = set()
-        labels = {"app": "db"}
-        uid = {"name": "UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
-        probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1}
-        writer = container(WRITER, env=[uid], readinessProbe=probe, volumeMounts=[{"name": "writes", "mountPath": "/writes"}])
-        apart = {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}}
-        nodes.call("POST", "/apis/apps/v1/namespaces/default/statefulsets", {"metadata": {"name": "db"}, "spec": {
-            "replicas": len(ORDINALS), "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels, "annotations": {"trireme.io/failover-within": "15s"}}, "spec": {
-                "containers": [writer],
-                "volumes": [{"name": "writes", "hostPath": {"path": str(self.writes)}}],
-                "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [apart]}},
-            }},
-        }})
-        service = {"metadata": {"name": "db"}, "spec": {"selector": labels, "ports": [{"port": 80, "targetPort": 8080}]}}
-        self.address = nodes.call("POST", "services", service)["spec"]["clusterIP"]
+        writer = server(WRITER, volumeMounts=[{"name": "writes", "mountPath": "/writes"}])
+        spec = {"containers": [writer], "volumes": [{"name": "writes", "hostPath": {"path": str(self.writes)}}]}
+        self.address = deploy(nodes, "statefulsets", "db", FAILOVER, spec)
         for node in NODES:
             nodes.call("POST", "pods", pod(f"plain-{node}", nodeName=node))
 
@@ -176,9 +194,7 @@ class Failover:
         for node in NODES:
             nodes.until(f"/api/v1/nodes/{node}", lambda found: holds(found) and not found["spec"].get("taints"))
             nodes.until(f"pods/plain-{node}", holds)
-            for log in nodes.folder.glob("processes/m?.log"):
-                line = f'it is monitored node="{node}"'
-                wait_for(f"{log.stem} to monitor {node}", lambda log=log, line=line: line in log.read_text())
+            wait_until_monitored(nodes, node)
         while True:
             pods = [nodes.until(f"pods/{name}", lambda it: holds(it) and "deletionTimestamp" not in it["metadata"]) for name in ORDINALS]
             assert all(holds(found, "trireme.io/SelfFencing") for found in pods), pods

@@ -17,6 +17,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "suite"))
 
+import failover_times
 import node_failover
 import results
 from cluster import NODES
@@ -152,7 +153,13 @@ def main():
     parser.add_argument("--rounds", type=int, default=1, help="how often each fault comes")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--nemesis", action="append", choices=[*FAULTS, *node_failover.FAULTS])
+    parser.add_argument("--beside-stock", action="store_true",
+                        help="measure instead how long pods take to leave a failed node, here and in stock Kubernetes: 9 minutes")
     args = parser.parse_args()
+    if args.beside_stock:
+        if unknown := set(args.nemesis or []) - set(failover_times.FAULTS):
+            parser.error(f"--beside-stock takes {', '.join(failover_times.FAULTS)}, not {', '.join(sorted(unknown))}")
+        return failover_times.main(args.nemesis or failover_times.FAULTS)
     print(f"seed {args.seed}")
     names = list(args.nemesis or [*FAULTS, *node_failover.FAULTS]) * args.rounds
     if ours := [name for name in names if name in FAULTS]:
