@@ -72,6 +72,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
 async fn run_real(mut args: Args, ca: &Path) -> Result<()> {
     ensure!(args.nodes.len() == 1, "a machine is one node: give --node once, or add --simulated");
+    tokio::spawn(server_kubelet::keep_watchdogs(args.nodes[0].clone()));
     if let Some(file) = &args.kubelet_config {
         kubelet_config::warn(file);
     }

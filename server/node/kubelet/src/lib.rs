@@ -34,6 +34,7 @@ use tokio::task::JoinSet;
 
 pub use context::Options;
 pub use counters::LEASE_RENEWALS;
+pub use fence::keep_watchdogs;
 pub use fence::watchdog::run_if_called as run_watchdog;
 pub use flags::Flags;
 pub use host::machine::{default_address, hostname};

@@ -21,6 +21,29 @@ use self::record::{Record, now_us};
 use crate::flags::RUN_DIR;
 use crate::host::{files, machine};
 
+/// Between two looks for watchdogs that have ended: a fifteenth of the shortest failover time.
+const GUARD_PERIOD: Duration = Duration::from_secs(1);
+
+fn records_folder(node: &str) -> PathBuf {
+    // In a container, `/run` may outlive the boot.
+    let name = files::digest(format!("{node} {}", machine::read("/proc/sys/kernel/random/boot_id")));
+    Path::new(RUN_DIR).join("fence").join(&name[..16])
+}
+
+/// Replaces watchdogs that have ended, for ever. An agent starts this first: when it was killed together with its watchdogs, and
+/// reaches no master or no runtime afterwards, nothing else stops its fenced pods.
+pub async fn keep_watchdogs(node: String) {
+    let folder = records_folder(&node);
+    loop {
+        for pod in files::list(&folder).iter().filter(|pod| Record::read(pod).is_ok()) {
+            if let Err(error) = watchdog::ensure(pod) {
+                tracing::warn!(uid = files::name(pod), %error, "cannot start the watchdog of a pod");
+            }
+        }
+        tokio::time::sleep(GUARD_PERIOD).await;
+    }
+}
+
 /// The fenced pods of the node.
 pub struct Fence {
     folder: PathBuf,
@@ -35,9 +58,7 @@ pub struct Fence {
 impl Fence {
     /// Takes over the records of an earlier agent of this node.
     pub fn open(node: &str) -> Self {
-        // In a container, `/run` may outlive the boot.
-        let name = files::digest(format!("{node} {}", machine::read("/proc/sys/kernel/random/boot_id")));
-        let folder = Path::new(RUN_DIR).join("fence").join(&name[..16]);
+        let folder = records_folder(node);
         let read = |pod: &PathBuf| Some((files::name(pod).to_owned(), Record::read(pod).ok()?));
         let records = Mutex::new(files::list(&folder).iter().filter_map(read).collect());
         Self { folder, records, renewed_us: watch::Sender::new(i64::MIN), renewal_wanted: Notify::new() }
@@ -81,7 +102,7 @@ impl Fence {
         Some(Duration::from_micros(shortest.renew_us().unsigned_abs()))
     }
 
-    /// Extends the leases by a renewal that has just been acknowledged, and replaces watchdogs that have ended.
+    /// Extends the leases by a renewal that has just been acknowledged. A pod without a watchdog gets no extension.
     pub fn renewed(&self, sent_us: i64) {
         for (uid, record) in self.records.lock().iter_mut() {
             let folder = self.folder.join(uid);
