@@ -6,7 +6,7 @@
 mod changes;
 
 use std::collections::HashMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use futures::future::LocalBoxFuture;
 use raft_backup::{Contents, RevisionBump};
 use raft_state::Snapshot;
 use raft_state::store::Member;
+use tokio::net::TcpSocket;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use trireme_master::Isolated;
@@ -118,9 +119,8 @@ impl Rehearsal {
             authority.read_or_issue(&tls.join("apiserver"), &Subject::api_server(&[]))?;
             authority.read_or_issue(&tls.join("peer"), &Subject::master(NAME))?;
             let admin = authority.read_or_issue(&dir.join("admin"), &Subject::client("admin", "system:masters"))?;
-            let api = free_address(port)?;
-            let (api_address, peer) = (api.local_addr()?, free_address(0)?.local_addr()?);
-            drop(api);
+            let reserved = [reserve_port(port)?, reserve_port(0)?];
+            let (api_address, peer) = (reserved[0].local_addr()?, reserved[1].local_addr()?);
             let options = trireme_master::prepare(master_args(dir, api_address, peer, &flags)?).await?;
             let ((starter, started), (stop, stopped)) = (oneshot::channel(), watch::channel(false));
             let stop = StopOnDrop(stop);
@@ -202,8 +202,13 @@ impl Rehearsal {
     }
 }
 
-fn free_address(port: u16) -> Result<TcpListener> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).with_context(|| format!("listening on port {port}"))
+/// Holds a port of the loopback for the master. The kernel gives a bound port to nobody who asks for a free one, and lets the
+/// master listen on it, because this socket does not.
+fn reserve_port(port: u16) -> Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into()).with_context(|| format!("listening on port {port}"))?;
+    Ok(socket)
 }
 
 /// The master's flags. The environment has no say: on a master's machine it may name the original's backups and collectors.
