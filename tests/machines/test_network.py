@@ -59,6 +59,24 @@ class DualStackOverVxlan(Case):
         self.api.patch("services/web", spec={"selector": {"app": "b"}})
         self.eventually(lambda: [greet(flow)[0] for flow in flows], ["b", "b"])
 
+    def test_only_unanswered_connections_leave_a_removed_endpoint(self):
+        a, _ = self.pod("a", "n1", "web"), self.pod("b", "n2")
+        address = self.service("web")["clusterIP"]
+        self.reaches(self.n2, address, 80, "a")
+        answered = self.enterContext(self.n2.connect(address, 80))
+        self.assertEqual(greet(answered)[0], "a")
+        silence = f"add table ip t; add chain ip t c {{ type filter hook input priority 0; }}; add rule ip t c tcp dport {PORT} drop"
+        run("nsenter", f"--net={a.namespace}", "nft", silence, env=self.cluster.variables)
+        waiting = self.enterContext(self.n2.socket(address))
+        waiting.setblocking(False)
+        waiting.connect_ex((address, 80))
+        self.api.patch("services/web", spec={"selector": {"app": "b"}})
+        # The kernel sends the first packet again, after pauses that double.
+        waiting.settimeout(100)
+        self.assertEqual(greet(waiting)[0], "b")
+        tracked = self.cluster.shell("n2", "cat /proc/net/nf_conntrack")
+        self.assertRegex(tracked, f"sport={answered.getsockname()[1]} dport=80 src={a.ip} ")
+
     def test_external_traffic_policy_local(self):
         self.pod("a", "n1", "web")
         spec = self.service("web", type="LoadBalancer", externalTrafficPolicy="Local")

@@ -124,6 +124,7 @@ impl<'a> Session<'a> {
         if self.state.node.proxies_services {
             servers::start(&self.state, self.options, &self.uplink, &mut tasks).await?;
         }
+        tasks.spawn(self.state.clone().delete_unanswered());
         if let Some((_, sandboxes)) = &self.pod_network {
             tasks.spawn(cni::server::listen(sandboxes.clone())?);
         }

@@ -1,7 +1,9 @@
 //! What the tasks of a node's network share, and the one way in which its rules reach the kernel.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api_kinds::networking::cidr::Family;
@@ -16,6 +18,8 @@ use crate::metrics;
 
 /// How often in a row all rules are loaded while other programs make transactions too. Some of them never pause.
 const LOADS_MAX: usize = 3;
+/// An endpoint that is alive answers within this, and the connections that it got just before its removal go on.
+const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 
 pub struct State {
     pub node: LocalNode,
@@ -31,6 +35,8 @@ pub struct State {
     /// Whether other tables may have changed since `take_foreign_changes`.
     has_foreign_changes: AtomicBool,
     synced_us: AtomicI64,
+    /// The marks of connections to endpoints that the kernel's rules have lost, until `delete_unanswered` takes them.
+    retired_marks: watch::Sender<BTreeSet<u32>>,
 }
 
 impl State {
@@ -44,6 +50,7 @@ impl State {
             monitor: Mutex::new(None),
             has_foreign_changes: AtomicBool::new(true),
             synced_us: AtomicI64::new(0),
+            retired_marks: watch::Sender::default(),
         }
     }
 
@@ -88,6 +95,8 @@ impl State {
         let result = self.apply(&script, all).await;
         if result.is_ok() {
             self.synced_us.store(now_us(), Ordering::Relaxed);
+            let mut retired = self.dataplane.write().take_retired_marks();
+            self.retired_marks.send_modify(|marks| marks.append(&mut retired));
         }
         if !script.is_empty() {
             for family in self.node.families() {
@@ -100,6 +109,19 @@ impl State {
             tracing::warn!(%error, "UDP flows to former endpoints cannot be deleted");
         }
         result
+    }
+
+    /// Deletes, for ever, the connections that removed endpoints have not answered. For two minutes the kernel would lead
+    /// their retransmissions to a dead endpoint, and every new connection from the same port of the client.
+    pub async fn delete_unanswered(self: Arc<Self>) {
+        let mut retired = self.retired_marks.subscribe();
+        while retired.wait_for(|marks| !marks.is_empty()).await.is_ok() {
+            let marks = self.retired_marks.send_replace(BTreeSet::new());
+            tokio::time::sleep(ANSWER_LIMIT).await;
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || conntrack::delete_unanswered(&marks)).await {
+                tracing::warn!(%error, "unanswered connections to former endpoints cannot be deleted");
+            }
+        }
     }
 
     /// Runs a script, and clears `is_programmed` if it fails or another program may have changed the rules meanwhile.

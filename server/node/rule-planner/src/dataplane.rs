@@ -109,6 +109,11 @@ impl Dataplane {
         self.rules.take_changed_udp()
     }
 
+    /// The marks of connections to the endpoints that have been removed since the last call.
+    pub fn take_retired_marks(&mut self) -> BTreeSet<u32> {
+        self.rules.take_retired_marks()
+    }
+
     /// The objects that were set aside since the last call.
     pub fn take_problems(&mut self) -> Vec<Problem> {
         std::mem::take(&mut self.rules.problems)

@@ -1,8 +1,9 @@
-//! Deletes UDP flows from the connection tracker. A client that keeps its port would go on sending to an endpoint that is gone.
+//! Deletes UDP flows and unanswered connections from the connection tracker. A client that keeps its port would go on sending to an
+//! endpoint that is gone.
 //!
 //! The numbers are those of `linux/netfilter/nfnetlink_conntrack.h`.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
@@ -18,7 +19,10 @@ use super::netfilter::{NETFILTER_HEADER, NETLINK_HEADER, attribute, messages};
 
 const GET: u16 = 0x101;
 const DELETE: u16 = 0x102;
+const STATUS: u16 = 3;
 const MARK: u16 = 8;
+const STATUS_MASK: u16 = 26;
+const SEEN_REPLY: u32 = 2;
 const TUPLE_IP: u16 = 1;
 const TUPLE_PROTO: u16 = 2;
 const PROTO_NUM: u16 = 1;
@@ -46,14 +50,27 @@ pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> 
         let is_local = frontend.ip().is_loopback() || own.contains(&frontend.ip());
         match serving.get(&frontend).or(serving.get(&node_port).filter(|_| is_local)) {
             Some(serving) => Some(!serving.contains(&endpoint)),
-            None => {
-                let mark = attribute(flow.get(NETFILTER_HEADER..)?, MARK)?.first_chunk()?;
-                Some(are_all && is_translated(u32::from_be_bytes(*mark)))
-            }
+            None => Some(are_all && is_translated(number(flow, MARK)?)),
         }
     };
+    delete(&[], is_stale)
+}
+
+/// Deletes the connections with these marks that have got no answer. UDP flows need none, and stay.
+pub fn delete_unanswered(marks: &BTreeSet<u32>) -> io::Result<()> {
+    // From Linux 5.15 on, the kernel lists only the unanswered ones.
+    let filter = [(STATUS, 0), (STATUS_MASK, SEEN_REPLY)]
+        .map(|(kind, value)| [&8_u16.to_ne_bytes()[..], &kind.to_ne_bytes(), &value.to_be_bytes()].concat());
+    delete(&filter.concat(), |flow| {
+        let is_unanswered = number(flow, STATUS)? & SEEN_REPLY == 0 && udp_end(flow, &REPLY_SOURCE).is_none();
+        Some(is_unanswered && marks.contains(&number(flow, MARK)?))
+    })
+}
+
+/// Lists the flows that match the attributes of `filter`, and deletes the stale ones.
+fn delete(filter: &[u8], is_stale: impl Fn(&[u8]) -> Option<bool>) -> io::Result<()> {
     let (reader, writer) = (Socket::new(NETLINK_NETFILTER)?, Socket::new(NETLINK_NETFILTER)?);
-    reader.send(&request(GET, NLM_F_DUMP, &[0; NETFILTER_HEADER]), 0)?;
+    reader.send(&request(GET, NLM_F_DUMP, &[&[0; NETFILTER_HEADER][..], filter].concat()), 0)?;
     loop {
         for (kind, body) in messages(&reader.recv_from_full()?.0) {
             match (kind, body.first_chunk()) {
@@ -65,6 +82,10 @@ pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> 
             }
         }
     }
+}
+
+fn number(flow: &[u8], kind: u16) -> Option<u32> {
+    Some(u32::from_be_bytes(*attribute(flow.get(NETFILTER_HEADER..)?, kind)?.first_chunk()?))
 }
 
 fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {

@@ -69,6 +69,8 @@ struct Programmed {
 pub(super) struct Balancer {
     by_owner: BTreeMap<String, Programmed>,
     used_marks: BTreeSet<u32>,
+    /// The marks of the endpoints of replaced groups.
+    replaced_marks: BTreeSet<u32>,
     /// Oldest first.
     pub changed_udp: Vec<UdpFrontend>,
 }
@@ -80,6 +82,7 @@ impl Balancer {
         for mark in old.groups.iter().flat_map(|(group, endpoints)| endpoints.iter().chain([group])) {
             self.used_marks.remove(mark);
         }
+        self.replaced_marks.extend(old.groups.iter().flat_map(|(_, endpoints)| endpoints));
         let udp: Vec<_> =
             groups.iter().filter(|group| group.protocol == Protocol::Udp).flat_map(udp_frontends).collect();
         if udp != old.udp {
@@ -90,6 +93,10 @@ impl Balancer {
             let groups = groups.iter().map(|group| self.add_group(owner, group, &old, entries)).collect();
             self.by_owner.insert(owner.to_owned(), Programmed { groups, udp });
         }
+    }
+
+    pub fn take_retired_marks(&mut self) -> BTreeSet<u32> {
+        std::mem::take(&mut self.replaced_marks).into_iter().filter(|mark| !self.used_marks.contains(mark)).collect()
     }
 
     pub fn touch_udp(&mut self) {

@@ -8,6 +8,8 @@ mod services;
 mod table;
 mod topology;
 
+use std::collections::BTreeSet;
+
 use balancer::Balancer;
 pub use balancer::UdpFrontend;
 pub(crate) use inputs::Inputs;
@@ -66,6 +68,10 @@ impl Rules {
     /// Counts all UDP frontends as changed: packets may have passed while the kernel had other rules.
     pub fn touch_udp(&mut self) {
         self.balancer.touch_udp();
+    }
+
+    pub fn take_retired_marks(&mut self) -> BTreeSet<u32> {
+        self.balancer.take_retired_marks()
     }
 
     pub fn take_changed_udp(&mut self) -> Vec<UdpFrontend> {
