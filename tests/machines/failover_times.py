@@ -26,11 +26,11 @@ WORKLOADS = {
 }
 VICTIM, SURVIVOR = NODES
 # Kubernetes' grace period of 50 s, its toleration of 300 s, a pod's 30 s to end, and a margin.
-FAULT_SECONDS = 400
+FAULT_SECONDS = 420
 # Between the faults of two clusters, so that their pods do not start at the same time on the same processors.
 STAGGER_SECONDS = 3
-# Between two requests to a Service.
-PAUSE_SECONDS = 0.1
+# Between two requests to a Service, at first and from `FIRST_SECONDS` after the fault on. All clusters share the processors.
+FIRST_PAUSE_SECONDS, LATER_PAUSE_SECONDS, FIRST_SECONDS = 0.1, 0.5, 20
 
 
 def spread(nodes: Nodes, name: str) -> dict[str, str]:
@@ -43,6 +43,11 @@ def spread(nodes: Nodes, name: str) -> dict[str, str]:
         if len(uids := {it["spec"]["nodeName"]: it["metadata"]["uid"] for it in pods}) == len(NODES):
             return uids
         nodes.call("DELETE", f"pods/{pods[0]['metadata']['name']}")
+
+
+def pace(loads: list[Load], pause_seconds: float) -> None:
+    for load in loads:
+        load.pause_seconds = pause_seconds
 
 
 def times(load: Load, uids: dict[str, str], begun: float) -> str:
@@ -60,19 +65,23 @@ def measure(system: str, fault: str, ready: threading.Barrier, failed: threading
         for node in NODES:
             nodes.until(f"/api/v1/nodes/{node}", lambda found: not found["spec"].get("taints"))
             wait_until_monitored(nodes, node)
-        spec = {"containers": [server("sleep 9999 & wait")]}
+        spec = {"containers": [server("sleep 9999 & wait", probe="startupProbe")]}
         addresses = [deploy(nodes, plural, name, annotations, spec) for name, (plural, annotations) in WORKLOADS.items()]
         pods = [spread(nodes, name) for name in WORKLOADS]
-        loads = [Load(nodes, SURVIVOR, address, PAUSE_SECONDS) for address in addresses]
+        loads = [Load(nodes, SURVIVOR, address, LATER_PAUSE_SECONDS) for address in addresses]
         for load, uids in zip(loads, pods, strict=True):
             load.start()
             cleanup.callback(load.join)
             cleanup.callback(load.done.set)
             wait_for("both pods to answer", lambda load=load, uids=uids: set(uids.values()) <= set(load.last_answers))
         failed.wait(ready.wait() * STAGGER_SECONDS)
+        pace(loads, FIRST_PAUSE_SECONDS)
+        failed.wait(LATER_PAUSE_SECONDS)
         begun = time.monotonic()
         for _ in node_failover.FAULTS[fault].inject(nodes, VICTIM):
-            failed.wait(FAULT_SECONDS)
+            failed.wait(FIRST_SECONDS)
+            pace(loads, LATER_PAUSE_SECONDS)
+            failed.wait(FAULT_SECONDS - FIRST_SECONDS)
             row = [times(load, uids, begun) for load, uids in zip(loads, pods, strict=True)]
         return row
 

@@ -53,6 +53,12 @@ def processes(nodes: Nodes, node: str) -> list[int]:
     return [pid for pid in found if pid != first]
 
 
+def command_line(pid: int) -> str:
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/cmdline").read_text()
+    return ""
+
+
 def cut_off(nodes: Nodes, node: str) -> Iterator[None]:
     nodes.shell("lan", f"ip link set {node} nomaster")
     yield
@@ -99,6 +105,17 @@ def cut_off_and_hung(nodes: Nodes, node: str) -> Iterator[None]:
         yield from agent_hung(nodes, node)
 
 
+def cut_off_and_restarted(nodes: Nodes, node: str) -> Iterator[None]:
+    """Agent and watchdogs are killed together. The agent starts again, as under systemd, and reaches no master."""
+    for _ in cut_off(nodes, node):
+        nodes.kill(node)
+        watchdogs = [pid for pid in processes(nodes, node) if command_line(pid) == "pod-watchdog\0"]
+        assert watchdogs, f"no watchdog runs on {node}"
+        send(watchdogs, signal.SIGKILL)
+        nodes.start(node)
+        yield
+
+
 def killed_with_leader(nodes: Nodes, node: str) -> Iterator[None]:
     leader = nodes.leader()
     for _ in killed(nodes, node):
@@ -120,6 +137,7 @@ FAULTS = {
     "node_cut_off": Fault(cut_off, False),
     "node_paused": Fault(paused, False),
     "node_cut_off_and_hung": Fault(cut_off_and_hung, False),
+    "node_cut_off_and_restarted": Fault(cut_off_and_restarted, False),
     "node_killed_with_leader": Fault(killed_with_leader, False),
     "masters_lost": Fault(masters_lost, True),
     "agent_dead": Fault(agent_dead, True),
@@ -151,10 +169,10 @@ class Load(threading.Thread):
                 self.last_loss = begun
 
 
-def server(script: str, **fields: Any) -> Any:
+def server(script: str, probe: str = "readinessProbe", **fields: Any) -> Any:
     """A container that begins with `SERVER`."""
     uid = {"name": "UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
-    return container(f"{SERVER}\n{script}", env=[uid], readinessProbe={"tcpSocket": {"port": 8080}, "periodSeconds": 1}, **fields)
+    return container(f"{SERVER}\n{script}", env=[uid], **{probe: {"tcpSocket": {"port": 8080}, "periodSeconds": 1}}, **fields)
 
 
 def deploy(nodes: Nodes, plural: str, name: str, annotations: dict[str, str], spec: dict[str, Any]) -> str:
