@@ -38,8 +38,10 @@ systemctl daemon-reload; systemctl start containerd"""
 COREFILE = ".:53 {\n errors\n health\n ready\n kubernetes cluster.local\n}\n"
 # Debian's etcd has no /livez and /readyz, and a control plane that shares its processors would be restarted by its probes.
 PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
-KUBE_PROXY = {"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "nftables",
-              "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"}}
+KUBE_PROXY: dict[str, object] = {
+    "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "nftables",
+    "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
+}
 
 
 def cni_plugins() -> Path:
