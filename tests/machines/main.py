@@ -44,8 +44,8 @@ def arguments():
     test.add_argument("--jobs", type=int, default=3, help="how many classes of tests run at a time")
     lifecycle = verbs.add_parser("lifecycle", help="run the long tests: upgrade, CA rotation, package, faults, volumes")
     lifecycle.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
-    vm = verbs.add_parser("vm", help="run the start pages' commands on Debian machines under QEMU")
-    vm.add_argument("name", nargs="?", default="", help="one_machine or three_machines")
+    vm = verbs.add_parser("vm", help="run the start pages' commands, and what needs a whole kernel, on Debian machines under QEMU")
+    vm.add_argument("name", nargs="?", default="", help="one_machine, three_machines or two_nodes")
     cost = verbs.add_parser("footprint", help="measure an installation: the time until a pod answers, idle memory and CPU")
     cost.add_argument("--idle-seconds", type=int, default=60)
     measure = verbs.add_parser("bench", help="measure the service proxy")
@@ -93,7 +93,7 @@ def main():
             sys.exit(0 if unittests.run(TREE / "tests/machines/lifecycle", args.names, jobs=1) else 1)
         case "vm":
             os.environ.update(PYTHONPATH=str(TREE / "tests/machines"), TRIREME_TEST_VM="1")
-            sys.exit(0 if unittests.run(TREE / "tests/machines/lifecycle", [f"*StartPages*{args.name}*"], jobs=1) else 1)
+            sys.exit(0 if unittests.run(TREE / "tests/machines/vm", [args.name], jobs=1) else 1)
         case "footprint":
             footprint.main(args.idle_seconds)
         case "bench":

@@ -6,6 +6,7 @@
 mod clock;
 mod cni;
 mod dns;
+mod encryption;
 mod kernel;
 mod listen;
 mod metrics;

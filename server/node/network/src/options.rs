@@ -35,6 +35,8 @@ impl Flags {
 pub(crate) enum PodNetwork {
     /// Through a tunnel.
     Vxlan,
+    /// Through an encrypted tunnel.
+    Wireguard,
     /// By a route, to nodes on the same link; through the tunnel to others.
     HostGw,
     /// By the machines' network, which has routes from a cloud provider.

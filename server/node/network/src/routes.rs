@@ -1,6 +1,6 @@
-//! Routes to the pods of other nodes, and the VXLAN tunnel.
+//! Routes to the pods of other nodes, and the tunnel: VXLAN or WireGuard.
 //!
-//! Nothing is learned or flooded: the MAC address of a tunnel's end follows from its node's address, so the Node objects say all.
+//! Nothing is learned or flooded: the MAC address of a VXLAN tunnel's end follows from its node's address, so the Node objects say all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use api_kinds::networking::cidr::{Family, IpNet, overlap};
-use rtnetlink::LinkVxlan;
+use rtnetlink::{LinkVxlan, LinkWireguard};
 use server_rule_planner::{Node, VXLAN_PORT, gateway};
 
+use crate::encryption::{self, Encryption, Peers};
 use crate::kernel::docker;
-use crate::kernel::netlink::{Neighbour, Netlink, Route, Uplink, mac_of};
+use crate::kernel::netlink::{Mac, Neighbour, Netlink, Route, Uplink, mac_of};
 use crate::options::{Flags, PodNetwork};
 use crate::state::State;
 
@@ -28,8 +29,10 @@ const MTU_MAX: u32 = 9000;
 enum Hop {
     /// To a node on the same link.
     Direct(IpAddr),
-    /// Through the tunnel to a node.
+    /// Through the VXLAN tunnel to a node.
     Tunnel(IpAddr),
+    /// Into the WireGuard tunnel, which drops the packets while it lacks the node's key.
+    Encrypted,
     /// Cluster IPs. Rules translate them, but the node's programs need some route first.
     Translated,
 }
@@ -42,13 +45,17 @@ pub struct Routes {
     tunnel: u32,
     tunnel_mtu: u32,
     installed: BTreeMap<IpNet, Hop>,
+    /// `None` without WireGuard, and from a check until the next update.
+    pub encryption: Option<Encryption>,
 }
 
 impl Routes {
     pub async fn new(state: Arc<State>, netlink: Netlink, uplink: Uplink, flags: &Flags) -> Result<Self> {
-        let tunnel = ensure_tunnel(&netlink, state.node.address).await?;
-        let (tunnel_mtu, mode) = (tunnel_mtu(&uplink).min(pod_mtu(flags, &uplink)), flags.pod_network);
-        let routes = Self { state, netlink, uplink, mode, tunnel, tunnel_mtu, installed: BTreeMap::new() };
+        let mode = flags.pod_network;
+        let tunnel = ensure_tunnel(&netlink, state.node.address, mode).await?;
+        let tunnel_mtu = tunnel_mtu(&uplink, mode).min(pod_mtu(flags, &uplink));
+        let routes =
+            Self { state, netlink, uplink, mode, tunnel, tunnel_mtu, installed: BTreeMap::new(), encryption: None };
         routes.set_up_tunnel().await?;
         Ok(routes)
     }
@@ -63,6 +70,7 @@ impl Routes {
     /// changed, for `update` to add them again.
     pub async fn check(&mut self) -> Result<()> {
         self.set_up_tunnel().await?;
+        self.encryption = None;
         let (netlink, tunnel, wanted) = (self.netlink.clone(), self.tunnel, self.wanted());
         let routes = netlink.cluster_routes().await?;
         let (neighbours, ends) = (netlink.neighbours().await?, netlink.tunnel_ends().await?);
@@ -106,8 +114,14 @@ impl Routes {
     }
 
     /// A route that the kernel refuses keeps no other one out, and is tried again the next time.
-    pub async fn update(&mut self) {
+    pub async fn update(&mut self) -> Result<()> {
         let wanted = self.wanted();
+        if self.mode == PodNetwork::Wireguard {
+            let peers = self.peers(&wanted);
+            if self.encryption.as_ref().is_none_or(|encryption| encryption.peers != peers) {
+                self.encryption = Some(Encryption::set_up(self.tunnel, peers).await.context("setting up WireGuard")?);
+            }
+        }
         let outdated: Vec<_> = self.installed.extract_if(.., |range, hop| wanted.get(range) != Some(hop)).collect();
         for (range, hop) in outdated {
             if let Err(error) = self.remove(range, hop).await {
@@ -122,6 +136,16 @@ impl Routes {
                 self.installed.remove(&range);
             }
         }
+        Ok(())
+    }
+
+    fn peers(&self, wanted: &BTreeMap<IpNet, Hop>) -> Peers {
+        let (family, dataplane) = (Family::of(self.state.node.address), self.state.dataplane.read());
+        let subnets = dataplane.cluster().nodes().flat_map(|(_, node)| {
+            let routed = node.subnets.iter().filter(|subnet| wanted.contains_key(subnet));
+            routed.filter_map(move |subnet| Some((*subnet, node.address(family)?, &*node.wireguard_key)))
+        });
+        encryption::peers(subnets)
     }
 
     fn wanted(&self) -> BTreeMap<IpNet, Hop> {
@@ -139,11 +163,13 @@ impl Routes {
 
     fn hop(&self, node: &Node, subnet: IpNet) -> Option<Hop> {
         let family = Family::of(self.state.node.address);
-        let address = node.address(family)?;
-        let is_neighbour = self.uplink.network.contains(&address) && Family::of(subnet.addr()) == family;
+        let address = node.address(family);
+        let is_neighbour =
+            address.is_some_and(|it| self.uplink.network.contains(&it)) && Family::of(subnet.addr()) == family;
         match self.mode {
-            PodNetwork::HostGw if is_neighbour => Some(Hop::Direct(address)),
-            PodNetwork::HostGw | PodNetwork::Vxlan => Some(Hop::Tunnel(address)),
+            PodNetwork::HostGw if is_neighbour => address.map(Hop::Direct),
+            PodNetwork::HostGw | PodNetwork::Vxlan => address.map(Hop::Tunnel),
+            PodNetwork::Wireguard => Some(Hop::Encrypted),
             PodNetwork::Routed | PodNetwork::None => None,
         }
     }
@@ -151,7 +177,7 @@ impl Routes {
     fn route(&self, to: IpNet, hop: Hop) -> Route {
         match hop {
             Hop::Direct(node) => Route { to, link: self.uplink.index, via: Some(node) },
-            Hop::Translated => Route { to, link: self.tunnel, via: None },
+            Hop::Translated | Hop::Encrypted => Route { to, link: self.tunnel, via: None },
             Hop::Tunnel(_) => Route { to, link: self.tunnel, via: Some(gateway(to)) },
         }
     }
@@ -182,13 +208,20 @@ impl Routes {
     }
 }
 
-/// The index of the tunnel's link. It is made when it is missing, or was made for another address.
-async fn ensure_tunnel(netlink: &Netlink, address: IpAddr) -> Result<u32> {
-    if let Some(link) = netlink.link(TUNNEL).await?.filter(|link| link.mac == mac_of(address)) {
+/// The index of the tunnel's link. It is made when it is missing, or was made for another address or mode.
+async fn ensure_tunnel(netlink: &Netlink, address: IpAddr, mode: PodNetwork) -> Result<u32> {
+    // A WireGuard link has no MAC address.
+    let mac = if mode == PodNetwork::Wireguard { Mac::default() } else { mac_of(address) };
+    if let Some(link) = netlink.link(TUNNEL).await?.filter(|link| link.mac == mac) {
         return Ok(link.index);
     }
     netlink.delete_link(TUNNEL).await?;
-    let link = LinkVxlan::new(TUNNEL, VNI).port(VXLAN_PORT).learning(false).address(mac_of(address).to_vec());
+    if mode == PodNetwork::Wireguard {
+        let link = LinkWireguard::new(TUNNEL).build();
+        netlink.add_link(link).await.context("making a WireGuard link, which needs the kernel module wireguard")?;
+        return netlink.index(TUNNEL).await;
+    }
+    let link = LinkVxlan::new(TUNNEL, VNI).port(VXLAN_PORT).learning(false).address(mac.to_vec());
     let link = match address {
         IpAddr::V4(address) => link.local(address),
         IpAddr::V6(address) => link.local6(address),
@@ -197,15 +230,16 @@ async fn ensure_tunnel(netlink: &Netlink, address: IpAddr) -> Result<u32> {
     netlink.index(TUNNEL).await
 }
 
-fn tunnel_mtu(uplink: &Uplink) -> u32 {
-    // IP, UDP, VXLAN, and the inner Ethernet header.
-    let headers = if uplink.network.addr().is_ipv4() { 50 } else { 70 };
-    uplink.mtu.min(MTU_MAX).saturating_sub(headers)
+fn tunnel_mtu(uplink: &Uplink, mode: PodNetwork) -> u32 {
+    let ip_and_udp = if uplink.network.addr().is_ipv4() { 28 } else { 48 };
+    // WireGuard's header and tag; VXLAN's header and the inner one of Ethernet.
+    let tunnel = if mode == PodNetwork::Wireguard { 32 } else { 22 };
+    uplink.mtu.min(MTU_MAX).saturating_sub(ip_and_udp + tunnel)
 }
 
 pub fn pod_mtu(flags: &Flags, uplink: &Uplink) -> u32 {
-    flags.pod_mtu.unwrap_or(if flags.pod_network == PodNetwork::Vxlan {
-        tunnel_mtu(uplink)
+    flags.pod_mtu.unwrap_or(if matches!(flags.pod_network, PodNetwork::Vxlan | PodNetwork::Wireguard) {
+        tunnel_mtu(uplink, flags.pod_network)
     } else {
         uplink.mtu.min(MTU_MAX)
     })

@@ -144,9 +144,12 @@ impl<'a> Session<'a> {
 
     async fn update_routes(&mut self) -> Result<()> {
         let own = self.state.dataplane.read().cluster().node(&self.options.node).cloned();
-        ensure!(own.is_none_or(|own| own.subnets == self.state.node.subnets), "the Node has other podCIDRs");
+        ensure!(own.as_ref().is_none_or(|own| own.subnets == self.state.node.subnets), "the Node has other podCIDRs");
         if let Some((routes, _)) = &mut self.pod_network {
-            routes.update().await;
+            routes.update().await?;
+            if let (Some(encryption), Some(own)) = (&routes.encryption, own) {
+                encryption.publish(&self.options.client, &self.options.node, &own.wireguard_key).await;
+            }
         }
         Ok(())
     }

@@ -17,6 +17,6 @@ pub use attachment::{Attachment, HostPort, next_address};
 pub use cluster::{Cluster, Resource};
 pub use dataplane::Dataplane;
 pub use local_node::{API_RELAY_PORT, DNS_PORT, LocalNode, POD_LINK_PREFIX, VXLAN_PORT, gateway};
-pub use objects::{Name, Node, Protocol};
+pub use objects::{Name, Node, Protocol, WIREGUARD_KEY};
 pub use problem::Problem;
 pub use rules::{CLUSTER_SCOPE, UdpFrontend, deletion_script, is_translated, probe_script};

@@ -10,12 +10,12 @@ use std::net::{IpAddr, SocketAddr};
 use api_kinds::networking::cidr::Family;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
-use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
+use rtnetlink::packet_core::{NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use server_rule_planner::{UdpFrontend, is_translated};
 
-use super::netfilter::{NETFILTER_HEADER, NETLINK_HEADER, attribute, messages};
+use super::framing::{SUBSYSTEM_HEADER, attribute, encode_attribute, messages, request};
 
 const GET: u16 = 0x101;
 const DELETE: u16 = 0x102;
@@ -59,8 +59,8 @@ pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> 
 /// Deletes the connections with these marks that have got no answer. UDP flows need none, and stay.
 pub fn delete_unanswered(marks: &BTreeSet<u32>) -> io::Result<()> {
     // From Linux 5.15 on, the kernel lists only the unanswered ones.
-    let filter = [(STATUS, 0), (STATUS_MASK, SEEN_REPLY)]
-        .map(|(kind, value)| [&8_u16.to_ne_bytes()[..], &kind.to_ne_bytes(), &value.to_be_bytes()].concat());
+    let filter =
+        [(STATUS, 0), (STATUS_MASK, SEEN_REPLY)].map(|(kind, value)| encode_attribute(kind, &value.to_be_bytes()));
     delete(&filter.concat(), |flow| {
         let is_unanswered = number(flow, STATUS)? & SEEN_REPLY == 0 && udp_end(flow, &REPLY_SOURCE).is_none();
         Some(is_unanswered && marks.contains(&number(flow, MARK)?))
@@ -70,7 +70,7 @@ pub fn delete_unanswered(marks: &BTreeSet<u32>) -> io::Result<()> {
 /// Lists the flows that match the attributes of `filter`, and deletes the stale ones.
 fn delete(filter: &[u8], is_stale: impl Fn(&[u8]) -> Option<bool>) -> io::Result<()> {
     let (reader, writer) = (Socket::new(NETLINK_NETFILTER)?, Socket::new(NETLINK_NETFILTER)?);
-    reader.send(&request(GET, NLM_F_DUMP, &[&[0; NETFILTER_HEADER][..], filter].concat()), 0)?;
+    reader.send(&request(GET, NLM_F_DUMP, &[&[0; SUBSYSTEM_HEADER][..], filter].concat()), 0)?;
     loop {
         for (kind, body) in messages(&reader.recv_from_full()?.0) {
             match (kind, body.first_chunk()) {
@@ -85,13 +85,7 @@ fn delete(filter: &[u8], is_stale: impl Fn(&[u8]) -> Option<bool>) -> io::Result
 }
 
 fn number(flow: &[u8], kind: u16) -> Option<u32> {
-    Some(u32::from_be_bytes(*attribute(flow.get(NETFILTER_HEADER..)?, kind)?.first_chunk()?))
-}
-
-fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
-    let (length, sequence_and_port) = ((NETLINK_HEADER + body.len()) as u32, [0; 8]);
-    [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &(flags | NLM_F_REQUEST).to_ne_bytes(), &sequence_and_port, body]
-        .concat()
+    Some(u32::from_be_bytes(*attribute(flow.get(SUBSYSTEM_HEADER..)?, kind)?.first_chunk()?))
 }
 
 fn own_addresses() -> io::Result<HashSet<IpAddr>> {
@@ -105,7 +99,7 @@ fn own_addresses() -> io::Result<HashSet<IpAddr>> {
 }
 
 fn udp_end(flow: &[u8], end: &End) -> Option<SocketAddr> {
-    let tuple = attribute(flow.get(NETFILTER_HEADER..)?, end.tuple)?;
+    let tuple = attribute(flow.get(SUBSYSTEM_HEADER..)?, end.tuple)?;
     let (ip, transport) = (attribute(tuple, TUPLE_IP)?, attribute(tuple, TUPLE_PROTO)?);
     attribute(transport, PROTO_NUM).filter(|protocol| *protocol == [UDP])?;
     let address = match attribute(ip, end.v4) {

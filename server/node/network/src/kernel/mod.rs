@@ -3,10 +3,11 @@
 pub mod arp;
 pub mod conntrack;
 pub mod docker;
-mod netfilter;
+mod framing;
 pub mod netlink;
 pub mod nft;
 pub mod nft_monitor;
 pub mod sysctl;
 #[cfg(test)]
 mod tests;
+pub mod wireguard;

@@ -9,7 +9,7 @@ use rtnetlink::packet_core::NLM_F_REQUEST;
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::netfilter::{NETFILTER_HEADER, NETLINK_HEADER, attribute, messages};
+use super::framing::{NETLINK_HEADER, SUBSYSTEM_HEADER, attribute, messages};
 
 const GROUP: u32 = 7;
 /// The message that ends a transaction.
@@ -32,7 +32,7 @@ pub struct Changes {
 
 /// A number that each transaction in this network namespace raises by one. `None` when the kernel does not tell.
 pub fn generation() -> Option<u32> {
-    const LENGTH: usize = NETLINK_HEADER + NETFILTER_HEADER;
+    const LENGTH: usize = NETLINK_HEADER + SUBSYSTEM_HEADER;
     let mut request = [0; LENGTH];
     request[..4].copy_from_slice(&(LENGTH as u32).to_ne_bytes());
     request[4..6].copy_from_slice(&GET_GENERATION.to_ne_bytes());
@@ -43,7 +43,7 @@ pub fn generation() -> Option<u32> {
     socket.send(&request, 0).ok()?;
     let (datagram, _) = socket.recv_from_full().ok()?;
     let (_, body) = messages(&datagram).find(|(kind, _)| *kind == NEW_GENERATION)?;
-    Some(u32::from_be_bytes(*attribute(body.get(NETFILTER_HEADER..)?, GENERATION)?.first_chunk()?))
+    Some(u32::from_be_bytes(*attribute(body.get(SUBSYSTEM_HEADER..)?, GENERATION)?.first_chunk()?))
 }
 
 pub struct Monitor(Socket);
@@ -75,7 +75,7 @@ impl Monitor {
             };
             for (kind, body) in messages(&datagram) {
                 if kind != NEW_GENERATION {
-                    is_own |= body.get(NETFILTER_HEADER..).and_then(|all| attribute(all, TABLE)) == Some(b"trireme\0");
+                    is_own |= body.get(SUBSYSTEM_HEADER..).and_then(|all| attribute(all, TABLE)) == Some(b"trireme\0");
                 } else if std::mem::take(&mut is_own) {
                     changes.of_own_tables += 1;
                 } else {

@@ -11,7 +11,7 @@ mod service;
 pub(crate) use endpoint_slice::{Endpoint, EndpointSlice};
 pub use name::Name;
 pub(crate) use network_policy::{Direction, NetworkPolicy, Peer, PolicyPort, PolicyRule};
-pub use node::Node;
+pub use node::{Node, WIREGUARD_KEY};
 pub(crate) use pod::Pod;
 pub(crate) use port::Port;
 pub use port::Protocol;

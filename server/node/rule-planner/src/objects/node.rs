@@ -6,6 +6,9 @@ use api_json::Text;
 use api_kinds::networking::cidr::{Family, IpNet, parse_all};
 use api_types::{View, core};
 
+/// The annotation with a node's public key for WireGuard, in base64.
+pub const WIREGUARD_KEY: &str = "trireme.io/wireguard-public-key";
+
 /// A node that has a subnet for its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
@@ -13,6 +16,8 @@ pub struct Node {
     pub subnets: Vec<IpNet>,
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) zone: Text,
+    /// Its annotation [`WIREGUARD_KEY`]; empty without one.
+    pub wireguard_key: Text,
     /// Whether it is ready, and not excluded from load balancers.
     pub(crate) takes_external_traffic: bool,
     /// Whether it is being deleted, or the cluster autoscaler is about to: load balancers then drain it.
@@ -30,6 +35,7 @@ impl Node {
             subnets,
             addresses: internal.filter_map(|address| address.address().parse().ok()).collect(),
             zone: labels.at("topology.kubernetes.io/zone").into(),
+            wireguard_key: node.metadata().annotations().at(WIREGUARD_KEY).into(),
             is_leaving: node.metadata().deletion_timestamp().is_present()
                 || node.spec().taints().iter().any(|taint| taint.key() == "ToBeDeletedByClusterAutoscaler"),
             takes_external_traffic: is_ready

@@ -1,0 +1,44 @@
+//! The framing of the netlink messages that rtnetlink does not know: netfilter's and WireGuard's.
+
+use rtnetlink::packet_core::{NLM_F_REQUEST, NlasIterator};
+
+/// `nlmsghdr`.
+pub const NETLINK_HEADER: usize = 16;
+/// `nfgenmsg` or `genlmsghdr`, which follow it.
+pub const SUBSYSTEM_HEADER: usize = 4;
+/// `nlattr`.
+const ATTRIBUTE_HEADER: usize = 4;
+
+/// The kind and body of each message in a datagram.
+pub fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    std::iter::from_fn(move || {
+        let length = u32::from_ne_bytes(*rest.first_chunk()?) as usize;
+        let message = (u16::from_ne_bytes(*rest[4..].first_chunk()?), rest.get(NETLINK_HEADER..length)?);
+        rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+        Some(message)
+    })
+}
+
+/// The kind and value of each attribute.
+pub fn attributes(all: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    NlasIterator::new(all).map_while(Result::ok).filter_map(|attribute| {
+        let (kind, length) = (attribute.kind(), usize::from(attribute.length()));
+        Some((kind, attribute.into_inner().get(ATTRIBUTE_HEADER..length)?))
+    })
+}
+
+pub fn attribute(all: &[u8], kind: u16) -> Option<&[u8]> {
+    attributes(all).find_map(|(found, value)| (found == kind).then_some(value))
+}
+
+pub fn encode_attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+    let mut bytes = [&((ATTRIBUTE_HEADER + value.len()) as u16).to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
+    bytes.resize(bytes.len().next_multiple_of(4), 0);
+    bytes
+}
+
+pub fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
+    let (length, sequence_and_port) = ((NETLINK_HEADER + body.len()) as u32, [0; 8]);
+    [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &(flags | NLM_F_REQUEST).to_ne_bytes(), &sequence_and_port, body]
+        .concat()
+}
