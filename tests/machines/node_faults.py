@@ -154,7 +154,7 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--nemesis", action="append", choices=[*FAULTS, *node_failover.FAULTS])
     parser.add_argument("--beside-stock", action="store_true",
-                        help="measure instead how long pods take to leave a failed node, here and in stock Kubernetes: 9 minutes")
+                        help="measure instead how long pods take to leave a failed node, here and in stock Kubernetes: 10 minutes")
     args = parser.parse_args()
     if args.beside_stock:
         if unknown := set(args.nemesis or []) - set(failover_times.FAULTS):
