@@ -86,6 +86,21 @@ async fn a_zero_in_a_schema_is_a_change_and_binds_the_status() {
 }
 
 #[tokio::test]
+async fn a_null_that_is_removed_loses_its_manager() {
+    let server = establish(Server::new().await).await;
+    create(&server, V1, "a", json!({})).await.ok();
+    let write = async |manager: &str, op: &str, path: &str, value: Value| {
+        let patch = json!([{"op": op, "path": path, "value": value}]);
+        let status = format!("{V1}/a/status?fieldManager={manager}");
+        let written = server.patch(&status, "application/json-patch+json", &patch).await.ok();
+        written["metadata"]["managedFields"].to_string().contains("f:free")
+    };
+    assert!(write("first", "add", "/status", json!({"free": {}, "kept": 1})).await);
+    write("second", "add", "/status/free", Value::Null).await;
+    assert!(!write("third", "remove", "/status/free", Value::Null).await);
+}
+
+#[tokio::test]
 async fn objects_are_pruned_defaulted_and_validated() {
     let server = establish(Server::new().await).await;
     assert!(server.get(&format!("{V1}/a")).await.headers["warning"].to_str().unwrap().contains("deprecated"));

@@ -198,7 +198,9 @@ impl<'a> Walk<'a> {
     }
 
     fn entry(&self, granularity: &'a Granularity, name: &str, pair: OldAndNew<'_, Value>, diff: &mut Diff<'a>) {
-        let below = self.value(granularity, pair, Implied::default(), &[]);
+        let mut below = self.value(granularity, pair, Implied::default(), &[]);
+        // An entry that is null has owners too.
+        below.removed.member |= pair.old.is_some_and(Value::is_null) && pair.new.is_none();
         if !below.is_empty() {
             diff.push(Cow::Owned(path_element::of_entry(name)), below);
         }

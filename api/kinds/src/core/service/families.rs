@@ -59,7 +59,12 @@ pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
 pub fn assign_families(service: &mut Value, old: Option<&Value>, configured: &[Family]) -> Causes {
     let root = Cursor::<Service>::root(service);
     let (spec, old) = (root.field(Service::SPEC), spec_of(old));
-    let is_unchanged = spec.ip_family_policy() == old.ip_family_policy()
+    // A headless Service that gets a selector can have only the families of the cluster.
+    let gets_restricted = is_unrestricted(old)
+        && !is_unrestricted(&spec)
+        && spec.ip_family_policy() != Some(IPFamilyPolicy::PreferDualStack);
+    let is_unchanged = !gets_restricted
+        && spec.ip_family_policy() == old.ip_family_policy()
         && spec.ip_families() == old.ip_families()
         && spec.cluster_ips() == old.cluster_ips();
     // A Service gets no second address merely because the cluster has got a second family.

@@ -1,4 +1,4 @@
-//! Node ports of Services.
+//! Node ports and IP families of Services.
 
 use api_json::{Value, json};
 
@@ -83,4 +83,15 @@ async fn the_last_finalizer_frees_address_and_node_port() {
     server.delete(&path, &json!({})).await.ok();
     server.patch(&path, MERGE, &finalizers(Value::Null)).await.ok();
     assert_eq!(create(&server, "web", &made["spec"]).await["spec"], made["spec"]);
+}
+
+#[tokio::test]
+async fn a_headless_service_that_gets_a_selector_must_fit_the_clusters_families() {
+    let server = Server::new().await;
+    create(&server, "db", &json!({"clusterIP": "None"})).await;
+    let (path, mut patch) = (format!("{SERVICES}/db"), json!({"spec": {"selector": {"app": "db"}}}));
+    let (code, _, message) = server.patch(&path, MERGE, &patch).await.refusal();
+    assert!(code == 422 && message.contains("not configured for dual-stack services"), "{message}");
+    patch["spec"]["ipFamilyPolicy"] = "SingleStack".into();
+    assert_eq!(server.patch(&path, MERGE, &patch).await.ok()["spec"]["ipFamilies"], json!(["IPv4"]));
 }
