@@ -72,7 +72,9 @@ pub(crate) async fn refuse_invalid(
 ) -> Result<(), Status> {
     let Context { kind, identity, .. } = request.context;
     let mut causes = Causes::new();
-    if kind.is(&RESOURCE_CLAIM) || kind.is(&RESOURCE_CLAIM_TEMPLATE) {
+    // A spec is immutable, so an update of it needs no permission to be refused.
+    let may_gain_access = request.old.is_none() || request.subresource == "status";
+    if may_gain_access && (kind.is(&RESOURCE_CLAIM) || kind.is(&RESOURCE_CLAIM_TEMPLATE)) {
         causes = Box::pin(chain::check_admin_access(api, request, object)).await?;
         if request.subresource == "status"
             && !identity.is_administrator()

@@ -42,7 +42,9 @@ pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
             spec.set_cluster_ips([spec.cluster_ip().to_owned()]);
         }
     }
-    if spec.ip_families().is_empty() && old.ip_families().is_present() {
+    // Without a selector a headless Service may have had a family that the cluster lacks.
+    let keeps_families = !is_unrestricted(old) || is_unrestricted(spec);
+    if spec.ip_families().is_empty() && old.ip_families().is_present() && keeps_families {
         spec.set_ip_families(old.ip_families());
     }
     if spec.ip_family_policy() == Some(IPFamilyPolicy::SingleStack) {

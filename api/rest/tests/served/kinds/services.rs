@@ -92,6 +92,9 @@ async fn a_headless_service_that_gets_a_selector_must_fit_the_clusters_families(
     let (path, mut patch) = (format!("{SERVICES}/db"), json!({"spec": {"selector": {"app": "db"}}}));
     let (code, _, message) = server.patch(&path, MERGE, &patch).await.refusal();
     assert!(code == 422 && message.contains("not configured for dual-stack services"), "{message}");
+    patch["spec"]["ipFamilies"] = Value::Null;
+    let (code, _, message) = server.patch(&path, MERGE, &patch).await.refusal();
+    assert!(code == 422 && !message.contains("ipFamilies"), "{message}");
     patch["spec"]["ipFamilyPolicy"] = "SingleStack".into();
     assert_eq!(server.patch(&path, MERGE, &patch).await.ok()["spec"]["ipFamilies"], json!(["IPv4"]));
 }
