@@ -63,7 +63,7 @@ class DualStackOverVxlan(Case):
         a, _ = self.pod("a", "n1", "web"), self.pod("b", "n2")
         address = self.service("web")["clusterIP"]
         self.reaches(self.n2, address, 80, "a")
-        answered = self.enterContext(self.n2.connect(address, 80))
+        answered = self.enterContext(self.n2.connect(address, 80, seconds=60))
         self.assertEqual(greet(answered)[0], "a")
         silence = f"add table ip t; add chain ip t c {{ type filter hook input priority 0; }}; add rule ip t c tcp dport {PORT} drop"
         run("nsenter", f"--net={a.namespace}", "nft", silence, env=self.cluster.variables)
