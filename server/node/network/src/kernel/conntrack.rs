@@ -15,7 +15,7 @@ use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use server_rule_planner::{UdpFrontend, is_translated};
 
-use super::framing::{SUBSYSTEM_HEADER, attribute, encode_attribute, messages, request};
+use super::framing::{SUBSYSTEM_HEADER, attribute, decode_address, encode_attribute, messages, request};
 
 const GET: u16 = 0x101;
 const DELETE: u16 = 0x102;
@@ -102,9 +102,6 @@ fn udp_end(flow: &[u8], end: &End) -> Option<SocketAddr> {
     let tuple = attribute(flow.get(SUBSYSTEM_HEADER..)?, end.tuple)?;
     let (ip, transport) = (attribute(tuple, TUPLE_IP)?, attribute(tuple, TUPLE_PROTO)?);
     attribute(transport, PROTO_NUM).filter(|protocol| *protocol == [UDP])?;
-    let address = match attribute(ip, end.v4) {
-        Some(v4) => IpAddr::from(*v4.first_chunk::<4>()?),
-        None => IpAddr::from(*attribute(ip, end.v6)?.first_chunk::<16>()?),
-    };
+    let address = decode_address(attribute(ip, end.v4).or_else(|| attribute(ip, end.v6))?)?;
     Some(SocketAddr::new(address, u16::from_be_bytes(*attribute(transport, end.port)?.first_chunk()?)))
 }

@@ -1,5 +1,7 @@
 //! The framing of the netlink messages that rtnetlink does not know: netfilter's and WireGuard's.
 
+use std::net::IpAddr;
+
 use rtnetlink::packet_core::{NLM_F_REQUEST, NlasIterator};
 
 /// `nlmsghdr`.
@@ -29,6 +31,11 @@ pub fn attributes(all: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
 
 pub fn attribute(all: &[u8], kind: u16) -> Option<&[u8]> {
     attributes(all).find_map(|(found, value)| (found == kind).then_some(value))
+}
+
+/// An IPv4 or IPv6 address, by its length.
+pub fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
+    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 pub fn encode_attribute(kind: u16, value: &[u8]) -> Vec<u8> {

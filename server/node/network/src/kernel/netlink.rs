@@ -20,6 +20,8 @@ use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage,
 use rtnetlink::{Error, Handle, LinkUnspec, NeighbourAddRequest, RouteMessageBuilder};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::framing::decode_address;
+
 /// Marks our routes to other nodes and to Services. No routing daemon has this number.
 const CLUSTER_ROUTE: RouteProtocol = RouteProtocol::Other(87);
 
@@ -277,12 +279,7 @@ fn permanent(message: NeighbourMessage) -> Option<Neighbour> {
         match attribute {
             NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) => address = Some(ip.into()),
             NeighbourAttribute::Destination(NeighbourAddress::Inet6(ip)) => address = Some(ip.into()),
-            NeighbourAttribute::Destination(NeighbourAddress::Other(ip)) => {
-                address = <[u8; 4]>::try_from(&ip[..])
-                    .map(IpAddr::from)
-                    .or(<[u8; 16]>::try_from(&ip[..]).map(IpAddr::from))
-                    .ok();
-            }
+            NeighbourAttribute::Destination(NeighbourAddress::Other(ip)) => address = decode_address(&ip),
             NeighbourAttribute::LinkLayerAddress(bytes) => mac = bytes.try_into().ok(),
             _ => {}
         }

@@ -12,7 +12,7 @@ use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_DONE, NL
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_GENERIC;
 
-use super::framing::{SUBSYSTEM_HEADER, attribute, attributes, encode_attribute, messages, request};
+use super::framing::{SUBSYSTEM_HEADER, attribute, attributes, decode_address, encode_attribute, messages, request};
 
 const CONTROLLER: u16 = 0x10;
 const GET_FAMILY: u8 = 3;
@@ -141,10 +141,6 @@ fn family_and_bytes(address: IpAddr) -> ([u8; 2], Vec<u8>) {
         IpAddr::V4(address) => ((AddressFamily::Inet as u16).to_ne_bytes(), address.octets().to_vec()),
         IpAddr::V6(address) => ((AddressFamily::Inet6 as u16).to_ne_bytes(), address.octets().to_vec()),
     }
-}
-
-fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
-    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 /// As `sockaddr_in` or `sockaddr_in6`.
