@@ -1,7 +1,8 @@
 """A CSI node plugin for tests: `csi_driver.py NODE_ID [CAPABILITY...]`.
 
 Its volumes are the folders in /run/csi. It prints each call about a volume as a line of JSON, with the request's fields by number.
-A call waits while a file named after the volume and `.slow` exists. /run/csi/limit has the node's limit of volumes.
+A call waits while a file named after the volume and `.slow` exists; with `.busy`, it is not unstaged.
+/run/csi/limit has the node's limit of volumes.
 """
 
 import json
@@ -56,6 +57,8 @@ def answer(method: str, request: bytes, context: grpc.ServicerContext) -> bytes:
         time.sleep(0.1)
     if not os.path.isdir(folder):
         context.abort(grpc.StatusCode.NOT_FOUND, "no such volume")
+    if method == "NodeUnstageVolume" and os.path.exists(f"{folder}.busy"):
+        context.abort(grpc.StatusCode.INTERNAL, "the device is busy")
     match method:
         case "NodeStageVolume":
             mount(folder, fields[3][0])

@@ -150,6 +150,9 @@ class Devices(unittest.TestCase):
             options.BinaryName = "/var/lib/kubelet/marking" """)
         self.nodes.restart("n2", list)
         self.nodes.until("/api/v1/nodes/n2", lambda found: "marking" in [it.get("name") for it in found["status"]["runtimeHandlers"]])
+        status = self.nodes.get("/api/v1/nodes/n2")["status"]
+        is_version_1 = status["nodeInfo"]["containerRuntimeVersion"].startswith("containerd://1.")
+        self.assertEqual(status["features"], {"supplementalGroupsPolicy": not is_version_1})
         self.nodes.call("POST", "/apis/node.k8s.io/v1/runtimeclasses", {"metadata": {"name": "marking"}, "handler": "marking"})
         self.start("marked", nodeName="n2", runtimeClassName="marking")
         self.assertTrue((self.nodes.folder / "n2/run/marked").exists())

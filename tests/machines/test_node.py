@@ -298,6 +298,23 @@ class Volumes(Case):
         nodes.call("PATCH", "pods/unused/ephemeralcontainers", {"spec": {"ephemeralContainers": [container("echo it >/late/f", "e", volumeMounts=[mount("late")])]}})
         wait_for("its file", (nodes.folder / f"n1/var/lib/kubelet/pods/{found['metadata']['uid']}/volumes/kubernetes.io~empty-dir/late/f").exists)
 
+    def test_a_file_system_that_hangs_holds_up_no_other_pod_and_no_deletion(self):
+        # Nobody answers for it, as for NFS without its server.
+        nodes.define("hung", "n1", "sh", "-ec", """mkdir /run/hung; exec 3<>/dev/fuse
+            mount -ict fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 hung /run/hung; exec sleep 9999""")
+        self.addCleanup(nodes.kill, "hung")
+        wait_for("the mount", lambda: "/run/hung" in nodes.shell("n1", "cat /proc/self/mounts"))
+        kinds = [("Directory", mount("v")), ("", mount("v", subPath="a")), ("", mount("v", mountPath="/api/v"))]
+        # The agent has a thread for each processor.
+        stuck = [self.start(f"hung-{n}", container(volumeMounts=[own, mount("api")]), until=lambda found: found["status"]["startTime"],
+                            volumes=[{"name": "v", "hostPath": {"path": "/run/hung", "type": kind}}, {"name": "api", "downwardAPI": {}}])
+                 for n, (kind, own) in enumerate(kinds * min(os.cpu_count(), 4))]
+        self.start("beside")
+        for found in stuck:
+            nodes.call("DELETE", f"pods/{found['metadata']['name']}")
+        for found in stuck:
+            self.wait_until_gone(found)
+
     def test_a_token_belongs_to_the_pods_user_and_group(self):
         script = "cd /var/run/secrets/kubernetes.io/serviceaccount; stat -Lc '%a %u %g' token ca.crt ..data ."
         for name, security, expected in [
@@ -409,6 +426,32 @@ class Csi(Case):
         nodes.call("DELETE", "pods/lost")
         self.wait_until_gone(found)
         self.assertEqual(self.csi_calls("lost", "Unpublish"), [])
+
+    def test_a_volume_that_is_not_given_back_keeps_no_successor_waiting(self):
+        self.csi_driver("gone", self.STAGE)
+        self.csi_settings()
+        mounts, volumes = self.csi_volume("gone")
+        earlier = self.start("same", container(**mounts), **volumes)
+        nodes.shell("n1", "mv /run/csi/gone /run/csi/away")
+        nodes.call("DELETE", "pods/same?gracePeriodSeconds=0")
+        self.start("same")
+        self.assertEqual(self.csi_calls("gone", "Unstage"), [])
+        nodes.shell("n1", "mv /run/csi/away /run/csi/gone")
+        self.wait_until_gone(earlier)
+
+    def test_a_pod_goes_while_its_volume_cannot_be_unstaged(self):
+        self.csi_driver("busy", self.STAGE)
+        self.csi_settings()
+        mounts, volumes = self.csi_volume("busy")
+        nodes.shell("n1", "touch /run/csi/busy.busy")
+        for name in ("busy-1", "busy-2"):
+            found = self.start(name, container(**mounts), **volumes)
+            nodes.call("DELETE", f"pods/{name}")
+            self.wait_until_gone(found)
+        staging = self.csi_calls("busy", "Stage")[0]["3"]
+        self.assertIn(staging, nodes.shell("n1", "cat /proc/self/mounts"))
+        nodes.shell("n1", "rm /run/csi/busy.busy")
+        wait_for("the volume to be unstaged", lambda: staging not in nodes.shell("n1", "cat /proc/self/mounts"))
 
     def test_a_slow_volume_holds_up_no_other(self):
         self.csi_driver("slow", self.STAGE)

@@ -8,7 +8,7 @@ use api_types::View;
 use api_types::core::{Pod, PodPhase, PodStatus};
 use parking_lot::Mutex;
 use server_pod_planner::sync::probe::Kind;
-use server_pod_planner::sync::{Kill, Observed};
+use server_pod_planner::sync::{Kill, Observed, Target};
 use tokio::sync::{Notify, watch};
 
 use crate::counters::ProbeCounts;
@@ -123,6 +123,13 @@ impl PodHandle {
     /// Waits until nothing of it runs, and its resources are free.
     pub async fn released(&self) {
         let _ = self.report.subscribe().wait_for(|report| report.observed.released).await;
+    }
+
+    /// Waits until it is released, or until that has failed: a driver may keep a volume or a claim for ever.
+    pub async fn stopped(&self) {
+        let has_failed =
+            |report: &Report| report.grace_ends_us.is_some() && report.observed.failures.contains_key(&Target::Pod);
+        let _ = self.report.subscribe().wait_for(|report| report.observed.released || has_failed(report)).await;
     }
 }
 

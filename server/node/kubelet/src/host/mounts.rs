@@ -2,11 +2,15 @@
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
 use super::{files, machine, program};
+
+/// After this, the server of a network file system counts as gone, as with the kubelet, and the unmount is forced.
+const UNMOUNT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The mount points at and below a path, the deepest first.
 fn below(path: &Path) -> Result<Vec<PathBuf>> {
@@ -65,11 +69,18 @@ pub async fn mount_tmpfs(target: &Path, options: &str) -> Result<()> {
 
 /// Unmounts everything at and below a path.
 pub async fn unmount_below(path: &Path) -> Result<()> {
+    match tokio::time::timeout(UNMOUNT_LIMIT, unmount(path, &[])).await {
+        Ok(outcome) => outcome,
+        Err(_) => unmount(path, &["--force"]).await,
+    }
+}
+
+async fn unmount(path: &Path, flags: &[&str]) -> Result<()> {
     let points = below(path)?;
     if points.is_empty() {
         return Ok(());
     }
-    program::run(Command::new("umount").arg("--no-canonicalize").args(points)).await?;
+    program::run(Command::new("umount").arg("--no-canonicalize").args(flags).args(points)).await?;
     ensure!(below(path)?.is_empty(), "something is still mounted below {}", path.display());
     Ok(())
 }

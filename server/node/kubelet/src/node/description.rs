@@ -7,7 +7,7 @@ use api_types::quantity::Quantity;
 use api_types::{Amount, ConditionStatus, MapOf, View, fill, typed};
 
 use crate::context::Context;
-use crate::cri::{Handler, Image};
+use crate::cri::{Feature, Handler, Image};
 use crate::host::{files, machine};
 
 /// The largest images that a Node lists, as by the kubelet.
@@ -99,6 +99,7 @@ fn machine_status(context: &Context, stored: &NodeStatus) -> NodeStatus {
         allocatable,
         daemon_endpoints: { kubelet_endpoint: { port: context.flags.kubelet_port } },
         declared_features: DECLARED_FEATURES,
+        features: { supplemental_groups_policy: context.runtime.has(Feature::StrictGroups) },
         node_info: {
             architecture: machine::architecture(), operating_system: "linux", os_image: machine::os_image(),
             kernel_version: machine::read("/proc/sys/kernel/osrelease"), kubelet_version: context.version,

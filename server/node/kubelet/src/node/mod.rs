@@ -33,6 +33,7 @@ pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     csi::report_in_use(context);
     tasks.spawn(registration::keep_node(context.clone()));
     tasks.spawn(registration::keep_lease(context.clone()));
+    tasks.spawn(csi::keep_unstaging(context.clone()));
     // These two read every pod.
     let [measured, swept] = [context.clone(), context.clone()];
     let monitor = context.flags.pressure_monitor()?;

@@ -174,7 +174,7 @@ impl Worker {
         let (context, metadata) = (&self.context, self.pod.metadata());
         for earlier in context.pods.named(metadata.namespace(), metadata.name()) {
             if earlier.is_removed() && !self.handle.is_removed() {
-                earlier.released().await;
+                earlier.stopped().await;
             }
         }
         if context.node_state.borrow().shutting_down {

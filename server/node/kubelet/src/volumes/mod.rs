@@ -1,4 +1,7 @@
 //! The volumes of a pod. Setting up and tearing down can be repeated, by another agent too.
+//!
+//! A network file system without its server blocks each call for as long as the server is gone. So what looks into a
+//! volume runs on a thread of its own, and holds up neither other pods nor the deletion of its pod.
 
 mod atomic_writer;
 mod credentials;
@@ -25,7 +28,9 @@ use api_types::core::{
 use server_pod_planner::policy::eviction::size_limit;
 use server_pod_planner::spec::limits::{Limits, pod_requests};
 use server_pod_planner::spec::projection::Projection;
-use server_pod_planner::spec::volumes::{claim_name, group, has_run, inline_source, mount_options, needed, refusal};
+use server_pod_planner::spec::volumes::{
+    claim_name, group, has_run, inline_source, mount_options, needed, nfs_export, refusal,
+};
 use tokio::task::JoinSet;
 
 use crate::cluster::{path_beside, uid};
@@ -118,7 +123,8 @@ impl Volumes {
             empty_dir(pod, volume, &place("empty-dir")).await?;
             (place("empty-dir"), true, true)
         } else if let Some(host_path) = source.host_path().present() {
-            (host_path::prepare(host_path, &context.flags.local_volumes_dir())?, false, false)
+            let (host_path, local_volumes) = (host_path.clone(), context.flags.local_volumes_dir());
+            (tokio::task::spawn_blocking(move || host_path::prepare(&host_path, &local_volumes)).await??, false, false)
         } else if let Some(persistent) = persistent.as_ref().filter(|_| source.local().is_present()) {
             let (origin, mut path) = (Path::new(source.local().path()), place("local-volume"));
             ensure!(origin.exists(), "path {origin:?} does not exist");
@@ -146,8 +152,8 @@ impl Volumes {
             }
             (path, !is_shared, true)
         } else if let Some(nfs) = source.nfs().present() {
-            let export = format!("{}:{}", nfs.server(), nfs.path());
-            mounts::mount("nfs", export, &place("nfs"), &mounts::options("defaults", &options)).await?;
+            let options = mounts::options(if read_only { "ro" } else { "defaults" }, &options);
+            mounts::mount("nfs", nfs_export(nfs), &place("nfs"), &options).await?;
             (place("nfs"), false, false)
         } else if source.csi().is_present() {
             let published = Box::pin(csi::Published::set_up(context, handle, volume, persistent.as_ref())).await?;
@@ -158,7 +164,7 @@ impl Volumes {
         } else {
             bail!("this node does not have the volume's type: use a CSI driver");
         };
-        if takes_fs_group && !read_only && path.is_dir() {
+        if takes_fs_group && !read_only {
             ownership::apply_fs_group(pod, &path).await?;
         }
         Ok(Volume { path, read_only, relabel: relabel && !read_only })

@@ -22,16 +22,21 @@ pub fn fs_group(pod: &Pod) -> Option<u32> {
     pod.spec().security_context().fs_group()?.try_into().ok()
 }
 
-/// Applies the pod's `fsGroup` to a volume, once: a restarted agent leaves the modes that running containers have set.
+/// Applies the pod's `fsGroup` to a volume that is a folder, once: a restarted agent leaves the modes that running
+/// containers have set.
 pub async fn apply_fs_group(pod: &Pod, path: &Path) -> Result<()> {
     let Some(group) = fs_group(pod) else { return Ok(()) };
-    let (root, path) = (path.metadata()?, path.canonicalize()?);
     let lazy = pod.spec().security_context().fs_group_change_policy() == Some(PodFSGroupChangePolicy::OnRootMismatch)
         || pod.status().phase() == Some(PodPhase::Running);
-    if lazy && root.gid() == group && root.mode() & FOLDER_BITS == FOLDER_BITS {
-        return Ok(());
-    }
-    Ok(tokio::task::spawn_blocking(move || change(&path, group, 0)).await??)
+    let path = path.to_owned();
+    let apply = move || {
+        let root = path.metadata()?;
+        if !root.is_dir() || (lazy && root.gid() == group && root.mode() & FOLDER_BITS == FOLDER_BITS) {
+            return Ok(());
+        }
+        change(&path.canonicalize()?, group, 0)
+    };
+    Ok(tokio::task::spawn_blocking(apply).await??)
 }
 
 /// Works on open files, so that a container cannot lead it out of the volume by a link.

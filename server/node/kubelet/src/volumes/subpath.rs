@@ -47,11 +47,16 @@ fn open_or_create(volume: &Path, path: &str) -> Result<File> {
 /// Bind-mounts a `subPath` of a volume into `folder`, and returns the mount point. Errors do not name the path: a variable from a
 /// Secret may stand in it.
 pub async fn bind(volume: &Path, path: &str, folder: PathBuf) -> Result<PathBuf> {
-    let source = open_or_create(volume, path)?;
+    let (volume, path) = (volume.to_owned(), path.to_owned());
+    let find = move || {
+        let source = open_or_create(&volume, &path)?;
+        anyhow::Ok((source.metadata()?.is_dir(), source))
+    };
+    let (is_folder, source) = tokio::task::spawn_blocking(find).await??;
     mounts::remove_tree(folder.clone()).await?;
     fs::create_dir_all(&folder)?;
     let target = folder.join("mount");
-    if !source.metadata()?.is_dir() {
+    if !is_folder {
         fs::write(&target, "")?;
     }
     mounts::mount("none", pinned(&source), &target, "bind").await?;

@@ -1,10 +1,12 @@
 //! How the containers of a pod use its volumes.
 
+use std::net::Ipv6Addr;
 use std::path::{Component, Path, PathBuf};
 
 use api_kinds::selector::NodeSelector;
 use api_types::core::{
-    CSIPersistentVolumeSource, Node, PersistentVolume, PersistentVolumeMode, PersistentVolumeSpec, Pod, Volume,
+    CSIPersistentVolumeSource, NFSVolumeSource, Node, PersistentVolume, PersistentVolumeMode, PersistentVolumeSpec,
+    Pod, Volume,
 };
 use api_types::{View, typed};
 
@@ -60,6 +62,12 @@ pub fn mount_options(persistent: &PersistentVolume) -> Vec<String> {
         Some(options) => options.split(',').map(str::to_owned).collect(),
         None => persistent.spec().mount_options().to_vec(),
     }
+}
+
+/// An NFS volume's source, as `mount` takes it.
+pub fn nfs_export(nfs: &NFSVolumeSource) -> String {
+    let (server, path) = (nfs.server(), nfs.path());
+    if server.parse::<Ipv6Addr>().is_ok() { format!("[{server}]:{path}") } else { format!("{server}:{path}") }
 }
 
 /// The group that containers need for a volume's files, and are added to.
@@ -118,6 +126,13 @@ mod tests {
             "ephemeralContainers": [{"volumeMounts": [{"name": "c"}]}],
         }});
         assert_eq!(needed(Pod::of(&pod)).map(Volume::name).collect::<Vec<_>>(), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn an_nfs_servers_ipv6_address_gets_brackets() {
+        for (server, expected) in [("nas", "nas:/a"), ("fd00::1", "[fd00::1]:/a"), ("[fd00::1]", "[fd00::1]:/a")] {
+            assert_eq!(nfs_export(NFSVolumeSource::of(&json!({"server": server, "path": "/a"}))), expected);
+        }
     }
 
     #[test]

@@ -57,7 +57,7 @@ impl NewInstance<'_> {
         redaction::check_environment(&env).map_err(Error::msg)?;
         fs::create_dir_all(dirs.instance(name, attempt))?;
         files::replace(&dirs.resources(name, attempt), spec.resources().json().to_string())?;
-        let mut mounts = self.mounts(&env).await?;
+        let mounts = self.mounts(&env).await?;
         let expanded = |words| env::expand(words, &env).map_err(Error::msg);
         let mut security =
             security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
@@ -69,13 +69,8 @@ impl NewInstance<'_> {
         if context.flags.seccomp_default && security::lacks_seccomp_profile(pod, spec) {
             security.seccomp = Some(SecurityProfile::default());
         }
-        if let Some(users) = user_namespace::of_pod(context, pod)? {
-            // The owners of the files in volumes stay as they are, whichever ids the pod gets.
-            for mount in &mut mounts {
-                (mount.uid_mappings, mount.gid_mappings) = (users.uids.clone(), users.gids.clone());
-            }
-            security.namespaces.get_or_insert_default().users = Some(users);
-        }
+        let users = user_namespace::of_pod(context, pod)?;
+        security.namespaces.get_or_insert_default().users.clone_from(&users);
         if pod.spec().security_context().supplemental_groups_policy() == Some(SupplementalGroupsPolicy::Strict) {
             context.runtime.require(Feature::StrictGroups, "supplementalGroupsPolicy: Strict")?;
         }
@@ -106,6 +101,12 @@ impl NewInstance<'_> {
             cdi_devices: Vec::new(),
         };
         self.add_devices(&mut config, edits)?;
+        if let Some(users) = users {
+            // The owners of mounted files stay as they are, whichever ids the pod gets.
+            for mount in &mut config.mounts {
+                (mount.uid_mappings, mount.gid_mappings) = (users.uids.clone(), users.gids.clone());
+            }
+        }
         let sandbox_config = Some(sandbox(context, pod, self.sandbox.attempt)?);
         Ok(CreateContainerRequest { sandbox_id: self.sandbox.id.clone(), config: Some(config), sandbox_config })
     }

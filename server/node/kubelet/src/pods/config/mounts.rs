@@ -25,7 +25,7 @@ impl NewInstance<'_> {
         for (index, mount) in self.container.spec.volume_mounts().iter().enumerate() {
             mounts.push(self.volume_mount(index, mount, env).await?);
         }
-        self.make_mount_points(&mounts).context("unable to create nested volume mountpoints")?;
+        self.make_mount_points(&mounts).await.context("unable to create nested volume mountpoints")?;
         let file = |from: &Path, to: &str| Mount {
             host_path: shown(from),
             container_path: to.to_owned(),
@@ -49,7 +49,7 @@ impl NewInstance<'_> {
     }
 
     /// Makes the mount points that lie in volumes of files from the API. These are mounted read-only, so the runtime cannot.
-    fn make_mount_points(&self, mounts: &[Mount]) -> io::Result<()> {
+    async fn make_mount_points(&self, mounts: &[Mount]) -> io::Result<()> {
         let paths: Vec<_> = mounts.iter().map(|mount| Path::new(&mount.container_path)).collect();
         for (mount, path) in mounts.iter().zip(&paths) {
             let Some((index, within)) = volumes::enclosing(&paths, path) else { continue };
@@ -58,7 +58,8 @@ impl NewInstance<'_> {
                 continue;
             }
             let point = Path::new(&mounts[index].host_path).join(within);
-            if Path::new(&mount.host_path).metadata().is_ok_and(|source| !source.is_dir()) {
+            let source = mount.host_path.clone();
+            if tokio::task::spawn_blocking(move || fs::metadata(source)).await?.is_ok_and(|source| !source.is_dir()) {
                 if !point.exists() {
                     fs::create_dir_all(point.parent().unwrap_or(&point))?;
                     fs::write(point, "")?;

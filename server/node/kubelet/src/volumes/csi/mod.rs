@@ -9,4 +9,4 @@ pub mod registration;
 
 pub use driver::lock;
 pub use published::Published;
-pub use record::{report_in_use, unpublish_all};
+pub use record::{keep_unstaging, report_in_use, unpublish_all};

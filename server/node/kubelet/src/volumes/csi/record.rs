@@ -1,8 +1,10 @@
 //! What drivers may have done for a pod. A record in the pod's folder is written before each call, so that any later agent
-//! can undo it.
+//! can undo it. A volume that its driver fails to unstage does not keep its pod: the node takes the record over.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -11,12 +13,14 @@ use super::driver;
 use super::messages::ReleaseRequest;
 use crate::context::Context;
 use crate::grpc;
-use crate::host::files::{self, shown};
+use crate::host::files::{self, digest, shown};
 use crate::host::mounts;
 use crate::host::pod_dirs::PodDirs;
 
 /// The folder of the records, in a pod's folder. Each is named after the pod's volume.
 const RECORDS: &str = "csi";
+/// Between two attempts to unstage a volume that no pod has. It cannot be detached before.
+const UNSTAGE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A volume that may be staged for a pod.
 #[derive(Clone, Serialize, Deserialize)]
@@ -62,6 +66,21 @@ impl Record {
         Ok(())
     }
 
+    /// Where it is kept for a volume that is staged, and that no pod has.
+    fn file_of_node(&self, context: &Context) -> PathBuf {
+        left_staged(context).join(RECORDS).join(digest(format!("{}^{}", self.driver, self.volume_id)))
+    }
+
+    /// Unstages the volume unless another record has it, and removes this one.
+    async fn unstage(&self, context: &Context, file: &Path) -> Result<()> {
+        if let Some(path) = &self.staging
+            && of_volume(context, &self.driver, &self.volume_id).len() == 1
+        {
+            self.release(context, "NodeUnstageVolume", path).await?;
+        }
+        self.remove(context, file)
+    }
+
     /// Undoes a call. A driver that does not know the volume has nothing to undo, unless something is mounted.
     async fn release(&self, context: &Context, method: &str, path: &Path) -> Result<()> {
         let request = ReleaseRequest { volume_id: self.volume_id.clone(), path: shown(path) };
@@ -82,14 +101,36 @@ pub async fn unpublish_all(context: &Context, dirs: &PodDirs) -> Result<()> {
             // On a full disk the record stays as it is, and the call may be repeated.
             let _ = record.write(context, &file);
         }
-        if let Some(path) = &record.staging
-            && of_volume(context, &record.driver, &record.volume_id).len() == 1
-        {
-            record.release(context, "NodeUnstageVolume", path).await?;
+        // The pod's record stands for what an earlier pod has left staged too.
+        let of_node = record.file_of_node(context);
+        files::removed(fs::remove_file(&of_node))?;
+        if let Err(error) = record.unstage(context, &file).await {
+            tracing::warn!(volume = record.volume_id, "cannot unstage a volume: {error:#}");
+            record.write(context, &of_node)?;
+            fs::remove_file(file)?;
         }
-        record.remove(context, &file)?;
     }
     Ok(())
+}
+
+/// Unstages the volumes that pods have left staged.
+pub async fn keep_unstaging(context: Arc<Context>) {
+    loop {
+        tokio::time::sleep(UNSTAGE_PERIOD).await;
+        for (file, record) in of_pod(&left_staged(&context)) {
+            let _turn = driver::lock(&context, &record.driver, &record.volume_id).await;
+            if file.exists()
+                && let Err(error) = record.unstage(&context, &file).await
+            {
+                tracing::warn!(volume = record.volume_id, "cannot unstage a volume: {error:#}");
+            }
+        }
+    }
+}
+
+/// Has records as a pod's folder does.
+fn left_staged(context: &Context) -> PathBuf {
+    context.flags.root_dir.join("left-staged")
 }
 
 /// Brings the Node's `volumesInUse` up to date with the records.
@@ -103,7 +144,7 @@ pub fn report_in_use(context: &Context) {
     });
 }
 
-/// The records of all pods that have a volume.
+/// The records of a volume: those of pods, and the node's.
 pub fn of_volume(context: &Context, driver: &str, volume_id: &str) -> Vec<Record> {
     all(context).filter(|record| record.driver == driver && record.volume_id == volume_id).collect()
 }
@@ -115,5 +156,6 @@ fn of_pod(folder: &Path) -> Vec<(PathBuf, Record)> {
 }
 
 fn all(context: &Context) -> impl Iterator<Item = Record> {
-    files::list(&context.flags.pods_dir()).into_iter().flat_map(|pod| of_pod(&pod)).map(|(_, record)| record)
+    let folders = files::list(&context.flags.pods_dir()).into_iter().chain([left_staged(context)]);
+    folders.flat_map(|folder| of_pod(&folder)).map(|(_, record)| record)
 }
