@@ -92,7 +92,8 @@ def observed(nodes: Nodes, case: str, node: str) -> list[str]:
         (r"(/token' symbolic link 777) \d+", r"\1"),
     ]:
         text = re.sub(pattern, placeholder, text)
-    return text.splitlines()
+    # The kubelet writes the resolver's options in the order of a Go map.
+    return [" ".join(sorted(line.split())) if line.startswith("options ") else line for line in text.splitlines()]
 
 
 def main(kubelet: str, names: list[str]) -> int:
