@@ -334,8 +334,8 @@ cmd_machines() { ## machines test|lifecycle|footprint|conformance|compare|migrat
   tests/machines/main.py "$@"
 }
 
-cmd_vm() { ## vm test [one_machine|three_machines|two_nodes]: the start pages' commands, WireGuard and cgroup v2 on Debian machines under QEMU; needs root, and is slow
-  [ "${1:-}" = test ] || die "usage: ./x vm test [one_machine|three_machines|two_nodes]"
+cmd_vm() { ## vm test [one_machine|three_machines|one_node|two_nodes]: the start pages' commands, and what needs a whole kernel, on Debian machines under QEMU; needs root, and is slow
+  [ "${1:-}" = test ] || die "usage: ./x vm test [one_machine|three_machines|one_node|two_nodes]"
   ensure_packages qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap ssh:openssh-client mke2fs:e2fsprogs
   test_tools "${node_packages[@]}" systemctl:systemd
   build

@@ -107,6 +107,10 @@ def redis(root):
     install("redis-server redis-tools liblzf1 libjemalloc2", root)
 
 
+def socat(root):
+    install("socat libwrap0", root)
+
+
 def pause(root):
     run("cc", "-static", "-s", "-xc", "-o", root / "pause", "-", input=PAUSE)
 
@@ -228,6 +232,7 @@ IMAGES = {
     "nonewprivs": ([busybox, nonewprivs], {"Cmd": ["/nnp"]}),
     "nginx": ([busybox, nginx], {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"}),
     "redis": ([busybox, network_tools, redis], {"Entrypoint": ["redis-server"], "Cmd": ["--protected-mode", "no"], "WorkingDir": "/data"}),
+    "socat": ([busybox, socat], {"Cmd": ["sh"]}),
     "glibc-dns-testing": ([busybox, network_tools], {"Cmd": ["sh"]}),
     "agnhost": (AGNHOST, {"Entrypoint": ["/agnhost"], "Cmd": ["pause"]}),
     "nautilus": (AGNHOST + [nautilus], {"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]}),

@@ -1,6 +1,7 @@
 """Debian machines under QEMU, with their own kernel and cgroup v2. They are emulated, and need no KVM."""
 
 import base64
+import os
 import shlex
 import shutil
 import subprocess
@@ -16,6 +17,8 @@ RECIPE = Path(__file__).with_name("vm-disk.sh")
 QEMU = """nice qemu-system-x86_64 -nodefaults -display none -no-reboot -machine q35 -accel tcg,tb-size=1024 -icount shift=0 -m 2048
     -device virtio-rng-pci"""
 KERNEL = "root=/dev/vda ro console=ttyS0 mitigations=off cryptomgr.notests loglevel=5 net.ifnames=0"
+# Those that TRIREME_PEERS has are in /media/peers.
+PEERS = ("containerd", "containerd-shim-runc-v2", "ctr", "runc")
 
 
 class VirtualMachines(SystemdMachines):
@@ -32,6 +35,10 @@ class VirtualMachines(SystemdMachines):
         super().make_media()
         shutil.copytree(self.folder / "media", self.folder / "disk/trireme")
         shutil.copytree(self.runtime, self.folder / "disk/runtime", symlinks=True)
+        (self.folder / "disk/peers").mkdir()
+        for program in (Path(os.environ["TRIREME_PEERS"], name) for name in PEERS if "TRIREME_PEERS" in os.environ):
+            if program.exists():
+                shutil.copy(program, self.folder / "disk/peers")
         run("mke2fs", "-q", "-t", "ext4", "-d", self.folder / "disk", self.folder / "media.img", "4G")
         shutil.rmtree(self.folder / "disk")
 

@@ -1,6 +1,7 @@
 #!/bin/sh
 # vm-disk.sh DIRECTORY: disk.img, vmlinuz, initrd.img and an ssh key of a Debian 13 machine with its stock kernel, systemd and AppArmor.
-# containerd, runc and nftables are not installed, but in a repository on the disk. Needs root and mmdebstrap.
+# containerd, runc and nftables are not installed, but in a repository on the disk. The NFS server is installed, and does not start.
+# Needs root and mmdebstrap.
 # shellcheck disable=SC2016
 set -eu
 mkdir -p "$1"
@@ -8,7 +9,7 @@ cd "$1"
 ssh-keygen -q -t ed25519 -N '' -C '' -f key
 
 mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io \
-  --include=linux-image-amd64,systemd-sysv,udev,dbus,apparmor,openssh-server,iproute2,procps,curl,openssl,e2fsprogs \
+  --include=linux-image-amd64,systemd-sysv,udev,dbus,apparmor,openssh-server,iproute2,procps,curl,openssl,e2fsprogs,nfs-kernel-server \
   --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
   --essential-hook='mkdir -p "$1/etc/initramfs-tools/conf.d" "$1/usr/share/initramfs-tools/modules.d"' \
   --essential-hook='printf "MODULES=list\nCOMPRESSLEVEL=1\n" >"$1/etc/initramfs-tools/conf.d/small"' \
@@ -38,6 +39,7 @@ echo 'UsePAM no' >root/etc/ssh/sshd_config.d/test.conf
 usermod --prefix "$PWD/root" --password '*' root
 printf '%s\n' '/dev/vda / ext4 defaults 0 1' '/dev/vdb /media ext4 ro 0 0' >root/etc/fstab
 systemctl --quiet --root=root enable systemd-networkd systemd-network-generator
+systemctl --quiet --root=root disable nfs-server nfs-client.target nfs-blkmap rpcbind.service rpcbind.socket fsidd
 systemctl --quiet --root=root mask apt-daily.timer apt-daily-upgrade.timer
 
 cp -L root/vmlinuz root/initrd.img .
