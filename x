@@ -224,7 +224,9 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
       [ -d "$(rustc --print target-libdir --target $arm)" ] || rustup target add $arm >&2
       say "compiling for ARM64, which takes as long as the first build"
       # jemalloc works with pages up to the size that it is built for, and ARM's kernels have up to 64 KiB.
+      # glibc's archives reach only 4,096 entries of the GOT, so Rust's code must need none. The binary has a fixed address either way.
       TRIREME_COMMIT=$commit CXX=aarch64-linux-gnu-g++ CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
+        CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS=-Crelocation-model=static \
         BINDGEN_EXTRA_CLANG_ARGS=-I/usr/aarch64-linux-gnu/include JEMALLOC_SYS_WITH_LG_PAGE=16 link_static --target $arm --
       cp "target/$arm/release/trireme" "$linked"
     fi
