@@ -5,9 +5,9 @@ use api_proto::backup::change::Operation as Wire;
 use bytes::Bytes;
 use prost::Message;
 use raft_state::object_history::{
-    Change, Coverage, HistoryDelta, HistoryReader, HistoryTable, Operation, Progress, Scope, Unreadable,
+    Change, Coverage, HistoryDelta, HistoryReader, HistoryTable, Operation, Progress, Replaced, Scope, Unreadable,
 };
-use raft_state::{Revision, Snapshot, VersionRecord};
+use raft_state::{Revision, RevisionKey, Snapshot};
 
 use crate::Error;
 use crate::messages::{stored_message, version};
@@ -43,7 +43,7 @@ fn read_frame(
     }
     let (mut changes, mut bytes) = (Vec::new(), 0);
     while bytes < bytes_max
-        && let Some(revision) = reader.next_revision(Scope::Cluster, after)?
+        && let Some(Change { revision, .. }) = reader.next_change(Scope::Cluster, after)?
     {
         let message = change_message(reader.stored_change(revision)?);
         (after, bytes) = (revision, bytes + message.encoded_len());
@@ -64,7 +64,7 @@ fn read_frame(
     })))
 }
 
-fn change_message((change, replaced): (Change, Option<VersionRecord>)) -> pb::Change {
+fn change_message((change, replaced): (Change, Replaced)) -> pb::Change {
     let Change { revision, time_ms, bytes_before, key, operation, user, client, previous } = change;
     let operation = match operation {
         Operation::Create => Wire::Create,
@@ -72,13 +72,29 @@ fn change_message((change, replaced): (Change, Option<VersionRecord>)) -> pb::Ch
         Operation::Delete => Wire::Delete,
         Operation::Purged => Wire::Purged,
     };
-    let previous = previous.zip(replaced).map(|(at, record)| stored_message(at, record));
-    pb::Change { revision, time_ms, bytes_before, key, operation: operation.into(), user, client, previous }
+    let operation = operation.into();
+    let message = pb::Change { revision, time_ms, bytes_before, key, operation, user, client, ..pb::Change::default() };
+    match (previous, replaced) {
+        (Some(at), Replaced::Whole(record)) => pb::Change { previous: Some(stored_message(at, record)), ..message },
+        (Some(at), Replaced::Delta(delta)) => pb::Change { previous_revision: at.revision, delta, ..message },
+        _ => message,
+    }
 }
 
 /// The change in a message of the frame at an offset. Its revision is `newest` at most.
-pub(crate) fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Option<VersionRecord>), Error> {
-    let pb::Change { revision, time_ms, bytes_before, key, operation, user, client, previous } = message;
+pub(crate) fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Replaced), Error> {
+    let pb::Change {
+        revision,
+        time_ms,
+        bytes_before,
+        key,
+        operation,
+        user,
+        client,
+        previous,
+        previous_revision,
+        delta,
+    } = message;
     let operation = match Wire::try_from(operation) {
         Ok(Wire::Create) if revision <= newest => Operation::Create,
         Ok(Wire::Update) if revision <= newest => Operation::Update,
@@ -86,16 +102,20 @@ pub(crate) fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(
         Ok(Wire::Purged) if revision <= newest => Operation::Purged,
         _ => return Err(Error::damaged(at, "a change that cannot be")),
     };
-    let (previous, replaced) = previous.map(|entry| version(at, revision, entry)).transpose()?.unzip();
+    let (previous, replaced) = match previous.map(|entry| version(at, revision, entry)).transpose()? {
+        Some((previous, record)) => (Some(previous), Replaced::Whole(record)),
+        None if delta.is_empty() => (None, Replaced::Nothing),
+        // An object has a revision to itself.
+        None if previous_revision < revision => {
+            (Some(RevisionKey { revision: previous_revision, sub: 0 }), Replaced::Delta(delta))
+        }
+        None => return Err(Error::damaged(at, "a change that cannot be")),
+    };
     Ok((Change { revision, time_ms, bytes_before, key, operation, user, client, previous }, replaced))
 }
 
 /// The history of a backup at a revision, from its changes and what they cover.
-pub(crate) fn covered(
-    mut changes: Vec<(Change, Option<VersionRecord>)>,
-    message: pb::Coverage,
-    revision: Revision,
-) -> HistoryDelta {
+pub(crate) fn covered(mut changes: Vec<(Change, Replaced)>, message: pb::Coverage, revision: Revision) -> HistoryDelta {
     let pb::Coverage { floor, floor_time_ms, excluded, resumed, time_ms, bytes } = message;
     let floor = floor.min(revision);
     changes.retain(|(change, _)| change.revision > floor);
@@ -104,15 +124,17 @@ pub(crate) fn covered(
     resumed.sort();
     let coverage = Coverage { is_on: true, floor, floor_time_ms, has_gap: false, excluded, resumed };
     let progress = Progress { revision, time_ms, bytes };
-    HistoryDelta { changes, purged: Vec::new(), coverage: Some(coverage), progress: Some(progress) }
+    HistoryDelta { changes, coverage: Some(coverage), progress: Some(progress), ..HistoryDelta::default() }
 }
 
 /// Raises all revisions of a history, none of which is above that of its backup.
 pub(crate) fn bump_revisions(history: &mut HistoryDelta, added: Revision) {
     for (change, replaced) in &mut history.changes {
         change.revision += added;
-        if let (Some(at), Some(record)) = (&mut change.previous, replaced) {
+        if let Some(at) = &mut change.previous {
             at.revision += added;
+        }
+        if let Replaced::Whole(record) = replaced {
             record.create_revision += added;
         }
     }

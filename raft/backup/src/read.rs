@@ -3,8 +3,8 @@
 use std::io::Read;
 
 use api_proto::backup as pb;
-use raft_state::object_history::Change;
-use raft_state::{Lease, Revocation, RevocationKind, Scalars, VersionRecord};
+use raft_state::object_history::{Change, Replaced};
+use raft_state::{Lease, Revocation, RevocationKind, Scalars};
 use sha2::{Digest, Sha256};
 
 use crate::frame::{self, FrameKind, MAGIC};
@@ -31,7 +31,7 @@ pub struct BackupSummary {
 enum BackupItem {
     Lease(i64, Lease),
     Version(Version),
-    Change(Box<(Change, Option<VersionRecord>)>),
+    Change(Box<(Change, Replaced)>),
     Coverage(pb::Coverage),
 }
 

@@ -1,7 +1,7 @@
 //! The table of the objects' history: in the state's database, so that it is flushed and sent with the state.
 //!
-//! The large rows of changes have a column family to themselves. They come in ascending order, so RocksDB moves their files and
-//! never writes them again, and they expire as whole files. The small rows of the indexes are among the state's marks, and expire
+//! The rows of changes have a column family to themselves. They come in ascending order, so RocksDB moves their files and
+//! never writes them again, and they expire as whole files. The rows of the indexes are among the state's marks, and expire
 //! when RocksDB merges them. No row is deleted for its age: that would cost more than writing it.
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
@@ -18,10 +18,6 @@ use rocksdb::{
 use crate::state_format::{HISTORY, META, VERSIONS, family, read_record, version_key};
 use crate::{Error, database};
 
-/// Versions of an object, and objects of a kind, are much alike: they compress well together.
-const CHANGES_BLOCK_BYTES: usize = 16 << 10;
-/// A seek in an index reads a block of each sorted run.
-const INDEX_BLOCK_BYTES: usize = 4 << 10;
 /// Sorted runs of the indexes before some are merged. Fewer make a seek quicker, and a row is written more often.
 const INDEX_RUNS: i32 = 8;
 /// A file of changes below this size comes from a flush that other writes, such as heartbeats, have caused.
@@ -36,7 +32,7 @@ pub(crate) struct Expiry(Arc<RwLock<Revision>>);
 impl Expiry {
     /// The options of the family of changes, from those of the others.
     pub(crate) fn options_of_changes(&self, options: Options) -> Options {
-        let mut options = self.options(options, CHANGES_BLOCK_BYTES);
+        let mut options = self.options(options);
         // A seek reads every file of level 0, and moving one on costs nothing.
         options.set_level_zero_file_num_compaction_trigger(2);
         options
@@ -44,16 +40,15 @@ impl Expiry {
 
     /// The options of the family with the indexes.
     pub(crate) fn options_of_indexes(&self, options: Options) -> Options {
-        let mut options = self.options(options, INDEX_BLOCK_BYTES);
+        let mut options = self.options(options);
         // Each flush adds a few rows all over the key space: by levels, a whole level would be written again for them.
         options.set_compaction_style(DBCompactionStyle::Universal);
         options.set_level_zero_file_num_compaction_trigger(INDEX_RUNS);
         options
     }
 
-    fn options(&self, mut options: Options, block_bytes: usize) -> Options {
+    fn options(&self, mut options: Options) -> Options {
         let mut tables = database::small_cache();
-        tables.set_block_size(block_bytes);
         // A file's index is read through the cache, but for a top level of some hundred bytes: memory does not grow with history.
         tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         options.set_block_based_table_factory(&tables);

@@ -43,16 +43,7 @@ pub struct StateStore {
 pub type OnUnreadable = Box<dyn Fn(&Error) + Send + Sync>;
 
 fn options() -> Options {
-    options_from(Options::default())
-}
-
-/// The options of a family that is written at a few places in turn. A memtable remembers where it last inserted a key with the
-/// same first bytes, and searches from there: a search from the top is most of what a small row costs.
-fn options_with_hints() -> Result<Options, Error> {
-    Ok(options_from(Options::default().get_options_from_string("memtable_insert_with_hint_prefix_extractor=capped:6")?))
-}
-
-fn options_from(mut options: Options) -> Options {
+    let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_atomic_flush(true);
@@ -77,10 +68,10 @@ fn unlogged() -> WriteOptions {
 }
 
 fn open_database(path: &Path) -> Result<Database, Error> {
-    let (hinted, expiry) = (options_with_hints()?, Expiry::default());
+    let expiry = Expiry::default();
     let families = FAMILIES.map(|name| match name {
         HISTORY => ColumnFamilyDescriptor::new(name, expiry.options_of_changes(options())),
-        META => ColumnFamilyDescriptor::new(name, expiry.options_of_indexes(hinted.clone())),
+        META => ColumnFamilyDescriptor::new(name, expiry.options_of_indexes(options())),
         _ => ColumnFamilyDescriptor::new(name, options()),
     });
     wal::check_record_types(path)?;

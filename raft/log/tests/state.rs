@@ -480,6 +480,9 @@ fn history_begins_again_after_a_build_without_it() {
     world.delete("2");
     let coverage = world.read_history(|reader| reader.coverage().clone());
     assert_eq!((coverage.floor, coverage.has_gap), (revision, true));
-    assert_eq!(world.read_history(|reader| reader.next_revision(Scope::Cluster, 0).unwrap()), Some(revision + 1));
+    assert_eq!(
+        world.read_history(|reader| reader.next_change(Scope::Cluster, 0).unwrap().unwrap().revision),
+        revision + 1
+    );
     assert_eq!(world.past(revision), live);
 }

@@ -210,24 +210,27 @@ impl Items {
             }
             // The floor may have risen since the change was read.
             let Some(key) = KeyParts::of(&change.key).filter(|_| reader.covers(change)) else { continue };
-            let mut version = |is_wanted: bool, revision| match is_wanted {
+            // The live object has the uid too, if it is the same one. Whether a version can be decrypted, only that one tells.
+            let live = reader.live().get(&change.key);
+            let same = live.filter(|live| !has_objects && !live.sealed && live.create_revision <= change.revision);
+            let mut version = |is_wanted: bool, revision| match is_wanted && same.is_none() {
                 true => reader.version_at(&change.key, revision, keyring),
                 false => Ok(PastVersion::Absent),
             };
-            // The uid is in either version, and the previous one is in the change's own row.
-            let object = version(has_objects || change.previous.is_none(), change.revision)?;
             let previous = version(change.previous.is_some(), change.revision - 1)?;
+            let object = version(has_objects || change.previous.is_none(), change.revision)?;
             let versions = [("object", &object), ("previous", &previous)];
             let present = versions.map(|(field, version)| match version {
                 PastVersion::Present(entry) => Some((field, &entry.value[..])),
                 PastVersion::Absent | PastVersion::NotDecryptable => None,
             });
-            read_bytes += present.iter().flatten().map(|(_, json)| json.len()).sum::<usize>();
+            let read = || present.iter().flatten().map(|(_, json)| *json).chain(same.map(|live| &live.value[..]));
+            read_bytes += read().map(<[u8]>::len).sum::<usize>();
             let mut item = json!({
                 "revision": change.revision.to_string(), "time": rfc3339_milli(change.time_ms),
                 "user": change.user, "client": change.client, "operation": operation(change.operation),
                 "group": key.group, "resource": key.plural, "namespace": key.namespace, "name": key.name,
-                "uid": present.iter().flatten().next().map(|(_, json)| uid(json)).unwrap_or_default(),
+                "uid": read().next().map(uid).unwrap_or_default(),
             });
             if versions.iter().any(|(_, version)| matches!(version, PastVersion::NotDecryptable)) {
                 item["unreadable"] = true.into();

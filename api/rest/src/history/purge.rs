@@ -4,7 +4,7 @@ use api_json::json;
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use raft_state::object_history::{HistoryReader, Operation, Scope};
+use raft_state::object_history::{HistoryReader, Operation, Scope, namespace_of};
 use raft_state::{Command, HistoryCommand, Revision};
 
 use super::access::attributes;
@@ -44,14 +44,20 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
 
 /// The revisions of the oldest rows of a key, and how many of them are changes: the first may be what a purge has left.
 fn oldest(reader: &mut HistoryReader<'_>, key: &[u8]) -> Result<(Vec<Revision>, usize), Status> {
-    let first = reader.next_change(Scope::Key(key), 0)?;
-    let is_leftover = first.is_some_and(|change| change.operation == Operation::Purged);
-    let mut revisions = Vec::new();
+    // The index by key does not reach changes from before a resource was left out.
+    let scope = match reader.coverage().floor_of(key) == Some(reader.coverage().floor) {
+        true => Scope::Key(key),
+        false => namespace_of(key).map_or(Scope::Cluster, Scope::Namespace),
+    };
+    let (mut revisions, mut count, mut after) = (Vec::new(), 0, 0);
     while revisions.len() < BATCH_ROWS
-        && let Some(revision) = reader.next_revision(Scope::Key(key), revisions.last().copied().unwrap_or(0))?
+        && let Some(change) = reader.next_change(scope, after)?
     {
-        revisions.push(revision);
+        after = change.revision;
+        if change.key == key {
+            revisions.push(change.revision);
+            count += usize::from(change.operation != Operation::Purged);
+        }
     }
-    let count = revisions.len() - usize::from(is_leftover);
     Ok((revisions, count))
 }

@@ -132,7 +132,7 @@ fn write(
         storage.write(&delta, &applied).map_err(disk)?;
     }
     for changes in restored.history.changes.chunks(BATCH) {
-        let history = HistoryDelta { changes: changes.to_vec(), ..HistoryDelta::default() };
+        let history = HistoryDelta::restored(changes);
         storage.write(&StateDelta { history, scalars, ..StateDelta::default() }, &applied).map_err(disk)?;
     }
     let (coverage, progress) = (restored.history.coverage.clone(), restored.history.progress);

@@ -6,6 +6,9 @@
 //!
 //! The rows are no part of the state's hash, and builds below feature level 7 neither read nor write them.
 
+mod chain;
+mod delta;
+mod namespace_index;
 mod reader;
 mod recorder;
 mod rows;
@@ -13,6 +16,7 @@ mod rows;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use self::namespace_index::NamespaceIndex;
 pub use self::reader::{HistoryReader, PastVersion, Scope};
 pub(crate) use self::recorder::Recorder;
 pub use self::rows::{
@@ -24,6 +28,9 @@ use crate::version_record::{RevisionKey, VersionRecord};
 
 /// The key prefix of Namespaces. Each is part of its own history.
 const NAMESPACES: &[u8] = b"/registry/core/namespaces/";
+
+/// The key prefixes of Nodes and Secrets. Some of their updates are left out, so a change does not lead to the one before it.
+const WITH_HEARTBEATS: [&[u8]; 2] = [b"/registry/core/nodes/", b"/registry/core/secrets/"];
 
 /// One change of one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +51,17 @@ pub struct Change {
     pub client: String,
     /// The storage key of the version that it replaced.
     pub previous: Option<RevisionKey>,
+}
+
+/// How a [`Change`] keeps the version that it replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Replaced {
+    /// There was none. In a [`HistoryDelta`] also an encrypted one: memory does not have its stored form.
+    Nothing,
+    /// As it was stored.
+    Whole(VersionRecord),
+    /// As its difference from the version that the change wrote.
+    Delta(Bytes),
 }
 
 /// What a [`Change`] did.
@@ -100,9 +118,12 @@ pub struct Progress {
 /// What a log entry changed of the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryDelta {
-    /// New changes, each with the version that it replaced. An encrypted version is missing: memory does not have its stored
-    /// form.
-    pub changes: Vec<(Change, Option<VersionRecord>)>,
+    /// New changes, each with the version that it replaced.
+    pub changes: Vec<(Change, Replaced)>,
+    /// New rows of the index by namespace.
+    pub by_namespace: NamespaceIndex,
+    /// The revision up to which that index now has all changes.
+    pub indexed: Option<Revision>,
     /// Purged keys, each with the revisions of its changes in ascending order.
     pub purged: Vec<(Bytes, Vec<Revision>)>,
     /// The coverage, when it has changed.
@@ -112,6 +133,13 @@ pub struct HistoryDelta {
 }
 
 impl HistoryDelta {
+    /// Changes of a history that is restored, in order, with their index.
+    pub fn restored(changes: &[(Change, Replaced)]) -> Self {
+        let mut by_namespace = NamespaceIndex::default();
+        changes.iter().for_each(|(change, _)| by_namespace.add(change));
+        Self { changes: changes.to_vec(), by_namespace, ..Self::default() }
+    }
+
     /// Whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty() && self.purged.is_empty() && self.coverage.is_none() && self.progress.is_none()
@@ -127,4 +155,8 @@ impl HistoryDelta {
 pub fn namespace_of(key: &[u8]) -> Option<&[u8]> {
     let (resource, rest) = key.split_at(partition(key).len());
     if resource == NAMESPACES { Some(rest) } else { rest.iter().position(|byte| *byte == b'/').map(|end| &rest[..end]) }
+}
+
+fn has_heartbeats(key: &[u8]) -> bool {
+    WITH_HEARTBEATS.iter().any(|prefix| key.starts_with(prefix))
 }

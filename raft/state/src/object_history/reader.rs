@@ -1,16 +1,17 @@
-//! Reads of the history: changes in order, and objects at a past revision. Each call is a few seeks, and keeps nothing.
+//! Reads of the history: changes in order, and objects at a past revision. Each call is a bounded number of seeks.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::rows::{self, BY_KEY, BY_NAMESPACE, Rows, Unreadable, change_key, index_key, seek_revision};
-use super::{Change, Coverage, Operation, Progress};
+use super::chain::Chain;
+use super::namespace_index::first_in_row;
+use super::rows::{self, BY_KEY, BY_NAMESPACE, Rows, Unreadable, index_key, seek_revision};
+use super::{Change, Coverage, Operation, Progress, Replaced, namespace_of};
 use crate::Revision;
 use crate::entry::Entry;
 use crate::keyring::Keyring;
 use crate::snapshot::Snapshot;
-use crate::version_record::VersionRecord;
 
 /// The changes that a reader walks.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +20,7 @@ pub enum Scope<'a> {
     Cluster,
     /// Those of a Namespace and of the objects in it.
     Namespace(&'a [u8]),
-    /// Those of one key.
+    /// Those of one key, from [`Coverage::floor_of`] it on.
     Key(&'a [u8]),
 }
 
@@ -40,13 +41,15 @@ pub struct HistoryReader<'a> {
     live: &'a Snapshot,
     coverage: Coverage,
     progress: Progress,
+    /// The last one that was read.
+    chain: Chain,
 }
 
 impl<'a> HistoryReader<'a> {
     /// `live` must be taken before the rows.
     pub fn new(rows: &'a mut dyn Rows, live: &'a Snapshot) -> Result<Self, Unreadable> {
         let (coverage, progress) = rows::marks(rows)?;
-        Ok(Self { rows, live, coverage, progress })
+        Ok(Self { rows, live, coverage, progress, chain: Chain::default() })
     }
 
     /// The live state.
@@ -75,31 +78,44 @@ impl<'a> HistoryReader<'a> {
             && self.coverage.floor_of(&change.key).is_some_and(|floor| change.revision > floor)
     }
 
-    /// The revision of the first change of a scope above `after` and above the floor.
-    pub fn next_revision(&mut self, scope: Scope<'_>, after: Revision) -> Result<Option<Revision>, Unreadable> {
-        let first = after.max(self.coverage.floor).saturating_add(1);
-        let from = match scope {
-            Scope::Cluster => change_key(first).to_vec(),
-            Scope::Namespace(namespace) => index_key(BY_NAMESPACE, namespace, first),
-            Scope::Key(key) => index_key(BY_KEY, key, first),
-        };
-        let found = seek_revision(self.rows, &from)?.map(|(revision, _)| revision);
-        Ok(found.filter(|revision| *revision <= self.live.revision()))
-    }
-
     /// The first change of a scope above `after` and above the floor.
     pub fn next_change(&mut self, scope: Scope<'_>, after: Revision) -> Result<Option<Change>, Unreadable> {
-        self.next_revision(scope, after)?.map(|revision| rows::decode(self.row_of(revision)?)).transpose()
+        let first = after.max(self.coverage.floor).saturating_add(1);
+        let found = match scope {
+            Scope::Cluster => rows::change_from(self.rows, first)?,
+            Scope::Namespace(namespace) => self.change_in(namespace, first)?,
+            Scope::Key(key) => {
+                let Some(after) = self.coverage.floor_of(key).map(|floor| floor.max(after)) else { return Ok(None) };
+                self.chain.seek(self.rows, self.live, key, after)?;
+                self.chain.first_after(after).cloned()
+            }
+        };
+        Ok(found.filter(|change| change.revision <= self.live.revision()))
+    }
+
+    /// The first change of a namespace from a revision on.
+    fn change_in(&mut self, namespace: &[u8], mut first: Revision) -> Result<Option<Change>, Unreadable> {
+        let is_in = |change: &Change| namespace_of(&change.key) == Some(namespace);
+        while let Some(row) = seek_revision(self.rows, &index_key(BY_NAMESPACE, namespace, first))? {
+            let indexed = first_in_row(row, first);
+            // A purge leaves the index as it is.
+            match rows::change_from(self.rows, indexed)?.filter(|change| change.revision == indexed) {
+                Some(change) => return Ok(Some(change)),
+                None => first = indexed + 1,
+            }
+        }
+        first = first.max(rows::first_unindexed(self.rows)?);
+        loop {
+            match rows::change_from(self.rows, first)? {
+                Some(change) if !is_in(&change) => first = change.revision + 1,
+                found => return Ok(found),
+            }
+        }
     }
 
     /// The change at a revision that has one, with the version that it replaced as that is stored.
-    pub fn stored_change(&mut self, revision: Revision) -> Result<(Change, Option<VersionRecord>), Unreadable> {
-        rows::decode(self.row_of(revision)?)
-    }
-
-    fn row_of(&mut self, revision: Revision) -> Result<&[u8], Unreadable> {
-        let row = seek_revision(self.rows, &change_key(revision))?.filter(|(found, _)| *found == revision);
-        row.map(|(_, value)| value).ok_or_else(|| Unreadable(format!("the change at revision {revision} is missing")))
+    pub fn stored_change(&mut self, revision: Revision) -> Result<(Change, Replaced), Unreadable> {
+        rows::decode(rows::row_of(self.rows, revision)?)
     }
 
     /// An object at a revision from [`Coverage::floor_of`] its key on.
@@ -109,19 +125,18 @@ impl<'a> HistoryReader<'a> {
         revision: Revision,
         keyring: &dyn Keyring,
     ) -> Result<PastVersion, Unreadable> {
-        let later = match seek_revision(self.rows, &index_key(BY_KEY, key, revision.saturating_add(1)))? {
+        self.chain.seek(self.rows, self.live, key, revision)?;
+        let at = match self.chain.first_after(revision).map(|later| later.previous) {
             None => return Ok(self.live.get(key).cloned().map_or(PastVersion::Absent, PastVersion::Present)),
-            Some((_, [0])) => return Ok(PastVersion::Absent),
-            Some((later, _)) => later,
+            Some(None) => return Ok(PastVersion::Absent),
+            Some(Some(at)) => at,
         };
-        let (Change { previous: Some(at), .. }, Some(record)) = self.stored_change(later)? else {
-            return Err(Unreadable(format!("the change at revision {later} lacks the version before it")));
-        };
+        let record = self.chain.replaced_after(revision, self.live)?;
         let entry = Entry::from_record(at, &record, keyring);
         Ok(entry.map_or(PastVersion::NotDecryptable, |entry| PastVersion::Present(Arc::new(entry))))
     }
 
-    /// The first key with a prefix, and above `after`, that is live or has changes: every key that ever was is one of these.
+    /// The first key with a prefix, and above `after`, that is live or in the index, which has every deletion.
     pub fn next_key(&mut self, prefix: &[u8], after: Option<&[u8]>) -> Result<Option<Bytes>, Unreadable> {
         let live = self.live.range(prefix, after).next().map(|entry| entry.key.clone());
         let from = match after.filter(|after| *after >= prefix) {

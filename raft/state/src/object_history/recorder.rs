@@ -1,23 +1,23 @@
 //! The recorder: the part of apply that turns events into changes of the history.
 
-use bytes::Bytes;
 use planted_bugs::planted;
 
 use super::rows::{self, Rows, Unreadable};
-use super::{Change, Coverage, HistoryDelta, Operation, Progress};
+use super::{Change, Coverage, HistoryDelta, NamespaceIndex, Operation, Progress, Replaced, chain, has_heartbeats};
 use crate::Revision;
 use crate::command::{Attribution, HistoryCommand};
 use crate::entry::Entry;
 use crate::event::Event;
-use crate::payload::Payload;
-use crate::version_record::VersionRecord;
 
 /// Times do not go back by less than this: masters' clocks differ, and proposals overtake each other. A larger step is a clock
 /// that was wrong, and must not stay in all later changes.
 const SKEW_MAX_MS: i64 = 60_000;
 
-/// What a change counts for beside its texts: its numbers, and the keys of its three rows.
+/// What a change counts for beside its texts: its numbers, and its share of the indexes.
 const OVERHEAD_BYTES: usize = 128;
+
+/// The index by namespace is written after changes of this size. A reader of a namespace's latest changes looks at all of them.
+const UNINDEXED_BYTES_MAX: u64 = 1 << 20;
 
 /// All that history keeps in memory.
 #[derive(Debug, Default)]
@@ -26,13 +26,22 @@ pub(crate) struct Recorder {
     progress: Progress,
     /// The coverage differs from the stored one.
     is_changed: bool,
+    /// What the stored index by namespace lacks.
+    unindexed: NamespaceIndex,
+    /// The size of all changes at which that is written.
+    index_due_bytes: u64,
 }
 
 impl Recorder {
     /// Loads the recorder of a state at this revision.
     pub(crate) fn load(table: &mut dyn Rows, revision: Revision) -> Result<Self, Unreadable> {
         let (coverage, progress) = rows::marks(table)?;
-        let mut recorder = Self { coverage, progress, is_changed: false };
+        let mut recorder = Self { coverage, progress, ..Self::default() };
+        let mut next = rows::first_unindexed(table)?;
+        while let Some(change) = rows::change_from(table, next)? {
+            recorder.unindexed.add(&change);
+            next = change.revision + 1;
+        }
         if recorder.coverage.is_on && progress.revision != revision {
             recorder.raise_floor(revision, None);
             recorder.coverage.has_gap = true;
@@ -42,12 +51,13 @@ impl Recorder {
 
     /// Records the events of one command.
     pub(crate) fn record(&mut self, attribution: Option<&Attribution>, events: &[Event], delta: &mut HistoryDelta) {
-        if !self.coverage.is_on || attribution.is_some_and(|attribution| attribution.is_heartbeat) {
+        if !self.coverage.is_on {
             return;
         }
         for (position, event) in events.iter().enumerate() {
             let is_object = event.entry.spliced.is_some();
-            if !is_object || self.coverage.floor_of(&event.entry.key).is_none() {
+            let is_heartbeat = attribution.is_some_and(|by| by.is_heartbeat) && has_heartbeats(&event.entry.key);
+            if !is_object || is_heartbeat || self.coverage.floor_of(&event.entry.key).is_none() {
                 continue;
             }
             if planted!(HistoryMissesWrite) && event.revision.is_multiple_of(20) && event.previous.is_none() {
@@ -59,7 +69,7 @@ impl Recorder {
             let author = attribution.and_then(|by| by.authors.get(position).or(by.authors.last()));
             let (user, client) = author.map(|author| (author.user.clone(), author.client.clone())).unwrap_or_default();
             let previous = event.previous.as_deref();
-            let texts = 2 * event.entry.key.len() + user.len() + client.len();
+            let texts = event.entry.key.len() + user.len() + client.len();
             let change = Change {
                 revision: event.revision,
                 time_ms: self.progress.time_ms,
@@ -74,9 +84,16 @@ impl Recorder {
                 client,
                 previous: previous.map(Entry::revision_key),
             };
-            self.progress.bytes += (OVERHEAD_BYTES + texts + previous.map_or(0, |entry| entry.value.len())) as u64;
             let kept = if planted!(HistoryKeepsNewVersion) { previous.map(|_| &*event.entry) } else { previous };
-            delta.changes.push((change, kept.and_then(stored_form)));
+            let written = (!event.deleted).then_some(&*event.entry);
+            let replaced = kept.map_or(Replaced::Nothing, |kept| chain::keep(kept, written));
+            let version_bytes = match &replaced {
+                Replaced::Delta(delta) => delta.len(),
+                Replaced::Whole(_) | Replaced::Nothing => previous.map_or(0, |entry| entry.value.len()),
+            };
+            self.progress.bytes += (OVERHEAD_BYTES + texts + version_bytes) as u64;
+            self.unindexed.add(&change);
+            delta.changes.push((change, replaced));
         }
     }
 
@@ -123,6 +140,10 @@ impl Recorder {
         if self.is_changed || (self.coverage.is_on && self.progress.revision != revision) {
             self.progress.revision = revision;
             delta.progress = Some(self.progress);
+            if self.progress.bytes >= self.index_due_bytes {
+                (delta.by_namespace, delta.indexed) = (std::mem::take(&mut self.unindexed), Some(revision));
+                self.index_due_bytes = self.progress.bytes.saturating_add(UNINDEXED_BYTES_MAX);
+            }
         }
         if std::mem::take(&mut self.is_changed) {
             delta.coverage = Some(self.coverage.clone());
@@ -143,18 +164,4 @@ impl Recorder {
             self.raise_floor(self.coverage.floor, Some(self.progress.time_ms));
         }
     }
-}
-
-/// A version as it is stored; `None` for an encrypted one.
-fn stored_form(entry: &Entry) -> Option<VersionRecord> {
-    let splice_at = entry.spliced.filter(|_| !entry.sealed)?.at;
-    let (head, tail) = entry.unspliced();
-    Some(VersionRecord {
-        key: entry.key.clone(),
-        payload: Some(Payload::Object { json: Bytes::from([head, tail].concat()), splice_at }),
-        create_revision: entry.create_revision,
-        version: entry.version,
-        lease: entry.lease,
-        previous: None,
-    })
 }

@@ -2,9 +2,10 @@
 //!
 //! | key | value |
 //! | --- | --- |
-//! | `c` revision | the [`Change`], then the version that it replaced |
-//! | `k` key 0 revision | one byte: whether the change replaced a version |
-//! | `n` namespace 0 revision | empty |
+//! | `c` revision | the [`Change`], then what it [`Replaced`] |
+//! | `k` key 0 revision | empty; for the changes at which a [chain](super::chain) can begin |
+//! | `n` namespace 0 revision | earlier revisions of the namespace, since its row before |
+//! | `i` | the revision up to which the rows `n` are written; without it, they all are |
 //! | `p`, `s` | [`Progress`], [`Coverage`] |
 //!
 //! Rows of changes up to the floor may be there or not.
@@ -12,13 +13,14 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Change, Coverage, HistoryDelta, Operation, Progress, namespace_of};
+use super::{Change, Coverage, HistoryDelta, Operation, Progress, Replaced, has_heartbeats};
 use crate::Revision;
 use crate::version_record::{RevisionKey, VersionRecord};
 
 pub(super) const CHANGES: u8 = b'c';
 pub(super) const BY_KEY: u8 = b'k';
 pub(super) const BY_NAMESPACE: u8 = b'n';
+const INDEXED: &[u8] = b"i";
 const PROGRESS: &[u8] = b"p";
 /// The key of the [`Coverage`].
 pub const COVERAGE_KEY: &[u8] = b"s";
@@ -114,6 +116,22 @@ pub(super) fn seek_revision<'a>(
     }))
 }
 
+/// The value of the change at a revision that has one.
+pub(super) fn row_of(rows: &mut dyn Rows, revision: Revision) -> Result<&[u8], Unreadable> {
+    let row = seek_revision(rows, &change_key(revision))?.filter(|(found, _)| *found == revision);
+    row.map(|(_, value)| value).ok_or_else(|| Unreadable(format!("the change at revision {revision} is missing")))
+}
+
+/// The first change from a revision on.
+pub(super) fn change_from(rows: &mut dyn Rows, first: Revision) -> Result<Option<Change>, Unreadable> {
+    seek_revision(rows, &change_key(first))?.map(|(_, value)| decode(value)).transpose()
+}
+
+/// The first revision that the index by namespace may lack.
+pub(super) fn first_unindexed(rows: &mut dyn Rows) -> Result<Revision, Unreadable> {
+    Ok(mark::<Option<Revision>>(rows, INDEXED)?.map_or(Revision::MAX, |indexed| indexed.saturating_add(1)))
+}
+
 fn encode<'a, T: Serialize>(bytes: &'a mut Vec<u8>, value: &T) -> &'a [u8] {
     bytes.clear();
     bytes.push(VERSION);
@@ -137,12 +155,6 @@ pub(super) fn marks(rows: &mut dyn Rows) -> Result<(Coverage, Progress), Unreada
     Ok((mark(rows, COVERAGE_KEY)?, mark(rows, PROGRESS)?))
 }
 
-/// The keys of all rows of a change.
-fn keys_of(key: &[u8], revision: Revision) -> impl Iterator<Item = Vec<u8>> + use<> {
-    let by_namespace = namespace_of(key).map(|namespace| index_key(BY_NAMESPACE, namespace, revision));
-    [change_key(revision).to_vec(), index_key(BY_KEY, key, revision)].into_iter().chain(by_namespace)
-}
-
 impl HistoryDelta {
     /// Hands the rows to `write`, in order. `stored` finds the stored form of an encrypted version.
     ///
@@ -154,16 +166,25 @@ impl HistoryDelta {
         mut write: impl FnMut(&[u8], Option<&[u8]>),
     ) -> Result<(), E> {
         let buffer = &mut Vec::with_capacity(ROW_BYTES);
-        for (change, previous) in &self.changes {
-            let sealed = change.previous.filter(|_| previous.is_none()).map(&mut stored).transpose()?;
-            write_change(change, previous.as_ref().or(sealed.as_ref()), buffer, &mut write);
+        for (change, replaced) in &self.changes {
+            let sealed = change.previous.filter(|_| *replaced == Replaced::Nothing).map(&mut stored).transpose()?;
+            write_change(change, sealed.map(Replaced::Whole).as_ref().unwrap_or(replaced), buffer, &mut write);
         }
         for (key, revisions) in &self.purged {
-            revisions.iter().flat_map(|revision| keys_of(key, *revision)).for_each(|row| write(&row, None));
+            for revision in revisions {
+                write(&change_key(*revision), None);
+                write(index_key_in(buffer, BY_KEY, key, *revision), None);
+            }
             let Some(&revision) = revisions.last() else { continue };
             let (key, user, client, operation) = (key.clone(), String::new(), String::new(), Operation::Purged);
             let left = Change { revision, time_ms: 0, bytes_before: 0, key, operation, user, client, previous: None };
-            write_change(&left, None, buffer, &mut write);
+            write_change(&left, &Replaced::Nothing, buffer, &mut write);
+        }
+        for (namespace, last, earlier) in self.by_namespace.rows() {
+            write(index_key_in(buffer, BY_NAMESPACE, namespace, last), Some(earlier));
+        }
+        if self.indexed.is_some() {
+            write(INDEXED, Some(encode(buffer, &self.indexed)));
         }
         if let Some(coverage) = &self.coverage {
             write(COVERAGE_KEY, Some(encode(buffer, coverage)));
@@ -177,13 +198,12 @@ impl HistoryDelta {
 
 fn write_change(
     change: &Change,
-    previous: Option<&VersionRecord>,
+    replaced: &Replaced,
     buffer: &mut Vec<u8>,
     write: &mut impl FnMut(&[u8], Option<&[u8]>),
 ) {
-    write(&change_key(change.revision), Some(encode(buffer, &(change, previous))));
-    write(index_key_in(buffer, BY_KEY, &change.key, change.revision), Some(&[u8::from(previous.is_some())]));
-    if let Some(namespace) = namespace_of(&change.key) {
-        write(index_key_in(buffer, BY_NAMESPACE, namespace, change.revision), Some(&[]));
+    write(&change_key(change.revision), Some(encode(buffer, &(change, replaced))));
+    if matches!(replaced, Replaced::Whole(_)) || change.operation == Operation::Purged || has_heartbeats(&change.key) {
+        write(index_key_in(buffer, BY_KEY, &change.key, change.revision), Some(&[]));
     }
 }

@@ -65,7 +65,9 @@ fn read(cluster: &Cluster, store: &dyn Store, rng: &mut Rng) -> bool {
         }
         let revision = floor + rng.below(live.revision() - floor + 1);
         let prefix = Bytes::from(*rng.pick(&PREFIXES).unwrap_or(&PREFIXES[0]));
-        let entries = objects_at(&mut reader, &prefix, revision).expect("memory is readable");
+        let entries = objects_at(&mut reader, &prefix, revision);
+        // A row is missing. No state has such a key, so the checker reports the read.
+        let entries = entries.unwrap_or_else(|Unreadable(why)| vec![(why.into(), revision, Bytes::new())]);
         let (sent_us, level) = (cluster.clock.now_us(), ReadLevel::Exact(revision));
         let mut list =
             ChangeList { after: revision, until: live.revision().min(revision + LISTED_MAX), changes: Vec::new() };

@@ -177,7 +177,7 @@ async fn times_name_revisions_and_bound_the_history() {
     let later = second.keeping(|config| config.now_us = || 18 * DAY_US).await;
     assert_eq!(later.changes("").await, ["update a", "update a"]);
     assert_eq!(later.maps_at(two - 1, "").await, ["a=1"]);
-    let small = later.keeping(|config| config.history.budget_bytes = 1000).await;
+    let small = later.keeping(|config| config.history.budget_bytes = 300).await;
     let page = small.get(HISTORY).await.ok();
     assert_eq!((items(&page).len(), text(&page["oldestRevision"])), (1, &*two.to_string()));
     assert_eq!(page["oldest"], "1970-01-13T00:00:00.000Z");
@@ -281,6 +281,10 @@ async fn a_purge_drops_the_past_of_one_object() {
     server.set(MAPS, "a", "3").await;
     assert_eq!(server.maps_at(last, "").await, ["a=2", "b=1"]);
     assert_eq!(server.changes(MAP_A).await, ["update a"]);
+
+    let excluding = server.keeping(|config| config.history.excluded.push("configmaps".to_owned())).await;
+    excluding.set(MAPS, "a", "4").await;
+    assert_eq!(purge().await, Some(1), "what cannot be read any longer is still on the disk");
 }
 
 #[tokio::test]

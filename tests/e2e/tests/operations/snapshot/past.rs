@@ -11,6 +11,8 @@ use super::{client, snapshot};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const CHANGES: &str = "/trireme/v1/history?namespace=default&resource=secrets&name=s&objects=true";
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const MAP_CHANGES: &str = "/trireme/v1/history?namespace=default&resource=configmaps&name=m&objects=true";
 
 /// The changes of the Secret, once a master keeps history and knows that all others can.
 async fn changes(cluster: &Cluster, master: usize) -> Result<Value> {
@@ -78,6 +80,12 @@ async fn the_past_outlasts_a_failover_and_a_restore() -> Result<()> {
         grpc.get_object(v1::GetObjectRequest { target, at: text(moment(0, "time")?), ..Default::default() }).await?;
     assert_eq!(past.json, page.items[0].object);
 
+    // Unlike a Secret's, these versions are kept as deltas.
+    writer.post(MAPS, &json!({"metadata": {"name": "m"}, "data": {"k": "0"}})).await?.ok()?;
+    for value in 1..20 {
+        writer.merge(&format!("{MAPS}/m"), &json!({"data": {"k": value.to_string()}})).await?.ok()?;
+    }
+
     let folder = tempfile::tempdir()?;
     let at = |name: &str| folder.path().join(name).display().to_string();
     snapshot(&["save", &at("backup"), "--history", "--dir", &cluster.dir().display().to_string()])?;
@@ -96,5 +104,8 @@ async fn the_past_outlasts_a_failover_and_a_restore() -> Result<()> {
     })?;
     assert_eq!(changes(&restored, 0).await?[2]["time"], items[2]["time"]);
     assert_eq!(value_at(&restored, 0, moment(0, "time")?)?, "b25l");
+    let page = restored.client(0).await?.get(MAP_CHANGES).await?.success()?;
+    let values = page["items"].as_array().into_iter().flatten().map(|item| item["object"]["data"]["k"].clone());
+    assert_eq!(values.collect::<Value>(), (0..20).map(|value| value.to_string()).collect::<Value>());
     Ok(())
 }

@@ -1,0 +1,115 @@
+//! Chains: the changes of a key between two rows of its index.
+//!
+//! Each change names the one before it, and most keep the version that they replaced as a delta of the one that they wrote. So a
+//! reader begins at the next change that has a whole version, or at the live object, and walks back.
+
+use bytes::Bytes;
+
+use super::rows::{self, BY_KEY, Rows, Unreadable, index_key, seek_revision};
+use super::{Change, Replaced, delta, has_heartbeats};
+use crate::Revision;
+use crate::entry::Entry;
+use crate::payload::Payload;
+use crate::snapshot::Snapshot;
+use crate::version_record::VersionRecord;
+
+/// Every version with a multiple of this as its number is kept whole, so no chain is longer.
+pub(super) const CHANGES_MAX: u64 = 16;
+
+/// The first changes of a key above a revision.
+#[derive(Default)]
+pub(super) struct Chain {
+    key: Vec<u8>,
+    after: Revision,
+    /// The newest first.
+    changes: Vec<(Change, Replaced)>,
+}
+
+impl Chain {
+    /// Reads the chain, unless this is it. All changes of the key above `after` must have been recorded.
+    pub(super) fn seek(
+        &mut self,
+        rows: &mut dyn Rows,
+        live: &Snapshot,
+        key: &[u8],
+        after: Revision,
+    ) -> Result<(), Unreadable> {
+        let newest = self.changes.first().map_or(0, |(change, _)| change.revision);
+        if self.key == key && (self.after..newest).contains(&after) {
+            return Ok(());
+        }
+        let indexed = seek_revision(rows, &index_key(BY_KEY, key, after.saturating_add(1)))?;
+        let written = live.get(key).map(|entry| entry.mod_revision).filter(|at| *at > after && !has_heartbeats(key));
+        let mut next = indexed.map(|(revision, _)| revision).into_iter().chain(written).min();
+        let mut changes = Vec::new();
+        while let Some(revision) = next {
+            let (change, replaced): (Change, _) = rows::decode(rows::row_of(rows, revision)?)?;
+            let previous = change.previous.map(|at| at.revision).filter(|_| !has_heartbeats(key));
+            next = previous.filter(|previous| (after + 1..revision).contains(previous));
+            changes.push((change, replaced));
+        }
+        *self = Self { key: key.to_vec(), after, changes };
+        Ok(())
+    }
+
+    /// The first change above a revision that was sought.
+    pub(super) fn first_after(&self, after: Revision) -> Option<&Change> {
+        self.changes.iter().rev().map(|(change, _)| change).find(|change| change.revision > after)
+    }
+
+    /// The version that this change replaced, as it was stored.
+    pub(super) fn replaced_after(&self, after: Revision, live: &Snapshot) -> Result<VersionRecord, Unreadable> {
+        let damaged = || Unreadable(format!("the first change above revision {after} lacks the version before it"));
+        let count = self.changes.partition_point(|(change, _)| change.revision > after);
+        let changes = &self.changes[..count];
+        let whole = changes.iter().enumerate().rev().find_map(|(position, (_, replaced))| match replaced {
+            Replaced::Whole(version) => Some((position + 1, version.clone())),
+            Replaced::Nothing | Replaced::Delta(_) => None,
+        });
+        let of_live = || Some((0, stored_form(live.get(&self.key)?)?));
+        let (first, mut version) = whole.or_else(of_live).ok_or_else(damaged)?;
+        for (_, replaced) in &changes[first..] {
+            version = earlier(version, replaced).ok_or_else(damaged)?;
+        }
+        Ok(version)
+    }
+}
+
+/// How a change keeps the version that it replaced with `written`.
+pub(super) fn keep(previous: &Entry, written: Option<&Entry>) -> Replaced {
+    let ((head, tail), is_due) = (previous.unspliced(), previous.version.is_multiple_of(CHANGES_MAX));
+    let is_base = |written: &&Entry| {
+        let is_plain = !previous.sealed && !written.sealed && !has_heartbeats(&written.key);
+        !is_due && is_plain && written.lease == previous.lease && written.unspliced().0 == head
+    };
+    match written.filter(is_base).and_then(|written| delta::encode(written.unspliced().1, tail)) {
+        Some(delta) => Replaced::Delta(delta.into()),
+        None => stored_form(previous).map_or(Replaced::Nothing, Replaced::Whole),
+    }
+}
+
+/// The version before one, by the delta of the change that wrote it.
+fn earlier(version: VersionRecord, replaced: &Replaced) -> Option<VersionRecord> {
+    let (Some(Payload::Object { json, splice_at }), Replaced::Delta(delta)) = (&version.payload, replaced) else {
+        return None;
+    };
+    let (head, base) = json.split_at_checked(*splice_at as usize)?;
+    let mut json = head.to_vec();
+    delta::apply(base, delta, &mut json)?;
+    let payload = Some(Payload::Object { json: json.into(), splice_at: *splice_at });
+    Some(VersionRecord { payload, version: version.version.checked_sub(1)?, ..version })
+}
+
+/// A version as it is stored; `None` for an encrypted one.
+fn stored_form(entry: &Entry) -> Option<VersionRecord> {
+    let splice_at = entry.spliced.filter(|_| !entry.sealed)?.at;
+    let (head, tail) = entry.unspliced();
+    Some(VersionRecord {
+        key: entry.key.clone(),
+        payload: Some(Payload::Object { json: Bytes::from([head, tail].concat()), splice_at }),
+        create_revision: entry.create_revision,
+        version: entry.version,
+        lease: entry.lease,
+        previous: None,
+    })
+}

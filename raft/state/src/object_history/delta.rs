@@ -1,0 +1,152 @@
+//! Deltas: a version as pieces of another one, and the bytes between them.
+//!
+//! A delta is a series of steps: the offset and the length of a piece of the base, then a length and so many bytes of its own.
+//! Numbers are 32 bits, little-endian.
+
+use memchr::memmem;
+
+/// After a difference, so many equal bytes count as a piece of the base.
+const PIECE_BYTES_MIN: usize = 24;
+
+/// The search for pieces ends when it has passed over the base so many times: unlike versions cost little more than a copy.
+const PASSES_MAX: usize = 8;
+
+/// The delta that makes `target` of `base`; `None` when it would be more than half as long as `target`.
+pub(super) fn encode(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
+    let mut length = common_prefix(base, target);
+    let suffix = common_suffix(&base[length..], &target[length..]);
+    let middle = &target[..target.len() - suffix];
+    let mut search = Search { base, bytes_left: PASSES_MAX * base.len() };
+    let (mut delta, mut from, mut at) = (Vec::with_capacity(64), 0, length);
+    while let Some((next_from, next_at)) = search.next_piece(from + length, middle, at) {
+        push_step(&mut delta, from, length, &middle[at..next_at])?;
+        (from, length) = (next_from, common_prefix(&base[next_from..], &middle[next_at..]));
+        at = next_at + length;
+    }
+    if 2 * (delta.len() + middle.len() - at) > target.len() {
+        return None;
+    }
+    push_step(&mut delta, from, length, &middle[at..])?;
+    push_step(&mut delta, base.len() - suffix, suffix, &[])?;
+    Some(delta)
+}
+
+/// Appends what a delta makes of `base`; `None` when the delta is not one of it.
+pub(super) fn apply(base: &[u8], mut delta: &[u8], target: &mut Vec<u8>) -> Option<()> {
+    let number = |delta: &mut &[u8]| usize::try_from(u32::from_le_bytes(delta.split_off(..4)?.try_into().ok()?)).ok();
+    while !delta.is_empty() {
+        let (from, length, own) = (number(&mut delta)?, number(&mut delta)?, number(&mut delta)?);
+        target.extend_from_slice(base.get(from..)?.get(..length)?);
+        target.extend_from_slice(delta.split_off(..own)?);
+        if target.len() > TARGET_BYTES_MAX {
+            return None;
+        }
+    }
+    Some(())
+}
+
+/// No log entry is larger. A delta from a backup may be anything, and one step copies the whole base.
+const TARGET_BYTES_MAX: usize = 64 << 20;
+
+fn push_step(delta: &mut Vec<u8>, from: usize, length: usize, own: &[u8]) -> Option<()> {
+    for number in [from, length, own.len()] {
+        delta.extend_from_slice(&u32::try_from(number).ok()?.to_le_bytes());
+    }
+    delta.extend_from_slice(own);
+    Some(())
+}
+
+struct Search<'a> {
+    base: &'a [u8],
+    bytes_left: usize,
+}
+
+impl Search<'_> {
+    /// Where the next piece from `at` on begins, in the base and in the target. It is most likely to follow `from`.
+    fn next_piece(&mut self, from: usize, target: &[u8], at: usize) -> Option<(usize, usize)> {
+        let mut skipped = PIECE_BYTES_MIN;
+        loop {
+            let piece = target.get(at + skipped..)?.get(..PIECE_BYTES_MIN)?;
+            if let Some(found) = self.find(from..self.base.len(), piece).or_else(|| self.find(0..from, piece)) {
+                let before = common_suffix(&self.base[..found], &target[at..at + skipped]);
+                return Some((found - before, at + skipped - before));
+            }
+            skipped *= 2;
+        }
+    }
+
+    fn find(&mut self, within: std::ops::Range<usize>, piece: &[u8]) -> Option<usize> {
+        let searched = &self.base[within.start..within.end.min(within.start + self.bytes_left)];
+        let found = memmem::find(searched, piece);
+        self.bytes_left -= found.unwrap_or(searched.len());
+        found.map(|offset| within.start + offset)
+    }
+}
+
+fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+    let chunks = a.as_chunks::<16>().0.iter().zip(b.as_chunks::<16>().0);
+    let equal = 16 * chunks.take_while(|(a, b)| a == b).count();
+    equal + a[equal..].iter().zip(&b[equal..]).take_while(|(a, b)| a == b).count()
+}
+
+fn common_suffix(a: &[u8], b: &[u8]) -> usize {
+    let chunks = a.as_rchunks::<16>().1.iter().rev().zip(b.as_rchunks::<16>().1.iter().rev());
+    let equal = 16 * chunks.take_while(|(a, b)| a == b).count();
+    let bytes = a[..a.len() - equal].iter().rev().zip(b[..b.len() - equal].iter().rev());
+    equal + bytes.take_while(|(a, b)| a == b).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn applied(base: &[u8], delta: &[u8]) -> Option<Vec<u8>> {
+        let mut target = Vec::new();
+        apply(base, delta, &mut target).map(|()| target)
+    }
+
+    #[test]
+    fn a_delta_has_little_more_than_what_changed() {
+        let lines = |numbers: std::ops::Range<u32>| numbers.map(|n| format!("\"line {n}\":{},", n * 7919));
+        let text = |numbers| lines(numbers).collect::<String>();
+        let base = text(0..300);
+        for (what, target, bytes_max) in [
+            ("nothing", base.clone(), Some(24)),
+            ("one place", base.replace("line 150", "other"), Some(32)),
+            ("three places", base.replace("50\"", "fifty\""), Some(64)),
+            ("a part removed", text(0..100) + &text(200..300), Some(24)),
+            ("parts exchanged", text(150..300) + &text(0..150), Some(64)),
+            ("everything", text(1000..1300), None),
+        ] {
+            let delta = encode(base.as_bytes(), target.as_bytes());
+            assert_eq!(delta.is_some(), bytes_max.is_some(), "{what}");
+            let Some(delta) = delta else { continue };
+            assert!(Some(delta.len()) <= bytes_max, "{what}: {} bytes", delta.len());
+            assert_eq!(applied(base.as_bytes(), &delta), Some(target.into_bytes()), "{what}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_delta_gives_its_target(
+            base in vec(b'a'..b'd', 0..2000),
+            edits in vec((0..2000_usize, 0..100_usize, vec(b'a'..b'e', 0..60)), 0..6),
+        ) {
+            let mut target = base.clone();
+            for (at, removed, added) in edits {
+                target.splice(at.min(target.len())..(at + removed).min(target.len()), added);
+            }
+            if let Some(delta) = encode(&base, &target) {
+                prop_assert_eq!(applied(&base, &delta), Some(target));
+            }
+        }
+
+        #[test]
+        fn other_bytes_are_no_delta_or_give_something(base in vec(any::<u8>(), 0..9), delta in vec(0..3_u8, 0..40)) {
+            prop_assert!(applied(&base, &delta).is_none_or(|target| target.len() <= delta.len() * 8));
+        }
+    }
+}
