@@ -66,7 +66,9 @@ impl Quantity {
     /// Reads a quantity: `100m`, `1.5Gi`, `2e3`, `-1`. `None` when it is none. Digits below a billionth round up, as in
     /// Kubernetes.
     pub fn parse(text: &str) -> Option<Self> {
-        Parts::of(text).ok().map(|parts| Self::of_decimal(&parts.decimal()))
+        let parts = Parts::of(text).ok()?;
+        let plain = parts.billionths().map(|units| Self { units, scale: 0, format: parts.format });
+        Some(plain.unwrap_or_else(|| Self::of_decimal(&parts.decimal())))
     }
 
     /// Reads a quantity that was validated before; anything else counts as nothing.
@@ -227,13 +229,12 @@ pub fn canonical(text: &str) -> Result<Option<String>, QuantityError> {
 /// As [`canonical`], rounded up to a power of ten.
 fn rewritten(text: &str, finest: i64) -> Result<Option<String>, QuantityError> {
     let parts = Parts::of(text)?;
-    let written = if parts.stands() && parts.finest() >= finest {
-        parts.text.to_owned()
-    } else {
-        let mut decimal = parts.decimal();
-        decimal.round_up(finest);
-        decimal.to_string()
-    };
+    if parts.stands() && parts.finest() >= finest {
+        return Ok((parts.text != text).then(|| parts.text.to_owned()));
+    }
+    let mut decimal = parts.decimal();
+    decimal.round_up(finest);
+    let written = decimal.to_string();
     Ok((written != text).then_some(written))
 }
 

@@ -47,7 +47,10 @@ fn has_any(value: &Value, fields: &[&[&str]]) -> bool {
         (_, []) => true,
         (Value::Array(items), _) => items.iter().any(|item| has_any(item, fields)),
         (Value::Object(map), [["*"], below @ ..]) => map.values().any(|entry| has_any(entry, below)),
-        (_, [names, below @ ..]) => names.iter().any(|name| has_any(&value[*name], below)),
+        (Value::Object(map), [names, below @ ..]) => {
+            names.iter().filter_map(|name| map.get(name)).any(|field| has_any(field, below))
+        }
+        _ => false,
     }
 }
 

@@ -4,12 +4,10 @@
 use api_json::Value;
 use api_types::View;
 use api_types::core::{
-    ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerRestartRule,
-    ContainerStatus, DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource,
-    EnvVar, EnvVarSource, GRPCAction, HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, Pod,
-    PodCertificateProjection, PodSpec, PodStatus, PodTemplateSpec, Probe, ProjectedVolumeSource as Projected,
-    ResourceHealth, ResourceStatus, SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection,
-    TopologySpreadConstraint, Volume, VolumeMount, VolumeMountStatus, VolumeProjection,
+    Container, ContainerRestartRule, ContainerStatus, EmptyDirVolumeSource, EnvVar, EnvVarSource, GRPCAction,
+    HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, Pod, PodSpec, PodStatus, PodTemplateSpec, Probe,
+    ProjectedVolumeSource as Projected, ResourceHealth, ResourceStatus, SecretProjection, SecretVolumeSource,
+    ServiceAccountTokenProjection, TopologySpreadConstraint, Volume, VolumeMount, VolumeMountStatus, VolumeProjection,
 };
 
 use super::{annotations, scheduling};
@@ -47,24 +45,29 @@ const OF_SPEC: GatedFields = &[
     (
         Gate::AtomicWriteVolumeUserFields,
         &[
-            fields![PodSpec::VOLUMES, Volume::SECRET, SecretVolumeSource::DEFAULT_USER],
-            fields![PodSpec::VOLUMES, Volume::SECRET, SecretVolumeSource::ITEMS, KeyToPath::USER],
-            fields![PodSpec::VOLUMES, Volume::CONFIG_MAP, ConfigMapVolumeSource::DEFAULT_USER],
-            fields![PodSpec::VOLUMES, Volume::CONFIG_MAP, ConfigMapVolumeSource::ITEMS, KeyToPath::USER],
-            fields![PodSpec::VOLUMES, Volume::DOWNWARD_API, DownwardAPIVolumeSource::DEFAULT_USER],
+            // The sources name these fields alike.
             fields![
                 PodSpec::VOLUMES,
-                Volume::DOWNWARD_API,
-                DownwardAPIVolumeSource::ITEMS,
-                DownwardAPIVolumeFile::USER
+                Volume::SECRET | Volume::CONFIG_MAP | Volume::DOWNWARD_API | Volume::PROJECTED,
+                Projected::DEFAULT_USER
             ],
-            fields![PodSpec::VOLUMES, Volume::PROJECTED, Projected::DEFAULT_USER],
-            of_projections![VolumeProjection::SECRET, SecretProjection::ITEMS, KeyToPath::USER],
-            of_projections![VolumeProjection::CONFIG_MAP, ConfigMapProjection::ITEMS, KeyToPath::USER],
-            of_projections![VolumeProjection::DOWNWARD_API, DownwardAPIProjection::ITEMS, DownwardAPIVolumeFile::USER],
-            of_projections![VolumeProjection::SERVICE_ACCOUNT_TOKEN, ServiceAccountTokenProjection::USER],
-            of_projections![VolumeProjection::CLUSTER_TRUST_BUNDLE, ClusterTrustBundleProjection::USER],
-            of_projections![VolumeProjection::POD_CERTIFICATE, PodCertificateProjection::USER],
+            fields![
+                PodSpec::VOLUMES,
+                Volume::SECRET | Volume::CONFIG_MAP | Volume::DOWNWARD_API,
+                SecretVolumeSource::ITEMS,
+                KeyToPath::USER
+            ],
+            of_projections![
+                VolumeProjection::SECRET | VolumeProjection::CONFIG_MAP | VolumeProjection::DOWNWARD_API,
+                SecretProjection::ITEMS,
+                KeyToPath::USER
+            ],
+            of_projections![
+                VolumeProjection::SERVICE_ACCOUNT_TOKEN
+                    | VolumeProjection::CLUSTER_TRUST_BUNDLE
+                    | VolumeProjection::POD_CERTIFICATE,
+                ServiceAccountTokenProjection::USER
+            ],
         ],
     ),
     (Gate::ClusterTrustBundleProjection, &[of_projections![VolumeProjection::CLUSTER_TRUST_BUNDLE]]),

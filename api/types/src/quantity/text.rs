@@ -26,7 +26,7 @@ pub(super) struct Parts<'a> {
     fraction: &'a str,
     /// What the suffix says: a power of two in the binary family, else of ten.
     power: i32,
-    format: Format,
+    pub(super) format: Format,
 }
 
 impl<'a> Parts<'a> {
@@ -68,10 +68,21 @@ impl<'a> Parts<'a> {
             return false;
         }
         if self.format == Format::Binary {
-            return self.whole.parse::<u64>().is_ok_and(|whole| whole % 8 != 0);
+            // `128Mi` does not look so, but it is canonical.
+            let is_bare = self.text.len() == self.whole.len() + "Mi".len();
+            return self.whole.parse::<u64>().is_ok_and(|whole| whole % if is_bare { 1024 } else { 8 } != 0);
         }
         let digits = self.fraction.bytes().rev().chain(self.whole.bytes().rev());
         digits.take_while(|digit| *digit == b'0').count() < 3 && self.finest() % 3 == 0
+    }
+
+    /// The amount in billionths, if it is short and has no fraction: most are.
+    pub(super) fn billionths(&self) -> Option<i128> {
+        let whole = self.whole.parse::<u64>().ok().filter(|_| self.fraction.is_empty() && self.is_short())?;
+        let unit = 10_i128.checked_pow(u32::try_from(self.finest() - FINEST).ok()?)?;
+        let units =
+            unit.checked_mul(i128::from(whole) << if self.format == Format::Binary { self.power } else { 0 })?;
+        Some(if self.text.starts_with('-') { -units } else { units })
     }
 
     /// The amount, rounded and capped as Kubernetes does.
