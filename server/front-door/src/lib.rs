@@ -5,7 +5,6 @@
 //! keeps its old ones. Any master tells which others there are, so masters may come and go.
 
 mod client_hello;
-mod discovery;
 mod relay;
 
 use std::collections::BTreeSet;
@@ -25,7 +24,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use rustls::ClientConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use trireme_net::{readiness, tcp};
+use trireme_net::readiness::Probe;
+use trireme_net::tcp;
 
 use self::client_hello::{ClientHello, Reply};
 
@@ -119,11 +119,18 @@ impl FrontDoor {
     async fn discover(self: Arc<Self>) {
         let mut tick = tokio::time::interval(DISCOVERY_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let is_ready =
+            |backend: &Backend| backend.ready.load(Ordering::Relaxed) && !backend.gone.load(Ordering::Relaxed);
+        let mut asked: Option<(Arc<Backend>, Probe)> = None;
         loop {
             tick.tick().await;
-            let asked = order(&self.backends.read()).into_iter().find(|backend| backend.ready.load(Ordering::Relaxed));
-            let Some(asked) = asked else { continue };
-            let Some(named) = discovery::fetch(asked.address, &self.tls, PROBE_LIMIT).await else { continue };
+            asked = asked.filter(|(backend, _)| is_ready(backend)).or_else(|| {
+                let backend = order(&self.backends.read()).into_iter().find(|backend| is_ready(backend))?;
+                Some((backend.clone(), Probe::new(backend.address, self.tls.clone())))
+            });
+            let Some((_, probe)) = &mut asked else { continue };
+            let Some(answer) = probe.get("/trireme/masters", PROBE_LIMIT).await else { continue };
+            let named: Vec<String> = api_json::from_slice(&answer).unwrap_or_default();
             let mut members = BTreeSet::new();
             for name in named {
                 members.extend(tokio::net::lookup_host(&name).await.ok().and_then(|mut found| found.next()));
@@ -168,9 +175,10 @@ pub fn serve(
 async fn probe(backend: Arc<Backend>, tls: Arc<ClientConfig>) {
     let mut tick = tokio::time::interval(PROBE_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut probe = Probe::new(backend.address, tls);
     while !backend.gone.load(Ordering::Relaxed) {
         tick.tick().await;
-        let ready = readiness::ready(backend.address, &tls, PROBE_LIMIT).await;
+        let ready = probe.get("/readyz", PROBE_LIMIT).await.is_some();
         if backend.ready.swap(ready, Ordering::Relaxed) != ready {
             tracing::info!(master = %backend.address, ready, "readiness changed");
         }

@@ -1,28 +1,76 @@
-//! The readiness probe: `/readyz` of a master, without a client certificate.
+//! Probes of a master, without a client certificate: `/readyz`, and what else it tells everybody.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use http::{Request, StatusCode, header};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+/// A longer answer is not a master's.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+type Connection = SendRequest<Empty<Bytes>>;
+
 /// Whether the API at `address` answers `/readyz` with 200 within `limit`.
 pub fn ready(address: SocketAddr, tls: &Arc<ClientConfig>, limit: Duration) -> BoxFuture<'_, bool> {
-    Box::pin(async move {
-        tokio::time::timeout(limit, probe(address, tls)).await.is_ok_and(|answer| answer.unwrap_or(false))
-    })
+    Box::pin(async move { Probe::new(address, tls.clone()).get("/readyz", limit).await.is_some() })
 }
 
-async fn probe(address: SocketAddr, tls: &Arc<ClientConfig>) -> std::io::Result<bool> {
-    let socket = TcpStream::connect(address).await?;
-    let mut stream = TlsConnector::from(tls.clone()).connect(ServerName::from(address.ip()), socket).await?;
-    stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: trireme\r\nconnection: close\r\n\r\n").await?;
-    let mut head = [0_u8; 12];
-    stream.read_exact(&mut head).await?;
-    Ok(&head == b"HTTP/1.1 200")
+/// Asks one master again and again. It keeps its connection: a handshake costs the master more than many answers.
+#[derive(Debug)]
+pub struct Probe {
+    address: SocketAddr,
+    tls: Arc<ClientConfig>,
+    connection: Option<Connection>,
+}
+
+impl Probe {
+    /// Connects at the first request.
+    pub fn new(address: SocketAddr, tls: Arc<ClientConfig>) -> Self {
+        Self { address, tls, connection: None }
+    }
+
+    /// The body of the answer, if that is 200 and comes within `limit`.
+    pub fn get(&mut self, path: &'static str, limit: Duration) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async move {
+            let (connection, body) = tokio::time::timeout(limit, self.request(path)).await.ok()?.ok()?;
+            self.connection = Some(connection);
+            body
+        })
+    }
+
+    async fn request(&mut self, path: &str) -> Result<(Connection, Option<Bytes>)> {
+        // The master may have closed it meanwhile.
+        if let Some(kept) = self.connection.take()
+            && let Ok(answered) = exchange(kept, path).await
+        {
+            return Ok(answered);
+        }
+        let socket = TcpStream::connect(self.address).await?;
+        socket.set_nodelay(true)?;
+        let stream = TlsConnector::from(self.tls.clone()).connect(ServerName::from(self.address.ip()), socket).await?;
+        let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
+        // Ends when the connection is dropped. Its errors reach the request.
+        tokio::spawn(driver);
+        exchange(connection, path).await
+    }
+}
+
+async fn exchange(mut connection: Connection, path: &str) -> Result<(Connection, Option<Bytes>)> {
+    connection.ready().await?;
+    let response =
+        connection.send_request(Request::get(path).header(header::HOST, "trireme").body(Empty::new())?).await?;
+    let is_ok = response.status() == StatusCode::OK;
+    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
+    Ok((connection, is_ok.then(|| body.to_bytes())))
 }
