@@ -274,13 +274,25 @@ step() { tests/suite/suite.py step "$@"; }
 
 cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=true a skip is a failure
   ensure_toolchain
-  test_tools "${test_packages[@]}"
+  # Downloads leave the processors to the build.
+  (test_tools "${test_packages[@]}") &
   build
   wrap_rustc
   compile "${tested[@]}" --bins --tests
-  TRIREME_TEST_RESULTS=$(mktemp)
-  trap 'rm -f "$TRIREME_TEST_RESULTS"' EXIT
-  export TRIREME_TEST_RESULTS
+  wait $!
+  test_tools "${test_packages[@]}"
+  results=$(mktemp -d) simulator=
+  trap 'rm -rf "$results"; [ -z "$simulator" ] || kill -- "-$simulator" 2>/dev/null || true' EXIT
+  export TRIREME_TEST_RESULTS=$results/all
+  touch "$results"/{all,simulator}
+  if [ $# = 0 ]; then
+    # These count seeds and not seconds, so they can run while the other tests wait for their clusters.
+    local simulated=(model_world find_their_planted_bugs)
+    TRIREME_TEST_RESULTS=$results/simulator tests/suite/idle.sh tests/suite/suite.py step "the simulator's long sweeps" \
+      cargo test --locked "${tested[@]}" --no-fail-fast --test model --test planted -- "${simulated[@]}" >"$results/output" 2>&1 &
+    simulator=$!
+    set -- -- "${simulated[@]/#/--skip=}"
+  fi
   [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
 
   step "the tests of all crates" cargo test --locked "${tested[@]}" "$@"
@@ -290,6 +302,12 @@ cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=tr
   step "real containers and their network, on two nodes" tests/machines/main.py test
   step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --sample --minutes 1 --seed 1
   step "planted bugs in the black box" "${hunt_planted[@]}" --sample
+  if [ -n "$simulator" ]; then
+    wait "$simulator"
+    simulator=
+    cat "$results/output"
+    cat "$results/simulator" >>"$TRIREME_TEST_RESULTS"
+  fi
   tests/suite/suite.py report
 }
 
