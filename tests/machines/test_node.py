@@ -12,6 +12,7 @@ import termios
 import unittest
 from pathlib import Path
 
+import images
 from cluster import BINARY, LAN, NODES, wait_for
 from node_api import CTR, IDLE, Nodes, container, holds, pod
 from registry import LOGIN
@@ -383,19 +384,22 @@ class Volumes(Case):
 
         labels, db = {"app": "db"}, "/api/v1/namespaces/shop/pods/db-0"
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
-        spec = {"containers": [container(volumeMounts=[mount("v")])], "terminationGracePeriodSeconds": 0}
+        redis = {"name": "redis", "image": "redis:1", "args": ["--dir", "/v", "--appendonly", "yes", "--appendfsync", "always"],
+                 "volumeMounts": [mount("v")], "readinessProbe": {"exec": {"command": ["redis-cli", "-e", "ping"]}, "periodSeconds": 1}}
+        spec = {"containers": [redis], "terminationGracePeriodSeconds": 0}
+        images.build("redis")
         self.kubectl("create", "namespace", "shop")
         nodes.call("POST", "/apis/apps/v1/namespaces/shop/statefulsets", {"metadata": {"name": "db"}, "spec": {
             "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec},
             "volumeClaimTemplates": [{"metadata": {"name": "v"}, "spec": claim}]}})
         self.kubectl("-n", "shop", "rollout", "status", "statefulset/db")
-        self.kubectl("-n", "shop", "exec", "db-0", "--", "sh", "-c", "echo 42 orders >/v/rows")
+        self.kubectl("-n", "shop", "exec", "db-0", "--", "redis-cli", "rpush", "orders", "apples", "pears")
         folder, node, note = remove()
 
         self.assertNotIn("Not undone", nodes.shell("lan", f"{BINARY} undo namespace/shop --yes"))
         self.kubectl("-n", "shop", "rollout", "status", "statefulset/db")
         nodes.until(db, holds)
-        self.assertEqual(self.kubectl("-n", "shop", "exec", "db-0", "--", "cat", "/v/rows"), "42 orders\n")
+        self.assertEqual(self.kubectl("-n", "shop", "exec", "db-0", "--", "redis-cli", "lrange", "orders", "0", "-1"), "apples\npears\n")
         nodes.until(node, lambda found: note not in found["metadata"]["annotations"])
 
         remove()

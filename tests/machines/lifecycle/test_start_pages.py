@@ -17,8 +17,9 @@ class StartPages(InstallationCase):
             self.on(machine, "ln -s /media/trireme/trireme /root")
             line = f"{line} {self.machines.install_flags} {flags}"
         if line.startswith("trireme doctor"):
-            # The disk's space and speed are the host's.
-            return self.passes(machine, f"({line}\n) | tee /tmp/said; grep -q '^ok' /tmp/said; ! grep ^PROBLEM /tmp/said | grep -v disk")
+            # The disk's space and speed are the host's, and each emulated clock counts its own machine's instructions.
+            others = "grep ^PROBLEM /tmp/said | grep -v disk" + (" | grep -v 'the clock of'" if self.machines.slowness > 1 else "")
+            return self.passes(machine, f"({line}\n) | tee /tmp/said; grep -q '^ok' /tmp/said; ! {others}")
         return self.on(machine, f"cd; {line}")
 
     def install_the_first(self, flags=""):
