@@ -1,5 +1,6 @@
 """The commands of the start pages as printed, and what happens to such machines afterwards. `./x vm test` runs this under QEMU."""
 
+import contextlib
 import re
 
 from cluster import TREE
@@ -63,7 +64,8 @@ class StartPages(InstallationCase):
             self.type("m1", line)
 
         # No release has `trireme install`, so the other build is this one with a further byte.
-        with self.undisturbed():
+        # Emulated clocks drift apart by minutes, so one master would refuse the token of another.
+        with self.undisturbed() if self.machines.slowness == 1 else contextlib.nullcontext():
             self.on("m1", "cp /media/trireme/trireme /var/lib/new; echo >>/var/lib/new; trireme upgrade /var/lib/new")
         self.on("m1", "cmp /var/lib/new /usr/local/bin/trireme; trireme cluster transfer m2")
         self.passes("m2", f"ip address | grep -F {VIRTUAL}")
