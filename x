@@ -184,15 +184,11 @@ cmd_build() { ## build: the release binary, target/release/trireme
 # The compiler of releases.
 release_rust=1.95.0
 
-# link_static [arguments of cargo] -- [arguments of rustc]: links the binary statically. Only its own crate is compiled for that.
-link_static() { cargo rustc --locked --quiet --release -p trireme --bin trireme "$@" -C target-feature=+crt-static; }
-
 cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages, images and offline archives of this commit, in target/dist
   [ $# -gt 0 ] || set -- x86_64 aarch64
-  local architecture commit order arm=aarch64-unknown-linux-gnu out=target/dist
+  local architecture native arm=aarch64-unknown-linux-gnu out=target/dist
   for architecture; do [[ $architecture =~ ^(x86_64|aarch64)$ ]] || die "no such architecture: $architecture"; done
   [ "$(uname -m)" = x86_64 ] || die "a release is built on x86-64"
-  commit=$(git rev-parse HEAD)
   [ -z "$(git status --porcelain)" ] || die "commit first: a release names its commit"
   ensure_toolchain
   if [[ $(rustc --version) != "rustc $release_rust "* ]]; then
@@ -201,37 +197,23 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
     export RUSTUP_TOOLCHAIN=$release_rust
   fi
   ensure_packages python3:python3 valgrind:valgrind readelf:binutils dpkg-deb:dpkg
-  build
   rm -rf "$out"
   mkdir -p "$out"
-  { echo "commit $commit"; rustc --version; g++ --version | sed -n 1p; getconf GNU_LIBC_VERSION; } >"$out/BUILD"
+  { echo "commit $(git rev-parse HEAD)"; rustc --version; g++ --version | sed -n 1p; getconf GNU_LIBC_VERSION; } >"$out/BUILD"
   for architecture; do
     local linked=target/static/trireme-$architecture
-    mkdir -p target/static
     if [ "$architecture" = x86_64 ]; then
-      # Named by the commit, for cargo does not look into the file.
-      order=$here/target/static/code-order-$commit.ld
-      if [ ! -s "$order" ]; then
-        say "finding the functions that a master runs (some minutes)"
-        # As in `./x test`, whose build it shares.
-        (wrap_rustc; compile "${tested[@]}" --bins --tests; TRIREME_BIN=$here/$binary target/debug/tests-bench code-order "$order")
-      fi
-      TRIREME_COMMIT=$commit link_static -- -C "link-arg=-T$order"
-      cp "$binary" "$linked"
-      build
+      [ -x "$(rustc --print target-libdir)/../bin/llvm-profdata" ] || rustup component add llvm-tools >&2
+      # The benchmarks, from the build of `./x test`.
+      (wrap_rustc; compile "${tested[@]}" --bins --tests)
+      native=$linked
     else
       ensure_packages aarch64-linux-gnu-g++:g++-aarch64-linux-gnu
       [ -d "$(rustc --print target-libdir --target $arm)" ] || rustup target add $arm >&2
-      say "compiling for ARM64, which takes as long as the first build"
-      # jemalloc works with pages up to the size that it is built for, and ARM's kernels have up to 64 KiB.
-      # glibc's archives reach only 4,096 entries of the GOT, so Rust's code must need none. The binary has a fixed address either way.
-      TRIREME_COMMIT=$commit CXX=aarch64-linux-gnu-g++ CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
-        CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS=-Crelocation-model=static \
-        BINDGEN_EXTRA_CLANG_ARGS=-I/usr/aarch64-linux-gnu/include JEMALLOC_SYS_WITH_LG_PAGE=16 link_static --target $arm --
-      cp "target/$arm/release/trireme" "$linked"
+      [ -n "${native:-}" ] || { build; native=$binary; }
     fi
-    [[ $(readelf --dynamic "$linked") != *NEEDED* ]] || die "$linked needs shared libraries"
-    SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) deploy/release.py "$linked" "$out" --architecture "$architecture" --native "$binary"
+    deploy/release-binary.sh "$architecture" "$linked"
+    SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) deploy/release.py "$linked" "$out" --architecture "$architecture" --native "$native"
   done
   say "the release is in $out"
 }

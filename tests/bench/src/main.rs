@@ -11,6 +11,7 @@ mod programs;
 mod rolling;
 mod scale;
 mod store;
+mod training;
 mod usage;
 mod write_log;
 
@@ -43,6 +44,8 @@ enum Benchmark {
         #[arg(default_value = "target/code_order.ld")]
         script: std::path::PathBuf,
     },
+    /// Put a little of each load on a binary that records a profile.
+    Train,
     /// 50,000 pods onto 5,000 nodes: plain, spread and with affinity; compared with kube-scheduler.
     Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
@@ -53,18 +56,21 @@ enum Benchmark {
 
 fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(async {
-        match Cli::parse().benchmark {
-            Benchmark::Failover(args) => failover::run(args).await,
-            Benchmark::Crash(args) => crash::run(args).await,
-            Benchmark::Rolling(args) => rolling::run(args).await,
-            Benchmark::Instructions(args) => api::instructions::run(args).await,
-            Benchmark::History(args) => api::history::run(args).await,
-            Benchmark::CodeOrder { script } => code_order::run(&script).await,
-            Benchmark::Api(args) => api::run(args).await,
-            Benchmark::Schedule(args) => cluster::schedule::run(args).await,
-            Benchmark::Scale(args) => scale::run(args).await,
-            Benchmark::Store(args) => store::run(args).await,
-        }
-    })
+    runtime.block_on(run(Cli::parse().benchmark))
+}
+
+async fn run(benchmark: Benchmark) -> anyhow::Result<()> {
+    match benchmark {
+        Benchmark::Failover(args) => failover::run(args).await,
+        Benchmark::Crash(args) => crash::run(args).await,
+        Benchmark::Rolling(args) => rolling::run(args).await,
+        Benchmark::Instructions(args) => api::instructions::run(args).await,
+        Benchmark::History(args) => api::history::run(args).await,
+        Benchmark::CodeOrder { script } => code_order::run(&script).await,
+        Benchmark::Api(args) => api::run(args).await,
+        Benchmark::Schedule(args) => cluster::schedule::run(args).await,
+        Benchmark::Scale(args) => scale::run(args).await,
+        Benchmark::Store(args) => store::run(args).await,
+        Benchmark::Train => training::train().await,
+    }
 }

@@ -69,6 +69,7 @@ pub struct Client {
     bearer: Option<Arc<str>>,
     trace: Option<Arc<str>>,
     impersonated: Option<Arc<str>>,
+    accepted: Option<&'static str>,
 }
 
 /// An answer, read whole.
@@ -127,7 +128,7 @@ impl Client {
             .handshake(TokioIo::new(stream))
             .await?;
         tokio::spawn(connection);
-        Ok(Self { address, sender, bearer: None, trace: None, impersonated: None })
+        Ok(Self { address, sender, bearer: None, trace: None, impersonated: None, accepted: None })
     }
 
     /// Whether the server has sent GOAWAY, or the connection is closed.
@@ -153,6 +154,12 @@ impl Client {
         Self { impersonated: user.map(Into::into), ..self }
     }
 
+    /// The same connection, with answers in this media type.
+    #[must_use]
+    pub fn accepting(self, kind: &'static str) -> Self {
+        Self { accepted: Some(kind), ..self }
+    }
+
     /// The same connection, with a `traceparent` on every request.
     #[must_use]
     pub fn with_trace(mut self, traceparent: &str) -> Self {
@@ -174,6 +181,9 @@ impl Client {
         }
         if let Some(user) = &self.impersonated {
             request = request.header("impersonate-user", &**user);
+        }
+        if let Some(kind) = self.accepted {
+            request = request.header(http::header::ACCEPT, kind);
         }
         if let Some(trace) = &self.trace {
             request = request.header("traceparent", &**trace);

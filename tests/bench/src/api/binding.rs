@@ -139,7 +139,7 @@ async fn deploy(client: &Client, pods: usize, until_running: bool) -> Result<Tim
 }
 
 /// The spec of the benchmark's pods.
-pub(super) fn pod_spec(scheduler: &str) -> Value {
+pub(crate) fn pod_spec(scheduler: &str) -> Value {
     json!({
         "schedulerName": scheduler,
         "containers": [{

@@ -2,7 +2,7 @@
 //! machine, one after the other.
 
 mod args;
-mod binding;
+pub(crate) mod binding;
 mod custom;
 pub mod history;
 mod history_fill;

@@ -19,8 +19,9 @@ use symbols::Function;
 
 const HEAD: &str = "/* Written by `./x release`: docs/decisions/project/idle-memory-and-binary-size.md */
 SECTIONS { .text : {
-/* Assembly, of which the processor chooses; constructors; slow paths, which are few. */
-*(.text .text.startup .text.startup.* .text.unlikely.*)
+/* Assembly, of which the processor chooses; constructors; what is hot by the profile. */
+*(.text .text.startup .text.startup.*)
+*(.text.hot.*)
 ";
 const TAIL: &str = "/* The rest. */\n*(.text.*)\n} } INSERT BEFORE .fini;\n";
 /// A little of `./x bench api`: callgrind is some fifty times slower.

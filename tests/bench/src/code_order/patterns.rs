@@ -43,7 +43,9 @@ pub(super) fn take(functions: &mut Vec<Function<'_>>, run: &HashSet<String>) -> 
         functions
             .retain(|function| !((unit.is_none() || function.unit == unit) && function.symbols.iter().all(is_matched)));
         let files = unit.map_or_else(|| "*".to_owned(), |name| format!("*.{name}.*"));
-        let sections: Vec<_> = prefixes.iter().map(|prefix| format!(".text.{prefix}*")).collect();
+        // By a profile, what runs only at the start is unlikely.
+        let sections: Vec<_> =
+            prefixes.iter().map(|prefix| format!(".text.{prefix}* .text.unlikely.{prefix}*")).collect();
         lines += &format!("{files}({})\n", sections.join(" "));
     }
     lines
@@ -69,7 +71,7 @@ mod tests {
         let all = [("h2", "poll", 900), ("h2", "pop", 9), ("h2", "push", 900), ("url", "poll_never", 900)];
         let mut functions =
             all.map(|(unit, symbol, bytes)| Function { unit: Some(unit), symbols: vec![symbol], bytes }).into();
-        assert_eq!(take(&mut functions, &["poll".to_owned()].into()), "*.h2.*(.text.po*)\n");
+        assert_eq!(take(&mut functions, &["poll".to_owned()].into()), "*.h2.*(.text.po* .text.unlikely.po*)\n");
         assert_eq!(functions.iter().map(|function| function.symbols[0]).collect::<Vec<_>>(), ["push", "poll_never"]);
     }
 }
