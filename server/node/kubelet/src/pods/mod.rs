@@ -142,17 +142,22 @@ impl Dispatcher {
 
     /// Reads the manifests, and ends the orphans: pods that were removed while no agent ran.
     fn sweep(&mut self) {
-        let from_files = self.manifests.read(&self.context);
-        let mut workers = self.replace(from_files, true);
+        let mut workers = Vec::new();
+        if self.context.flags.pod_manifest_path.is_some() {
+            let from_files = self.manifests.read(&self.context);
+            workers = self.replace(from_files, true);
+        }
         if self.listed {
             let folders = files::list(&self.context.flags.pods_dir());
             let mut holders = self.context.fence.pods();
             holders.extend(self.context.resources.ledger().holders());
             let uids = folders.iter().map(|folder| files::name(folder)).chain(holders.iter().map(String::as_str));
-            let on_disk = uids.map(|uid| typed!(Pod { metadata: { uid } }));
-            let found: BTreeMap<_, _> =
-                on_disk.chain(self.in_runtime.borrow().clone()).map(|pod| (uid(&pod).to_owned(), pod)).collect();
-            for (_, orphan) in found.into_iter().filter(|(uid, _)| self.context.pods.get(uid).is_none()) {
+            let is_orphan = |uid: &str| self.context.pods.get(uid).is_none();
+            let on_disk = uids.filter(|uid| is_orphan(uid)).map(|uid| typed!(Pod { metadata: { uid } }));
+            let in_runtime: Vec<_> =
+                self.in_runtime.borrow().iter().filter(|pod| is_orphan(uid(pod))).cloned().collect();
+            let orphans: BTreeMap<_, _> = on_disk.chain(in_runtime).map(|pod| (uid(&pod).to_owned(), pod)).collect();
+            for orphan in orphans.into_values() {
                 let handle = Arc::new(PodHandle { desired: watch::Sender::new(orphan), ..PodHandle::default() });
                 self.remove(&handle);
                 workers.push(Worker::register(self.context.clone(), handle));

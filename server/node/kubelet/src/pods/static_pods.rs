@@ -59,6 +59,10 @@ pub async fn keep_mirrors(context: Arc<Context>, mut mirrors: watch::Receiver<Mi
     // The first change is the API's list.
     let _ = mirrors.changed().await;
     loop {
+        if context.flags.pod_manifest_path.is_none() {
+            // An error: the agent stops.
+            let _ = mirrors.wait_for(|mirrors| !mirrors.is_empty()).await;
+        }
         tokio::time::sleep(PERIOD).await;
         let mut unclaimed = mirrors.borrow().clone();
         for handle in context.pods.all().iter().filter(|handle| is_static(&handle.pod()) && !handle.is_removed()) {
