@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api_json::json;
 use api_kinds::registry;
 use axum::response::Response;
+use futures::future::try_join_all;
 use http::StatusCode;
 use raft_state::object_history::{Change, HistoryReader, Operation, PastVersion, Scope};
 use raft_state::{Keyring, Revision};
@@ -25,6 +26,13 @@ const LIMIT_DEFAULT: usize = 500;
 const LIMIT_MAX: usize = 5000;
 /// A page ends after so many reads, however few changes matched: a request takes a fraction of a second.
 const BATCHES_MAX: usize = 40;
+/// The changes of one object lie far apart, and each is a read of the disk. So many threads wait for those together.
+const READERS: usize = 11;
+/// The [cuts](HistoryReader::cuts) that each of them passes: together just over a page of changes.
+const CUTS_PER_READER: usize = 3;
+
+/// Changes, and the revision after which more may follow.
+type Batch = (Vec<Change>, Option<Revision>);
 
 /// The objects that a request is about. Empty texts stand for all.
 #[derive(Debug)]
@@ -83,18 +91,38 @@ impl Selection {
         self.key.is_some() || (key.namespace.is_empty() && !self.namespace.is_empty() && !key.name.is_empty())
     }
 
-    /// The next changes in a range of revisions, and the revision after which more may follow.
-    fn read(
-        &self,
-        reader: &mut HistoryReader<'_>,
-        mut after: Revision,
-        last: Revision,
-    ) -> Result<(Vec<Change>, Option<Revision>), Status> {
+    /// The next changes in a range of revisions.
+    async fn read(self: &Arc<Self>, table: &Table<'_>, after: Revision, last: Revision) -> Result<Batch, Status> {
+        let mut ends = Vec::new();
+        if let Some(key) = self.key.clone() {
+            let cuts =
+                table.read(move |reader| Ok(reader.cuts(key.as_bytes(), after, READERS * CUTS_PER_READER)?)).await?;
+            ends.extend(
+                cuts.chunks_exact(CUTS_PER_READER).map(|cuts| cuts[CUTS_PER_READER - 1]).filter(|end| *end < last),
+            );
+        }
+        if ends.len() < READERS {
+            ends.push(last);
+        }
+        let parts = [after].into_iter().chain(ends.clone()).zip(ends.clone()).map(|(after, end)| {
+            let selection = self.clone();
+            table.read(move |reader| selection.read_part(reader, after, end))
+        });
+        let mut changes = Vec::new();
+        for (found, more) in try_join_all(parts).await? {
+            changes.extend(found);
+            if more.is_some() {
+                return Ok((changes, more));
+            }
+        }
+        Ok((changes, ends.pop().filter(|end| *end < last)))
+    }
+
+    fn read_part(&self, reader: &mut HistoryReader<'_>, mut after: Revision, last: Revision) -> Result<Batch, Status> {
         let mut changes = Vec::new();
         for _ in 0..BATCH_ROWS {
-            let Some(change) = reader.next_change(self.scope(), after)?.filter(|change| change.revision <= last) else {
-                return Ok((changes, None));
-            };
+            let next = if after < last { reader.next_change(self.scope(), after)? } else { None };
+            let Some(change) = next.filter(|change| change.revision <= last) else { return Ok((changes, None)) };
             after = change.revision;
             let is_by_user = self.user.as_ref().is_none_or(|user| *user == change.user);
             if is_by_user && change.key.starts_with(self.prefix.as_bytes()) && reader.covers(&change) {
@@ -138,8 +166,7 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     let (mut visible, mut held) = (HashMap::new(), allowance::current());
     for _ in 0..BATCHES_MAX {
         let Some(after) = next.filter(|_| items.count < limit && items.json.len() < BATCH_BYTES) else { break };
-        let (selected, wanted) = (selection.clone(), limit - items.count);
-        let (found, more) = table.read(move |reader| selected.read(reader, after, last)).await?;
+        let ((found, more), wanted) = (selection.read(&table, after, last).await?, limit - items.count);
         // Only visible changes count towards the limit: otherwise `continue` would tell when a user changed hidden objects.
         let mut shown = only_visible(&table, identity, &selection, found, wanted + 1, &mut visible).await;
         let more = shown.get(wanted).map(|change| change.revision - 1).or(more);

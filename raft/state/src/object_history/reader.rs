@@ -93,6 +93,19 @@ impl<'a> HistoryReader<'a> {
         Ok(found.filter(|change| change.revision <= self.live.revision()))
     }
 
+    /// The first revisions above `after` at which the changes of a key can be cut into parts that are read independently.
+    pub fn cuts(&mut self, key: &[u8], mut after: Revision, count: usize) -> Result<Vec<Revision>, Unreadable> {
+        let mut cuts = Vec::new();
+        after = after.max(self.coverage.floor);
+        while cuts.len() < count
+            && let Some((revision, _)) = seek_revision(self.rows, &index_key(BY_KEY, key, after.saturating_add(1)))?
+        {
+            after = revision;
+            cuts.push(revision);
+        }
+        Ok(cuts)
+    }
+
     /// The first change of a namespace from a revision on.
     fn change_in(&mut self, namespace: &[u8], mut first: Revision) -> Result<Option<Change>, Unreadable> {
         let is_in = |change: &Change| namespace_of(&change.key) == Some(namespace);

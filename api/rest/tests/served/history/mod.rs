@@ -113,6 +113,26 @@ async fn changes_have_their_authors_and_both_versions() {
 }
 
 #[tokio::test]
+async fn pages_of_a_long_history_have_each_change_once() {
+    let (server, mut written) = (server().await, Vec::new());
+    for version in 0..700 {
+        written.push(server.set(MAPS, "a", &version.to_string()).await);
+    }
+    for (first, last, limit) in
+        [(0, 699, 5000), (0, 699, 500), (0, 699, 48), (16, 48, 7), (17, 544, 600), (698, 699, 1)]
+    {
+        let (mut found, mut next) = (Vec::new(), Some(String::new()));
+        while let Some(from) = next {
+            let range = format!("since={}&until={}&limit={limit}&continue={from}", written[first], written[last]);
+            let page = server.get(&format!("{HISTORY}?{MAP_A}&{range}")).await.ok();
+            found.extend(items(&page).iter().map(|item| text(&item["revision"]).parse::<u64>().unwrap()));
+            next = Some(text(&page["continue"]).to_owned()).filter(|next| !next.is_empty());
+        }
+        assert_eq!(found, written[first..=last], "{first} to {last}, by {limit}");
+    }
+}
+
+#[tokio::test]
 async fn the_past_is_served_as_it_was() {
     let before = Server::new().await;
     before.set(MAPS, "old", "0").await;
