@@ -17,7 +17,7 @@ pub use job_pod::{JOB_TRACKING, JobPod};
 pub use labels::{Label, Labels};
 pub use meta::{FOREGROUND, Meta, ORPHAN, Owner};
 pub use node::NodeExt;
-pub use object::Object;
+pub use object::{Object, Parsed};
 pub use pod::{Fencing, NamedPort, Phase, Pod};
 pub use pod_claims::PodClaims;
 pub use resource::{HasStatus, Resource};

@@ -6,7 +6,7 @@ use api_kinds::Kind;
 use api_types::View;
 use api_types::meta::PartialObjectMetadata;
 
-use super::Meta;
+use super::{Meta, Resource};
 
 /// An object of a kind that the view caches completely. It dereferences to its typed view `K`.
 #[derive(Debug)]
@@ -39,5 +39,19 @@ impl<'a, K: View> Object<'a, K> {
     /// The value of an annotation.
     pub fn annotation(self, name: &str) -> Option<&'a str> {
         PartialObjectMetadata::of(self.body.json()).metadata().annotations().get(name)
+    }
+}
+
+/// An object that was parsed for one reconciliation.
+#[derive(Debug)]
+pub struct Parsed<'a, K> {
+    pub(crate) meta: &'a Meta,
+    pub(crate) body: K,
+}
+
+impl<K: Resource> Parsed<'_, K> {
+    /// The same, as a cached one would be.
+    pub fn object(&self) -> Object<'_, K> {
+        Object { kind: K::resource(), meta: self.meta, body: &self.body }
     }
 }

@@ -15,14 +15,12 @@ static COMPLETE: &[&Kind] = &[
     &api_kinds::batch::job::JOB,
     &api_kinds::certificates::pod_request::POD_CERTIFICATE_REQUEST,
     &api_kinds::certificates::signing_request::CERTIFICATE_SIGNING_REQUEST,
-    &api_kinds::core::endpoints::ENDPOINTS,
     &api_kinds::core::lease::LEASE,
     &api_kinds::core::namespace::NAMESPACE,
     &api_kinds::core::node::NODE,
     &api_kinds::core::replication_controller::REPLICATION_CONTROLLER,
     &api_kinds::core::resource_quota::RESOURCE_QUOTA,
     &api_kinds::core::service::SERVICE,
-    &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE,
     &api_kinds::networking::service_cidr::SERVICE_CIDR,
     &api_kinds::policy::POD_DISRUPTION_BUDGET,
     &api_kinds::resource::claim::RESOURCE_CLAIM,
@@ -41,14 +39,21 @@ static COMPLETE: &[&Kind] = &[
 static TYPED: &[&Kind] = &[
     &api_kinds::pod::POD,
     &api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION,
-    &api_kinds::core::event::EVENT,
     &api_kinds::apps::replica_set::REPLICA_SET,
     &api_kinds::apps::deployment::DEPLOYMENT,
 ];
 
-/// Whether more than the metadata of a kind is parsed.
-pub(super) fn is_parsed(kind: &Kind) -> bool {
-    TYPED.iter().chain(COMPLETE).any(|cached| cached.is(kind))
+/// The kinds that are cached as their stored bytes, which the state holds anyway: parsed, they would take more than the pods that they list.
+static UNPARSED: &[&Kind] =
+    &[&api_kinds::core::endpoints::ENDPOINTS, &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE];
+
+/// Whether more than the metadata of a kind is cached.
+pub(super) fn is_cached(kind: &Kind) -> bool {
+    TYPED.iter().chain(COMPLETE).chain(UNPARSED).any(|cached| cached.is(kind))
+}
+
+pub(super) fn is_unparsed(kind: &Kind) -> bool {
+    UNPARSED.iter().any(|cached| cached.is(kind))
 }
 
 /// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur elsewhere in it: then its

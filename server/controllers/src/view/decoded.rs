@@ -6,11 +6,13 @@ use api_json::Value;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, apps, core, pod};
 use api_types::View;
+use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use bytes::Bytes;
 use planted_bugs::planted_panic;
 use raft_state::{Entry, Revision};
 use server_scheduler::{Daemon, Node};
 
-use super::cached_kinds::is_parsed;
+use super::cached_kinds::{is_cached, is_unparsed};
 use super::indexes::{self, Index};
 use crate::Key;
 use crate::objects::{Deployment, Meta, Pod, ReplicaSet};
@@ -24,9 +26,7 @@ pub(super) enum Decoded {
 /// What is cached beside the metadata.
 pub(super) enum Content {
     Nothing,
-    Event {
-        is_updated: bool,
-    },
+    Unparsed(Bytes),
     /// A definition, and the kind in which its objects are stored.
     Definition(Arc<Crd>, Option<&'static Kind>),
     ReplicaSet(Arc<ReplicaSet>),
@@ -47,8 +47,8 @@ impl Decoded {
         if kind.is(&pod::POD) {
             return Pod::read(bytes, revision).map(Self::Pod);
         }
-        if kind.is(&core::event::EVENT) {
-            let content = Content::Event { is_updated: entry.mod_revision != entry.create_revision };
+        if is_unparsed(kind) {
+            let content = Content::Unparsed(entry.value.clone());
             return Some(Self::Other(Arc::new(Meta::read_bytes(bytes, revision)?), content));
         }
         if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
@@ -56,10 +56,12 @@ impl Decoded {
             let stored = definition.storage_kind();
             return Some(Self::Other(Arc::new(meta), Content::Definition(definition, stored)));
         }
-        if !is_parsed(kind) {
+        if !is_cached(kind) {
             return Self::metadata(kind, bytes, revision);
         }
-        let object: Value = api_json::from_slice(bytes).ok()?;
+        let mut object: Value = api_json::from_slice(bytes).ok()?;
+        // No controller reads them, and an update without them keeps them.
+        PartialObjectMetadata::of_mut(&mut object).metadata_mut().remove(ObjectMeta::MANAGED_FIELDS);
         let meta = Arc::new(Meta::read(&object, revision));
         let content = if kind.is(&apps::replica_set::REPLICA_SET) {
             Content::ReplicaSet(Arc::new(ReplicaSet::read(View::from_json(object), meta.clone())))

@@ -2,7 +2,7 @@
 
 use super::{Index, View, id_of};
 use crate::Key;
-use crate::objects::{Object, Resource};
+use crate::objects::{Meta, Object, Parsed, Resource};
 
 impl View {
     /// An object of a cached kind, with its metadata.
@@ -10,6 +10,19 @@ impl View {
         let object_ref = (id_of(K::resource()), key.clone());
         let body = K::of(self.whole.get(&object_ref)?);
         Some(Object { kind: K::resource(), meta: self.metas.get(&object_ref)?, body })
+    }
+
+    /// An object of a kind that is cached as bytes, if its metadata is of interest.
+    pub fn parse<K: Resource>(&self, key: &Key, is_wanted: impl FnOnce(&Meta) -> bool) -> Option<Parsed<'_, K>> {
+        let object_ref = (id_of(K::resource()), key.clone());
+        let meta = self.metas.get(&object_ref).filter(|meta| is_wanted(meta))?;
+        Some(Parsed { meta, body: K::from_json(api_json::from_slice(self.unparsed.get(&object_ref)?).ok()?) })
+    }
+
+    /// The dependents of an owner that are of such a kind, and of interest.
+    pub fn parse_dependents<K: Resource>(&self, uid: &str, is_wanted: impl Fn(&Meta) -> bool) -> Vec<Parsed<'_, K>> {
+        let keys = self.dependents(uid).filter(|(id, _)| *id == id_of(K::resource()));
+        keys.filter_map(|(_, key)| self.parse(key, &is_wanted)).collect()
     }
 
     /// A cluster-wide object of a cached kind, with its metadata.

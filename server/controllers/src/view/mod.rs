@@ -9,6 +9,7 @@ mod indexes;
 mod interner;
 mod kinds;
 mod lookups;
+mod pages;
 mod pods;
 
 pub use indexes::Index;
@@ -23,11 +24,12 @@ use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
 use api_types::View as _;
 use api_types::core::Service;
+use bytes::Bytes;
 use panic_boundary::{Panic, Part, contain};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use server_scheduler::{Daemon, Node};
 
-use self::cached_kinds::{has_relevant_metadata, is_parsed};
+use self::cached_kinds::{has_relevant_metadata, is_cached, is_unparsed};
 use self::decoded::{Content, Decoded};
 use self::groups::Groups;
 use self::indexes::Indexes;
@@ -66,9 +68,7 @@ pub struct View {
     pub deployments: BTreeMap<Key, Arc<Deployment>>,
     /// CustomResourceDefinitions without their schemas, by name.
     pub definitions: BTreeMap<String, Arc<Crd>>,
-    /// Events, each with whether it was written again after its creation.
-    pub events: BTreeMap<Key, bool>,
-    /// Complete objects of the kinds with few objects: namespaces, nodes, services, endpoint slices, leases …
+    /// Complete objects of the kinds with few objects: namespaces, nodes, services, leases …
     pub whole: BTreeMap<ObjectRef, Arc<Value>>,
     /// Nodes, as the scheduler reads them, by name.
     pub nodes: BTreeMap<String, Node>,
@@ -77,6 +77,8 @@ pub struct View {
     /// Metadata of the objects that concern a controller, but for pods. Of ConfigMaps, Secrets and other kinds that can have very
     /// many objects, only those with owners, finalizers or a deletion timestamp.
     metas: BTreeMap<ObjectRef, Arc<Meta>>,
+    /// The stored bytes of Endpoints and EndpointSlices.
+    unparsed: BTreeMap<ObjectRef, Bytes>,
     /// The objects whose decoding panicked. Only their metadata is cached.
     unreadable: BTreeMap<ObjectRef, Panic>,
     kinds: Kinds,
@@ -101,9 +103,9 @@ impl View {
 
     /// Caches the objects of a kind from the snapshot.
     fn load(&mut self, kind: &'static Kind) {
-        let (snapshot, prefix, is_parsed) = (self.snapshot.clone(), kind.key_prefix(), is_parsed(kind));
+        let (snapshot, prefix, is_cached) = (self.snapshot.clone(), kind.key_prefix(), is_cached(kind));
         for entry in
-            snapshot.range(prefix.as_bytes(), None).filter(|entry| is_parsed || has_relevant_metadata(&entry.value))
+            snapshot.range(prefix.as_bytes(), None).filter(|entry| is_cached || has_relevant_metadata(&entry.value))
         {
             if let Some((_, key)) = split_storage_key(&entry.key) {
                 self.put((id_of(kind), key), entry);
@@ -180,7 +182,7 @@ impl View {
     pub fn update(&mut self, event: &Event) {
         self.revision = self.revision.max(event.revision);
         let Some(object_ref) = self.locate(&event.entry.key) else { return };
-        if !event.deleted && (is_parsed(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value)) {
+        if !event.deleted && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value)) {
             self.put(object_ref, &event.entry);
         } else {
             self.remove(&object_ref);
@@ -203,27 +205,6 @@ impl View {
         for object_ref in cached.take_while(|(id, _)| *id == id_of(kind)).cloned().collect::<Vec<_>>() {
             self.remove(&object_ref);
         }
-    }
-
-    /// At most `max` objects after `after`, each as a change: how a new leader's controllers list everything, page by page.
-    pub fn page(&self, after: Option<&ObjectRef>, max: usize) -> Vec<(ObjectRef, Change)> {
-        use std::ops::Bound;
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let others = self.metas.range((start, Bound::Unbounded)).take(max);
-        let mut page: Vec<_> = others.map(|(object_ref, meta)| (object_ref.clone(), meta)).collect();
-        let before_pods = (id_of(&pod::POD), Key::default());
-        let (id, key) = after.map_or(&before_pods, |after| after.max(&before_pods));
-        if *id == before_pods.0 {
-            page.extend(self.pods.after(key.clone()).take(max).map(|(key, pod)| ((*id, key), &pod.meta)));
-            page.sort_by(|a, b| a.0.cmp(&b.0));
-            page.truncate(max);
-        }
-        let change = |object_ref: &ObjectRef, meta: &Arc<Meta>| {
-            let (pod, object) = self.cached(object_ref);
-            let change = Change::new(object_ref.0.kind(), object_ref.1.clone(), None, Some(meta.clone()));
-            Change { pods: [None, pod], objects: [None, object], ..change }
-        };
-        page.iter().map(|(object_ref, meta)| (object_ref.clone(), change(object_ref, meta))).collect()
     }
 
     fn put(&mut self, object_ref: ObjectRef, entry: &Entry) {
@@ -252,7 +233,7 @@ impl View {
         let key = &object_ref.1;
         match content {
             Content::Nothing => {}
-            Content::Event { is_updated } => _ = self.events.insert(key.clone(), is_updated),
+            Content::Unparsed(bytes) => drop(self.unparsed.insert(object_ref.clone(), bytes)),
             Content::Definition(definition, stored) => {
                 if let Some(kind) = stored {
                     self.kinds.insert(kind);
@@ -323,8 +304,8 @@ impl View {
         }
         let Some(meta) = self.metas.remove(object_ref) else { return };
         self.remove_dependent(object_ref, &meta);
-        if kind.is(&core::event::EVENT) {
-            self.events.remove(key);
+        if is_unparsed(kind) {
+            self.unparsed.remove(object_ref);
         } else if kind.is(&apps::replica_set::REPLICA_SET) {
             self.replica_sets.remove(key);
         } else if kind.is(&apps::deployment::DEPLOYMENT) {
@@ -376,7 +357,7 @@ impl View {
         if let Some(meta) = self.meta(id.kind(), key) {
             return Some(meta.clone());
         }
-        let entry = self.snapshot.get(id.kind().key(&key.namespace, &key.name).as_bytes())?;
+        let entry = self.entry(id.kind(), key)?;
         Meta::read_bytes(&entry.value, entry.mod_revision).map(Arc::new)
     }
 
@@ -411,8 +392,12 @@ impl View {
 
     /// A complete object, read from the state: for kinds that are not cached.
     pub fn read_object(&self, kind: &'static Kind, key: &Key) -> Option<Value> {
-        let entry = self.snapshot.get(kind.key(&key.namespace, &key.name).as_bytes())?;
-        api_json::from_slice(&entry.value).ok()
+        api_json::from_slice(&self.entry(kind, key)?.value).ok()
+    }
+
+    /// A stored object of any kind: from the state, not parsed.
+    pub fn entry(&self, kind: &Kind, key: &Key) -> Option<&Arc<Entry>> {
+        self.snapshot.get(kind.key(&key.namespace, &key.name).as_bytes())
     }
 
     /// The stored objects of any kind in a namespace, or in all when `namespace` is empty: from the state, not parsed.

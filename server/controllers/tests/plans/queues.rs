@@ -21,8 +21,18 @@ fn controller_whose_requests_hang_holds_up_no_other() {
 
 #[test]
 fn pages_of_any_size_list_each_object_once() {
-    let places = ["batch/jobs/n/a", "core/pods/m/b", "core/pods/m/c", "core/pods/n/a", "core/services/m/d"];
-    let view = view(&places.map(|place| (place.to_owned(), json!({"metadata": {"uid": place}}))));
+    let places = [
+        "batch/jobs/n/a",
+        "core/pods/m/b",
+        "core/pods/m/c",
+        "core/pods/n/a",
+        "core/services/m/d",
+        "core/events/m-x/a",
+        "core/events/m/a",
+        "core/events/m/b",
+    ];
+    let object = |place: &str| json!({"metadata": {"uid": place, "finalizers": []}});
+    let view = view(&places.map(|place| (place.to_owned(), object(place))));
     for size in 1..=places.len() {
         let next = |last: &Vec<(_, _)>| Some(view.page(Some(&last.last()?.0), size));
         let listed = std::iter::successors(Some(view.page(None, size)), next).flatten();

@@ -14,7 +14,7 @@ use api_types::{ListOf, View as _, core, typed};
 use super::slices::{MANAGED_BY, SERVICE_NAME};
 use super::unordered::{same_by, same_ports};
 use crate::controllers::ownership::managed_by;
-use crate::objects::Object;
+use crate::objects::{Object, Parsed};
 use crate::size::{PLAN_BYTES_MAX, bytes_of};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
@@ -51,11 +51,13 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let mut plan = Plan::default();
     // Slices of Endpoints that are gone are the garbage collector's.
-    let Some(endpoints) = view.find::<Endpoints>(key) else { return plan };
-    let slices = view.dependents(&endpoints.meta.uid).filter(|(id, _)| std::ptr::eq(id.kind(), &ENDPOINT_SLICE));
-    let slices = slices.filter_map(|(_, key)| view.find::<EndpointSlice>(key));
-    let mut existing: Vec<_> = slices.filter(|slice| slice.meta.labels.get(MANAGED_BY) == Some(MIRRORING)).collect();
-    let mirror = if is_mirrored(view, key, &endpoints) { Mirror::of(&endpoints) } else { Mirror::default() };
+    let Some(meta) = view.meta(&ENDPOINTS, key) else { return plan };
+    let slices = view.parse_dependents(&meta.uid, |meta| meta.labels.get(MANAGED_BY) == Some(MIRRORING));
+    let mut existing: Vec<_> = slices.iter().map(Parsed::object).collect();
+    let lacks_selector = view.body::<Service>(key).is_some_and(|service| service.spec().selector().is_empty());
+    let Some(endpoints) = view.parse::<Endpoints>(key, |_| lacks_selector || !existing.is_empty()) else { return plan };
+    let endpoints = endpoints.object();
+    let mirror = if lacks_selector && is_mirrored(&endpoints) { Mirror::of(&endpoints) } else { Mirror::default() };
     let mut wanted = Vec::new();
     for slice in mirror.slices.into_values() {
         let has_ports = |held: &EndpointSlice| {
@@ -111,11 +113,10 @@ fn take<'a>(
     Some(slices.remove(place))
 }
 
-/// Whether Endpoints are what slices are to show: of a Service without a selector, and neither a lock nor left alone on purpose.
-fn is_mirrored(view: &View, key: &Key, endpoints: &Endpoints) -> bool {
+/// Whether Endpoints are neither a lock nor left alone on purpose.
+fn is_mirrored(endpoints: &Endpoints) -> bool {
     let metadata = endpoints.metadata();
-    view.body::<Service>(key).is_some_and(|service| service.spec().selector().is_empty())
-        && metadata.labels().at(SKIP) != "true"
+    metadata.labels().at(SKIP) != "true"
         && !metadata.annotations().contains_key(LEADER)
         && !metadata.deletion_timestamp().is_present()
 }

@@ -40,7 +40,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
             .filter_map(|m| Some(Key::new(&m.namespace, m.labels.get(slices::SERVICE_NAME)?)))
             .collect();
     }
-    let mut keys: Vec<Key> = change.both_pods().flat_map(|pod| services_of(view, pod)).collect();
+    let addressed = change.both_pods().filter(|pod| !pod.ip.is_empty() || !pod.second_ip.is_empty());
+    let mut keys: Vec<Key> = addressed.flat_map(|pod| services_of(view, pod)).collect();
     if change.differs(hints::weight) {
         keys.extend(view.keys(Index::TopologyAwareServices).cloned());
     }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_types::core::Service;
 use api_types::discovery::{AddressType, Endpoint, EndpointPort, EndpointSlice};
 use api_types::{fill, typed};
@@ -12,8 +11,7 @@ use super::backends::{self, Backend, Family};
 use super::unordered::same_ports;
 use crate::controllers::ownership::managed_by;
 use crate::intent::difference;
-use crate::objects::Object;
-use crate::view::id_of;
+use crate::objects::{Object, Parsed};
 use crate::{Intent, Plan, View};
 
 /// Endpoints of one slice (`--max-endpoints-per-slice`).
@@ -34,12 +32,9 @@ struct Slice<'a> {
 
 /// Plans the writes of a Service's slices.
 pub(super) fn reconcile(view: &View, service: Object<'_, Service>, families: &[Family<'_>], plan: &mut Plan) {
-    let mut spare: Vec<Object<'_, EndpointSlice>> = view
-        .dependents(&service.meta.uid)
-        .filter(|(id, _)| *id == id_of(&ENDPOINT_SLICE))
-        .filter_map(|(_, key)| view.find::<EndpointSlice>(key))
-        .filter(|slice| slice.meta.labels.get(MANAGED_BY) == Some(MANAGER) && !slice.meta.deleting)
-        .collect();
+    let stored =
+        view.parse_dependents(&service.meta.uid, |meta| meta.labels.get(MANAGED_BY) == Some(MANAGER) && !meta.deleting);
+    let mut spare: Vec<Object<'_, EndpointSlice>> = stored.iter().map(Parsed::object).collect();
     for family in families {
         let groups = backends::by_ports(service, &family.backends).into_iter();
         let mut slices: Vec<_> =

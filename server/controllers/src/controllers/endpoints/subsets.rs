@@ -38,10 +38,11 @@ pub(super) fn reconcile(view: &View, service: Object<'_, Service>, backends: &[B
     let mut labels = backends::labels(service);
     labels.insert(MANAGED_BY, MANAGER);
     let key = service.meta.key();
-    let Some(stored) = view.find::<Endpoints>(&key) else {
+    let Some(stored) = view.parse::<Endpoints>(&key, |_| true) else {
         let endpoints = typed!(Endpoints { metadata: { name: key.name, labels }, subsets });
         return Some(Intent::create(&key.namespace, &key.name, endpoints));
     };
+    let stored = stored.object();
     let relabelled = difference(stored.metadata().labels(), &labels);
     let is_annotated = stored.annotation(OVER_CAPACITY) == over_capacity;
     if relabelled.is_none() && is_annotated && same_by(stored.subsets().as_slice(), &subsets, port_numbers, same_subset)

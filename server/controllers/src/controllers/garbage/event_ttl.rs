@@ -2,6 +2,7 @@
 
 use api_kinds::core::event::EVENT;
 
+use crate::objects::Meta;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller::new("event-ttl-controller", wakes, reconcile).of(&EVENT);
@@ -14,7 +15,10 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let (Some(&is_updated), Some(meta)) = (view.events.get(key), view.meta(&EVENT, key)) else { return plan };
+    // Events are as many as pods, and each is read twice in its life: the view does not cache them.
+    let Some(entry) = view.entry(&EVENT, key) else { return plan };
+    let Some(meta) = Meta::read_bytes(&entry.value, entry.mod_revision) else { return plan };
+    let is_updated = entry.mod_revision != entry.create_revision;
     // The server stamps a creation only. An update counts from when this leader saw it first.
     plan.observation = is_updated.then(|| now.observe(meta.revision.to_string()));
     plan.again_at_us = match &plan.observation {
@@ -22,7 +26,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         None => Some(meta.created_us + TTL_US).filter(|at_us| *at_us > now.wall_us),
     };
     if plan.again_at_us.is_none() {
-        plan.push(Intent::delete(&EVENT, meta));
+        plan.push(Intent::delete(&EVENT, &meta));
     }
     plan
 }

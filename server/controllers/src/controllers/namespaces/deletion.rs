@@ -42,8 +42,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let waiting = now.last.as_ref().filter(|last| last.what == stage);
     if let Some((last, look_at)) = waiting.and_then(|last| Some((last, now.until(last, LOOK_EVERY_US)?))) {
         // Nothing new can come but Events, which tell how the end comes about.
-        let events = view.events.range(Key::new(&key.name, "")..).take_while(|(event, _)| event.namespace == key.name);
-        for (event, _) in events.filter(|_| !has_pods).take(DELETES_MAX) {
+        let events = (!has_pods).then(|| view.entries(&EVENT, &key.name));
+        for (event, _) in events.into_iter().flatten().take(DELETES_MAX) {
             plan.push(delete(Target::of(&EVENT, &event.namespace, &event.name), None));
         }
         plan.again_at(look_at);
