@@ -368,6 +368,7 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             }
             tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), network.cloud()));
             tasks.spawn_background(manager.api.clone().keep_history());
+            tasks.spawn_background(manager.api.clone().refresh_indexes());
             tasks.spawn_manager(|stop| manager_runtime::run(manager, ca, stop))?;
         }
         let reason = tokio::select! {

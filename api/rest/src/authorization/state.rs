@@ -14,7 +14,7 @@ use crate::storage::lazy_index::LazyIndex;
 #[derive(Default)]
 pub(crate) struct AuthorizationState {
     pub(super) policy: LazyIndex<Policy>,
-    pub(super) graph: LazyIndex<Graph>,
+    pub(crate) graph: LazyIndex<Graph>,
     /// When the last successful read barrier began.
     pub(super) confirmed_at: Mutex<Option<Instant>>,
     /// The generation of the policy, for open watches.

@@ -1,8 +1,12 @@
 //! Lists: resourceVersion and its match, limits and continue tokens. The table is Kubernetes' own ("resource versions" in
 //! its API concepts).
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use api_json::{Value, json};
 use http::StatusCode;
+use raft_state::store::Store;
 
 use crate::server::Server;
 
@@ -162,4 +166,18 @@ async fn a_nodes_pods_are_listed_now_in_pages_and_in_the_past() {
     assert_eq!(names(&list("/api/v1/pods", "").await), "ad");
     assert_eq!(names(&list("/api/v1/namespaces/kube-system/pods", "").await), "");
     assert_eq!(names(&list(pods, &rest).await), "c");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_that_nobody_reads_lets_go_of_replaced_pods() {
+    let (server, pods) = (Server::new().await, "/api/v1/namespaces/default/pods");
+    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await;
+    let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]});
+    server.post(pods, &json!({"metadata": {"name": "a"}, "spec": spec})).await.ok();
+    server.get(&format!("{pods}?fieldSelector=spec.nodeName=n1")).await.ok();
+    let replaced = server.store.snapshot().get(b"/registry/core/pods/default/a").unwrap().clone();
+    server.delete(&format!("{pods}/a"), &json!({"gracePeriodSeconds": 0})).await.ok();
+    let holders = Arc::strong_count(&replaced);
+    tokio::time::timeout(Duration::from_secs(3), server.api.clone().refresh_indexes()).await.unwrap_err();
+    assert_eq!(Arc::strong_count(&replaced), holders - 1);
 }
