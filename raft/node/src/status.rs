@@ -83,7 +83,7 @@ impl StatusPublisher {
         let mut detector = FailureDetector::new(&timing, interval, Instant::now());
         let mut heard = LastHeard::default();
         let mut applied = self.context.applied.clone();
-        let (mut pause, mut is_at_rest) = (Duration::ZERO, false);
+        let (mut pause, mut is_at_rest, mut was_heard) = (Duration::ZERO, false, false);
         loop {
             // At rest this task has no timer that runs out: it shares the wake-up of each heartbeat.
             let is_running = tokio::select! {
@@ -122,8 +122,11 @@ impl StatusPublisher {
             let is_ready = is_recovered && in_touch && readiness.check();
             applied.mark_unchanged();
             let is_changed = self.publish(&now, is_ready);
+            // A leader that was woken between two heartbeats has heard the answers before the next one.
+            let is_answered = is_heard || (was_heard && is_leader(&now));
+            was_heard = is_heard;
             is_at_rest =
-                is_ready && is_heard && !is_changed && now.last_applied.map(|id| id.index) >= now.last_log_index;
+                is_ready && is_answered && !is_changed && now.last_applied.map(|id| id.index) >= now.last_log_index;
             pause = match is_at_rest {
                 false => interval,
                 true if is_only_voter(&now) => ALONE_PAUSE,
