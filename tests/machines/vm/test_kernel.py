@@ -118,6 +118,8 @@ class Kernel(InstallationCase):
         self.assertEqual(int(self.on("m1", "cat /sys/fs/cgroup/kubepods/burstable/pod*/hugetlb.2MB.max")), 4 << 20)
         memory_kib, swap_kib = map(int, self.on("m1", "awk '/^(Mem|Swap)Total/ { print $2 }' /proc/meminfo").split())
         self.assertAlmostEqual(int(swap), (64 << 20) * swap_kib / memory_kib, delta=4096)
+        self.run_script("plain", IDLE)
+        self.assertEqual(set(self.on("m1", "cat /sys/fs/cgroup/kubepods/besteffort/pod*/hugetlb.2MB.max").split()), {"0"})
 
     def check_sctp(self):
         ports = [{"protocol": "SCTP", "containerPort": 5000, "hostPort": 5001}]

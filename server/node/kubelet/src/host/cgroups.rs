@@ -9,7 +9,7 @@ use api_types::core::{Pod, PodQOSClass};
 use server_pod_planner::spec::cgroup_driver::{CgroupDriver, slice_properties};
 use server_pod_planner::spec::limits::{CgroupVersion, Limits, qos_class};
 
-use super::{files, slices};
+use super::{files, machine, slices};
 use crate::counters::CGROUP_WORK;
 
 /// The cgroups of the QoS classes, below the root. Guaranteed pods are directly in the root.
@@ -126,6 +126,17 @@ impl Cgroups {
         }
         CGROUP_WORK.observe([if is_new { "create" } else { "update" }], begun.elapsed());
         Ok(())
+    }
+
+    /// Makes a pod's group, and writes its limits. One that runs may use huge pages already, and the kernel refuses a limit below that.
+    pub fn apply_to_pod(&self, pod: &Pod, limits: Limits) -> Result<()> {
+        let group = Self::of_pod(pod);
+        let is_new = !self.folder("memory", &self.path(&group)).is_dir();
+        let pools = if is_new { machine::huge_pages() } else { Vec::new() };
+        self.apply(
+            &group,
+            &limits.denying_huge_pages(pools.iter().filter(|(_, bytes)| *bytes > 0).map(|(name, _)| &**name)),
+        )
     }
 
     /// The number of processes and threads in a group.

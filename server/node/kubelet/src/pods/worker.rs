@@ -22,7 +22,7 @@ use super::{admission, fencing, observe, status_writer};
 use crate::cluster::{pod_path, uid};
 use crate::context::Context;
 use crate::counters::{self, POD_STARTS, POD_WORK, REJECTIONS};
-use crate::host::cgroups::{BURSTABLE, Cgroups};
+use crate::host::cgroups::BURSTABLE;
 use crate::host::clock::{now_us, sleep_until};
 use crate::host::{files, mounts};
 use crate::pod_table::{PodHandle, Report};
@@ -291,7 +291,7 @@ impl Worker {
         if self.observed.ending_since_us.is_none() && self.limits.as_ref() != Some(&limits) {
             let burstable = self.context.allocations.lock().burstable();
             self.context.cgroups.apply(BURSTABLE, &Limits::new(&burstable, &Amounts::new()))?;
-            self.context.cgroups.apply(&Cgroups::of_pod(&self.pod), &limits)?;
+            self.context.cgroups.apply_to_pod(&self.pod, limits.clone())?;
             self.limits = Some(limits);
         }
         Ok(())

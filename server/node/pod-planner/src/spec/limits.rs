@@ -101,11 +101,16 @@ pub struct Limits {
     pub huge_pages: BTreeMap<String, i64>,
 }
 
+/// `2MB` for the resource `hugepages-2Mi`.
+fn page_size(resource: &str) -> Option<String> {
+    Some(resource.strip_prefix("hugepages-")?.replace('i', "B"))
+}
+
 impl Limits {
     /// The cgroup values of requests and limits.
     pub fn new(requests: &Amounts, limits: &Amounts) -> Self {
         let limit = |name: &str| limits.get(name).copied().filter(|amount| *amount > 0);
-        let pages = |(name, bytes): (&String, &i64)| Some((name.strip_prefix("hugepages-")?.replace('i', "B"), *bytes));
+        let pages = |(name, bytes): (&String, &i64)| Some((page_size(name)?, *bytes));
         Self {
             cpu_shares: (requests.get("cpu").unwrap_or(&0).saturating_mul(1024) / 1000).clamp(SHARES.0, SHARES.1),
             cpu_quota_us: limit("cpu").map(|milli| milli.saturating_mul(CPU_PERIOD_US / 1000).max(QUOTA_MIN_US)),
@@ -135,6 +140,15 @@ impl Limits {
             limits.memory_bytes = own.memory_bytes.and(limits.memory_bytes);
         }
         limits
+    }
+
+    /// With a limit of 0 for each of these resources that it has none for: the pages are for the pods that request them.
+    #[must_use]
+    pub fn denying_huge_pages<'a>(mut self, resources: impl IntoIterator<Item = &'a str>) -> Self {
+        for size in resources.into_iter().filter_map(page_size) {
+            self.huge_pages.entry(size).or_insert(0);
+        }
+        self
     }
 
     /// The larger of each limit: what a pod's cgroup must allow while its containers are resized.
