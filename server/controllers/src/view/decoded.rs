@@ -7,7 +7,6 @@ use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, apps, core, pod};
 use api_types::View;
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
-use bytes::Bytes;
 use planted_bugs::planted_panic;
 use raft_state::{Entry, Revision};
 use server_scheduler::{Daemon, Node};
@@ -26,7 +25,7 @@ pub(super) enum Decoded {
 /// What is cached beside the metadata.
 pub(super) enum Content {
     Nothing,
-    Unparsed(Bytes),
+    Unparsed(Arc<Entry>),
     /// A definition, and the kind in which its objects are stored.
     Definition(Arc<Crd>, Option<&'static Kind>),
     ReplicaSet(Arc<ReplicaSet>),
@@ -41,14 +40,14 @@ pub(super) enum Content {
 
 impl Decoded {
     /// `None` when the bytes are not an object of the kind.
-    pub(super) fn of(kind: &'static Kind, key: &Key, entry: &Entry) -> Option<Self> {
+    pub(super) fn of(kind: &'static Kind, key: &Key, entry: &Arc<Entry>) -> Option<Self> {
         planted_panic!("view", key.name);
         let (bytes, revision) = (&*entry.value, entry.mod_revision);
         if kind.is(&pod::POD) {
             return Pod::read(bytes, revision).map(Self::Pod);
         }
         if is_unparsed(kind) {
-            let content = Content::Unparsed(entry.value.clone());
+            let content = Content::Unparsed(entry.clone());
             return Some(Self::Other(Arc::new(Meta::read_bytes(bytes, revision)?), content));
         }
         if kind.is(&CUSTOM_RESOURCE_DEFINITION) {

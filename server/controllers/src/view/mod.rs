@@ -24,7 +24,6 @@ use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd};
 use api_kinds::{Kind, Scope, apps, core, pod};
 use api_types::View as _;
 use api_types::core::Service;
-use bytes::Bytes;
 use panic_boundary::{Panic, Part, contain};
 use raft_state::{Entry, Event, Revision, Snapshot};
 use server_scheduler::{Daemon, Node};
@@ -77,8 +76,8 @@ pub struct View {
     /// Metadata of the objects that concern a controller, but for pods. Of ConfigMaps, Secrets and other kinds that can have very
     /// many objects, only those with owners, finalizers or a deletion timestamp.
     metas: BTreeMap<ObjectRef, Arc<Meta>>,
-    /// The stored bytes of Endpoints and EndpointSlices.
-    unparsed: BTreeMap<ObjectRef, Bytes>,
+    /// Endpoints and EndpointSlices, as they are stored.
+    unparsed: BTreeMap<ObjectRef, Arc<Entry>>,
     /// The objects whose decoding panicked. Only their metadata is cached.
     unreadable: BTreeMap<ObjectRef, Panic>,
     kinds: Kinds,
@@ -207,7 +206,7 @@ impl View {
         }
     }
 
-    fn put(&mut self, object_ref: ObjectRef, entry: &Entry) {
+    fn put(&mut self, object_ref: ObjectRef, entry: &Arc<Entry>) {
         self.remove(&object_ref);
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         let decoded = contain(Part::View, || Decoded::of(kind, key, entry)).unwrap_or_else(|panic| {
@@ -233,7 +232,7 @@ impl View {
         let key = &object_ref.1;
         match content {
             Content::Nothing => {}
-            Content::Unparsed(bytes) => drop(self.unparsed.insert(object_ref.clone(), bytes)),
+            Content::Unparsed(entry) => drop(self.unparsed.insert(object_ref.clone(), entry)),
             Content::Definition(definition, stored) => {
                 if let Some(kind) = stored {
                     self.kinds.insert(kind);
