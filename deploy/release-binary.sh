@@ -20,7 +20,8 @@ record_profile() {
   counters=$(mktemp -d "$PWD/target/static/counters.XXXXXX")
   say "compiling with counters, which takes as long as the first build"
   # The counters are a mapped file (%c), so those of a killed master are kept.
-  RUSTFLAGS='-Cprofile-generate -Cllvm-args=-runtime-counter-relocation' compile
+  # With counters rustc keeps unused code, and that of RocksDB calls functions that raft/rocksdb leaves out.
+  RUSTFLAGS='-Cprofile-generate -Cllvm-args=-runtime-counter-relocation' compile -Clink-arg=-Wl,--gc-sections
   say "recording a profile (some minutes)"
   LLVM_PROFILE_FILE=$counters/%m%c.profraw bench train >/dev/null
   "$(rustc --print target-libdir)/../bin/llvm-profdata" merge --output "$profile" "$counters"
