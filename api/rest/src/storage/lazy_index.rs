@@ -4,19 +4,11 @@
 //! reader, and costs nothing until somebody asks.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use panic_boundary::{Part, contain};
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_state::{Entry, ResourceEntries, Revision, Snapshot};
-
-use crate::Api;
-
-/// So often an index of pods that nobody reads catches up: a rollout would otherwise leave every pod in memory twice.
-const REFRESH_EVERY: Duration = Duration::from_secs(2);
 
 /// What is derived from the objects of some resources.
 pub(crate) trait Index: Default {
@@ -58,7 +50,7 @@ impl<T: Index> LazyIndex<T> {
     }
 
     /// Catches up, if the index has ever been read. Until then it keeps the versions that it reflects in memory.
-    fn release_old_versions(&self, snapshot: &Snapshot) {
+    pub(super) fn release_old_versions(&self, snapshot: &Snapshot) {
         if !self.0.read().entries.is_empty() {
             drop(self.caught_up(snapshot));
         }
@@ -75,21 +67,6 @@ impl<T: Index> LazyIndex<T> {
             state = RwLockWriteGuard::downgrade(writer);
         }
         state
-    }
-}
-
-impl Api {
-    /// Keeps the indexes of pods from holding on to replaced versions, for as long as the future is polled.
-    #[inline(never)] // Boxed, to be compiled in this crate alone.
-    pub fn refresh_indexes(self: Arc<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            loop {
-                tokio::time::sleep(REFRESH_EVERY).await;
-                let snapshot = self.store.snapshot();
-                self.pods_by_node.release_old_versions(&snapshot);
-                self.authorization.graph.release_old_versions(&snapshot);
-            }
-        })
     }
 }
 

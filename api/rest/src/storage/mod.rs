@@ -3,6 +3,7 @@
 pub(crate) mod attribution;
 pub(crate) mod cached_forms;
 pub(crate) mod codec;
+mod index_refresh;
 pub(crate) mod lazy_index;
 mod partial_decoder;
 pub(crate) mod pods_by_node;
