@@ -19,11 +19,10 @@ record_profile() {
   local counters
   counters=$(mktemp -d "$PWD/target/static/counters.XXXXXX")
   say "compiling with counters, which takes as long as the first build"
-  # The counters are a mapped file (%c), so those of a killed master are kept.
   # With counters rustc keeps unused code, and that of RocksDB calls functions that raft/rocksdb leaves out.
-  RUSTFLAGS='-Cprofile-generate -Cllvm-args=-runtime-counter-relocation' compile -Clink-arg=-Wl,--gc-sections
+  RUSTFLAGS=-Cprofile-generate compile -Clink-arg=-Wl,--gc-sections
   say "recording a profile (some minutes)"
-  LLVM_PROFILE_FILE=$counters/%m%c.profraw bench train >/dev/null
+  LLVM_PROFILE_FILE=$counters/%m.profraw bench train >/dev/null
   "$(rustc --print target-libdir)/../bin/llvm-profdata" merge --output "$profile" "$counters"
   rm -r "$counters"
 }
@@ -32,14 +31,13 @@ mkdir -p target/static
 if [ "$architecture" = x86_64 ]; then
   [ -s "$profile" ] || record_profile
   say "compiling by the profile, which takes as long again"
-  export RUSTFLAGS="-Cprofile-use=$profile -Cembed-bitcode=yes"
+  export RUSTFLAGS="-Cprofile-use=$profile"
   if [ ! -s "$order" ]; then
     compile
     say "finding the functions that a master runs (some minutes)"
     bench code-order "$order"
   fi
-  say "optimising the whole program"
-  compile -Ctarget-feature=+crt-static -Clto=thin "-Clink-arg=-T$order"
+  compile -Ctarget-feature=+crt-static "-Clink-arg=-T$order"
 else
   say "compiling for ARM64, which takes as long as the first build"
   # glibc's archives reach only 4,096 entries of the GOT, so Rust's code must need none. The binary has a fixed address either way.

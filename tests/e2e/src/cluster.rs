@@ -307,6 +307,10 @@ impl Drop for Cluster {
                 tail.iter().rev().for_each(|line| eprintln!("{line}"));
             }
         }
+        if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
+            // A binary that records a profile writes it when it exits.
+            let _ = self.local(&["down"]);
+        }
         for name in self.names() {
             let _ = self.kill(&name);
         }
