@@ -64,7 +64,7 @@ async fn trireme(binary: &Path, args: &Args) -> Result<Value> {
 }
 
 /// Measures three masters that took so long to start.
-pub(crate) async fn measure(cluster: &Cluster, args: &Args, ready_s: f64) -> Result<Value> {
+async fn measure(cluster: &Cluster, args: &Args, ready_s: f64) -> Result<Value> {
     let mut clients = Vec::new();
     for index in 0..args.connections {
         clients.push(cluster.client(index % 3).await?);

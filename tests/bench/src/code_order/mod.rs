@@ -23,10 +23,7 @@ SECTIONS { .text : {
 *(.text .text.startup .text.startup.*)
 *(.text.hot.*)
 ";
-const TAIL: &str = "/* The rest. */\n*(.text.*)\n} } INSERT BEFORE .fini;\n";
-/// A little of `./x bench api`: callgrind is some fifty times slower.
-const LOAD: [&str; 7] =
-    ["api", "--pods=600", "--gets=400", "--workers=16", "--watchers=4", "--watched=20", "--deployed=100"];
+const TAIL: &str = "/* The rest. */\n*(.text.unlikely.*)\n*(.text.*)\n} } INSERT BEFORE .fini;\n";
 
 /// Writes the script.
 ///
@@ -39,14 +36,12 @@ pub async fn run(file: &Path) -> Result<()> {
     let cluster = under_callgrind(&binary, folder.path(), 3)?;
     api::load::wait_for(&cluster.client(0).await?, "/api/v1/namespaces/default/serviceaccounts/default", |_| true)
         .await?;
-    let idle = functions_run(&cluster, folder.path(), 1).await?;
-    api::measure(&cluster, &clap::Parser::parse_from(LOAD), 0.0).await?;
-    let mut loaded = functions_run(&cluster, folder.path(), 2).await?;
+    let idle = functions_run(&cluster, folder.path()).await?;
     drop(cluster);
-    // Three masters that slow would miss their heartbeats over each large write.
+    // Three masters that slow would miss their heartbeats under load. The profile has Rust's hot code; this adds RocksDB's.
     let alone = under_callgrind(&binary, folder.path(), 1)?;
     fill_tables(&alone).await?;
-    loaded.extend(functions_run(&alone, folder.path(), 1).await?);
+    let loaded = functions_run(&alone, folder.path()).await?;
 
     let (mut script, mut rest) = (HEAD.to_owned(), symbols::functions(&table));
     let kilobytes = |functions: &[Function<'_>]| functions.iter().map(|function| function.bytes).sum::<u64>() / 1000;
@@ -81,13 +76,13 @@ async fn fill_tables(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The symbols of what any master has run since the dump before this one.
-async fn functions_run(cluster: &Cluster, folder: &Path, dump: u32) -> Result<HashSet<String>> {
+/// The symbols of what any master has run so far.
+async fn functions_run(cluster: &Cluster, folder: &Path) -> Result<HashSet<String>> {
     let mut run = HashSet::new();
     for master in 1..=cluster.masters() {
         let pid = cluster.pid(&format!("m{master}"))?;
         tell_callgrind(pid, &["dump"]).await?;
-        let profile = fs::read_to_string(folder.join(format!("{pid}.{dump}"))).context("callgrind's profile")?;
+        let profile = fs::read_to_string(folder.join(format!("{pid}.1"))).context("callgrind's profile")?;
         // After an apostrophe comes the depth of a recursion.
         run.extend(profile.lines().filter_map(|line| line.strip_prefix("fn=")?.split('\'').next()).map(str::to_owned));
     }
