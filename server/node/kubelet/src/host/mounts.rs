@@ -69,7 +69,20 @@ pub async fn mount_tmpfs(target: &Path, options: &str) -> Result<()> {
 
 /// Unmounts everything at and below a path.
 pub async fn unmount_below(path: &Path) -> Result<()> {
-    match tokio::time::timeout(UNMOUNT_LIMIT, unmount(path, &[])).await {
+    unmount_within(path, UNMOUNT_LIMIT).await
+}
+
+/// A call that waits for a dead server keeps its mount busy. Force ends all such calls, those of other pods too: it is for no live server.
+async fn unmount_within(path: &Path, limit: Duration) -> Result<()> {
+    let gently = async {
+        let outcome = unmount(path, &[]).await;
+        if outcome.is_err() {
+            let points = below(path)?;
+            tokio::task::spawn_blocking(move || points.iter().for_each(|point| _ = machine::disk(point))).await?;
+        }
+        outcome
+    };
+    match tokio::time::timeout(limit, gently).await {
         Ok(outcome) => outcome,
         Err(_) => unmount(path, &["--force"]).await,
     }
@@ -91,4 +104,41 @@ pub async fn remove_tree(path: PathBuf) -> Result<()> {
     let remove =
         move || files::removed(std::fs::remove_dir_all(&path)).with_context(|| format!("removing {}", path.display()));
     tokio::task::spawn_blocking(remove).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::OpenOptionsExt;
+
+    use rustix::fs::OFlags;
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_millis(300);
+
+    #[tokio::test]
+    async fn a_busy_mount_whose_server_is_gone_is_forced() {
+        let (folder, server) = (tempfile::tempdir().unwrap(), File::options().read(true).write(true).open("/dev/fuse"));
+        let point = folder.path().join("volume");
+        std::fs::create_dir(&point).unwrap();
+        // Nobody reads its requests.
+        let mount = ["-i", "-t", "fuse", "-o", "fd=0,rootmode=40000,user_id=0,group_id=0", "silent"];
+        let is_made = |server: &File| {
+            let made = std::process::Command::new("mount").args(mount).arg(&point).stdin(server.try_clone()?).status();
+            made.map(|status| status.success())
+        };
+        if !server.as_ref().is_ok_and(|server| is_made(server).unwrap_or(false)) {
+            return tests_skip::skip("mounting a FUSE file system needs root and /dev/fuse");
+        }
+        let held = File::options().read(true).custom_flags(OFlags::PATH.bits().cast_signed()).open(&point).unwrap();
+        let waiting = std::thread::spawn(move || held.metadata().is_err());
+        unmount(&point, &[]).await.unwrap_err();
+
+        // It may be busy for a moment longer.
+        let _ = unmount_within(&point, LIMIT).await;
+        assert!(waiting.join().unwrap(), "the call fails");
+        unmount_within(&point, LIMIT).await.unwrap();
+        assert!(!is_mounted(&point).unwrap());
+    }
 }
