@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use raft_state::store::{Member, MemberKind};
 use serde::{Deserialize, Serialize};
 
+use crate::invocation::Invocation;
 use crate::process::{Process, loopback};
 
 /// The shape of a cluster, kept in `cluster.json`.
@@ -143,7 +144,7 @@ impl Layout {
     pub fn open(dir: &Path) -> Result<Self> {
         let path = dir.join("cluster.json");
         if !path.exists() {
-            bail!("no cluster in {} (./x up makes one)", dir.display());
+            bail!("no cluster in {} ({Invocation} up makes one)", dir.display());
         }
         let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
         let shape = api_json::from_str(&text).with_context(|| format!("{} is damaged", path.display()))?;
@@ -167,17 +168,21 @@ impl Layout {
             let now = shape.current_masters().len();
             if base_port.is_some_and(|p| p != shape.base_port) {
                 bail!(
-                    "{} holds a cluster of {now} masters at base port {}; ./x reset forgets it, --dir makes another",
+                    "{} holds a cluster of {now} masters at base port {}; {Invocation} reset forgets it, \
+                     --dir makes another",
                     dir.display(),
                     shape.base_port
                 );
             }
             if store_only.is_some_and(|wish| shape.store_only != Some(wish)) {
-                bail!("{} holds another kind of cluster; ./x reset forgets it, --dir makes another", dir.display());
+                bail!(
+                    "{} holds another kind of cluster; {Invocation} reset forgets it, --dir makes another",
+                    dir.display()
+                );
             }
             if masters.is_some_and(|wanted| wanted < now) {
                 bail!(
-                    "{} holds a cluster of {now} masters: ./x remove {} takes one away",
+                    "{} holds a cluster of {now} masters: {Invocation} remove {} takes one away",
                     dir.display(),
                     shape.master_names().last().map_or("", String::as_str)
                 );

@@ -3,6 +3,7 @@
 //! Its folder (`.trireme/`) holds the kubeconfig, certificates, and a folder for each process with its `pid`, `log` and data.
 
 mod containers;
+mod invocation;
 mod layout;
 mod members;
 mod process;
@@ -15,6 +16,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use futures::future::LocalBoxFuture;
+use invocation::Invocation;
+pub use invocation::is_in_checkout;
 use layout::DEFAULT_DIR;
 pub use layout::{Layout, StoreOnly};
 use process::Process;
@@ -188,7 +191,7 @@ async fn down(dir: &std::path::Path) -> Result<()> {
         }
     }
     containers::clean_up(&layout).await?;
-    say!("stopped; the data stay in {} (./x up resumes, ./x reset forgets)", dir.display());
+    say!("stopped; the data stay in {} ({Invocation} up resumes, {Invocation} reset forgets)", dir.display());
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use trireme_pki::CertifiedKey;
 use trireme_pki::keyring::Keyring;
 use trireme_process::say;
 
+use crate::invocation::Invocation;
 use crate::layout::{Joined, Layout, index_of, name_of};
 use crate::process::{Process, ProcessState};
 use crate::up::wait_until_serving;
@@ -22,7 +23,7 @@ const END_LIMIT: Duration = Duration::from_secs(15);
 fn client(layout: &Layout) -> Result<Client> {
     let running = running(layout);
     if running.is_empty() {
-        bail!("no master runs: ./x up starts them");
+        bail!("no master runs: {Invocation} up starts them");
     }
     let admin = CertifiedKey::read(&layout.dir.join("admin"))?;
     let ca_pem = std::fs::read_to_string(layout.ca()).context("reading the CA certificate")?;
@@ -131,7 +132,7 @@ pub async fn replace(layout: &mut Layout, name: &str) -> Result<()> {
     let replica = layout.shape.joined.get(&index).is_some_and(|joined| joined.replica);
     let process = layout.master(index);
     if let ProcessState::Running(pid) = process.state() {
-        bail!("{name} runs as process {pid}: ./x stop {name} first, or ./x remove {name}");
+        bail!("{name} runs as process {pid}: {Invocation} stop {name} first, or {Invocation} remove {name}");
     }
     join(layout, index, replica).await
 }
@@ -140,7 +141,7 @@ pub async fn replace(layout: &mut Layout, name: &str) -> Result<()> {
 pub async fn recover(layout: &mut Layout, name: &str) -> Result<()> {
     let survivor = index(layout, name)?;
     if let Some(other) = running(layout).first() {
-        bail!("{} runs: ./x stop it first, if the cluster is lost for good", name_of(*other));
+        bail!("{} runs: {Invocation} stop it first, if the cluster is lost for good", name_of(*other));
     }
     let process = layout.master(survivor);
     // A killed process holds its data folder until the kernel has released everything.
@@ -164,6 +165,6 @@ pub async fn recover(layout: &mut Layout, name: &str) -> Result<()> {
     layout.save()?;
     process.start().await?;
     wait_until_serving(layout, &process).await?;
-    say!("{name} serves as cluster {cluster_id}; ./x up --masters 3 makes it grow again");
+    say!("{name} serves as cluster {cluster_id}; {Invocation} up --masters 3 makes it grow again");
     Ok(())
 }

@@ -9,6 +9,7 @@ use trireme_pki::keyring::Keyring;
 use trireme_pki::{CertificateAuthority, RenewalPolicy, Subject, kubeconfig};
 use trireme_process::say;
 
+use crate::invocation::{Invocation, is_in_checkout};
 use crate::layout::{DEFAULT_DIR, Layout, REAL_NODE, StoreOnly};
 use crate::process::{Process, ProcessState, loopback};
 
@@ -142,17 +143,19 @@ pub fn print_next_steps(layout: &Layout) {
         say!("  etcdctl put greeting hello && etcdctl get greeting");
         say!("  etcdctl endpoint status -w table");
         say!("  kill -9 $(cat {shown}/m1/pid)      # any master; nothing is lost");
-        say!("  ./x status{elsewhere}; ./x start m1{elsewhere}");
+        say!("  {Invocation} status{elsewhere}; {Invocation} start m1{elsewhere}");
         return;
     }
     say!("Your cluster is in {shown}. Try:\n");
     say!("  export KUBECONFIG={}", layout.kubeconfig().display());
     say!("  kubectl get nodes");
-    say!("  kubectl apply -f docs/examples/web.yaml");
+    if is_in_checkout() {
+        say!("  kubectl apply -f docs/examples/web.yaml");
+    }
     say!("  kubectl create deployment hello --image=nginx --replicas=3");
     say!("  kubectl get pods -o wide");
     say!("  kill -9 $(cat {shown}/m1/pid)      # any master; nothing is lost");
-    say!("  ./x status{elsewhere}; ./x start m1{elsewhere}");
+    say!("  {Invocation} status{elsewhere}; {Invocation} start m1{elsewhere}");
 }
 
 /// A path relative to the current folder, where it is below that.

@@ -135,7 +135,9 @@ pub async fn run(args: Args) -> Result<()> {
     }
     say!("serving after {} ms; try:\n", begun.elapsed().as_millis());
     say!("  export KUBECONFIG={}", std::fs::canonicalize(dir.join("kubeconfig"))?.display());
-    say!("  kubectl apply -f docs/examples/web.yaml");
+    if trireme_local::is_in_checkout() {
+        say!("  kubectl apply -f docs/examples/web.yaml");
+    }
     say!("  kubectl create deployment hello --image=nginx --replicas=3");
     say!("  kubectl get pods -o wide");
     let agents = tokio::spawn(simulated::run(simulated::Options {
