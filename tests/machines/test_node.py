@@ -9,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 import termios
+import time
 import unittest
 from pathlib import Path
 
@@ -555,6 +556,25 @@ class Node(Case):
         self.start("later")
         self.assertEqual(self.exec("kept", "hostname"), "kept")
         self.assertEqual(nodes.get("pods/kept")["status"], kept["status"])
+
+    def test_an_exit_is_seen_by_its_event_after_containerd_has_restarted(self):
+        def relists():
+            metrics = self.kubectl("get", "--raw", "/api/v1/nodes/n1/proxy/metrics")
+            return int(re.search(r"^kubelet_pleg_relist_duration_seconds_count (\d+)", metrics, re.MULTILINE)[1])
+
+        def is_resting():
+            before = relists()
+            time.sleep(2)
+            return relists() == before
+
+        self.start("ending", container("until [ -e /end ]; do sleep 0.1; done"), restartPolicy="Never")
+        nodes.kill_containerd("n1")
+        # The pauses double, so the one after this is longer than the wait for the exit.
+        wait_for("a pause of the relist", is_resting)
+        before = relists()
+        wait_for("the next relist", lambda: relists() > before)
+        nodes.kubectl("exec", "ending", "--", "touch", "/end")
+        nodes.until("pods/ending", in_phase("Succeeded"), 5)
 
     def test_a_full_disk_takes_finished_containers_before_running_pods(self):
         def renew(script):

@@ -92,8 +92,8 @@ pub struct Context {
     pub csi_locks: Mutex<BTreeMap<(String, String), Weak<VolumeLock>>>,
     pub credential_providers: Providers,
     pub pull_records: PullRecords,
-    /// Notified when a container has started: many end at once, so the runtime is asked more often for a while.
-    pub container_started: Notify,
+    /// Notified when a container has started or ended. The runtime is then asked more often for a while.
+    pub containers_changed: Notify,
 }
 
 /// The pods' cgroups. As with the kubelet, the runtime's driver goes before the setting.
@@ -125,7 +125,7 @@ impl Context {
             csi_locks: Mutex::default(),
             credential_providers: Providers::load(&flags)?,
             pull_records: PullRecords::new(&flags.root_dir),
-            container_started: Notify::new(),
+            containers_changed: Notify::new(),
             name,
             version,
             flags,

@@ -169,6 +169,20 @@ impl Runtime {
         Ok(status.handlers)
     }
 
+    /// Calls `notify` shortly before or after each change of a sandbox's or container's state, until the connection ends. Only
+    /// containerd has this service. CRI's own events are missing in its release 1.6, and go to a single reader in 1.7.
+    pub async fn follow_changes(&self, notify: impl Fn()) -> Result<()> {
+        // Not `/tasks/exit`, which the commands of probes cause too.
+        let topics = ["/containers/create", "/tasks/start", "/tasks/delete", "/containers/delete"];
+        let filters = topics.map(|topic| format!(r#"namespace=="k8s.io",topic=="{topic}""#)).into();
+        let method = "containerd.services.events.v1.Events/Subscribe";
+        let mut events = self.connection.stream(method, SubscribeRequest { filters }).await?;
+        while events.next::<()>().await?.is_some() {
+            notify();
+        }
+        Ok(())
+    }
+
     /// The sandboxes of a pod, or of all.
     pub async fn sandboxes(&self, pod_uid: Option<&str>) -> Result<Vec<Sandbox>> {
         let request = ListSandboxesRequest { filter: Some(SandboxFilter { labels: selector(pod_uid) }) };

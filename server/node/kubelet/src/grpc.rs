@@ -76,10 +76,11 @@ impl Connection {
         Ok(client.unary(tonic::Request::new(request), path, Encoded).await.map_err(CallError)?.into_inner())
     }
 
-    /// A call with an empty request, which the server answers for as long as it likes.
-    pub async fn stream(&self, method: &str) -> Result<Answers> {
+    /// A call that the server answers for as long as it likes.
+    pub async fn stream(&self, method: &str, request: impl Message) -> Result<Answers> {
         let (mut client, path) = (self.client().await?, format!("/{method}").try_into()?);
-        let answers = Box::pin(client.server_streaming(tonic::Request::new(Vec::new()), path, Encoded)).await;
+        let request = tonic::Request::new(request.encode_to_vec());
+        let answers = Box::pin(client.server_streaming(request, path, Encoded)).await;
         Ok(Answers(answers.map_err(CallError)?.into_inner()))
     }
 

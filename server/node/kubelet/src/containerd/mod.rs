@@ -21,13 +21,15 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::cri::Runtime;
 use crate::flags::{Flags, RUN_DIR};
+use crate::grpc;
+use crate::host::folder_watch::FolderWatch;
 use crate::host::{files, machine, program};
 
 /// containerd finds its containers again before it answers, which takes a while on a full node.
 const START_LIMIT: Duration = Duration::from_secs(60);
 /// Between two looks at a containerd that starts or stops.
 const POLL: Duration = Duration::from_millis(25);
-/// Between two looks at a running containerd, and at the folder of images.
+/// Between two starts of containerd, and from a change in the folder of images to the import: a small archive is whole by then.
 const SUPERVISION_PERIOD: Duration = Duration::from_secs(1);
 
 pub struct Containerd {
@@ -99,10 +101,20 @@ impl Containerd {
 
     /// Starts it again whenever it ends, and imports new archives.
     pub async fn supervise(self) {
+        let (mut archives, folder) = (FolderWatch::new(), self.flags.root_dir.join("images"));
+        // Without the folder, the watch polls.
+        let _ = fs::create_dir(&folder);
         loop {
             sleep(SUPERVISION_PERIOD).await;
             if self.pid().await.is_some() {
+                archives.add(&folder);
                 self.import_new_archives().await;
+                if let Ok(closed) = grpc::hold_open(&self.flags.runtime_socket()).await {
+                    tokio::select! {
+                        () = closed => {}
+                        () = archives.changed() => {}
+                    }
+                }
                 continue;
             }
             if let Err(error) = self.configure().await {

@@ -1,4 +1,4 @@
-//! Waits for entries of folders to come or go, by inotify.
+//! Waits for entries of folders to come, go or be written, by inotify.
 
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -26,7 +26,7 @@ impl FolderWatch {
 
     /// Watches a folder. Call it each time before the folder is read.
     pub fn add(&mut self, folder: &Path) {
-        let flags = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE;
+        let flags = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE | WatchFlags::CLOSE_WRITE;
         self.is_blind |= self.events.as_ref().is_none_or(|events| inotify::add_watch(events, folder, flags).is_err());
     }
 

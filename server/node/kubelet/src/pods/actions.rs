@@ -208,7 +208,7 @@ impl Executor {
         context.events.of(pod, container).normal("Created", "Container created");
         context.runtime.start_container(&id).await.map_err(refused("RunContainerError"))?;
         context.events.of(pod, container).normal("Started", "Container started");
-        context.container_started.notify_one();
+        context.containers_changed.notify_one();
         if container.spec.stdin_once() == Some(true) {
             sleep(seconds(ATTACH_DELAY_S)).await;
         }

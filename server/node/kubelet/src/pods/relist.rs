@@ -1,4 +1,6 @@
 //! The relist (the kubelet's PLEG): asks the runtime for all sandboxes and containers, and wakes the pods that changed.
+//!
+//! The runtime's events only say when to ask, so a lost one delays a status and falsifies none.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,22 +16,49 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::context::Context;
 use crate::counters::{RELIST_INTERVALS, RELISTED_US, RELISTS};
 use crate::cri::{Runtime, SandboxMetadata};
+use crate::grpc;
 use crate::host::clock::now_us;
 
-/// The pause after a container has started. It doubles up to the kubelet's period.
+/// The pause after a container has started or ended. It doubles after each list.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The longest pause for a runtime without events: the kubelet's period.
+const POLL_PERIOD: Duration = Duration::from_secs(1);
+/// The longest pause for a runtime with events. The kubelet's evented PLEG has five minutes.
+const RESYNC_PERIOD: Duration = Duration::from_secs(30);
 
 /// The pod's UID, the id and the state of each sandbox and container.
 type States = HashSet<(String, String, i32)>;
 
 /// Relists for ever. `found` gets the metadata of the pods that have a sandbox.
 pub async fn run(context: Arc<Context>, found: watch::Sender<Vec<Pod>>) {
+    tokio::select! {
+        () = follow_events(&context) => {}
+        () = relist(&context, &found, RESYNC_PERIOD) => {}
+    }
+    relist(&context, &found, POLL_PERIOD).await;
+}
+
+/// Returns if the runtime has no events.
+async fn follow_events(context: &Context) {
+    let notify = || context.containers_changed.notify_one();
+    loop {
+        let ended = context.runtime.follow_changes(notify).await;
+        if ended.is_err_and(|error| grpc::refusal(&error) == Some(tonic::Code::Unimplemented)) {
+            return;
+        }
+        sleep(POLL_PERIOD).await;
+        // For the changes that were missed meanwhile.
+        notify();
+    }
+}
+
+async fn relist(context: &Context, found: &watch::Sender<Vec<Pod>>, pause_max: Duration) {
     let (mut known, mut pause) = (States::new(), PAUSE_MIN);
     loop {
         let begun = Instant::now();
         let listed = list(&context.runtime).await.inspect(|_| RELISTED_US.store(now_us(), Ordering::Relaxed));
         RELISTS.observe([], begun.elapsed());
+        pause = (pause * 2).min(if listed.is_ok() { pause_max } else { POLL_PERIOD });
         if let Ok((states, pods)) = listed
             && states != known
         {
@@ -39,8 +68,7 @@ pub async fn run(context: Arc<Context>, found: watch::Sender<Vec<Pod>>) {
             found.send_replace(pods.values().map(metadata).collect());
             known = states;
         }
-        pause = (pause * 2).min(PAUSE_MAX);
-        if timeout(pause, context.container_started.notified()).await.is_ok() {
+        if timeout(pause, context.containers_changed.notified()).await.is_ok() {
             pause = PAUSE_MIN;
             sleep(pause).await;
         }

@@ -103,7 +103,7 @@ async fn follow(context: Arc<Context>, plugin: Arc<DevicePlugin>) {
 }
 
 async fn take_lists(context: &Context, plugin: &DevicePlugin) -> Result<()> {
-    let mut lists = plugin.connection.stream("v1beta1.DevicePlugin/ListAndWatch").await?;
+    let mut lists = plugin.connection.stream("v1beta1.DevicePlugin/ListAndWatch", ()).await?;
     while let Some(DeviceList { devices }) = lists.next().await? {
         let device = |ListedDevice { id, health, topology }| {
             let nodes = topology.unwrap_or_default().nodes.iter().map(|node| node.id).collect();

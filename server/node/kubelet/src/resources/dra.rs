@@ -117,7 +117,7 @@ async fn watch_health(context: &Context, driver: &Driver, service: Option<&str>)
 }
 
 async fn take_reports(context: &Context, driver: &Driver, service: &str) -> Result<()> {
-    let mut reports = driver.connection.stream(&format!("{service}/NodeWatchResources")).await?;
+    let mut reports = driver.connection.stream(&format!("{service}/NodeWatchResources"), ()).await?;
     while let Some(HealthReport { devices }) = reports.next().await? {
         context.resources.update(|ledger| {
             for report in devices {
