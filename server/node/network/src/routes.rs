@@ -45,7 +45,7 @@ pub struct Routes {
     tunnel: u32,
     tunnel_mtu: u32,
     installed: BTreeMap<IpNet, Hop>,
-    /// `None` without WireGuard, and from a check until the next update.
+    /// `None` without WireGuard, and from a refresh until the next update.
     pub encryption: Option<Encryption>,
 }
 
@@ -70,7 +70,6 @@ impl Routes {
     /// changed, for `update` to add them again.
     pub async fn check(&mut self) -> Result<()> {
         self.set_up_tunnel().await?;
-        self.encryption = None;
         let (netlink, tunnel, wanted) = (self.netlink.clone(), self.tunnel, self.wanted());
         let routes = netlink.cluster_routes().await?;
         let (neighbours, ends) = (netlink.neighbours().await?, netlink.tunnel_ends().await?);
@@ -99,11 +98,12 @@ impl Routes {
                 netlink.delete_neighbour(netlink.tunnel_end(link, address)).await?;
             }
         }
-        self.pass_docker().await;
         Ok(())
     }
 
-    async fn pass_docker(&self) {
+    /// Restores what the kernel does not announce with the routes: Docker's exceptions, and by the next `update` WireGuard's peers.
+    pub async fn refresh(&mut self) {
+        self.encryption = None;
         if self.state.take_foreign_changes() || docker::has_legacy_tables() {
             for family in self.state.node.families() {
                 if let Err(error) = docker::set_rules(family, TUNNEL, true).await {

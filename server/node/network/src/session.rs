@@ -16,6 +16,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::cni::{self, Sandboxes};
 use crate::kernel::netlink::{Netlink, Uplink};
+use crate::kernel::route_monitor::RouteMonitor;
 use crate::kernel::sysctl;
 use crate::options::Options;
 use crate::problems::Reporter;
@@ -49,6 +50,7 @@ struct Session<'a> {
     uplink: Uplink,
     /// `None` beside another network plugin.
     pod_network: Option<(Routes, Arc<Sandboxes>)>,
+    monitor: RouteMonitor,
     is_installed: bool,
 }
 
@@ -64,6 +66,7 @@ impl<'a> Session<'a> {
         }));
         let netlink = Netlink::open()?;
         let uplink = netlink.uplink(options.address).await?;
+        let monitor = RouteMonitor::open(uplink.index)?;
         run_dir::make()?;
         sysctl::enable_forwarding(&state.node.families(), &uplink.name)?;
         let mut pod_network = None;
@@ -72,7 +75,7 @@ impl<'a> Session<'a> {
             let routes = Routes::new(state.clone(), netlink, uplink.clone(), flags).await?;
             pod_network = Some((routes, Arc::new(sandboxes)));
         }
-        Ok(Self { options, cluster_dns, state, uplink, pod_network, is_installed: false })
+        Ok(Self { options, cluster_dns, state, uplink, pod_network, monitor, is_installed: false })
     }
 
     async fn run(mut self) -> Result<()> {
@@ -135,9 +138,12 @@ impl<'a> Session<'a> {
         sysctl::enable_forwarding(&self.state.node.families(), &self.uplink.name)?;
         self.state.check_tables().await;
         if let Some((routes, sandboxes)) = &mut self.pod_network {
-            routes.check().await?;
-            sandboxes.forget_vanished().await?;
-            sandboxes.repair().await?;
+            if self.monitor.take_changes() {
+                routes.check().await?;
+                sandboxes.forget_vanished().await?;
+                sandboxes.repair().await?;
+            }
+            routes.refresh().await;
         }
         Ok(())
     }

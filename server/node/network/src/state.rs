@@ -185,8 +185,11 @@ impl State {
         self.has_foreign_changes.swap(false, Ordering::Relaxed)
     }
 
-    /// Has the next commit load all rules when a table is gone, which needs no monitor.
+    /// Has the next commit load all rules when a table is gone, where no monitor would tell.
     pub async fn check_tables(&self) {
+        if self.monitor.lock().await.is_some() {
+            return;
+        }
         let script: String = self.node.families().into_iter().map(probe_script).collect();
         let _transaction = self.transaction.lock().await;
         if nft::check(&script).await.is_err() {

@@ -7,6 +7,7 @@ mod framing;
 pub mod netlink;
 pub mod nft;
 pub mod nft_monitor;
+pub mod route_monitor;
 pub mod sysctl;
 #[cfg(test)]
 mod tests;

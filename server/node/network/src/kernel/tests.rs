@@ -9,6 +9,7 @@ use server_rule_planner::UdpFrontend;
 
 use super::netlink::{Neighbour, Netlink, Route, mac_of};
 use super::nft_monitor::{Monitor, generation};
+use super::route_monitor::RouteMonitor;
 use super::{conntrack, docker, nft, sysctl};
 
 /// Whether the test goes on: in its namespace, which has the link `eth0` at 192.0.2.1/24.
@@ -47,6 +48,32 @@ async fn the_uplink_is_the_link_with_the_nodes_address() {
     for _ in 0..2 {
         netlink.delete_link("eth0").await.unwrap();
         assert!(netlink.link("eth0").await.unwrap().is_none());
+    }
+}
+
+#[tokio::test]
+async fn every_change_but_the_uplinks_neighbours_is_announced() {
+    if !is_on_machine() {
+        return;
+    }
+    // IPv6 configures links by itself, at times of its own.
+    shell("echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6; until ip link show eth0 | grep -q 'state UP'; do :; done");
+    shell("until ip link show lan | grep -q 'state UP'; do :; done");
+    let mut monitor = RouteMonitor::open(Netlink::open().unwrap().index("eth0").await.unwrap()).unwrap();
+    assert!(monitor.take_changes());
+    for (script, expected) in [
+        ("true", false),
+        ("ip neighbour add 192.0.2.2 lladdr 02:00:00:00:00:02 dev eth0", false),
+        ("ip neighbour add 192.0.2.2 lladdr 02:00:00:00:00:02 dev lan", true),
+        ("ip neighbour flush dev lan nud all", true),
+        ("ip address add 198.51.100.1/32 dev lan", true),
+        ("ip route add 203.0.113.0/24 dev lan", true),
+        ("seq 5000 | sed 's|.*|route add 203.0.113.0/24 dev lan metric &|' | ip -batch -", true),
+        ("true", false),
+        ("ip link set lan down", true),
+    ] {
+        shell(script);
+        assert_eq!(monitor.take_changes(), expected, "{script}");
     }
 }
 

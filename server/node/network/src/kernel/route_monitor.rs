@@ -1,0 +1,51 @@
+//! The kernel's announcements of links, addresses, routes and neighbours. Without any, there is nothing to compare or to repair.
+//!
+//! The numbers are those of `linux/rtnetlink.h`.
+
+use std::io::{self, ErrorKind};
+use std::ops::RangeInclusive;
+
+use rtnetlink::sys::Socket;
+use rtnetlink::sys::protocols::NETLINK_ROUTE;
+
+use super::framing::messages;
+
+/// Links, neighbours, and the addresses and routes of both families.
+const GROUPS: [u32; 6] = [1, 3, 5, 7, 9, 11];
+/// The kinds of messages about neighbours, and where they have the link's index.
+const OF_NEIGHBOURS: RangeInclusive<u16> = 28..=30;
+const LINK_AT: usize = 4;
+
+pub struct RouteMonitor {
+    socket: Socket,
+    /// Its neighbours come and go all the time, and none is the agent's.
+    uplink: u32,
+    is_new: bool,
+}
+
+impl RouteMonitor {
+    pub fn open(uplink: u32) -> io::Result<Self> {
+        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        socket.bind_auto()?;
+        socket.set_non_blocking(true)?;
+        GROUPS.into_iter().try_for_each(|group| socket.add_membership(group))?;
+        Ok(Self { socket, uplink, is_new: true })
+    }
+
+    /// Whether anything may have changed since the last call. The first call says so.
+    pub fn take_changes(&mut self) -> bool {
+        let mut has_changed = std::mem::take(&mut self.is_new);
+        let is_noise = |(kind, body): (u16, &[u8])| {
+            OF_NEIGHBOURS.contains(&kind)
+                && body.get(LINK_AT..).is_some_and(|it| it.starts_with(&self.uplink.to_ne_bytes()))
+        };
+        loop {
+            match self.socket.recv_from_full() {
+                Ok((datagram, _)) => has_changed |= !messages(&datagram).all(is_noise),
+                // There were more announcements than the socket holds.
+                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => has_changed = true,
+                Err(error) => return has_changed || error.kind() != ErrorKind::WouldBlock,
+            }
+        }
+    }
+}
