@@ -149,10 +149,10 @@ pub struct PeerTls {
 }
 
 /// The timeouts of Raft. A follower stands for election `election_max + random(election_min..election_max)` after it
-/// last heard its leader: with the defaults after 270–300 ms.
+/// last heard its leader: with the defaults after 270–300 ms, and after 330–345 ms when that leader was at rest.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Interval between heartbeats of an idle leader.
+    /// Interval between heartbeats, unless the leader is at rest.
     pub heartbeat: Duration,
     /// Shortest election timeout; also how long one round of votes, or a leadership transfer, may take: a round trip of
     /// 60 ms and the time of the disk fit in twice.
@@ -163,6 +163,14 @@ pub struct Timing {
     pub fsync_stall: Duration,
     /// How long [`Node::shutdown`](crate::Node::shutdown) waits for another leader.
     pub handover: Duration,
+}
+
+impl Timing {
+    /// How much later than usual the next heartbeat of a leader at rest comes. An answer within the usual interval must
+    /// still renew the quorum lease, without which openraft refuses writes.
+    pub(crate) fn rest_delay(&self) -> Duration {
+        self.election_max.saturating_sub(self.heartbeat * 2).min(self.heartbeat * 3)
+    }
 }
 
 impl Default for Timing {

@@ -19,6 +19,8 @@ pub(crate) struct LeaderView {
 #[derive(Debug, Default)]
 pub(crate) struct LeaderContact {
     last: Mutex<Option<(u64, Instant)>>,
+    /// Until when silence between the leader and its followers means nothing: see `election/heartbeats.rs`.
+    rest_until: Mutex<Option<Instant>>,
     /// Notified at each message of a leader, and at each heartbeat that this member sends.
     pub(crate) pulse: Notify,
 }
@@ -28,6 +30,16 @@ impl LeaderContact {
     pub(crate) fn record(&self, leader: u64) {
         *self.last.lock() = Some((leader, Instant::now()));
         self.pulse.notify_waiters();
+    }
+
+    /// A heartbeat was sent or has arrived that announces a rest.
+    pub(crate) fn rest(&self, rest: Duration) {
+        *self.rest_until.lock() = Some(Instant::now() + rest);
+    }
+
+    /// What is left of the last rest that was announced.
+    pub(crate) fn rest_left(&self) -> Duration {
+        self.rest_until.lock().map(|until| until.saturating_duration_since(Instant::now())).unwrap_or_default()
     }
 
     /// When `leader` was heard last; `None` when another leader was heard since.

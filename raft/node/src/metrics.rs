@@ -113,6 +113,8 @@ pub struct Metrics {
     pub leader_changes: AtomicU64,
     /// Times that the quorum lease lapsed while this member led.
     pub lease_lapses: AtomicU64,
+    /// Heartbeats that this member sent as a leader at rest.
+    pub heartbeats_at_rest: AtomicU64,
     /// Deleting compacted history from the disk.
     pub compaction_us: Histogram,
     /// Building a snapshot.

@@ -56,14 +56,14 @@ struct LastHeard {
 
 impl LastHeard {
     /// Whether a follower heard its leader, or a leader its quorum, since the last call. A candidate has no leader to
-    /// hear.
+    /// hear. Silence during a rest counts as being heard.
     fn update(&mut self, now: &RaftMetrics, contact: &LeaderContact, leads: bool) -> bool {
         let leader = now.current_leader.and_then(|leader| contact.last(leader));
         let quorum = now.last_quorum_acked.map(|at| *at);
         let is_heard = if leads { quorum > self.quorum } else { leader > self.leader };
         self.leader = self.leader.max(leader);
         self.quorum = self.quorum.max(quorum);
-        is_heard
+        is_heard || !contact.rest_left().is_zero()
     }
 }
 
@@ -130,7 +130,7 @@ impl StatusPublisher {
             pause = match is_at_rest {
                 false => interval,
                 true if is_only_voter(&now) => ALONE_PAUSE,
-                true => timing.heartbeat + interval,
+                true => timing.heartbeat + interval + self.context.leader_contact.rest_left(),
             };
         }
     }
@@ -236,14 +236,17 @@ impl StatusPublisher {
         })
     }
 
-    /// Whether a quorum has answered this leader within the lease, so that no other can have been elected.
+    /// Whether a quorum has answered this leader within the lease, which a rest extends. No read and no write rests on this.
     fn has_lease(&self, now: &RaftMetrics) -> bool {
         if is_only_voter(now) {
             return true;
         }
         let voters = now.membership_config.membership().get_joint_config();
         let acked = self.context.peers.acks.last_quorum(now.vote.leader_id, now.id, voters);
-        acked.is_some_and(|sent| sent.at.elapsed() < self.context.config.timing.election_max)
+        let timing = self.context.config.timing;
+        let delay =
+            if self.context.leader_contact.rest_left().is_zero() { Duration::ZERO } else { timing.rest_delay() };
+        acked.is_some_and(|sent| sent.at.elapsed() < timing.election_max + delay)
     }
 
     fn count(&self, old: &StoreStatus, new: &StoreStatus, is_leader: bool) {

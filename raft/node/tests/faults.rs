@@ -4,6 +4,7 @@
 
 mod cluster;
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, TIMEOUT, create, sees};
@@ -68,6 +69,44 @@ async fn an_isolated_leader_stops_and_the_others_elect_another() {
             assert!(sees(cluster.node(id), name).await, "{name} at {id}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_rests_while_all_answer_and_is_replaced_when_silent() {
+    let cluster = Cluster::start(3).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let rests = || cluster.node(leader).metrics().heartbeats_at_rest.load(Ordering::Relaxed);
+    let rest = async |heartbeats: u64| {
+        let (before, begun) = (rests(), Instant::now());
+        while rests() < before + heartbeats {
+            assert!(begun.elapsed() < TIMEOUT, "the leader does not rest");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        begun.elapsed()
+    };
+    let term = cluster.node(leader).status().borrow().term;
+    rest(1).await;
+    assert!(rest(6).await >= Duration::from_millis(600), "heartbeats at rest are 120 ms apart");
+    let name = cluster.create_one(follower).await;
+
+    cluster.faults.cut(leader, follower);
+    cluster.node(follower).status().wait_for(|s| !s.ready).await.expect("a status");
+    let before = rests();
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    assert_eq!(rests(), before, "a member is silent");
+    cluster.faults.heal();
+    rest(2).await;
+    let now = cluster.node(leader).status().borrow().clone();
+    assert_eq!((now.leader, now.term), (Some(leader), term), "the leader is the same, in the same term");
+
+    for peer in (1..=3).filter(|id| *id != leader) {
+        cluster.faults.cut(leader, peer);
+    }
+    let cut = Instant::now();
+    cluster.node(leader).status().wait_for(|s| !s.leads).await.expect("a status");
+    let new = cluster.leader_other_than(leader).await;
+    eprintln!("a leader at rest was replaced after {:?}", cut.elapsed());
+    assert!(sees(cluster.node(new), &name).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

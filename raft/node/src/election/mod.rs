@@ -30,7 +30,7 @@ pub(crate) fn start(
     is_paused: watch::Receiver<bool>,
 ) {
     let Context { config, raft, peers, leader, leader_contact, status, exit, .. } = context.clone();
-    tokio::spawn(heartbeats::run(raft.clone(), leader_contact.clone(), is_paused, config.timing.heartbeat));
+    tokio::spawn(heartbeats::run(context.clone(), is_paused));
     let failover =
         FastFailover { raft: raft.clone(), peers: peers.clone(), leader, leader_contact: leader_contact.clone() };
     tokio::spawn(failover.run(broken_streams));

@@ -1,5 +1,5 @@
 //! Consistency check: the leader compares the hash of every member's state at the same log index, several times a
-//! second.
+//! second, and once a second while it rests and applies nothing.
 //!
 //! A member that differs from a majority fences itself. When no hash can have a majority, nobody knows the right state,
 //! and writes are refused. The same requests carry other news: which disks are full, whether writes are refused,
@@ -14,10 +14,12 @@ use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_state::store::{RefusalReason, StoreStatus, WriteRefusal};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 use crate::election::successor::choose_successor_except;
 use crate::feature_level::FeatureLevels;
 use crate::fence::Fence;
+use crate::leader::LeaderContact;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::peer::connections::{Lane, Peers};
@@ -29,6 +31,8 @@ use crate::state::hash_history::HashHistory;
 
 /// Interval between checks: divergence must be found within a second.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// How much longer the interval is at rest.
+const REST_DELAY: Duration = Duration::from_millis(600);
 /// How long a member may take to answer. It waits for half of that until it has applied the index.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -55,7 +59,7 @@ impl HashResponder {
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| applied.index >= request.index);
         // A member that lags further is compared in a later check.
-        let _ = tokio::time::timeout(TIMEOUT / 2, reached).await;
+        let _ = timeout(TIMEOUT / 2, reached).await;
         let hash = self.hash_history.at(request.index);
         if let (Some(hash), Ok(majority)) = (hash, <[u8; 16]>::try_from(&request.whole_majority[..])) {
             self.check_hash(request.index, hash, u128::from_be_bytes(majority));
@@ -121,6 +125,7 @@ struct MemberReport {
 pub(crate) struct ConsistencyChecker {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) status: watch::Receiver<StoreStatus>,
     /// That of this member itself.
     pub(crate) responder: Arc<HashResponder>,
@@ -133,8 +138,14 @@ impl ConsistencyChecker {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut refusal = None;
         let mut levels = BTreeMap::new();
+        // The index of the last check, if the next one has nothing new to tell.
+        let mut settled_at = None;
         loop {
             ticks.tick().await;
+            if let Some(index) = settled_at.take() {
+                self.rest(index).await;
+                ticks.reset();
+            }
             let (id, leads) = {
                 let status = self.status.borrow();
                 (status.id, status.leads)
@@ -167,7 +178,24 @@ impl ConsistencyChecker {
                 // The others take writes, out of the reserve, until the next check tells them.
                 ticks.reset_immediately();
             }
+            settled_at = (known() == before && refusal.is_none() && !was_refusing).then_some(index);
             self.responder.write_refusal.set(refusal.clone());
+        }
+    }
+
+    /// Waits while the leader rests or is alone, and has applied nothing after an index. It wakes with the heartbeats.
+    async fn rest(&self, index: u64) {
+        if self.status.borrow().members.len() == 1 {
+            let mut applied = self.responder.applied.clone();
+            let _ = timeout(REST_DELAY, applied.wait_for(|applied| applied.index != index)).await;
+            return;
+        }
+        let until = Instant::now() + REST_DELAY;
+        while !self.leader_contact.rest_left().is_zero()
+            && self.responder.applied.borrow().index == index
+            && Instant::now() < until
+        {
+            let _ = timeout(CHECK_EVERY, self.leader_contact.pulse.notified()).await;
         }
     }
 
@@ -262,7 +290,7 @@ impl ConsistencyChecker {
             };
             async move {
                 let mut client = self.peers.client(*peer, address, Lane::Control).ok()?;
-                let answer = tokio::time::timeout(TIMEOUT, client.compare(request)).await.ok()?.ok()?.into_inner();
+                let answer = timeout(TIMEOUT, client.compare(request)).await.ok()?.ok()?.into_inner();
                 self.peers.headers.check(answer.header.as_ref()).ok()?;
                 let hash = <[u8; 16]>::try_from(&answer.whole[..]).ok().map(u128::from_be_bytes);
                 Some((*peer, MemberReport { hash, is_disk_low: answer.is_low, level: answer.level }))

@@ -16,7 +16,7 @@ use crate::state::applied::AppliedState;
 /// Interval between checks. Meanwhile a fast disk writes a quarter of the reserve at most.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// Interval between checks while there is enough space and this member applies nothing.
-const IDLE_PAUSE: Duration = Duration::from_millis(400);
+const IDLE_PAUSE: Duration = Duration::from_secs(2);
 
 /// How much space is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

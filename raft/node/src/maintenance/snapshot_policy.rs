@@ -5,15 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::watch;
 
 use crate::config::Limits;
 use crate::log::retention::LogRetention;
 use crate::log::size::LogSize;
 use crate::metrics::{Metrics, increment};
 use crate::raft::Raft;
+use crate::state::applied::AppliedState;
 
 /// Interval between checks of the log.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// The same while nothing is applied. Only the end of a transfer can then free more of the log.
+const IDLE_PAUSE: Duration = Duration::from_secs(3);
 
 /// The log kept for members that are being sent a snapshot may be so many times as large as the log that is kept in any
 /// case.
@@ -26,6 +30,7 @@ pub(crate) async fn run(
     limits: Limits,
     metrics: Arc<Metrics>,
     retention: LogRetention,
+    mut progress: watch::Receiver<AppliedState>,
 ) {
     let retained_max =
         limits.keep_log_bytes.saturating_add(limits.snapshot_log_bytes).saturating_mul(RETAINED_MAX_TIMES);
@@ -35,6 +40,9 @@ pub(crate) async fn run(
     // The applied index at which a snapshot was requested that is not made yet.
     let mut requested: Option<u64> = None;
     loop {
+        if requested.is_none() {
+            let _ = tokio::time::timeout(IDLE_PAUSE, progress.changed()).await;
+        }
         ticks.tick().await;
         let (snapshot, applied, purged) = {
             let now = raft_metrics.borrow_watched();

@@ -39,6 +39,8 @@ struct PeerAck {
     sent: SendTime,
     /// The last entry that the peer has received, while its disk is still writing.
     received: Option<u64>,
+    /// When the last heartbeat was sent whose answer allows the leader to rest.
+    allows_rest: Option<SendTime>,
 }
 
 impl Acks {
@@ -53,7 +55,7 @@ impl Acks {
             let mut peers = self.peers.lock();
             match peers.get_mut(&peer) {
                 Some(known) if known.leader == leader => known.sent = known.sent.max(sent),
-                _ => drop(peers.insert(peer, PeerAck { leader, sent, received: None })),
+                _ => drop(peers.insert(peer, PeerAck { leader, sent, received: None, allows_rest: None })),
             }
         }
         self.changed.notify_waiters();
@@ -65,6 +67,19 @@ impl Acks {
         if let Some(known) = self.peers.lock().get_mut(&peer).filter(|known| known.leader == leader) {
             known.received = index;
         }
+    }
+
+    /// A follower's answer to the heartbeat that was sent then allows the leader to rest.
+    pub(crate) fn allow_rest(&self, peer: u64, leader: LeaderId, sent: SendTime) {
+        if let Some(known) = self.peers.lock().get_mut(&peer).filter(|known| known.leader == leader) {
+            known.allows_rest = Some(sent);
+        }
+        self.changed.notify_waiters();
+    }
+
+    /// Whether a follower has answered a heartbeat that was sent after `since`, and allows the leader to rest.
+    pub(crate) fn allows_rest(&self, peer: u64, leader: LeaderId, since: SendTime) -> bool {
+        self.peers.lock().get(&peer).is_some_and(|known| known.leader == leader && known.allows_rest > Some(since))
     }
 
     /// Whether a quorum has received an entry of this leader, whose id is `own`, and its disks are still writing it.

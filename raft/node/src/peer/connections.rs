@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use api_proto::peer::peer_client::PeerClient;
@@ -37,6 +38,9 @@ pub(crate) const WINDOW_BYTES: u32 = 16 << 20;
 /// The handshakes may take so many times as long as the TCP connection. Its lost packets are sent again soon, and to
 /// begin anew would take longer.
 const HANDSHAKE_TIMES: u32 = 4;
+
+/// Pings are so many times as far apart as one may take: each wakes both processes.
+const PING_TIMES: u32 = 4;
 
 /// Interval between log messages about the same refusal of a peer.
 const REPEAT_REFUSAL_AFTER: Duration = Duration::from_secs(30);
@@ -73,6 +77,8 @@ pub(crate) struct Peers {
     replicated: Mutex<BTreeMap<u64, ReplicatedLog>>,
     /// Which followers have answered this leader, and when.
     pub(crate) acks: Acks,
+    /// What this leader's heartbeats say of its rest; 0 while it does not rest.
+    pub(crate) rest_ms: AtomicU32,
     pub(crate) follower_requests: FollowerRequests,
     pub(crate) log_match: LogMatch,
     pub(crate) stored_logs: StoredLogs,
@@ -117,6 +123,7 @@ impl Peers {
             disconnected: Mutex::default(),
             replicated: Mutex::default(),
             acks: Acks::default(),
+            rest_ms: AtomicU32::new(0),
             follower_requests: FollowerRequests::default(),
             log_match: LogMatch::default(),
             stored_logs: StoredLogs::default(),
@@ -198,10 +205,9 @@ impl Peers {
             .connect_timeout(self.connect_timeout * HANDSHAKE_TIMES)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
-            // A silent peer is found out by unanswered pings, also while nothing else is sent.
-            .http2_keep_alive_interval(self.keep_alive)
-            .keep_alive_timeout(self.keep_alive)
-            .keep_alive_while_idle(true);
+            // The kernel's probes find a lost connection; pings find a process that has stopped with a call open.
+            .http2_keep_alive_interval(self.keep_alive * PING_TIMES)
+            .keep_alive_timeout(self.keep_alive);
         let (ends, faults, address) = (self.ends(peer, lane), self.faults.clone(), address.to_owned());
         // The receiver of a snapshot may be slow to take it.
         let unacknowledged_max = if lane == Lane::Bulk { self.keep_alive * 2 } else { self.unacknowledged_max };

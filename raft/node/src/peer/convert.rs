@@ -139,6 +139,7 @@ pub(crate) fn append_request_to_pb(
         entries: request.entries.iter().map(entry_to_pb).collect(),
         committed: request.leader_commit.as_ref().map(log_id_to_pb),
         heartbeat: false,
+        rest_ms: 0,
     }
 }
 
@@ -164,7 +165,7 @@ pub(crate) fn append_result_to_pb(
     let result = match result {
         Ok(upto) => {
             let (upto, end) = (upto.as_ref().map(log_id_to_pb), end.as_ref().map(log_id_to_pb));
-            R::Stored(pb::Stored { upto, end, received: None })
+            R::Stored(pb::Stored { upto, end, received: None, allows_rest: true })
         }
         Err(StreamAppendError::Conflict(at)) => R::Conflict(log_id_to_pb(&at)),
         Err(StreamAppendError::HigherVote(vote)) => R::Higher(vote_to_pb(&vote)),
@@ -182,8 +183,14 @@ pub(crate) fn log_end_from_pb(response: &pb::AppendResponse) -> Option<LogId> {
 
 /// The answer to a heartbeat from a follower whose disk is still writing the log up to `received`.
 pub(crate) fn heartbeat_ack_to_pb(received: Option<LogId>, header: Option<pb::Header>) -> pb::AppendResponse {
+    // A member whose disk is busy allows no rest: the leader's watchdog needs to know how far it is.
     let stored = pb::Stored { received: received.as_ref().map(log_id_to_pb), ..pb::Stored::default() };
     pb::AppendResponse { header, result: Some(pb::append_response::Result::Stored(stored)) }
+}
+
+/// Whether the leader may rest, as far as this follower is concerned.
+pub(crate) fn allows_rest_from_pb(response: &pb::AppendResponse) -> bool {
+    matches!(&response.result, Some(pb::append_response::Result::Stored(stored)) if stored.allows_rest)
 }
 
 /// The last entry that a follower has received, while its disk is still writing.

@@ -1,6 +1,7 @@
 //! openraft's network: votes, log entries, heartbeats and snapshots on their way to the other members.
 
 use std::future::Future;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -138,7 +139,9 @@ impl PeerNetwork {
     async fn send_heartbeat(&mut self, request: AppendEntriesRequest<TypeConfig>) -> AppendResult {
         let leader = request.vote.leader_id;
         self.peers.begin_replication(self.peer, leader);
-        let message = pb::AppendRequest { heartbeat: true, ..convert::append_request_to_pb(request, self.header()) };
+        let (message, rest_ms) =
+            (convert::append_request_to_pb(request, self.header()), self.peers.rest_ms.load(Ordering::Relaxed));
+        let message = pb::AppendRequest { heartbeat: true, rest_ms, ..message };
         if self.heartbeats.as_ref().is_some_and(|stream| stream.is_of(leader))
             && let Ok(result) = self.send_on_stream(message.clone()).await
         {
@@ -175,7 +178,11 @@ impl PeerNetwork {
 
     fn take_heartbeat_ack(&self, ack: HeartbeatAck) -> AppendResult {
         let received = convert::received_end_from_pb(&ack.answer).map(|end| end.index);
+        let allows_rest = convert::allows_rest_from_pb(&ack.answer);
         let result = self.take_answer(ack.answer, Some((ack.leader, ack.sent)))?;
+        if allows_rest {
+            self.peers.acks.allow_rest(self.peer, ack.leader, ack.sent);
+        }
         self.peers.acks.set_received(self.peer, ack.leader, received);
         if ack.is_late && matches!(result, Err(StreamAppendError::Conflict(_))) {
             // openraft would take it for the answer to a later request, after which the peer may have more of the log.

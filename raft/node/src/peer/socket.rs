@@ -8,14 +8,20 @@ use tokio::net::TcpStream;
 
 use crate::config::Timing;
 
-/// Sends small messages at once, and repeats lost packets at a constant interval of about 200 ms, without exponential
-/// backoff: then a network that recovers is noticed soon, and members send too little to congest it
-/// (`TCP_THIN_LINEAR_TIMEOUTS`, tcp(7)).
+/// Between two probes of an idle connection: the least that the kernel takes.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+
+/// Has the kernel probe an idle connection, which wakes no process. Sends small messages at once, and repeats lost packets at a
+/// constant interval of about 200 ms, without exponential backoff: then a network that recovers is noticed soon, and members
+/// send too little to congest it (`TCP_THIN_LINEAR_TIMEOUTS`, tcp(7)).
 ///
 /// # Errors
 /// When the connection is gone already.
 pub(crate) fn set_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(stream, true)?;
+    sockopt::set_tcp_keepidle(stream, PROBE_EVERY)?;
+    sockopt::set_tcp_keepintvl(stream, PROBE_EVERY)?;
     Ok(sockopt::set_tcp_thin_linear_timeouts(stream, true)?)
 }
 
@@ -52,6 +58,7 @@ mod tests {
         for stream in [dialled, accepted] {
             set_options(&stream).expect("options");
             assert!(stream.nodelay().expect("an option"));
+            assert!(sockopt::socket_keepalive(&stream).expect("an option"));
             assert!(sockopt::tcp_thin_linear_timeouts(&stream).expect("an option"));
             set_user_timeout(&stream, Duration::from_millis(1200)).expect("an option");
             assert_eq!(sockopt::tcp_user_timeout(&stream).expect("an option"), 1200);

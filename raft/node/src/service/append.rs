@@ -1,6 +1,7 @@
 //! Append streams: log entries and heartbeats of a leader, checked and handed to Raft.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api_proto::peer as pb;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -97,6 +98,9 @@ impl AppendRequests {
             Ok(Some(message)) => self.context.headers.check(message.header.as_ref()).and_then(|from| {
                 *self.shared.peer.lock() = from;
                 self.is_heartbeat = message.heartbeat;
+                if message.rest_ms > 0 {
+                    self.context.leader_contact.rest(Duration::from_millis(message.rest_ms.into()));
+                }
                 // Heartbeats are answered on a full disk too. Entries wait until there is space.
                 if !message.entries.is_empty() && self.context.disk_space.free() == FreeSpace::Critical {
                     return Err(Status::resource_exhausted("the disk is full"));

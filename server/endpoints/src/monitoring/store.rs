@@ -106,12 +106,13 @@ impl StoreMetrics {
 
     fn counters(&self, encoder: &mut DescriptorEncoder<'_>) -> Written {
         let metrics = self.node.metrics();
-        let counters: [(&str, &str, &AtomicU64); 13] = [
+        let counters: [(&str, &str, &AtomicU64); _] = [
             ("trireme_raft_applied_entries", "Entries applied", &metrics.applied_entries),
             ("trireme_raft_compressed_entries", "At the leader: entries compressed", &metrics.compressed_entries),
             ("trireme_raft_elections_won", "Elections that this member won", &metrics.elections_won),
             ("trireme_raft_leader_changes", "Changes of leader that this member saw", &metrics.leader_changes),
             ("trireme_raft_lease_lapses", "Quorum leases that lapsed while it led", &metrics.lease_lapses),
+            ("trireme_raft_heartbeats_at_rest", "Heartbeats sent as an idle leader", &metrics.heartbeats_at_rest),
             ("trireme_raft_propose_timeouts", "Proposals that missed their deadline", &metrics.propose_timeouts),
             ("trireme_raft_propose_retries", "Proposals sent again", &metrics.propose_retries),
             ("trireme_raft_snapshots_built", "Snapshots built here", &metrics.snapshots_built),
