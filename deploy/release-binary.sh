@@ -34,8 +34,9 @@ if [ "$architecture" = x86_64 ]; then
   export RUSTFLAGS="-Cprofile-use=$profile"
   if [ ! -s "$order" ]; then
     compile
-    say "finding the functions that a master runs (some minutes)"
-    bench code-order "$order"
+    say "finding the functions that an agent and a master run (some minutes)"
+    TRIREME_BIN=$binary tests/machines/agent_profile.py "$order.agent"
+    bench code-order "$order" --agent "$order.agent"
   fi
   compile -Ctarget-feature=+crt-static "-Clink-arg=-T$order"
 else

@@ -43,6 +43,9 @@ enum Benchmark {
         /// The file to write.
         #[arg(default_value = "target/code_order.ld")]
         script: std::path::PathBuf,
+        /// The functions of an agent too, by the profile that tests/machines/agent_profile.py has written.
+        #[arg(long)]
+        agent: Option<std::path::PathBuf>,
     },
     /// Put a little of each load on a binary that records a profile.
     Train,
@@ -66,7 +69,7 @@ async fn run(benchmark: Benchmark) -> anyhow::Result<()> {
         Benchmark::Rolling(args) => rolling::run(args).await,
         Benchmark::Instructions(args) => api::instructions::run(args).await,
         Benchmark::History(args) => api::history::run(args).await,
-        Benchmark::CodeOrder { script } => code_order::run(&script).await,
+        Benchmark::CodeOrder { script, agent } => code_order::run(&script, agent.as_deref()).await,
         Benchmark::Api(args) => api::run(args).await,
         Benchmark::Schedule(args) => cluster::schedule::run(args).await,
         Benchmark::Scale(args) => scale::run(args).await,

@@ -1,4 +1,4 @@
-//! For `./x release`: finds the functions that a master runs, and writes the linker script that puts them side by side.
+//! For `./x release`: finds the functions that a master and an agent run, and writes the linker script that puts them side by side.
 
 mod patterns;
 mod symbols;
@@ -19,17 +19,19 @@ use symbols::Function;
 
 const HEAD: &str = "/* Written by `./x release`: docs/decisions/project/idle-memory-and-binary-size.md */
 SECTIONS { .text : {
-/* Assembly, of which the processor chooses; constructors; what is hot by the profile. */
+/* Assembly, of which the processor chooses; constructors. */
 *(.text .text.startup .text.startup.*)
-*(.text.hot.*)
 ";
+/// After the agent's functions, of which some are hot.
+const HOT: &str = "/* Hot by the profile. */\n*(.text.hot.*)\n";
 const TAIL: &str = "/* The rest. */\n*(.text.unlikely.*)\n*(.text.*)\n} } INSERT BEFORE .fini;\n";
 
-/// Writes the script.
+/// Writes the script. `agent` is callgrind's profile of an agent.
 ///
 /// # Errors
 /// Without valgrind or readelf, and when the cluster fails.
-pub async fn run(file: &Path) -> Result<()> {
+pub async fn run(file: &Path, agent: Option<&Path>) -> Result<()> {
+    let agent = agent.map(functions_in).transpose()?.unwrap_or_default();
     output("valgrind", &["--version"]).await?;
     let (binary, folder) = (cluster::binary(), tempfile::tempdir()?);
     let table = output("readelf", &["--syms", "--wide", &binary.to_string_lossy()]).await?;
@@ -45,9 +47,15 @@ pub async fn run(file: &Path) -> Result<()> {
 
     let (mut script, mut rest) = (HEAD.to_owned(), symbols::functions(&table));
     let kilobytes = |functions: &[Function<'_>]| functions.iter().map(|function| function.bytes).sum::<u64>() / 1000;
-    for (phase, run) in [("From the start until idle", idle), ("Under load", loaded)] {
+    let (with_hot, without_hot) = (&["", "unlikely.", "hot."][..], &["", "unlikely."][..]);
+    for (phase, run, groups, end) in [
+        ("An agent and a master", &agent & &(&idle | &loaded), with_hot, ""),
+        ("An agent alone", agent, with_hot, HOT),
+        ("A master from the start until idle", idle, without_hot, ""),
+        ("A master under load", loaded, without_hot, ""),
+    ] {
         let before = kilobytes(&rest);
-        script += &format!("/* {phase}. */\n{}", patterns::take(&mut rest, &run));
+        script += &format!("/* {phase}. */\n{}{end}", patterns::take(&mut rest, &run, groups));
         println!("{phase}: {} of {before} KB", before - kilobytes(&rest));
     }
     Ok(fs::write(file, script + TAIL)?)
@@ -82,9 +90,14 @@ async fn functions_run(cluster: &Cluster, folder: &Path) -> Result<HashSet<Strin
     for master in 1..=cluster.masters() {
         let pid = cluster.pid(&format!("m{master}"))?;
         tell_callgrind(pid, &["dump"]).await?;
-        let profile = fs::read_to_string(folder.join(format!("{pid}.1"))).context("callgrind's profile")?;
-        // After an apostrophe comes the depth of a recursion.
-        run.extend(profile.lines().filter_map(|line| line.strip_prefix("fn=")?.split('\'').next()).map(str::to_owned));
+        run.extend(functions_in(&folder.join(format!("{pid}.1")))?);
     }
     Ok(run)
+}
+
+/// The symbols in a profile of callgrind.
+fn functions_in(profile: &Path) -> Result<HashSet<String>> {
+    let profile = fs::read_to_string(profile).context("callgrind's profile")?;
+    // After an apostrophe comes the depth of a recursion.
+    Ok(profile.lines().filter_map(|line| line.strip_prefix("fn=")?.split('\'').next()).map(str::to_owned).collect())
 }

@@ -17,7 +17,9 @@ struct Stem {
 }
 
 /// The lines of a script for the functions that ran, one for each crate. Removes all that they match.
-pub(super) fn take(functions: &mut Vec<Function<'_>>, run: &HashSet<String>) -> String {
+///
+/// By a profile, the compiler puts sections into `groups` such as `hot.`; what runs only at the start is `unlikely.`.
+pub(super) fn take(functions: &mut Vec<Function<'_>>, run: &HashSet<String>, groups: &[&str]) -> String {
     let mut units: Vec<_> = functions.iter().map(|function| function.unit).collect();
     units.sort_unstable_by_key(|unit| (unit.is_none(), *unit));
     units.dedup();
@@ -43,10 +45,9 @@ pub(super) fn take(functions: &mut Vec<Function<'_>>, run: &HashSet<String>) -> 
         functions
             .retain(|function| !((unit.is_none() || function.unit == unit) && function.symbols.iter().all(is_matched)));
         let files = unit.map_or_else(|| "*".to_owned(), |name| format!("*.{name}.*"));
-        // By a profile, what runs only at the start is unlikely.
-        let sections: Vec<_> =
-            prefixes.iter().map(|prefix| format!(".text.{prefix}* .text.unlikely.{prefix}*")).collect();
-        lines += &format!("{files}({})\n", sections.join(" "));
+        let sections =
+            prefixes.iter().flat_map(|prefix| groups.iter().map(move |group| format!(".text.{group}{prefix}*")));
+        lines += &format!("{files}({})\n", Vec::from_iter(sections).join(" "));
     }
     lines
 }
@@ -71,7 +72,10 @@ mod tests {
         let all = [("h2", "poll", 900), ("h2", "pop", 9), ("h2", "push", 900), ("url", "poll_never", 900)];
         let mut functions =
             all.map(|(unit, symbol, bytes)| Function { unit: Some(unit), symbols: vec![symbol], bytes }).into();
-        assert_eq!(take(&mut functions, &["poll".to_owned()].into()), "*.h2.*(.text.po* .text.unlikely.po*)\n");
+        assert_eq!(
+            take(&mut functions, &["poll".to_owned()].into(), &["", "unlikely."]),
+            "*.h2.*(.text.po* .text.unlikely.po*)\n"
+        );
         assert_eq!(functions.iter().map(|function| function.symbols[0]).collect::<Vec<_>>(), ["push", "poll_never"]);
     }
 }
