@@ -95,7 +95,7 @@ ensure_cargo_deny() {
 show_progress() {
   local line done crates said=0 width=100
   if [ -t 2 ]; then width=$(tput cols 2>/dev/null || echo 100); fi
-  while IFS= read -r line; do
+  stdbuf -oL tr '\r' '\n' | while IFS= read -r line; do
     case $line in
       *' Building ['*)
         line=${line##*] } done=${line%%:*} crates=${line#*: }
@@ -109,11 +109,12 @@ show_progress() {
   if [ -t 2 ]; then printf '\r\033[K' >&2; fi
 }
 
-# Every command that builds comes through here, and is seen at work.
+progress=(CARGO_TERM_PROGRESS_WHEN=always CARGO_TERM_PROGRESS_WIDTH=100)
+
+# Builds, and is seen at work.
 compile() {
   ensure_toolchain
-  CARGO_TERM_PROGRESS_WHEN=always CARGO_TERM_PROGRESS_WIDTH=100 cargo build --locked "$@" 2>&1 |
-    stdbuf -oL tr '\r' '\n' | show_progress
+  env "${progress[@]}" cargo build --locked "$@" 2>&1 | show_progress
 }
 
 build() { compile --release -p trireme; }
@@ -204,6 +205,8 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
     local linked=target/static/trireme-$architecture
     if [ "$architecture" = x86_64 ]; then
       [ -x "$(rustc --print target-libdir)/../bin/llvm-profdata" ] || rustup component add llvm-tools >&2
+      [ "$(id -u)" = 0 ] || die "a release for x86-64 runs a node in namespaces, which only root can make"
+      test_tools "${node_packages[@]}"
       # The benchmarks, from the build of `./x test`.
       (wrap_rustc; compile "${tested[@]}" --bins --tests)
       native=$linked
@@ -259,21 +262,26 @@ cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=tr
   # Downloads leave the processors to the build.
   (test_tools "${test_packages[@]}") &
   build
-  wrap_rustc
-  compile "${tested[@]}" --bins --tests
   wait $!
   test_tools "${test_packages[@]}"
-  results=$(mktemp -d) simulator=
-  trap 'rm -rf "$results"; [ -z "$simulator" ] || kill -- "-$simulator" 2>/dev/null || true' EXIT
+  wrap_rustc
+  results=$(mktemp -d) idle=
+  trap 'rm -rf "$results"; [ -z "$idle" ] || kill -- "-$idle" 2>/dev/null || true' EXIT
   export TRIREME_TEST_RESULTS=$results/all
-  touch "$results"/{all,simulator}
+  touch "$results"/{all,idle}
+
+  # The tests on nodes need only the product, and mostly wait. The other tests are compiled meanwhile.
+  env "${progress[@]}" tests/suite/idle.sh cargo build --locked "${tested[@]}" --bins --tests > >(show_progress) 2>&1 &
+  idle=$!
+  # Who gives arguments wants the tests of crates first.
+  [ $# != 0 ] || test_nodes
+  wait "$idle"
+  idle=
   if [ $# = 0 ]; then
-    # These count seeds and not seconds, so they can run while the other tests wait for their clusters.
-    local simulated=(model_world find_their_planted_bugs)
-    TRIREME_TEST_RESULTS=$results/simulator tests/suite/idle.sh tests/suite/suite.py step "the simulator's long sweeps" \
-      cargo test --locked "${tested[@]}" --no-fail-fast --test model --test planted -- "${simulated[@]}" >"$results/output" 2>&1 &
-    simulator=$!
-    set -- -- "${simulated[@]/#/--skip=}"
+    TRIREME_TEST_RESULTS=$results/idle tests/suite/idle.sh bash -c "$(declare -p tested sweeps; declare -f step idle_steps); idle_steps" \
+      >"$results/output" 2>&1 &
+    idle=$!
+    set -- -- "${sweeps[@]/#/--skip=}"
   fi
   [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
 
@@ -281,16 +289,27 @@ cmd_test() { ## test [arguments of cargo test]: the whole test suite; with CI=tr
   step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
   step "the instructions of a create, stage by stage" target/debug/tests-bench instructions
   step "ten power failures of a whole cluster under load" target/debug/tests-bench crash --crashes 10 --check
-  step "real containers and their network, on two nodes" tests/machines/main.py test
+  [ -n "$idle" ] || test_nodes
   step "half a minute of faults on three masters, and half a minute on five" target/debug/chaos --sample --minutes 1 --seed 1
   step "planted bugs in the black box" "${hunt_planted[@]}" --sample
-  if [ -n "$simulator" ]; then
-    wait "$simulator"
-    simulator=
+  if [ -n "$idle" ]; then
+    wait "$idle"
+    idle=
     cat "$results/output"
-    cat "$results/simulator" >>"$TRIREME_TEST_RESULTS"
+    cat "$results/idle" >>"$TRIREME_TEST_RESULTS"
   fi
   tests/suite/suite.py report
+}
+
+test_nodes() { step "real containers and their network, on two nodes" tests/machines/main.py test; }
+
+# These count seeds and not seconds, so they can run while the other tests wait for their clusters.
+sweeps=(model_world find_their_planted_bugs)
+
+# One after the other: the second may hold cargo's lock for long, and by then the other tests have begun.
+idle_steps() {
+  step "the simulator's long sweeps" cargo test --locked "${tested[@]}" --no-fail-fast --test model --test planted -- "${sweeps[@]}"
+  [ -z "${TRIREME_TEST_BESIDE:-}" ] || step "$TRIREME_TEST_BESIDE" sh -c "$TRIREME_TEST_BESIDE"
 }
 
 cmd_planted() { ## planted: bugs planted on purpose, and how long the black box takes to find each
