@@ -86,7 +86,11 @@ async fn a_leader_rests_while_all_answer_and_is_replaced_when_silent() {
     };
     let term = cluster.node(leader).status().borrow().term;
     rest(1).await;
-    assert!(rest(6).await >= Duration::from_millis(600), "heartbeats at rest are 120 ms apart");
+    // A late answer rightly cuts a rest short, so this waits for six whole ones.
+    let begun = Instant::now();
+    while rest(6).await < Duration::from_millis(700) {
+        assert!(begun.elapsed() < TIMEOUT, "heartbeats at rest are not 120 ms apart");
+    }
     let name = cluster.create_one(follower).await;
 
     cluster.faults.cut(leader, follower);

@@ -55,12 +55,6 @@ impl HeartbeatStream {
         self.ack(answer)
     }
 
-    /// The next answer, if it has arrived already.
-    pub(crate) fn try_next(&mut self) -> Option<Result<HeartbeatAck, Status>> {
-        let answer = self.stream.try_next()?;
-        Some(answer.and_then(|answer| self.ack(answer)))
-    }
-
     fn ack(&self, answer: pb::AppendResponse) -> Result<HeartbeatAck, Status> {
         let sent = self.unanswered.pop().ok_or_else(|| Status::internal("an answer to nothing"))?;
         Ok(HeartbeatAck { answer, leader: self.leader, sent, is_late: !self.unanswered.is_empty() })

@@ -19,6 +19,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use raft_state::Keyring;
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
 use crate::damage::DamageReporter;
@@ -31,6 +32,10 @@ use crate::peer::snapshot_transfer::{self, TransferError};
 use crate::peer::{commit_delay, convert};
 use crate::state::checkpoint::Checkpoint;
 use crate::types::{Address, LeaderId, TypeConfig, Vote};
+
+/// How long a heartbeat waits for its own answer when it has an earlier one. Without this wait a stream would stay behind for
+/// ever after one late answer, and the leader would never rest. It is far below the time after which openraft gives up.
+const CATCH_UP: Duration = Duration::from_millis(5);
 
 /// Makes a [`PeerNetwork`] for each peer.
 #[derive(Clone)]
@@ -154,7 +159,7 @@ impl PeerNetwork {
     /// Sends a heartbeat on the open stream, and takes the latest answer that has arrived. The peer ends the stream
     /// with its first refusal, so then it is dropped.
     async fn send_on_stream(&mut self, message: pb::AppendRequest) -> AppendResult {
-        let now = self.peers.acks.now();
+        let (now, deadline) = (self.peers.acks.now(), Instant::now() + CATCH_UP);
         let Some(stream) = &mut self.heartbeats else {
             return Err(self.unreachable(&Status::unavailable("no stream is open")));
         };
@@ -163,11 +168,13 @@ impl PeerNetwork {
             Err(status) => Err(status),
         };
         let result = loop {
+            let is_late = ack.as_ref().is_ok_and(|ack| ack.is_late);
             let result = ack.map_err(|s| self.unreachable(&s)).and_then(|ack| self.take_heartbeat_ack(ack));
-            let stream = self.heartbeats.as_mut().filter(|_| matches!(result, Ok(Ok(_))));
-            match stream.and_then(HeartbeatStream::try_next) {
-                Some(next) => ack = next,
-                None => break result,
+            let stream = self.heartbeats.as_mut().filter(|_| is_late && matches!(result, Ok(Ok(_))));
+            let Some(stream) = stream else { break result };
+            match timeout_at(deadline, stream.next()).await {
+                Ok(next) => ack = next,
+                Err(_) => break result,
             }
         };
         if !matches!(result, Ok(Ok(_))) {

@@ -3,7 +3,6 @@
 
 use std::future::Future;
 
-use futures::FutureExt;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Response, Status, Streaming};
@@ -73,14 +72,6 @@ impl<Q, A: Send + 'static> RequestStream<Q, A> {
         let answer = answers.message().await?.ok_or_else(ended)?;
         self.unanswered = self.unanswered.saturating_sub(1);
         Ok(answer)
-    }
-
-    /// The next answer, if it has arrived already.
-    pub(crate) fn try_next(&mut self) -> Option<Result<A, Status>> {
-        if self.unanswered == 0 {
-            return None;
-        }
-        self.next().now_or_never()
     }
 
     /// Sends a request and waits for its answer.
