@@ -16,10 +16,14 @@ use crate::log_format::{
 };
 use crate::scan::uncached_reads;
 use crate::tail_marker::TailMarker;
+use crate::wal::prefill::{self, Prefill};
 use crate::{Error, codec, data_folder, database, repair, wal};
 
 /// Size of each of the two memtables. Small ones bound the memory of a member.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
+
+/// What the write-ahead log holds beside a batch: the number of the write, and a header.
+const BESIDE_BATCH_BYTES: usize = 30;
 
 /// Called when an append is on disk, or has failed.
 pub type AppendCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
@@ -43,7 +47,8 @@ struct Unsynced {
     index: Option<u64>,
     /// Number of the write.
     write: u64,
-    bytes: u64,
+    /// Its size in the write-ahead log.
+    bytes: usize,
     done: AppendCallback,
 }
 
@@ -58,6 +63,7 @@ pub struct Log {
     unsynced: Mutex<Vec<Unsynced>>,
     on_sync: OnceLock<OnSync>,
     tail: Mutex<TailMarker>,
+    prefill: Mutex<Prefill>,
     /// Number of the last write. It is locked during a write, so that the database has the writes in the order of their
     /// numbers.
     writes: Mutex<u64>,
@@ -104,6 +110,7 @@ impl Log {
     pub fn open(path: &Path) -> Result<(Self, RecoveredLog), Error> {
         let options = options();
         data_folder::make_folder(path)?;
+        prefill::cut_torn_ends(&path.join("rocksdb"))?;
         repair::run(path, &options)?;
         wal::check_record_types(&path.join("rocksdb"))?;
         let db = DB::open(&options, path.join("rocksdb"))?;
@@ -127,6 +134,7 @@ impl Log {
             unsynced: Mutex::default(),
             on_sync: OnceLock::new(),
             tail: Mutex::new(tail),
+            prefill: Mutex::default(),
             writes: Mutex::new(writes),
             bytes_appended: AtomicU64::new(0),
         };
@@ -173,12 +181,13 @@ impl Log {
         if let Some(committed) = committed {
             batch.put(COMMITTED, codec::add_checksum(0, committed));
         }
+        let logged = batch.size_in_bytes() + BESIDE_BATCH_BYTES;
         let written = self.write(&mut lock(&self.writes), batch, &WriteOptions::default());
         match written {
             Ok(write) => {
                 self.bytes_appended.fetch_add(bytes, Ordering::Relaxed);
                 let index = records.last().map(|(index, _)| *index);
-                lock(&self.unsynced).push(Unsynced { index, write, bytes, done });
+                lock(&self.unsynced).push(Unsynced { index, write, bytes: logged, done });
             }
             Err(error) => done(Err(error)),
         }
@@ -190,8 +199,9 @@ impl Log {
         if waiting.is_empty() {
             return;
         }
+        let bytes = waiting.iter().map(|append| append.bytes).sum();
+        lock(&self.prefill).before_sync(self.db.path(), bytes);
         let synced = self.sync_up_to(&waiting);
-        let bytes: u64 = waiting.iter().map(|append| append.bytes).sum();
         tracing::trace!(appends = waiting.len(), bytes, "log synced");
         for append in waiting {
             (append.done)(synced.as_ref().map_err(Error::duplicate).copied());

@@ -4,6 +4,8 @@
 //! masked CRC-32C (4 bytes), the length of its data (2 bytes) and a type (1 byte). The types for recycled files have a log
 //! number more (4 bytes). No record crosses a block, so that blocks can be checked one by one.
 
+pub(crate) mod prefill;
+
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -40,15 +42,21 @@ pub fn wal_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 /// # Errors
 /// When the block is damaged, or cannot be read.
 pub fn check_wal_block(path: &Path, number: u64) -> Result<u64, Error> {
-    let block = match read_block(path, number) {
-        Ok(block) => block,
-        // RocksDB deletes files that it needs no more.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        Err(error) => return Err(Error::file(path)(error)),
-    };
-    let sound = check(&block);
-    sound.map_err(|at| damaged(path, number, at))?;
-    Ok(block.len() as u64)
+    let mut suspect = Vec::new();
+    loop {
+        let block = match read_block(path, number) {
+            Ok(block) => block,
+            // RocksDB deletes files that it needs no more.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+            Err(error) => return Err(Error::file(path)(error)),
+        };
+        match check(&block) {
+            Ok(()) => return Ok(block.len() as u64),
+            Err(at) if block == suspect => return Err(damaged(path, number, at)),
+            // A read beside a write may get parts of both contents.
+            Err(_) => suspect = block,
+        }
+    }
 }
 
 /// Checks the types of all records before a database is opened. RocksDB's reader loops for ever at a record with a type for
@@ -107,8 +115,8 @@ fn read_block(path: &Path, number: u64) -> io::Result<Vec<u8>> {
     Ok(block)
 }
 
-/// Checks every record of a block; the error is the offset of the damage. A record that the end of the file cuts off is still
-/// being written, and no damage.
+/// Checks every record of a block; the error is the offset of the damage. A record that the end of the file cuts off, or
+/// that ends in the zeros ahead of the log, is still being written, and no damage.
 fn check(block: &[u8]) -> Result<(), usize> {
     let is_last = block.len() < BLOCK;
     let mut at = 0;
@@ -121,7 +129,8 @@ fn check(block: &[u8]) -> Result<(), usize> {
             return if is_last { Ok(()) } else { Err(at) };
         }
         if !record.is_sound() {
-            return Err(at);
+            let is_unfinished = !is_last && block[record.end - 1..].iter().all(|byte| *byte == 0);
+            return if is_unfinished { Ok(()) } else { Err(at) };
         }
         at = record.end;
     }
@@ -257,6 +266,11 @@ mod tests {
             fs::write(&path, &whole[..end]).unwrap();
             assert!(check_file(&path).is_ok(), "cut at {end} of {}", whole.len());
         }
+        let mut half_written = whole.clone();
+        half_written.truncate(whole.len() - 500);
+        half_written.resize(whole.len() + BLOCK, 0);
+        fs::write(&path, &half_written).unwrap();
+        assert!(check_file(&path).is_ok(), "a record that ends in room made in advance");
         let mut in_advance = whole;
         in_advance.extend([0; 5000]);
         fs::write(&path, &in_advance).unwrap();

@@ -137,7 +137,8 @@ async fn a_leader_with_a_damaged_snapshot_is_rebuilt() {
 
 /// Damages the write-ahead log of the log's database.
 fn damage_wal(data: &Path) {
-    flip(&newest(&data.join("log/rocksdb"), ".log"), |length| length / 2);
+    // The file of a running member ends in zeros.
+    flip(&newest(&data.join("log/rocksdb"), ".log"), |_| 20);
 }
 
 fn damage_snapshot(data: &Path) {

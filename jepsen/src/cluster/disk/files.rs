@@ -57,6 +57,12 @@ pub(super) struct Inode {
 }
 
 impl Inode {
+    /// The size without the zeros that a log keeps ahead of its end.
+    fn used_bytes(&self) -> usize {
+        let Body::File(content) = &self.body else { return 0 };
+        content.bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+    }
+
     pub(super) fn size(&self) -> u64 {
         match &self.body {
             Body::File(content) => content.bytes.len() as u64,
@@ -275,7 +281,7 @@ impl Files {
             for (name, number) in &folder.names {
                 let name = name.to_string_lossy().into_owned();
                 let fits = endings.iter().any(|ending| name.ends_with(ending));
-                if fits && self.inodes.get(number).is_some_and(|inode| inode.size() > 0) {
+                if fits && self.inodes.get(number).is_some_and(|inode| inode.used_bytes() > 0) {
                     candidates.push((*number, name));
                 }
             }
@@ -284,8 +290,7 @@ impl Files {
             return None;
         }
         let (number, name) = candidates.swap_remove(random.random_range(0..candidates.len()));
-        let length = usize::try_from(self.get(number).ok()?.size()).ok()?;
-        let bit = random.random_range(0..length * 8);
+        let bit = random.random_range(0..self.get(number).ok()?.used_bytes() * 8);
         let content = self.content_mut(number).ok()?;
         content.flip(bit);
         Some((number, bit, name))
