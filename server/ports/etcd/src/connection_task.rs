@@ -8,14 +8,19 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::task::AtomicWaker;
 use hyper::rt::Executor;
 use parking_lot::Mutex;
 use tokio::task::coop::unconstrained;
+
+/// How often a task goes on after it has woken itself, before other tasks get their turn.
+const TURNS_MAX: usize = 4;
 
 /// The executor that a connection is built with: it keeps new calls for the connection's task.
 #[derive(Clone, Default)]
@@ -34,12 +39,33 @@ pub struct ConnectionTask<C> {
     connection: C,
     calls: CallExecutor,
     running: FuturesUnordered<BoxFuture<'static, ()>>,
+    wakeup: Arc<Wakeup>,
+}
+
+/// Calls and connection wake each other all the time. The runtime would answer each such wake-up by waking another thread, which
+/// finds nothing to do. So the runtime hears only of those that come while the task does not run.
+#[derive(Default)]
+struct Wakeup {
+    is_woken: AtomicBool,
+    /// Empty while the task runs.
+    task: AtomicWaker,
+}
+
+impl Wake for Wakeup {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.is_woken.store(true, Ordering::SeqCst);
+        self.task.wake();
+    }
 }
 
 impl<C> ConnectionTask<C> {
     /// The task of a connection that was built with this executor.
     pub fn new(connection: C, calls: CallExecutor) -> Self {
-        Self { connection, calls, running: FuturesUnordered::new() }
+        Self { connection, calls, running: FuturesUnordered::new(), wakeup: Arc::default() }
     }
 }
 
@@ -47,22 +73,40 @@ impl<C: Future + Unpin> Future for ConnectionTask<C> {
     type Output = C::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<C::Output> {
-        let this = &mut *self;
+        let waker = Waker::from(self.wakeup.clone());
+        for _ in 0..TURNS_MAX {
+            self.wakeup.task.take();
+            self.wakeup.is_woken.swap(false, Ordering::SeqCst);
+            if let Poll::Ready(ended) = self.poll_all(&mut Context::from_waker(&waker)) {
+                return Poll::Ready(ended);
+            }
+            self.wakeup.task.register(cx.waker());
+            if !self.wakeup.is_woken.load(Ordering::SeqCst) {
+                return Poll::Pending;
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+impl<C: Future + Unpin> ConnectionTask<C> {
+    fn poll_all(&mut self, cx: &mut Context<'_>) -> Poll<C::Output> {
         loop {
             // A task's share of turns is for what reads sockets: a call that was refused its turn would only be asked again.
             let mut next = std::pin::pin!(unconstrained(std::future::poll_fn(|cx| {
-                while let Poll::Ready(Some(())) = this.running.poll_next_unpin(cx) {}
+                while let Poll::Ready(Some(())) = self.running.poll_next_unpin(cx) {}
                 Poll::<()>::Pending
             })));
             let _ = next.as_mut().poll(cx);
-            if let Poll::Ready(ended) = Pin::new(&mut this.connection).poll(cx) {
+            if let Poll::Ready(ended) = Pin::new(&mut self.connection).poll(cx) {
                 return Poll::Ready(ended);
             }
-            let fresh = std::mem::take(&mut *this.calls.new.lock());
+            let fresh = std::mem::take(&mut *self.calls.new.lock());
             if fresh.is_empty() {
                 return Poll::Pending;
             }
-            this.running.extend(fresh);
+            self.running.extend(fresh);
         }
     }
 }
@@ -101,5 +145,22 @@ mod tests {
         }
         let turns = together.await.expect("no panic");
         assert!(turns.iter().all(|answered| [0, 300].contains(answered)), "{turns:?}");
+    }
+
+    #[test]
+    fn the_runtime_hears_only_of_a_task_that_keeps_waking_itself() {
+        for (wakes, is_ready) in [(TURNS_MAX - 1, true), (TURNS_MAX, false)] {
+            let mut left = 0..wakes;
+            let connection = std::future::poll_fn(|cx| {
+                left.next().map_or(Poll::Ready(()), |_| {
+                    cx.waker().wake_by_ref();
+                    Poll::Pending
+                })
+            });
+            let (mut task, runtime) =
+                (ConnectionTask::new(connection, CallExecutor::default()), Arc::<Wakeup>::default());
+            let polled = Pin::new(&mut task).poll(&mut Context::from_waker(&runtime.clone().into()));
+            assert_eq!((polled.is_ready(), runtime.is_woken.load(Ordering::SeqCst)), (is_ready, !is_ready));
+        }
     }
 }
