@@ -9,8 +9,8 @@ use crate::peer::connections::Peers;
 
 pub(crate) mod acks;
 pub(crate) mod address_book;
+pub(crate) mod append_delay;
 pub(crate) mod channel;
-pub(crate) mod commit_delay;
 pub(crate) mod connections;
 pub(crate) mod convert;
 pub(crate) mod discovery;

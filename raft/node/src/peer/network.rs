@@ -29,7 +29,7 @@ use crate::peer::acks::{SendTime, UnansweredRequests};
 use crate::peer::connections::{Client, Lane, Peers};
 use crate::peer::heartbeat_stream::{HeartbeatAck, HeartbeatStream};
 use crate::peer::snapshot_transfer::{self, TransferError};
-use crate::peer::{commit_delay, convert};
+use crate::peer::{append_delay, convert};
 use crate::state::checkpoint::Checkpoint;
 use crate::types::{Address, LeaderId, TypeConfig, Vote};
 
@@ -318,8 +318,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         // Each stream belongs to one leader.
         let sent = Arc::new((UnansweredRequests::default(), OnceLock::new()));
         let sending = sent.clone();
-        let has_entries = |request: &AppendEntriesRequest<TypeConfig>| !request.entries.is_empty();
-        let input = Box::pin(commit_delay::coalesce(input, has_entries, peers.follower_requests.subscribe(peer)));
+        let (acknowledged, last_request) =
+            (append_delay::Acknowledged::default(), peers.follower_requests.subscribe(peer));
+        let input = Box::pin(append_delay::coalesce(input, acknowledged.clone(), last_request));
         let requests = pausable(input, self.is_paused.clone()).map(move |request| {
             let leader = *sending.1.get_or_init(|| request.vote.leader_id);
             peers.begin_replication(peer, leader);
@@ -339,7 +340,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let network = &*self;
             let answers = response.into_inner().map(move |answer| {
                 let answer = answer.map_err(|s| network.unreachable(&s))?;
-                network.take_answer(answer, sent.1.get().copied().zip(sent.0.pop()))
+                let result = network.take_answer(answer, sent.1.get().copied().zip(sent.0.pop()))?;
+                if let Ok(end) = result {
+                    *acknowledged.lock() = end;
+                }
+                Ok(result)
             });
             Ok(answers.boxed())
         })

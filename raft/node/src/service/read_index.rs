@@ -5,7 +5,7 @@ use std::time::Duration;
 use api_proto::peer as pb;
 use tonic::Status;
 
-use crate::peer::commit_delay::FollowerRequests;
+use crate::peer::append_delay::FollowerRequests;
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
 use crate::raft::Raft;

@@ -1,0 +1,243 @@
+//! While entries follow each other closely, a follower that nobody waits for gets fewer, larger messages.
+//!
+//! openraft sends each entry and each commit to each follower at once. Each costs the follower a wake-up, and a sync or an apply.
+//! So two things are held for a moment: a new commit index, and the entries for a follower without whose answer the last commit came
+//! about. The followers whose answers made that commit are a quorum with the leader, and get their entries at once. If one of
+//! them fails, the delay ends, and the follower that answers in its place is no longer held.
+//!
+//! A follower that has asked for anything of late waits for commits, and gets everything at once.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, Stream, StreamExt};
+use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::log::entry::entry_size;
+use crate::types::{LogId, TypeConfig};
+
+/// Entries follow each other closely when they are so far apart at most. An entry that is not committed is held for so long: by this
+/// one write is later when another follower fails.
+const CLOSE: Duration = Duration::from_millis(3);
+
+/// How long anything is held: watches on that follower are so much later.
+const DELAY_MAX: Duration = Duration::from_millis(10);
+
+/// A follower counts as waiting for so long after its last proposal or read.
+const WAITING_FOR: Duration = Duration::from_millis(100);
+
+/// So many bytes are worth a message and a sync of their own.
+const HELD_BYTES_MAX: usize = 256 << 10;
+
+type Message = AppendEntriesRequest<TypeConfig>;
+
+/// When each follower last forwarded a proposal or asked for a read index.
+#[derive(Clone, Default)]
+pub(crate) struct FollowerRequests(Arc<Mutex<BTreeMap<u64, watch::Sender<Option<Instant>>>>>);
+
+impl FollowerRequests {
+    /// A request of this follower has arrived.
+    pub(crate) fn record(&self, follower: u64) {
+        self.0.lock().entry(follower).or_default().send_replace(Some(Instant::now()));
+    }
+
+    pub(crate) fn subscribe(&self, follower: u64) -> watch::Receiver<Option<Instant>> {
+        self.0.lock().entry(follower).or_default().subscribe()
+    }
+}
+
+/// The last entry that the follower has acknowledged on this stream.
+pub(crate) type Acknowledged = Arc<Mutex<Option<LogId>>>;
+
+/// Holds and merges the messages of one stream.
+pub(crate) fn coalesce<S: Stream<Item = Message> + Unpin>(
+    messages: S,
+    acknowledged: Acknowledged,
+    last_request: watch::Receiver<Option<Instant>>,
+) -> impl Stream<Item = Message> {
+    let delay = AppendDelay {
+        acknowledged,
+        last_request,
+        held: None,
+        held_since: None,
+        uncommitted: VecDeque::new(),
+        arrivals: [None; 2],
+        committed: None,
+        announced: None,
+        is_spare: false,
+    };
+    stream::unfold((messages.fuse(), delay), |(mut messages, mut delay)| async move {
+        loop {
+            let deadline = delay.deadline();
+            let message = tokio::select! {
+                biased;
+                message = messages.next() => message,
+                _ = delay.last_request.changed(), if deadline.is_some() => None,
+                () = async { sleep_until(deadline.unwrap_or_else(Instant::now)).await }, if deadline.is_some() => None,
+            };
+            let due = match message {
+                Some(message) => delay.take(message),
+                None => vec![delay.release()?],
+            };
+            if !due.is_empty() {
+                return Some((stream::iter(due), (messages, delay)));
+            }
+        }
+    })
+    .flatten()
+}
+
+struct AppendDelay {
+    acknowledged: Acknowledged,
+    last_request: watch::Receiver<Option<Instant>>,
+    /// All that is not sent yet, as one message.
+    held: Option<Message>,
+    /// Since when anything is held.
+    held_since: Option<Instant>,
+    /// When each held message with entries came, and its last entry, until that is committed.
+    uncommitted: VecDeque<(Instant, Option<LogId>)>,
+    /// When the last two messages with entries came.
+    arrivals: [Option<Instant>; 2],
+    /// The latest commit, and the latest that the follower was sent.
+    committed: Option<LogId>,
+    announced: Option<LogId>,
+    /// Whether the latest commit came about without this follower.
+    is_spare: bool,
+}
+
+impl AppendDelay {
+    /// Takes a message, and returns those that are to be sent now.
+    fn take(&mut self, mut message: Message) -> Vec<Message> {
+        let (now, mut due) = (Instant::now(), Vec::new());
+        let new_end = message.entries.last().map(|entry| entry.log_id);
+        if message.leader_commit > self.committed {
+            self.committed = message.leader_commit;
+            self.is_spare = self.acknowledged.lock().is_some_and(|end| Some(end) < self.committed);
+        }
+        match self.held.take_if(|held| held.vote == message.vote && end_of(held) == message.prev_log_id) {
+            Some(mut held) => {
+                held.entries.append(&mut message.entries);
+                (message.prev_log_id, message.entries) = (held.prev_log_id, held.entries);
+            }
+            None => due.extend(self.release()),
+        }
+        if new_end.is_some() {
+            self.arrivals = [self.arrivals[1], Some(now)];
+            self.uncommitted.push_back((now, new_end));
+        }
+        self.uncommitted.retain(|(_, end)| *end > self.committed);
+        self.held_since.get_or_insert(now);
+        let is_busy = matches!(self.arrivals, [Some(before), Some(last)] if last - before <= CLOSE);
+        let is_waiting = self.last_request.borrow_and_update().is_some_and(|at| now - at < WAITING_FOR);
+        let is_large = message.entries.iter().map(entry_size).sum::<usize>() >= HELD_BYTES_MAX;
+        let is_due = !is_busy || is_waiting || is_large || Some(now) >= self.deadline();
+        if !is_due && !self.is_spare && !message.entries.is_empty() {
+            let prev_log_id = message.prev_log_id;
+            message.prev_log_id = end_of(&message);
+            let entries = std::mem::take(&mut message.entries);
+            due.push(Message { vote: message.vote, prev_log_id, entries, leader_commit: self.announced });
+            self.uncommitted.clear();
+            if message.leader_commit == self.announced {
+                self.held_since = None;
+                return due;
+            }
+        }
+        self.held = Some(message);
+        if is_due {
+            due.extend(self.release());
+        }
+        due
+    }
+
+    /// When what is held must be sent.
+    fn deadline(&self) -> Option<Instant> {
+        let stalled = self.uncommitted.front().map(|(since, _)| *since + CLOSE);
+        stalled.into_iter().chain(self.held_since.map(|since| since + DELAY_MAX)).min()
+    }
+
+    fn release(&mut self) -> Option<Message> {
+        self.held_since = None;
+        self.uncommitted.clear();
+        self.held.take().inspect(|held| self.announced = held.leader_commit)
+    }
+}
+
+/// The end of the follower's log after a message.
+fn end_of(message: &Message) -> Option<LogId> {
+    message.entries.last().map(|entry| entry.log_id).or(message.prev_log_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use tokio::sync::mpsc;
+    use tokio_stream::wrappers::UnboundedReceiverStream;
+
+    use super::*;
+    use crate::types::{Commands, Entry, Payload, Vote, log_id};
+
+    /// What is sent, as `[entries]commit@ms`. The script has the next entry (`e`, or a large one `E`), the follower's answer to all so
+    /// far (`a`), their commit (`c`), an entry that is left out (`x`), and a request of the follower (`r`).
+    async fn sent(script: &'static str) -> String {
+        let (sender, messages) = mpsc::unbounded_channel();
+        let (requests, begun) = (FollowerRequests::default(), Instant::now());
+        let id = |index| Some(log_id(1, 1, index));
+        let acknowledged = Acknowledged::new(id(0).into());
+        let sent = coalesce(UnboundedReceiverStream::new(messages), acknowledged.clone(), requests.subscribe(2));
+        let show = |message: Message| {
+            let entries: Vec<u64> = message.entries.iter().map(|entry| entry.log_id.index).collect();
+            assert!(entries.first().is_none_or(|first| message.prev_log_id == id(first - 1)));
+            format!("{entries:?}{}@{}", message.leader_commit.map_or(0, |id| id.index), begun.elapsed().as_millis())
+        };
+        let play = async move {
+            let (mut last, mut leader_commit) = (0, id(0));
+            for (what, at_ms) in script.split(' ').filter_map(|step| step.split_once('@')) {
+                sleep_until(begun + Duration::from_millis(at_ms.parse().unwrap())).await;
+                let (prev_log_id, mut entries) = (id(last), Vec::new());
+                last += u64::from("eEx".contains(what));
+                match what {
+                    "r" => requests.record(2),
+                    "a" => *acknowledged.lock() = id(last),
+                    "c" => leader_commit = id(last),
+                    _ => {
+                        let commands = Commands(Bytes::from(vec![0; if what == "E" { HELD_BYTES_MAX } else { 1 }]));
+                        entries.push(Entry { log_id: log_id(1, 1, last), payload: Payload::Normal(commands) });
+                    }
+                }
+                if "eEc".contains(what) {
+                    sender
+                        .send(Message { vote: Vote::new_committed(1, 1), prev_log_id, entries, leader_commit })
+                        .unwrap();
+                    tokio::task::yield_now().await;
+                }
+            }
+            sleep_until(begun + Duration::from_secs(1)).await;
+        };
+        tokio::join!(sent.map(show).collect::<Vec<_>>(), play).0.join(" ")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_are_held_only_between_close_entries_while_nobody_waits() {
+        for (what, script, expected) in [
+            ("single writes", "e@0 c@1 e@10 c@11", "[1]0@0 []1@1 [2]1@10 []2@11"),
+            ("one of the quorum", "e@0 a@0 c@0 e@1 a@1 c@1 e@2 a@2 c@2", "[1]0@0 []1@0 [2]1@1 [3]1@2 []3@11"),
+            ("a spare follower", "e@0 c@0 e@1 c@1 e@2 c@2 e@3 c@3", "[1]0@0 []1@0 [2, 3, 4]4@11"),
+            (
+                "one that is needed again",
+                "e@0 c@0 e@1 a@5 c@5 e@6 a@6 c@6 e@7",
+                "[1]0@0 []1@0 [2]1@4 [3]2@6 []3@6 [4]3@7",
+            ),
+            ("many bytes", "e@0 c@0 e@1 E@2", "[1]0@0 []1@0 [2, 3]1@2"),
+            ("a gap", "e@0 c@0 e@1 x@1 e@2", "[1]0@0 []1@0 [2]1@2 [4]1@5"),
+            ("a follower that asked", "r@0 e@1 c@1 e@2 c@3", "[1]0@1 []1@1 [2]1@2 []2@3"),
+            ("one that asked long ago", "r@0 e@201 e@202 c@203", "[1]0@201 [2]0@202 []2@213"),
+            ("one that asks meanwhile", "e@0 c@0 e@1 c@2 r@3", "[1]0@0 []1@0 [2]2@3"),
+        ] {
+            assert_eq!(sent(script).await, expected, "{what}");
+        }
+    }
+}
