@@ -105,7 +105,7 @@ async fn release_claim(api: &Api, caller: &Caller, address: &str) -> Result<(), 
     let Some(claim) = snapshot.get(key.as_bytes()).filter(|_| snapshot.get(service.as_bytes()).is_none()) else {
         return Ok(());
     };
-    let claimed: Value = api_json::from_slice(&claim.value).unwrap_or_default();
+    let claimed: Value = api_json::from_slice(&claim.value()).unwrap_or_default();
     let parent = &claimed["spec"]["parentRef"];
     if parent["namespace"] != "default" || parent["name"] != "kubernetes" {
         return Ok(());
@@ -132,7 +132,7 @@ async fn endpoint_slices(api: &Api, caller: &Caller, members: &[Member]) -> Resu
     let snapshot = api.store.snapshot();
     let prefix = format!("{}default/kubernetes-", ENDPOINT_SLICE.key_prefix());
     let outlived = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| {
-        let slice: Value = api_json::from_slice(&entry.value).ok()?;
+        let slice: Value = api_json::from_slice(&entry.value()).ok()?;
         let ours = slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] == MANAGED_BY;
         Some(named(&slice)).filter(|name| ours && !names.contains(name))
     });
@@ -247,14 +247,16 @@ pub fn orphaned_allocations(snapshot: &Snapshot) -> Vec<String> {
     let services = SERVICE.key_prefix();
     let used: std::collections::BTreeSet<String> = snapshot
         .range(services.as_bytes(), None)
-        .filter_map(|entry| api_json::from_slice::<Value>(&entry.value).ok())
+        .filter_map(|entry| api_json::from_slice::<Value>(&entry.value()).ok())
         .flat_map(|service| service_allocator::keys_of(&service))
         .collect();
     let addresses = IP_ADDRESS.key_prefix();
     [addresses.as_str(), service_allocator::NODE_PORTS]
         .iter()
         .flat_map(|prefix| snapshot.range(prefix.as_bytes(), None))
-        .filter(|entry| !entry.key.starts_with(addresses.as_bytes()) || service_allocator::is_cluster_ip(&entry.value))
+        .filter(|entry| {
+            !entry.key.starts_with(addresses.as_bytes()) || service_allocator::is_cluster_ip(&entry.value())
+        })
         .map(|entry| String::from_utf8_lossy(&entry.key).into_owned())
         .filter(|key| !used.contains(key))
         .collect()

@@ -98,11 +98,11 @@ impl Backup {
         let mut bytes = 0;
         for entry in self.snapshot.between(keys) {
             if bytes >= FRAME_BYTES {
-                let rest = KeyRange { start: entry.key.clone(), end: RangeEnd::Last };
+                let rest = KeyRange { start: entry.key_bytes(), end: RangeEnd::Last };
                 self.entries += frame.entries.len() as u64;
                 return (frame, Some(rest));
             }
-            bytes += entry.key.len() + entry.value.len() + 64;
+            bytes += entry.key.len() + entry.value_len() + 64;
             frame.entries.push(entry_message(entry, &*self.keyring));
         }
         self.entries += frame.entries.len() as u64;
@@ -121,18 +121,17 @@ fn revocation_message(revocation: Revocation) -> pb::Revocation {
 }
 
 /// The message of an entry.
-fn entry_message(entry: &Entry, keyring: &dyn Keyring) -> pb::Entry {
+fn entry_message(entry: &Arc<Entry>, keyring: &dyn Keyring) -> pb::Entry {
     use pb::entry::Payload as Wire;
     let payload = match entry.spliced {
-        None => Wire::Opaque(entry.value.clone()),
+        None => Wire::Opaque(entry.bytes()),
         Some(spliced) => {
-            let (head, tail) = entry.unspliced();
-            let json: Bytes = [head, tail].concat().into();
+            let json = Bytes::from(entry.proposed());
             if entry.sealed { sealed(keyring.seal(&entry.key, &json, spliced.at)) } else { object(json, spliced.at) }
         }
     };
     pb::Entry {
-        key: entry.key.clone(),
+        key: entry.key_bytes(),
         create_revision: entry.create_revision,
         mod_revision: entry.mod_revision,
         sub: entry.sub,

@@ -72,7 +72,7 @@ async fn a_backup_reads_back_as_written() {
     let all = |snapshot: &Snapshot| -> Vec<_> {
         snapshot
             .range(b"", None)
-            .map(|e| (e.key.clone(), e.value.clone(), e.create_revision, e.mod_revision, e.sub, e.version, e.lease))
+            .map(|e| (e.key.clone(), e.bytes(), e.create_revision, e.mod_revision, e.sub, e.version, e.lease))
             .collect()
     };
     assert_eq!(all(&restored), all(&snapshot));

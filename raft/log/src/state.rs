@@ -28,6 +28,12 @@ use crate::{Error, codec, data_folder, version_reader, wal};
 /// Size of each of the two memtables. Small ones bound the memory of a member.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 
+/// About what a write adds to a batch beside its version: its change in the history, and its outcome.
+const BESIDE_VERSION_BYTES: usize = 512;
+
+/// Versions are read in long runs, and neighbours are alike: large blocks compress to a fraction, in less time.
+const VERSION_BLOCK_BYTES: usize = 16 << 10;
+
 /// The applied state on disk. All methods but [`History::after`] may block on the disk.
 ///
 /// The database is in one of the folders `state-<n>`. The file `current` names it, so that an installed snapshot replaces it
@@ -60,6 +66,13 @@ fn options() -> Options {
     options
 }
 
+fn options_of_versions() -> Options {
+    let (mut options, mut tables) = (options(), database::small_cache());
+    tables.set_block_size(VERSION_BLOCK_BYTES);
+    options.set_block_based_table_factory(&tables);
+    options
+}
+
 /// Options of a write without a write-ahead log.
 fn unlogged() -> WriteOptions {
     let mut options = WriteOptions::default();
@@ -72,6 +85,7 @@ fn open_database(path: &Path) -> Result<Database, Error> {
     let families = FAMILIES.map(|name| match name {
         HISTORY => ColumnFamilyDescriptor::new(name, expiry.options_of_changes(options())),
         META => ColumnFamilyDescriptor::new(name, expiry.options_of_indexes(options())),
+        VERSIONS => ColumnFamilyDescriptor::new(name, options_of_versions()),
         _ => ColumnFamilyDescriptor::new(name, options()),
     });
     wal::check_record_types(path)?;
@@ -139,7 +153,9 @@ impl StateStore {
     pub fn write(&self, delta: &StateDelta, applied: &LastApplied) -> Result<(), Error> {
         let db = self.db();
         let (versions, meta) = (family(&db, VERSIONS), family(&db, META));
-        let mut batch = WriteBatch::default();
+        // A batch that grows is copied again and again, into fresh pages each time.
+        let bytes = delta.records.iter().map(|(_, record)| encoded_size(record) + BESIDE_VERSION_BYTES).sum::<usize>();
+        let mut batch = WriteBatch::with_capacity_bytes(bytes + BESIDE_VERSION_BYTES);
         for (at, record) in &delta.records {
             let stored = codec::encode_with_checksum(at.revision, record, encoded_size(record));
             batch.put_cf(versions, version_key(*at), stored);
@@ -387,11 +403,7 @@ struct Loaded {
 fn load(db: &DB, keyring: Arc<dyn Keyring>) -> Result<Loaded, Error> {
     let mut state = State::new(keyring);
     let mark = read_applied_mark(db)?;
-    version_reader::read_all(db, |at, record| {
-        let refused =
-            |refusal| Error::Damaged { what: "the state", detail: format!("revision {}: {refusal}", at.revision) };
-        state.load_record(at, record).map_err(refused)
-    })?;
+    version_reader::load_all(db, &mut state)?;
     for item in db.iterator_cf(family(db, LEASES), IteratorMode::Start) {
         let (key, stored) = item?;
         let (id, lease) = read_lease(&key, &stored)?;

@@ -57,7 +57,7 @@ impl World {
     }
 
     fn live(&self) -> Vec<(Bytes, Bytes)> {
-        self.state.snapshot().range(b"", None).map(|e| (e.key.clone(), e.value.clone())).collect()
+        self.state.snapshot().range(b"", None).map(|e| (e.key_bytes(), e.bytes())).collect()
     }
 }
 
@@ -347,7 +347,7 @@ impl World {
             let (mut found, mut after) = (Vec::new(), None);
             while let Some(key) = reader.next_key(b"/registry/core/secrets/", after.as_deref()).unwrap() {
                 if let PastVersion::Present(entry) = reader.version_at(&key, revision, &TestKeyring).unwrap() {
-                    found.push((key.clone(), entry.value.clone()));
+                    found.push((key.clone(), entry.bytes()));
                 }
                 after = Some(key);
             }
@@ -485,4 +485,21 @@ fn history_begins_again_after_a_build_without_it() {
         revision + 1
     );
     assert_eq!(world.past(revision), live);
+}
+
+#[test]
+fn a_start_loads_many_stretches_in_the_order_of_their_revisions() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut world, _) = World::open(folder.path());
+    for round in 0..9_u8 {
+        // Each table changes keys of the earlier ones, and is more than one batch.
+        for number in (0..60).step_by(usize::from(round % 3) + 1) {
+            world.put(&number.to_string(), Payload::Opaque(vec![round; 20_000].into()));
+        }
+        world.delete(&(round * 6 + 1).to_string());
+        world.store.flush().unwrap();
+    }
+    let live = world.live();
+    drop(world);
+    assert!(World::open(folder.path()).0.live() == live);
 }

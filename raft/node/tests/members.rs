@@ -214,7 +214,7 @@ async fn read_replicas_serve_everything_and_never_vote() {
     let mut seen = Vec::new();
     while seen.len() < 2 {
         let batch = tokio::time::timeout(TIMEOUT, cursor.next(10)).await.expect("in time").expect("events");
-        seen.extend(batch.events.into_iter().map(|e| e.entry.key.clone()));
+        seen.extend(batch.events.into_iter().map(|e| e.entry.key_bytes()));
     }
     assert_eq!(seen, [key(&here), key(&there)]);
     let refused = node.promote(replica, deadline()).await.expect_err("a replica");

@@ -8,7 +8,7 @@ use planted_bugs::planted;
 
 use crate::cluster_metadata::ClusterMetadataChange;
 use crate::command::{Action, Command, CommandId, Expect, ObjectCommand, SequencedCommand};
-use crate::entry::Entry;
+use crate::entry::{Entry, Siblings};
 use crate::event::Event;
 use crate::keyring::Keyring;
 use crate::lease::Lease;
@@ -43,6 +43,7 @@ pub struct State {
     live: Snapshot,
     window: RetryWindow,
     history: Recorder,
+    siblings: Siblings,
     keyring: Arc<dyn Keyring>,
 }
 
@@ -52,7 +53,13 @@ impl State {
         let scalars = Scalars { revision: 1, ..Scalars::default() };
         let mut live = Snapshot::default();
         live.scalars = scalars;
-        Self { live, window: RetryWindow::default(), history: Recorder::default(), keyring }
+        Self {
+            live,
+            window: RetryWindow::default(),
+            history: Recorder::default(),
+            siblings: Siblings::default(),
+            keyring,
+        }
     }
 
     /// Loads a stored version. Records must come in ascending order: a later version of a key replaces the earlier.
@@ -64,9 +71,13 @@ impl State {
             self.live.remove(&record.key);
             return Ok(());
         }
-        let entry = Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
-        self.live.put(Arc::new(entry));
+        self.load_entry(Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?);
         Ok(())
+    }
+
+    /// As [`State::load_record`], with the entry of a version that is no deletion.
+    pub fn load_entry(&mut self, entry: Entry) {
+        self.live.put(self.siblings.share(entry));
     }
 
     /// Loads a lease.
@@ -257,8 +268,12 @@ impl State {
             previous: previous.as_ref().map(|p| p.revision_key()),
         };
         // This covers a splice offset outside of the value too.
-        let entry = Entry::from_record(at, &record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
-        let entry = Arc::new(entry);
+        let mut entry = Entry::from_record(at, &record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
+        if let Some(previous) = &previous {
+            // The map keeps the key of the first version.
+            entry.key = previous.key.clone();
+        }
+        let entry = self.siblings.share(entry);
         self.live.put(entry.clone());
         change.events.push(Event { revision: at.revision, entry, previous, deleted: false });
         change.records.push((at, record));
@@ -269,7 +284,7 @@ impl State {
         let at = change.next_key();
         self.live.remove(&live.key);
         let record = VersionRecord {
-            key: live.key.clone(),
+            key: live.key_bytes(),
             payload: None,
             create_revision: live.create_revision,
             version: live.version,

@@ -1,13 +1,20 @@
 //! Entries: one version of a key in memory, shared by all readers and watchers.
 
-use std::any::Any;
-use std::fmt;
-use std::sync::OnceLock;
+pub(crate) mod delta;
+mod siblings;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use std::any::Any;
+use std::borrow::Cow;
+use std::fmt;
+use std::num::NonZeroU32;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
 use planted_bugs::planted;
 use xxhash_rust::xxh3::Xxh3;
 
+pub(crate) use self::siblings::Siblings;
 use crate::Revision;
 use crate::keyring::Keyring;
 use crate::payload::Payload;
@@ -16,9 +23,8 @@ use crate::version_record::{RevisionKey, VersionRecord};
 /// A version of a key. It is shared as an `Arc`; the same bytes serve GET, LIST and WATCH.
 pub struct Entry {
     /// The full key.
-    pub key: Bytes,
-    /// The value that readers get: JSON with `metadata.resourceVersion` spliced in, or opaque bytes.
-    pub value: Bytes,
+    pub key: Arc<[u8]>,
+    value: StoredValue,
     /// Revision at which the key was created.
     pub create_revision: Revision,
     /// Revision of this version.
@@ -29,14 +35,29 @@ pub struct Entry {
     pub version: u64,
     /// The lease that the key is attached to; 0 for none.
     pub lease: i64,
-    /// Position of the spliced bytes `"resourceVersion":"N",` in `value`; `None` for opaque values.
+    /// Position of the spliced bytes `"resourceVersion":"N",` in the value; `None` for opaque values.
     pub spliced: Option<Spliced>,
-    /// Whether the value is encrypted at rest: then the plaintext `value` is in memory only.
+    /// Whether the value is encrypted at rest: then the plaintext is in memory only.
     pub sealed: bool,
     /// Digest of key, stored bytes and revisions: a summand of [`Snapshot::hash`](crate::Snapshot::hash).
     pub digest: u128,
-    /// Other forms of the value (decoded, table rows …), computed at most once. See [`Entry::forms`].
-    pub forms: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// See [`Entry::forms`]. The outer box makes the pointer a thin one.
+    forms: OnceLock<Box<Box<dyn Any + Send + Sync>>>,
+}
+
+// With the counts of its `Arc` this fills a size class of the allocator. One more byte would cost 32 for each key.
+const _: () = assert!(size_of::<Entry>() <= 112);
+
+enum StoredValue {
+    Whole(Box<[u8]>),
+    Shared(Box<SharedValue>),
+}
+
+/// A value as a delta of a sibling's, which is whole.
+struct SharedValue {
+    base: Arc<Entry>,
+    delta: Box<[u8]>,
+    length: usize,
 }
 
 /// The position of the spliced resource version in a value.
@@ -44,8 +65,14 @@ pub struct Entry {
 pub struct Spliced {
     /// Byte offset in the value.
     pub at: u32,
-    /// Length in bytes, with the trailing comma.
-    pub len: u32,
+    len: NonZeroU32,
+}
+
+impl Spliced {
+    /// Its bytes in the value, with the trailing comma.
+    pub fn range(self) -> Range<usize> {
+        self.at as usize..self.at as usize + self.len.get() as usize
+    }
 }
 
 impl Entry {
@@ -54,14 +81,14 @@ impl Entry {
         let revision = at.revision;
         let payload = record.payload.as_ref()?;
         let (value, spliced) = match payload {
-            Payload::Opaque(bytes) => (bytes.clone(), None),
+            Payload::Opaque(bytes) => (StoredValue::Whole(bytes[..].into()), None),
             Payload::Object { json, splice_at } => splice(json, *splice_at, revision)?,
             Payload::Sealed { key_id, nonce, ciphertext, splice_at } => {
                 splice(&keyring.open(&record.key, *key_id, nonce, ciphertext)?, *splice_at, revision)?
             }
         };
         Some(Self {
-            key: record.key.clone(),
+            key: record.key[..].into(),
             value,
             create_revision: record.create_revision,
             mod_revision: revision,
@@ -75,6 +102,54 @@ impl Entry {
         })
     }
 
+    /// This version with other JSON, as [`Payload::Object`] has it. `None` when the offset is outside of it.
+    pub fn with_json(&self, json: &[u8], splice_at: u32) -> Option<Self> {
+        let (value, spliced) = splice(json, splice_at, self.mod_revision)?;
+        Some(Self { key: self.key.clone(), value, spliced, forms: OnceLock::new(), ..*self })
+    }
+
+    /// The value that readers get: JSON with `metadata.resourceVersion` spliced in, or opaque bytes. It may be put together for
+    /// each call.
+    pub fn value(&self) -> Cow<'_, [u8]> {
+        match &self.value {
+            StoredValue::Whole(value) => Cow::Borrowed(value),
+            StoredValue::Shared(shared) => {
+                let mut value = Vec::with_capacity(shared.length);
+                // Only damaged memory makes it fail, and the scrub finds that by the digest.
+                let _ = delta::apply(&shared.base.value(), &shared.delta, &mut value);
+                Cow::Owned(value)
+            }
+        }
+    }
+
+    /// The length of [`Entry::value`].
+    pub fn value_len(&self) -> usize {
+        match &self.value {
+            StoredValue::Whole(value) => value.len(),
+            StoredValue::Shared(shared) => shared.length,
+        }
+    }
+
+    /// [`Entry::value`], to be kept or sent. It may hold on to the entry, so it must not be kept in [`Entry::forms`].
+    pub fn bytes(self: &Arc<Self>) -> Bytes {
+        struct Owner(Arc<Entry>);
+        impl AsRef<[u8]> for Owner {
+            fn as_ref(&self) -> &[u8] {
+                let StoredValue::Whole(value) = &self.0.value else { return &[] };
+                value
+            }
+        }
+        match self.value() {
+            Cow::Borrowed(_) => Bytes::from_owner(Owner(self.clone())),
+            Cow::Owned(value) => value.into(),
+        }
+    }
+
+    /// The key, as commands and messages hold it.
+    pub fn key_bytes(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.key)
+    }
+
     /// The storage key of this version.
     pub fn revision_key(&self) -> RevisionKey {
         RevisionKey { revision: self.mod_revision, sub: self.sub }
@@ -83,44 +158,34 @@ impl Entry {
     /// This entry as its deletion event shows it: with the deletion's revision.
     #[must_use]
     pub fn deleted_at(&self, at: RevisionKey) -> Self {
-        let revision = at.revision;
-        let (value, spliced) = match self.spliced {
-            None => (self.value.clone(), None),
-            Some(spliced) => {
-                let (head, tail) = self.unspliced();
-                join(head, tail, spliced.at, revision)
-            }
-        };
-        Self {
-            key: self.key.clone(),
-            value,
-            create_revision: self.create_revision,
-            mod_revision: revision,
-            sub: at.sub,
-            version: self.version,
-            lease: self.lease,
-            spliced,
-            sealed: self.sealed,
-            digest: 0,
-            forms: OnceLock::new(),
-        }
+        let (value, spliced) = self.read_unspliced(|head, tail| match self.spliced {
+            None => (StoredValue::Whole(head.into()), None),
+            Some(spliced) => join(head, tail, spliced.at, at.revision),
+        });
+        let (key, forms) = (self.key.clone(), OnceLock::new());
+        Self { key, value, mod_revision: at.revision, sub: at.sub, spliced, digest: 0, forms, ..*self }
     }
 
-    /// Other forms of this entry, computed on first use and shared by all readers. Each entry has one type of forms, owned by
-    /// the layer that serves the key's resource (`api/rest` for objects).
+    /// Other forms of this entry (decoded, table rows …), computed on first use and shared by all readers. Each entry has one type
+    /// of forms, owned by the layer that serves the key's resource (`api/rest` for objects).
     ///
     /// # Panics
     /// When two callers ask for different types.
     pub fn forms<T: Any + Send + Sync>(&self, make: impl FnOnce(&Entry) -> T) -> &T {
-        self.forms.get_or_init(|| Box::new(make(self))).downcast_ref().expect("one type of forms per entry")
+        let forms: &(dyn Any + Send + Sync) = &***self.forms.get_or_init(|| Box::new(Box::new(make(self))));
+        forms.downcast_ref().expect("one type of forms per entry")
     }
 
-    /// The value as proposed, without the spliced resource version: the parts before and after it.
-    pub fn unspliced(&self) -> (&[u8], &[u8]) {
-        match self.spliced {
-            Some(s) => (&self.value[..s.at as usize], &self.value[(s.at + s.len) as usize..]),
-            None => (&self.value, &[]),
-        }
+    /// The value as proposed, without the spliced resource version.
+    pub fn proposed(&self) -> Vec<u8> {
+        self.read_unspliced(|head, tail| [head, tail].concat())
+    }
+
+    /// Reads the parts of the value before and after the spliced resource version.
+    pub(crate) fn read_unspliced<T>(&self, read: impl FnOnce(&[u8], &[u8]) -> T) -> T {
+        let value = self.value();
+        let spliced = self.spliced.map_or(value.len()..value.len(), Spliced::range);
+        read(value.get(..spliced.start).unwrap_or_default(), value.get(spliced.end..).unwrap_or_default())
     }
 
     /// Recomputes the digest from the bytes in memory. For an encrypted version, whose stored form is not in memory, the
@@ -129,32 +194,28 @@ impl Entry {
         if self.sealed {
             return self.digest;
         }
-        let (head, tail) = self.unspliced();
         let numbers = [self.mod_revision, self.create_revision, self.version, self.lease.cast_unsigned()];
-        digest(&self.key, numbers, [head, tail])
+        self.read_unspliced(|head, tail| digest(&self.key, numbers, [head, tail]))
     }
 
     /// Whether proposed bytes equal this version's, so that a write would change nothing.
     pub fn same_as(&self, proposed: &[u8]) -> bool {
-        let (head, tail) = self.unspliced();
-        proposed.len() == head.len() + tail.len() && proposed.starts_with(head) && proposed.ends_with(tail)
+        self.read_unspliced(|head, tail| {
+            proposed.len() == head.len() + tail.len() && proposed.starts_with(head) && proposed.ends_with(tail)
+        })
     }
 }
 
-fn splice(json: &[u8], at: u32, revision: Revision) -> Option<(Bytes, Option<Spliced>)> {
+fn splice(json: &[u8], at: u32, revision: Revision) -> Option<(StoredValue, Option<Spliced>)> {
     let (head, tail) = json.split_at_checked(at as usize)?;
     Some(join(head, tail, at, revision))
 }
 
-fn join(head: &[u8], tail: &[u8], at: u32, revision: Revision) -> (Bytes, Option<Spliced>) {
+fn join(head: &[u8], tail: &[u8], at: u32, revision: Revision) -> (StoredValue, Option<Spliced>) {
     let revision = if planted!(ResourceVersionSplicedWrong) { revision - 1 } else { revision };
     let member = format!("\"resourceVersion\":\"{revision}\",");
-    let mut value = BytesMut::with_capacity(head.len() + member.len() + tail.len());
-    value.put_slice(head);
-    value.put_slice(member.as_bytes());
-    value.put_slice(tail);
-    let len = u32::try_from(member.len()).expect("a revision has at most 20 digits");
-    (value.freeze(), Some(Spliced { at, len }))
+    let spliced = NonZeroU32::new(member.len() as u32).map(|len| Spliced { at, len });
+    (StoredValue::Whole([head, member.as_bytes(), tail].concat().into()), spliced)
 }
 
 /// Digest of a live version. It covers the stored form, so that replicas agree whichever encryption keys they hold.
@@ -186,10 +247,38 @@ impl VersionRecord {
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Entry")
-            .field("key", &self.key)
+            .field("key", &self.key_bytes())
             .field("mod_revision", &self.mod_revision)
             .field("version", &self.version)
-            .field("bytes", &self.value.len())
+            .field("bytes", &self.value_len())
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    struct NoKeys;
+
+    impl Keyring for NoKeys {
+        fn open(&self, _: &[u8], _: u32, _: &[u8; 12], _: &[u8]) -> Option<Bytes> {
+            None
+        }
+
+        fn seal(&self, _: &[u8], _: &[u8], _: u32) -> Payload {
+            unreachable!("nothing is sealed here")
+        }
+    }
+
+    pub(crate) fn entry(key: &str, payload: Payload, revision: Revision) -> Entry {
+        let (key, payload) = (Bytes::from(key.to_owned()), Some(payload));
+        let record = VersionRecord { key, payload, create_revision: 2, version: 1, lease: 0, previous: None };
+        Entry::from_record(RevisionKey { revision, sub: 0 }, &record, &NoKeys).expect("an open value")
+    }
+
+    /// The JSON begins with its metadata.
+    pub(crate) fn object(key: &str, json: &str, revision: Revision) -> Entry {
+        entry(key, Payload::Object { json: json.to_owned().into(), splice_at: 13 }, revision)
     }
 }

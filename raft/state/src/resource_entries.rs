@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
@@ -10,7 +9,7 @@ use crate::entry::Entry;
 
 /// The live entries of one resource at one revision. O(1) to take and to clone.
 #[derive(Clone, Debug, Default)]
-pub struct ResourceEntries(pub(crate) OrdMap<Bytes, Arc<Entry>>);
+pub struct ResourceEntries(pub(crate) OrdMap<Arc<[u8]>, Arc<Entry>>);
 
 impl ResourceEntries {
     /// Whether both are known to hold the same entries, in O(1). Equal ones from different sources count as different.

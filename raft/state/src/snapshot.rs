@@ -21,7 +21,7 @@ use crate::{Epoch, Revision};
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     pub(crate) scalars: Scalars,
-    partitions: OrdMap<Bytes, OrdMap<Bytes, Arc<Entry>>>,
+    partitions: OrdMap<Bytes, OrdMap<Arc<[u8]>, Arc<Entry>>>,
     leases: OrdMap<i64, Lease>,
     /// Keys by the lease that they are attached to.
     attached: OrdSet<(i64, Bytes)>,
@@ -102,7 +102,7 @@ impl Snapshot {
         let mut bytes = 0;
         for entry in self.between(&from) {
             scrub.hash = scrub.hash.wrapping_add(entry.recomputed_digest());
-            bytes += (entry.key.len() + entry.value.len()) as u64;
+            bytes += (entry.key.len() + entry.value_len()) as u64;
             if bytes >= bytes_max {
                 scrub.next = [&entry.key[..], &[0]].concat().into();
                 scrub.bytes += bytes;
@@ -136,6 +136,12 @@ impl Snapshot {
     /// All leases. A clone of the map is O(1), and comparing two takes time proportional to their difference.
     pub fn leases(&self) -> &OrdMap<i64, Lease> {
         &self.leases
+    }
+
+    /// Whether both are known to have the same leases and lease epoch, in O(1).
+    pub fn has_same_leases(&self, other: &Self) -> bool {
+        let is_same = self.leases.ptr_eq(&other.leases) || (self.leases.is_empty() && other.leases.is_empty());
+        is_same && self.lease_epoch() == other.lease_epoch()
     }
 
     /// Member ids and join tokens.
@@ -225,7 +231,7 @@ impl Snapshot {
         if before != lease {
             self.detach(before, &key);
             if lease != 0 {
-                self.attached.insert((lease, key));
+                self.attached.insert((lease, Bytes::copy_from_slice(&key)));
             }
         }
     }
@@ -268,7 +274,7 @@ impl Snapshot {
 }
 
 fn inside<'a>(
-    entries: &'a OrdMap<Bytes, Arc<Entry>>,
+    entries: &'a OrdMap<Arc<[u8]>, Arc<Entry>>,
     keys: &KeyRange,
 ) -> impl Iterator<Item = &'a Arc<Entry>> + Send + use<'a> {
     let start = std::ops::Bound::Included(&keys.start[..]);
@@ -276,7 +282,7 @@ fn inside<'a>(
 }
 
 fn within<'a>(
-    entries: &'a OrdMap<Bytes, Arc<Entry>>,
+    entries: &'a OrdMap<Arc<[u8]>, Arc<Entry>>,
     prefix: &'a [u8],
     after: Option<&'a [u8]>,
 ) -> impl Iterator<Item = &'a Arc<Entry>> + Send + 'a {
@@ -295,30 +301,8 @@ fn within<'a>(
 mod tests {
     use super::*;
 
-    struct NoKeys;
-
-    impl crate::Keyring for NoKeys {
-        fn open(&self, _: &[u8], _: u32, _: &[u8; 12], _: &[u8]) -> Option<Bytes> {
-            None
-        }
-
-        fn seal(&self, _: &[u8], _: &[u8], _: u32) -> crate::Payload {
-            unreachable!("nothing is sealed here")
-        }
-    }
-
     fn entry(key: &str, value: &str, digest: u128) -> Arc<Entry> {
-        let value = Bytes::from(value.to_owned());
-        let record = crate::VersionRecord {
-            key: Bytes::from(key.to_owned()),
-            payload: Some(crate::Payload::Opaque(value)),
-            create_revision: 2,
-            version: 1,
-            lease: 0,
-            previous: None,
-        };
-        let at = crate::RevisionKey { revision: 2, sub: 0 };
-        let mut entry = Entry::from_record(at, &record, &NoKeys).expect("an open value");
+        let mut entry = crate::entry::tests::entry(key, crate::Payload::Opaque(value.to_owned().into()), 2);
         entry.digest = entry.digest.wrapping_add(digest);
         Arc::new(entry)
     }

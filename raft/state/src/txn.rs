@@ -226,7 +226,7 @@ impl Compare {
         let number = |value: Option<u64>| value.and_then(|v| i64::try_from(v).ok()).unwrap_or(0);
         let ordering = match &self.operand {
             Operand::Value(wanted) => match entry {
-                Some(entry) => entry.value.cmp(wanted),
+                Some(entry) => entry.value()[..].cmp(wanted),
                 None => return false,
             },
             Operand::Version(wanted) => number(entry.map(|e| e.version)).cmp(wanted),
@@ -289,7 +289,7 @@ impl Sort {
                 SortBy::Version => a.version.cmp(&b.version),
                 SortBy::CreateRevision => a.create_revision.cmp(&b.create_revision),
                 SortBy::ModRevision => a.mod_revision.cmp(&b.mod_revision),
-                SortBy::Value => a.value.cmp(&b.value),
+                SortBy::Value => a.value().cmp(&b.value()),
             };
             if self.is_descending { ascending.reverse() } else { ascending }
         });

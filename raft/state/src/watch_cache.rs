@@ -38,7 +38,7 @@ struct Ring {
 
 impl Ring {
     fn push(&mut self, event: Event) {
-        self.bytes += event.entry.value.len();
+        self.bytes += event.entry.value_len();
         self.events.push_back(event);
         while self.events.len() > RING_EVENTS_MAX || self.bytes > RING_BYTES_MAX {
             self.pop();
@@ -47,7 +47,7 @@ impl Ring {
 
     fn pop(&mut self) {
         let Some(oldest) = self.events.pop_front() else { return };
-        self.bytes -= oldest.entry.value.len();
+        self.bytes -= oldest.entry.value_len();
         self.floor = oldest.revision;
     }
 
@@ -102,7 +102,7 @@ impl WatchCache {
             for event in &events {
                 let resource = partition(&event.entry.key);
                 if touched.last().is_none_or(|last| last != resource) {
-                    touched.push(event.entry.key.slice(..resource.len()));
+                    touched.push(Bytes::copy_from_slice(resource));
                 }
             }
             touched.sort();
@@ -334,7 +334,7 @@ impl WatchCacheCursor {
                     batch.progress = event.revision;
                     if event.entry.key.starts_with(&self.prefix) {
                         copied_bytes +=
-                            event.entry.value.len() + event.previous.as_ref().map_or(0, |old| old.value.len());
+                            event.entry.value_len() + event.previous.as_ref().map_or(0, |old| old.value_len());
                         batch.events.push(event);
                     }
                 }

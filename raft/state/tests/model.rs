@@ -81,12 +81,12 @@ proptest! {
         }
         let snapshot = state.snapshot();
         let live: BTreeMap<Bytes, u64> =
-            snapshot.range(b"/registry/core/pods/", None).map(|e| (e.key.clone(), e.mod_revision)).collect();
+            snapshot.range(b"/registry/core/pods/", None).map(|e| (e.key_bytes(), e.mod_revision)).collect();
         prop_assert_eq!(snapshot.count(b"/registry/core/pods/"), live.len());
         prop_assert_eq!(live, model);
         for entry in snapshot.range(b"", None) {
             let wanted = format!(r#"{{"metadata":{{"resourceVersion":"{}","#, entry.mod_revision);
-            prop_assert!(entry.value.starts_with(wanted.as_bytes()));
+            prop_assert!(entry.value().starts_with(wanted.as_bytes()));
         }
     }
 }

@@ -39,7 +39,7 @@ impl World {
 
     fn live(&self) -> Vec<(String, String, i64)> {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        self.state.snapshot().range(b"", None).map(|e| (text(&e.key), text(&e.value), e.lease)).collect()
+        self.state.snapshot().range(b"", None).map(|e| (text(&e.key_bytes()), text(&e.bytes()), e.lease)).collect()
     }
 }
 
@@ -71,7 +71,7 @@ fn found(answer: &OpResponse) -> Vec<String> {
     let OpResponse::Range(RangeResult { entries, .. }) = answer else { panic!("{answer:?}") };
     entries
         .iter()
-        .map(|e| format!("{}={}", String::from_utf8_lossy(&e.key), String::from_utf8_lossy(&e.value)))
+        .map(|e| format!("{}={}", String::from_utf8_lossy(&e.key), String::from_utf8_lossy(&e.value())))
         .collect()
 }
 
@@ -205,7 +205,7 @@ fn ranges_are_sorted_limited_counted_and_bounded() {
     }
     let check = |read: RangeRead, expected: &[&str], count: u64, more: bool| {
         let found = read.read(&world.state.snapshot());
-        let values: Vec<_> = found.entries.iter().map(|e| String::from_utf8_lossy(&e.value).into_owned()).collect();
+        let values: Vec<_> = found.entries.iter().map(|e| String::from_utf8_lossy(&e.value()).into_owned()).collect();
         assert_eq!(
             (values, found.count, found.more),
             (expected.iter().map(|v| v.to_string()).collect(), count, more),

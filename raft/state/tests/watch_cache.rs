@@ -90,7 +90,7 @@ async fn an_exact_read_is_the_state_at_its_revision() {
     put(&store, "/registry/core/pods/default/a").await;
     let then = store.read(ReadLevel::Exact(second), soon()).await.unwrap();
     let found: Vec<(Bytes, u64)> =
-        then.range(b"/registry/core/pods/", None).map(|e| (e.key.clone(), e.mod_revision)).collect();
+        then.range(b"/registry/core/pods/", None).map(|e| (e.key_bytes(), e.mod_revision)).collect();
     assert_eq!(
         found,
         vec![

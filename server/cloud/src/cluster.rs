@@ -39,7 +39,7 @@ pub static MACHINES: Selection = Selection(&NODE, &["podCIDR", "providerID", "no
 impl Selection {
     fn matcher(self) -> impl Fn(&Entry) -> bool {
         let words: Vec<_> = self.1.iter().map(|word| Finder::new(*word)).collect();
-        move |entry| words.iter().any(|word| word.find(&entry.value).is_some())
+        move |entry| words.iter().any(|word| word.find(&entry.value()).is_some())
     }
 }
 
@@ -55,7 +55,7 @@ impl Cluster {
         let (snapshot, matches) = (self.store.snapshot(), selection.matcher());
         let prefix = if namespace.is_empty() { selection.0.key_prefix() } else { selection.0.key(namespace, "") };
         let selected = snapshot.range(prefix.as_bytes(), None).filter(|entry| matches(entry));
-        selected.filter_map(|entry| api_json::from_slice(&entry.value).ok()).map(T::from_json).collect()
+        selected.filter_map(|entry| api_json::from_slice(&entry.value()).ok()).map(T::from_json).collect()
     }
 
     /// Returns when an object of some selections may have changed after a revision.
@@ -91,7 +91,7 @@ impl Cluster {
         self.call(kind, metadata, Verb::Merge { subresource, patch, at: revision(metadata) }).await?;
         let key = kind.key(metadata.namespace(), metadata.name());
         let stored =
-            self.store.snapshot().get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value).ok());
+            self.store.snapshot().get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value()).ok());
         *object = stored.unwrap_or_default();
         Ok(())
     }

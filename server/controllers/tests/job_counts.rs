@@ -81,7 +81,7 @@ impl World {
 
     fn get(&self, key: &str) -> Option<(Value, u64)> {
         let entry = self.state.snapshot().get(format!("/registry/{key}").as_bytes())?.clone();
-        Some((read(&entry.value), entry.mod_revision))
+        Some((read(&entry.value()), entry.mod_revision))
     }
 
     fn pods(&self) -> Vec<(String, Value)> {
@@ -89,7 +89,7 @@ impl World {
         let prefix = format!("/registry/{PODS}");
         let pods = snapshot.range(prefix.as_bytes(), None);
         let name = |pod: &Value| pod["metadata"]["name"].as_str().unwrap().to_owned();
-        pods.map(|entry| read(&entry.value)).map(|pod| (name(&pod), pod)).collect()
+        pods.map(|entry| read(&entry.value())).map(|pod| (name(&pod), pod)).collect()
     }
 
     /// Stores a pod, or deletes it if it is terminating, terminated and without finalizers.

@@ -54,7 +54,7 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
     let Some(stored) = state.get(format!("/registry/core/nodes/{name}").as_bytes()) else {
         return Err(Status::not_authorized(format!("there is no Node {name}: it needs a token to join again")));
     };
-    let recorded = NodeCredentials::of(&api_json::from_slice(&stored.value).unwrap_or_default());
+    let recorded = NodeCredentials::of(&api_json::from_slice(&stored.value()).unwrap_or_default());
     if is_of_retired_ca && recorded.is_none_or(|recorded| recorded.key != crate::upgrade::hex(&expired.key_hash)) {
         return Err(Status::not_authorized(format!("the CA of {name} is retired: it needs a token to join again")));
     }

@@ -58,7 +58,7 @@ async fn next_page(
         // The new version stands in for the old one in the history too, and stays readable when the old key is retired.
         commands.extend(rewrite(entry, &*keyring).map(|command| api.as_heartbeat(command)));
         progress = Progress { after: String::from_utf8_lossy(&entry.key).into_owned(), count: progress.count + 1 };
-        bytes += entry.value.len();
+        bytes += entry.value_len();
         if bytes >= PAGE_BYTES {
             break;
         }
@@ -75,10 +75,9 @@ async fn next_page(
 }
 
 fn rewrite(entry: &Entry, keyring: &dyn Keyring) -> Option<Command> {
-    let (head, tail) = entry.unspliced();
-    let action = Action::Put(keyring.seal(&entry.key, &[head, tail].concat(), entry.spliced?.at));
+    let action = Action::Put(keyring.seal(&entry.key, &entry.proposed(), entry.spliced?.at));
     Some(Command::Object(ObjectCommand {
-        key: entry.key.clone(),
+        key: entry.key_bytes(),
         epoch: None,
         expect: Expect::At(entry.mod_revision),
         action,

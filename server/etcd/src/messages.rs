@@ -13,11 +13,11 @@ pub(crate) fn signed(number: u64) -> i64 {
 /// A version of a key. Key and value are shared, not copied.
 pub(crate) fn key_value(entry: &Arc<Entry>) -> mvccpb::KeyValue {
     mvccpb::KeyValue {
-        key: entry.key.clone(),
+        key: entry.key_bytes(),
         create_revision: signed(entry.create_revision),
         mod_revision: signed(entry.mod_revision),
         version: signed(entry.version),
-        value: entry.value.clone(),
+        value: entry.bytes(),
         lease: entry.lease,
     }
 }

@@ -52,8 +52,7 @@ pub fn convert(contents: &Contents, keyring: Arc<dyn Keyring>, encryption: Optio
         }
         let entry = Entry::from_record(*at, record, &*keyring);
         let entry = entry.with_context(|| format!("secrets.key does not open {own_key}"))?;
-        let (head, tail) = entry.unspliced();
-        let (mut key, mut value) = (own_key.to_string(), [head, tail].concat());
+        let (mut key, mut value) = (own_key.to_string(), entry.proposed());
         if let Some(kind) = kind.filter(|kind| !STORED_AS_CUSTOM.contains(&kind.group)) {
             let object: Value = api_json::from_slice(&value).with_context(|| own_key.to_string())?;
             warning(kind, &object).into_iter().for_each(&mut warn);

@@ -87,7 +87,7 @@ impl Informer {
                 self.view.update(&event);
                 continue;
             }
-            let before = self.pending.insert(event.entry.key.clone(), event);
+            let before = self.pending.insert(event.entry.key_bytes(), event);
             // After a deletion the key belongs to another object: the deletion must be applied too.
             if let Some(gone) = before.filter(|before| before.deleted) {
                 self.apply(&gone);

@@ -55,7 +55,7 @@ fn is_creation(group: &[Intent]) -> bool {
 fn permits(executor: &Executor, group: &[Intent]) -> u32 {
     let stored_bytes = |intent: &Intent| match intent {
         Intent::Patch { target, .. } | Intent::PatchStatus { target, .. } | Intent::Delete { target, .. } => {
-            executor.store.snapshot().get(target.storage_key().as_bytes()).map_or(0, |entry| entry.value.len())
+            executor.store.snapshot().get(target.storage_key().as_bytes()).map_or(0, |entry| entry.value_len())
         }
         _ => 0,
     };

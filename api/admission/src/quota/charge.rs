@@ -37,15 +37,21 @@ impl Write<'_> {
     }
 }
 
+/// Whether a quota limits anything that the object of a write may use.
+pub fn binds(quota: &Value, write: &Write<'_>) -> bool {
+    let quota = ResourceQuota::of(quota);
+    quota.status().hard().keys().any(|name| counts(write.kind, name)) && scopes::contain(quota, write.kind, write.new)
+}
+
 /// The `status.used` of a quota after a write; `None` when it stays. A quota binds by `status.hard`, which its controller sets.
 pub fn charge(quota: &Value, write: &Write<'_>, now_us: i64) -> Result<Option<Resources>, Refusal> {
+    if !binds(quota, write) {
+        return Ok(None);
+    }
     let quota = ResourceQuota::of(quota);
     let (name, kind) = (quota.metadata().name(), write.kind);
     let hard: Resources =
         Resources::from(quota.status().hard()).iter().filter(|(name, _)| counts(kind, name)).collect();
-    if hard.is_empty() || !scopes::contain(quota, kind, write.new) {
-        return Ok(None);
-    }
     if kind.is(&POD) {
         let lacks: Vec<String> =
             hard.iter().filter_map(|(name, _)| pod_usage::unspecified(Pod::of(write.new), name)).collect();

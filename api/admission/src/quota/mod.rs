@@ -8,7 +8,7 @@ mod scopes;
 mod usage;
 
 pub use api_kinds::pod::requests::Resources;
-pub use charge::{Write, charge};
+pub use charge::{Write, binds, charge};
 pub(crate) use coverage::check_coverage;
 pub use pod_usage::abandoned_at_us;
 pub use usage::{counts, depends_on_content, usage};

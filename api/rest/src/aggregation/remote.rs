@@ -39,7 +39,7 @@ pub(crate) struct RemoteApi {
 
 impl RemoteApi {
     fn of(entry: &Entry) -> Option<Arc<Self>> {
-        derived(entry, || Self::new(api_json::from_slice(&entry.value).ok()?).map(Arc::new))?.clone()
+        derived(entry, || Self::new(api_json::from_slice(&entry.value()).ok()?).map(Arc::new))?.clone()
     }
 
     /// The masters' own resource metrics, unless an APIService has their name.

@@ -34,7 +34,7 @@ const SUMMARY_BYTES_MAX: usize = 4 << 20;
 /// The APIService that describes it; `None` while no node has containers to measure.
 pub(super) fn api_service(snapshot: &Snapshot) -> Option<Value> {
     let runtime = memchr::memmem::Finder::new(r#""containerRuntimeVersion":"containerd:"#);
-    snapshot.range(NODE.key_prefix().as_bytes(), None).find(|entry| runtime.find(&entry.value).is_some())?;
+    snapshot.range(NODE.key_prefix().as_bytes(), None).find(|entry| runtime.find(&entry.value()).is_some())?;
     Some(json!({
         "spec": {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "service": {}},
         "status": {"conditions": [{"type": "Available", "status": "True"}]},

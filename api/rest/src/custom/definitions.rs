@@ -20,7 +20,8 @@ pub(super) fn key(group: &str, plural: &str) -> String {
 
 /// The resource of a stored definition, if that is established.
 pub(super) fn of_entry(entry: &Entry) -> Option<&Arc<CustomResource>> {
-    cached_forms::derived(entry, || CustomResource::read(entry.value.clone(), entry.mod_revision))?.as_ref()
+    cached_forms::derived(entry, || CustomResource::read(entry.value().into_owned().into(), entry.mod_revision))?
+        .as_ref()
 }
 
 /// All custom resources, by name.

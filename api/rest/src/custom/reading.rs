@@ -3,13 +3,12 @@
 //! An object that was written in that version under the current definition is served as its stored bytes, like a built-in one. For
 //! any other an entry with the served bytes is made once, and stands in for the stored one in selectors, tables, lists and watches.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use api_crd::CustomVersion;
 use api_json::Value;
 use api_kinds::Kind;
 use parking_lot::Mutex;
-use raft_state::entry::Spliced;
 use raft_state::{Entry, Revision};
 
 use super::conversion::convert;
@@ -45,14 +44,14 @@ pub(crate) async fn serve_all(api: &Api, version: &CustomVersion, entries: Vec<&
     let head = format!("{{\"kind\":\"{}\",\"apiVersion\":\"{}\"", version.kind().kind, version.kind().api_version());
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for entry in entries {
-        if entry.mod_revision > version.resource().revision() && entry.value.starts_with(head.as_bytes()) {
+        if entry.mod_revision > version.resource().revision() && entry.value().starts_with(head.as_bytes()) {
             continue;
         }
         if let Some(known) = cached_conversion(version, entry) {
             *entry = known;
             continue;
         }
-        bytes += entry.value.len();
+        bytes += entry.value_len();
         batch.push(entry);
         if bytes >= BATCH_BYTES {
             substitute(api, version, std::mem::take(&mut batch)).await?;
@@ -68,7 +67,10 @@ async fn substitute(api: &Api, version: &CustomVersion, entries: Vec<&mut Arc<En
     convert(api, version, &mut objects).await?;
     for (entry, object) in entries.into_iter().zip(objects) {
         let encoded = codec::serialize_unlimited(version.kind(), &object, None)?;
-        let substitute = (!entry.same_as(&encoded.json)).then(|| Arc::new(with_value(entry, &encoded)));
+        let substitute = (!entry.same_as(&encoded.json))
+            .then(|| entry.with_json(&encoded.json, encoded.splice_at))
+            .flatten()
+            .map(Arc::new);
         remember(version, entry, substitute.clone());
         if let Some(substitute) = substitute {
             *entry = substitute;
@@ -79,7 +81,7 @@ async fn substitute(api: &Api, version: &CustomVersion, entries: Vec<&mut Arc<En
 
 /// An object in the version in which it is stored, by the current schema of that version.
 fn decode(version: &CustomVersion, entry: &Entry) -> Result<Value, Status> {
-    let mut object: Value = api_json::from_slice(&entry.value).map_err(Status::internal)?;
+    let mut object: Value = api_json::from_slice(&entry.value()).map_err(Status::internal)?;
     let own = version.resource().versions().find(|known| known.is_version_of(&object));
     if let Some(own) = own {
         // Embedded metadata that a later schema finds malformed must not make the object unreadable.
@@ -87,12 +89,6 @@ fn decode(version: &CustomVersion, entry: &Entry) -> Result<Value, Status> {
         own.schema().default(&mut object);
     }
     Ok(object)
-}
-
-fn with_value(entry: &Entry, encoded: &codec::EncodedObject) -> Entry {
-    let value = encoded.at(entry.mod_revision);
-    let spliced = Some(Spliced { at: encoded.splice_at, len: (value.len() - encoded.json.len()) as u32 });
-    Entry { key: entry.key.clone(), value, spliced, forms: OnceLock::new(), ..*entry }
 }
 
 fn cached_conversion(version: &CustomVersion, entry: &Arc<Entry>) -> Option<Arc<Entry>> {

@@ -109,7 +109,7 @@ impl Index for Configuration {
     fn apply(&mut self, prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
         let Some(entry) = new.or(old) else { return };
         let name = String::from_utf8_lossy(&entry.key[prefix.len()..]).into_owned();
-        let object = new.and_then(|entry| api_json::from_slice::<Value>(&entry.value).ok());
+        let object = new.and_then(|entry| api_json::from_slice::<Value>(&entry.value()).ok());
         if prefix == SCHEMAS {
             self.schemas.retain(|schema| schema.name != name);
             self.schemas.extend(object.map(|object| Arc::new(FlowSchema::read(&object))));

@@ -328,7 +328,7 @@ fn is_unchanged(context: &Context, entry: &Entry, encoded: &EncodedObject, new: 
     }
     let parsed = |json: &[u8]| api_json::from_slice::<Value>(json).ok();
     let is_current =
-        || !context.kind.is_custom() || parsed(&entry.value) == parsed(&encoded.stored_at(entry.mod_revision));
+        || !context.kind.is_custom() || parsed(&entry.value()) == parsed(&encoded.stored_at(entry.mod_revision));
     // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
     entry.same_as(&encoded.json) || (differs_only_in(&["resourceVersion"], new, old) && is_current())
 }

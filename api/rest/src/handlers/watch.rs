@@ -259,7 +259,7 @@ impl Watcher {
     fn take(&mut self, batch: Result<raft_state::store::EventBatch, raft_state::store::WatchError>) {
         match batch {
             Ok(batch) => {
-                let bytes: usize = batch.events.iter().map(|event| event.entry.value.len()).sum();
+                let bytes: usize = batch.events.iter().map(|event| event.entry.value_len()).sum();
                 if self.held.grow(bytes.min(BATCH_BYTES_MAX)).is_err() {
                     // The client resumes after the last event that it got.
                     self.done = true;
@@ -335,7 +335,7 @@ impl Watcher {
         })
     }
 
-    fn encode(&mut self, event: &str, entry: &Entry) -> Bytes {
+    fn encode(&mut self, event: &str, entry: &Arc<Entry>) -> Bytes {
         self.open_watch.count_event();
         match (self.format.form, self.format.encoding) {
             (Form::Plain, Encoding::Protobuf) => protobuf::watch_frame(event, &enveloped(self.kind, entry)).into(),

@@ -248,10 +248,11 @@ impl Items {
             let object = version(has_objects || change.previous.is_none(), change.revision)?;
             let versions = [("object", &object), ("previous", &previous)];
             let present = versions.map(|(field, version)| match version {
-                PastVersion::Present(entry) => Some((field, &entry.value[..])),
+                PastVersion::Present(entry) => Some((field, entry.value())),
                 PastVersion::Absent | PastVersion::NotDecryptable => None,
             });
-            let read = || present.iter().flatten().map(|(_, json)| *json).chain(same.map(|live| &live.value[..]));
+            let live = same.map(|live| live.value());
+            let read = || present.iter().flatten().map(|(_, json)| &**json).chain(live.as_deref());
             read_bytes += read().map(<[u8]>::len).sum::<usize>();
             let mut item = json!({
                 "revision": change.revision.to_string(), "time": rfc3339_milli(change.time_ms),
@@ -269,7 +270,7 @@ impl Items {
             item.write_to(&mut self.json);
             for (field, json) in present.into_iter().flatten().filter(|_| has_objects) {
                 self.json.pop();
-                for part in [b",\"", field.as_bytes(), b"\":", json, b"}"] {
+                for part in [b",\"", field.as_bytes(), b"\":", &json, b"}"] {
                     self.json.extend_from_slice(part);
                 }
             }

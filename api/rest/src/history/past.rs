@@ -190,7 +190,7 @@ fn read_batch(
         match reader.version_at(&key, revision, keyring)? {
             PastVersion::Present(entry) => {
                 let is_live = reader.live().get(&key).is_some_and(|live| Arc::ptr_eq(live, &entry));
-                batch.read_bytes += if is_live { 0 } else { entry.value.len() };
+                batch.read_bytes += if is_live { 0 } else { entry.value_len() };
                 batch.entries.push(entry);
             }
             PastVersion::NotDecryptable => batch.unreadable += 1,

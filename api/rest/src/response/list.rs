@@ -27,7 +27,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Objects measured between two yields to other tasks: the first list in protobuf encodes all of them.
 const MEASURED_AT_ONCE: usize = 64;
 
-type EncodeItem = Box<dyn Fn(&Entry) -> Bytes + Send + Sync>;
+type EncodeItem = Box<dyn Fn(&Arc<Entry>) -> Bytes + Send + Sync>;
 
 /// The chunks of a body.
 struct Chunks {

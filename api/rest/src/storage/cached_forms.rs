@@ -2,7 +2,7 @@
 //! is made once, when it is first needed, and kept beside the stored bytes.
 
 use std::any::Any;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use api_json::{Map, Value};
 use api_kinds::Kind;
@@ -81,7 +81,7 @@ fn build(kind: &Kind, entry: &Entry) -> VersionForms {
     contain(Part::View, || read_forms(kind, entry)).unwrap_or_else(|_| VersionForms {
         labels: Vec::new(),
         fields: vec![Box::default(); kind.selectable.len()],
-        json: kind.stored_as.map(|_| entry.value.clone()),
+        json: kind.stored_as.map(|_| entry.value().into_owned().into()),
         protobuf: OnceLock::new(),
     })
 }
@@ -103,7 +103,7 @@ fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
         labels.iter().map(|(key, value)| (boxed(key), boxed(value.as_str().unwrap_or_default()))).collect()
     };
     if kind.selectable.is_empty() && kind.stored_as.is_none() {
-        let labels = api_json::from_slice(&entry.value).map(|head: LabelsOnly| listed(&head.metadata.labels));
+        let labels = api_json::from_slice(&entry.value()).map(|head: LabelsOnly| listed(&head.metadata.labels));
         return VersionForms {
             labels: labels.unwrap_or_default(),
             fields: Vec::new(),
@@ -113,7 +113,7 @@ fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
     }
     let object = match kind.stored_as {
         // No selectable field lies in a list.
-        None => decode_without_lists(&entry.value).unwrap_or_default(),
+        None => decode_without_lists(&entry.value()).unwrap_or_default(),
         Some(_) => decode(kind, entry).unwrap_or_default(),
     };
     let labels = object["metadata"]["labels"].as_object().map(listed).unwrap_or_default();
@@ -128,7 +128,7 @@ pub(crate) fn decoded(entry: &Entry) -> &Value {
     entry
         .forms(|_| CachedForms::default())
         .decoded
-        .get_or_init(|| Box::new(api_json::from_slice(&entry.value).unwrap_or_default()))
+        .get_or_init(|| Box::new(api_json::from_slice(&entry.value()).unwrap_or_default()))
 }
 
 /// What a layer above derives from a stored object, made once. There is room for one type: `None` when another one has it.
@@ -137,9 +137,9 @@ pub(crate) fn derived<T: Any + Send + Sync>(entry: &Entry, make: impl FnOnce() -
 }
 
 /// An object in JSON: the stored bytes, unless the kind is stored as another version.
-pub(crate) fn json(kind: &Kind, entry: &Entry) -> Bytes {
+pub(crate) fn json(kind: &Kind, entry: &Arc<Entry>) -> Bytes {
     if kind.stored_as.is_none() {
-        return entry.value.clone();
+        return entry.bytes();
     }
     forms_of(kind, entry).json.clone().unwrap_or_default()
 }

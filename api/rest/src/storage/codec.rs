@@ -118,7 +118,7 @@ impl EncodedObject {
 
 /// Decodes a stored object into a version of its kind.
 pub(crate) fn decode(kind: &Kind, entry: &Entry) -> Result<Value, Status> {
-    let mut object: Value = api_json::from_slice(&entry.value).map_err(Status::internal)?;
+    let mut object: Value = api_json::from_slice(&entry.value()).map_err(Status::internal)?;
     if let Some(conversion) = &kind.stored_as {
         (conversion.from_storage)(&mut object);
         normalize(kind, &mut object)?;

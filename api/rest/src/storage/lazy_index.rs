@@ -4,8 +4,8 @@
 //! reader, and costs nothing until somebody asks.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use bytes::Bytes;
 use panic_boundary::{Part, contain};
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_state::{Entry, ResourceEntries, Revision, Snapshot};
@@ -39,7 +39,11 @@ impl<T: Index> LazyIndex<T> {
 
     /// Looks into the index, and adds the keys of the snapshot's objects that it does not reflect: another reader may have
     /// brought it further.
-    pub(crate) fn keys_at(&self, snapshot: &Snapshot, look_up: impl FnOnce(&T) -> BTreeSet<Bytes>) -> BTreeSet<Bytes> {
+    pub(crate) fn keys_at(
+        &self,
+        snapshot: &Snapshot,
+        look_up: impl FnOnce(&T) -> BTreeSet<Arc<[u8]>>,
+    ) -> BTreeSet<Arc<[u8]>> {
         let state = self.caught_up(snapshot);
         let mut keys = look_up(&state.index);
         for (prefix, known) in T::PREFIXES.iter().zip(&state.entries) {

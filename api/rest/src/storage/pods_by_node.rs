@@ -6,7 +6,6 @@ use std::sync::{Arc, LazyLock};
 use api_json::Text;
 use api_kinds::Kind;
 use api_kinds::pod::POD;
-use bytes::Bytes;
 use memchr::memmem::Finder;
 use raft_state::{Entry, Snapshot};
 
@@ -15,16 +14,18 @@ use super::selection_predicate::{IndexedField, SelectionPredicate};
 
 /// The node and the key of each bound pod.
 #[derive(Default)]
-pub(crate) struct PodsByNode(BTreeSet<(Text, Bytes)>);
+pub(crate) struct PodsByNode(BTreeSet<(Text, Arc<[u8]>)>);
 
 /// The rows of a pod, found without parsing it. A label of the same name as the field gives a row too many, which the reader's
 /// filter passes over.
-fn rows(pod: &Entry) -> impl Iterator<Item = (Text, Bytes)> {
+fn rows(pod: &Entry) -> Vec<(Text, Arc<[u8]>)> {
     static FIELD: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""nodeName":""#));
-    FIELD.find_iter(&pod.value).filter_map(|at| {
-        let node = pod.value[at + FIELD.needle().len()..].split(|byte| *byte == b'"').next()?;
+    let value = pod.value();
+    let rows = FIELD.find_iter(&value).filter_map(|at| {
+        let node = value[at + FIELD.needle().len()..].split(|byte| *byte == b'"').next()?;
         Some((Text::new(str::from_utf8(node).ok()?), pod.key.clone()))
-    })
+    });
+    rows.collect()
 }
 
 /// Whether a name stands in JSON as it is.
@@ -57,7 +58,7 @@ impl LazyIndex<PodsByNode> {
             && is_verbatim(node)
         {
             let keys = self.keys_at(snapshot, |index| {
-                let rows = index.0.range((Text::new(node), Bytes::new())..).take_while(|(on, _)| on == node);
+                let rows = index.0.range((Text::new(node), Arc::default())..).take_while(|(on, _)| on == node);
                 rows.map(|(_, key)| key.clone()).collect()
             });
             let keys = keys.into_iter().filter(move |key| key.starts_with(prefix) && Some(&key[..]) > after);

@@ -2,14 +2,14 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api_json::Value;
 use api_kinds::Kind;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use raft_state::store::{ReadLevel, Store};
-use raft_state::{Author, ObjectCommand, Revision};
+use raft_state::{Author, Entry, ObjectCommand, Revision};
 
 use super::write_error::WriteError;
 use crate::Status;
@@ -17,6 +17,11 @@ use crate::Status;
 /// After so many turns that had to be waited for, a master lets the others in. The leader learns of each commit first, and would
 /// win every race for a quota for as long as it has writes waiting.
 const TURNS_MAX: u32 = 8;
+
+/// A master that shares a busy quota with others pauses for as long as so many of its commits take, so that they take turns and each
+/// command carries many writes.
+const PAUSE_COMMITS: u32 = 3;
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 /// The queues, by the hash of a namespace.
 #[derive(Default)]
@@ -33,7 +38,7 @@ impl QuotaQueues {
 /// The writes of some namespaces.
 #[derive(Default)]
 pub(crate) struct QuotaQueue {
-    turns: tokio::sync::Mutex<u32>,
+    turns: tokio::sync::Mutex<Turns>,
     writes: Mutex<Vec<Weak<QueuedWrite>>>,
 }
 
@@ -59,9 +64,19 @@ impl QuotaQueue {
     }
 }
 
+/// What a turn knows of the earlier ones.
+#[derive(Default)]
+struct Turns {
+    /// How many had to be waited for since the last pause.
+    waited: u32,
+    /// The key of the quota that was charged last, and the version that this gave it.
+    charged: (Arc<[u8]>, u64),
+    paused_until: Option<tokio::time::Instant>,
+}
+
 /// The right to propose for a queue.
 pub(crate) struct Turn<'a> {
-    turns: tokio::sync::MutexGuard<'a, u32>,
+    turns: tokio::sync::MutexGuard<'a, Turns>,
     has_waited: bool,
 }
 
@@ -72,9 +87,12 @@ impl Turn<'_> {
         store: &dyn Store,
         deadline: Instant,
     ) -> Result<(), WriteError> {
-        *self.turns += u32::from(self.has_waited);
-        if *self.turns == TURNS_MAX {
-            *self.turns = 0;
+        self.turns.waited += u32::from(self.has_waited);
+        if let Some(until) = self.turns.paused_until {
+            tokio::time::sleep_until(until).await;
+            (self.turns.waited, self.turns.paused_until) = (0, None);
+        } else if self.turns.waited >= TURNS_MAX {
+            self.turns.waited = 0;
             // One round trip for another master to learn of the last commit, and one for its proposal to arrive.
             for _ in 0..2 {
                 let read = store.read(ReadLevel::Linearizable, deadline).await;
@@ -82,6 +100,14 @@ impl Turn<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Records that a command of so many writes has charged this version of a quota.
+    pub(crate) fn record_charge(&mut self, quota: &Entry, writes: usize, took: Duration) {
+        let (key, version) = std::mem::replace(&mut self.turns.charged, (quota.key.clone(), quota.version + 1));
+        if key == quota.key && version != quota.version && writes > 1 {
+            self.turns.paused_until = Some(tokio::time::Instant::now() + (took * PAUSE_COMMITS).min(PAUSE_MAX));
+        }
     }
 }
 
@@ -115,6 +141,38 @@ impl QueuedWrite {
         match commit.await {
             Err(WriteError::Refused(_)) => None,
             outcome => Some(outcome.map(|first| first + position)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_state::{Payload, RevisionKey, VersionRecord};
+    use tests_solo::TestKeyring;
+
+    use super::*;
+
+    fn quota(key: &'static str, version: u64) -> Entry {
+        let payload = Some(Payload::Opaque("{}".into()));
+        let record = VersionRecord { key: key.into(), payload, create_revision: 2, version, lease: 0, previous: None };
+        Entry::from_record(RevisionKey::default(), &record, &TestKeyring).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_master_pauses_only_on_a_busy_quota_that_others_write_too() {
+        for (what, key, version, writes, took_ms, pause_ms) in [
+            ("nobody else has written", "a", 6, 9, 2, None),
+            ("another master has", "a", 7, 9, 2, Some(6)),
+            ("a slow commit", "a", 7, 9, 500, Some(20)),
+            ("one client", "a", 7, 1, 2, None),
+            ("another quota of the same queue", "b", 7, 9, 2, None),
+        ] {
+            let queue = QuotaQueue::default();
+            let mut turn = queue.turn().await;
+            turn.record_charge(&quota("a", 5), 9, Duration::ZERO);
+            turn.record_charge(&quota(key, version), writes, Duration::from_millis(took_ms));
+            let pause = turn.turns.paused_until.map(|until| (until - tokio::time::Instant::now()).as_millis());
+            assert_eq!(pause, pause_ms, "{what}");
         }
     }
 }

@@ -64,7 +64,7 @@ async fn create(server: &Server, path: &str, name: &str, spec: Value) -> Answer 
 
 fn stored(server: &Server, name: &str) -> Option<Value> {
     let key = format!("/registry/example.com/services/default/{name}");
-    api_json::from_slice(&server.store.snapshot().get(key.as_bytes())?.value).ok()
+    api_json::from_slice(&server.store.snapshot().get(key.as_bytes())?.value()).ok()
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ impl Export {
     /// An export of a snapshot, without history.
     pub fn new(snapshot: &Snapshot) -> Self {
         let mut live: Vec<Arc<Entry>> =
-            snapshot.range(b"", None).filter(|entry| entry.key != RESERVED_KEY).cloned().collect();
+            snapshot.range(b"", None).filter(|entry| *entry.key != *RESERVED_KEY).cloned().collect();
         live.sort_by_key(|entry| entry.revision_key());
         let empty = || -> Box<dyn Entries> { Box::new(Vec::new()) };
         let named = |name: &'static [u8], entries| (Bytes::from_static(name), entries);
@@ -76,11 +76,11 @@ impl Entries for Keys {
     fn entry(&self, number: usize) -> (Bytes, Bytes) {
         let entry = &self.0[number];
         let value = KeyValue {
-            key: entry.key.clone(),
+            key: entry.key_bytes(),
             create_revision: entry.create_revision.cast_signed(),
             mod_revision: entry.mod_revision.cast_signed(),
             version: entry.version.cast_signed(),
-            value: entry.value.clone(),
+            value: entry.bytes(),
             lease: entry.lease,
         };
         let key = revision_key(entry.mod_revision, u64::from(entry.sub));

@@ -25,7 +25,7 @@ pub(super) struct Buckets {
 
 /// The users and roles of a snapshot. When their value cannot be read the export goes on without them.
 pub(super) fn export(snapshot: &Snapshot) -> Buckets {
-    let Some(store) = snapshot.get(RESERVED_KEY).and_then(|entry| Store::decode(entry.value.clone()).ok()) else {
+    let Some(store) = snapshot.get(RESERVED_KEY).and_then(|entry| Store::decode(entry.bytes()).ok()) else {
         return Buckets::default();
     };
     let number = |bytes: &[u8]| Bytes::copy_from_slice(bytes);

@@ -78,7 +78,7 @@ impl State {
         }
         let value = match (&put.value, &previous) {
             (Some(value), _) => value.clone(),
-            (None, Some(previous)) => previous.value.clone(),
+            (None, Some(previous)) => previous.bytes(),
             (None, None) => return Err(Refusal::NotFound),
         };
         let wanted = previous.clone().filter(|_| put.want_previous);

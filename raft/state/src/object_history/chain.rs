@@ -3,12 +3,10 @@
 //! Each change names the one before it, and most keep the version that they replaced as a delta of the one that they wrote. So a
 //! reader begins at the next change that has a whole version, or at the live object, and walks back.
 
-use bytes::Bytes;
-
 use super::rows::{self, BY_KEY, Rows, Unreadable, index_key, seek_revision};
-use super::{Change, Replaced, delta, has_heartbeats};
+use super::{Change, Replaced, has_heartbeats};
 use crate::Revision;
-use crate::entry::Entry;
+use crate::entry::{Entry, delta};
 use crate::payload::Payload;
 use crate::snapshot::Snapshot;
 use crate::version_record::VersionRecord;
@@ -77,12 +75,17 @@ impl Chain {
 
 /// How a change keeps the version that it replaced with `written`.
 pub(super) fn keep(previous: &Entry, written: Option<&Entry>) -> Replaced {
-    let ((head, tail), is_due) = (previous.unspliced(), previous.version.is_multiple_of(CHANGES_MAX));
+    let is_due = previous.version.is_multiple_of(CHANGES_MAX);
     let is_base = |written: &&Entry| {
         let is_plain = !previous.sealed && !written.sealed && !has_heartbeats(&written.key);
-        !is_due && is_plain && written.lease == previous.lease && written.unspliced().0 == head
+        !is_due && is_plain && written.lease == previous.lease
     };
-    match written.filter(is_base).and_then(|written| delta::encode(written.unspliced().1, tail)) {
+    let delta_of = |written: &Entry| {
+        previous.read_unspliced(|head, tail| {
+            written.read_unspliced(|own_head, base| (own_head == head).then(|| delta::encode(base, tail))?)
+        })
+    };
+    match written.filter(is_base).and_then(delta_of) {
         Some(delta) => Replaced::Delta(delta.into()),
         None => stored_form(previous).map_or(Replaced::Nothing, Replaced::Whole),
     }
@@ -103,10 +106,9 @@ fn earlier(version: VersionRecord, replaced: &Replaced) -> Option<VersionRecord>
 /// A version as it is stored; `None` for an encrypted one.
 fn stored_form(entry: &Entry) -> Option<VersionRecord> {
     let splice_at = entry.spliced.filter(|_| !entry.sealed)?.at;
-    let (head, tail) = entry.unspliced();
     Some(VersionRecord {
-        key: entry.key.clone(),
-        payload: Some(Payload::Object { json: Bytes::from([head, tail].concat()), splice_at }),
+        key: entry.key_bytes(),
+        payload: Some(Payload::Object { json: entry.proposed().into(), splice_at }),
         create_revision: entry.create_revision,
         version: entry.version,
         lease: entry.lease,

@@ -7,7 +7,6 @@
 //! The rows are no part of the state's hash, and builds below feature level 7 neither read nor write them.
 
 mod chain;
-mod delta;
 mod namespace_index;
 mod reader;
 mod recorder;

@@ -151,7 +151,7 @@ impl<'a> HistoryReader<'a> {
 
     /// The first key with a prefix, and above `after`, that is live or in the index, which has every deletion.
     pub fn next_key(&mut self, prefix: &[u8], after: Option<&[u8]>) -> Result<Option<Bytes>, Unreadable> {
-        let live = self.live.range(prefix, after).next().map(|entry| entry.key.clone());
+        let live = self.live.range(prefix, after).next().map(|entry| entry.key_bytes());
         let from = match after.filter(|after| *after >= prefix) {
             Some(after) => index_key(BY_KEY, after, Revision::MAX),
             None => index_key(BY_KEY, prefix, 0),

@@ -74,7 +74,7 @@ impl Recorder {
                 revision: event.revision,
                 time_ms: self.progress.time_ms,
                 bytes_before: self.progress.bytes,
-                key: event.entry.key.clone(),
+                key: event.entry.key_bytes(),
                 operation: match (previous, event.deleted) {
                     (None, _) => Operation::Create,
                     (Some(_), false) => Operation::Update,
@@ -89,7 +89,7 @@ impl Recorder {
             let replaced = kept.map_or(Replaced::Nothing, |kept| chain::keep(kept, written));
             let version_bytes = match &replaced {
                 Replaced::Delta(delta) => delta.len(),
-                Replaced::Whole(_) | Replaced::Nothing => previous.map_or(0, |entry| entry.value.len()),
+                Replaced::Whole(_) | Replaced::Nothing => previous.map_or(0, |entry| entry.value_len()),
             };
             self.progress.bytes += (OVERHEAD_BYTES + texts + version_bytes) as u64;
             self.unindexed.add(&change);

@@ -86,7 +86,7 @@ impl TestCluster {
 
     fn list(&self, plural: &str) -> Vec<Value> {
         let (snapshot, prefix) = (self.store.snapshot(), format!("/registry/core/{plural}/"));
-        snapshot.range(prefix.as_bytes(), None).map(|entry| api_json::from_slice(&entry.value).unwrap()).collect()
+        snapshot.range(prefix.as_bytes(), None).map(|entry| api_json::from_slice(&entry.value()).unwrap()).collect()
     }
 
     /// An object; null when it does not exist.

@@ -42,7 +42,7 @@ impl Decoded {
     /// `None` when the bytes are not an object of the kind.
     pub(super) fn of(kind: &'static Kind, key: &Key, entry: &Arc<Entry>) -> Option<Self> {
         planted_panic!("view", key.name);
-        let (bytes, revision) = (&*entry.value, entry.mod_revision);
+        let (bytes, revision) = (&*entry.value(), entry.mod_revision);
         if kind.is(&pod::POD) {
             return Pod::read(bytes, revision).map(Self::Pod);
         }

@@ -104,7 +104,7 @@ impl View {
     fn load(&mut self, kind: &'static Kind) {
         let (snapshot, prefix, is_cached) = (self.snapshot.clone(), kind.key_prefix(), is_cached(kind));
         for entry in
-            snapshot.range(prefix.as_bytes(), None).filter(|entry| is_cached || has_relevant_metadata(&entry.value))
+            snapshot.range(prefix.as_bytes(), None).filter(|entry| is_cached || has_relevant_metadata(&entry.value()))
         {
             if let Some((_, key)) = split_storage_key(&entry.key) {
                 self.put((id_of(kind), key), entry);
@@ -148,7 +148,7 @@ impl View {
     pub fn apply(&mut self, event: &Event) -> Option<Change> {
         let object_ref = self.locate(&event.entry.key)?;
         let read = |entry: &Entry| {
-            contain(Part::View, || Meta::read_bytes(&entry.value, entry.mod_revision)).ok()?.map(Arc::new)
+            contain(Part::View, || Meta::read_bytes(&entry.value(), entry.mod_revision)).ok()?.map(Arc::new)
         };
         let old = self.meta_of(&object_ref).cloned().or_else(|| event.previous.as_deref().and_then(read));
         let (old_pod, old_object) = self.cached(&object_ref);
@@ -181,7 +181,7 @@ impl View {
     pub fn update(&mut self, event: &Event) {
         self.revision = self.revision.max(event.revision);
         let Some(object_ref) = self.locate(&event.entry.key) else { return };
-        if !event.deleted && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value)) {
+        if !event.deleted && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value())) {
             self.put(object_ref, &event.entry);
         } else {
             self.remove(&object_ref);
@@ -211,7 +211,7 @@ impl View {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         let decoded = contain(Part::View, || Decoded::of(kind, key, entry)).unwrap_or_else(|panic| {
             self.unreadable.insert(object_ref.clone(), panic);
-            contain(Part::View, || Decoded::metadata(kind, &entry.value, entry.mod_revision)).ok()?
+            contain(Part::View, || Decoded::metadata(kind, &entry.value(), entry.mod_revision)).ok()?
         });
         match decoded {
             Some(Decoded::Pod(pod)) => {
@@ -357,7 +357,7 @@ impl View {
             return Some(meta.clone());
         }
         let entry = self.entry(id.kind(), key)?;
-        Meta::read_bytes(&entry.value, entry.mod_revision).map(Arc::new)
+        Meta::read_bytes(&entry.value(), entry.mod_revision).map(Arc::new)
     }
 
     /// Looks up the owner of an object in this namespace, by kind, name and UID.
@@ -391,7 +391,7 @@ impl View {
 
     /// A complete object, read from the state: for kinds that are not cached.
     pub fn read_object(&self, kind: &'static Kind, key: &Key) -> Option<Value> {
-        api_json::from_slice(&self.entry(kind, key)?.value).ok()
+        api_json::from_slice(&self.entry(kind, key)?.value()).ok()
     }
 
     /// A stored object of any kind: from the state, not parsed.

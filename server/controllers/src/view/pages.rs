@@ -26,7 +26,7 @@ impl View {
         let prefix = EVENT.key_prefix();
         let changes = self.snapshot.range(prefix.as_bytes(), after.map(str::as_bytes)).filter_map(|entry| {
             let ((_, key), meta) =
-                (split_storage_key(&entry.key)?, Meta::read_bytes(&entry.value, entry.mod_revision)?);
+                (split_storage_key(&entry.key)?, Meta::read_bytes(&entry.value(), entry.mod_revision)?);
             Some(((id_of(&EVENT), key.clone()), Change::new(&EVENT, key, None, Some(Arc::new(meta)))))
         });
         changes.take(max).collect()

@@ -66,5 +66,5 @@ pub(super) fn read(state: &Snapshot) -> Result<Store, Status> {
         return Ok(Store { revision: FIRST_REVISION, ..Store::default() });
     };
     let damaged = |error| Status::new(Code::DataLoss, format!("etcdserver: users and roles cannot be read: {error}"));
-    Store::decode(entry.value.clone()).map_err(damaged)
+    Store::decode(entry.bytes()).map_err(damaged)
 }

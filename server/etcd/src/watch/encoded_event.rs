@@ -32,7 +32,7 @@ fn message(event: &Event, with_previous: bool) -> mvccpb::Event {
     let kv = match event.deleted {
         false => key_value(&event.entry),
         true => mvccpb::KeyValue {
-            key: event.entry.key.clone(),
+            key: event.entry.key_bytes(),
             mod_revision: signed(event.revision),
             ..Default::default()
         },

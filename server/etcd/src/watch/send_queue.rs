@@ -40,7 +40,7 @@ impl QueuedResponse {
         match self {
             Self::Control(_) => 64,
             Self::Events { events, .. } => {
-                64 + events.iter().map(|event| 64 + event.event.entry.value.len()).sum::<usize>()
+                64 + events.iter().map(|event| 64 + event.event.entry.value_len()).sum::<usize>()
             }
         }
     }

@@ -128,7 +128,7 @@ pub(super) fn between(old: &Snapshot, new: &Snapshot) -> Vec<Change> {
 }
 
 fn object(snapshot: &Snapshot, key: &str) -> Value {
-    snapshot.get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value).ok()).unwrap_or_default()
+    snapshot.get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value()).ok()).unwrap_or_default()
 }
 
 fn metadata(object: &Value) -> &ObjectMeta {

@@ -259,6 +259,6 @@ fn start_nodes(first: &Snapshot, access: &api_kube::Options) -> Result<JoinSet<(
 
 fn for_each<V: View>(snapshot: &Snapshot, kind: &Kind, mut visit: impl FnMut(&V)) {
     for entry in snapshot.range(kind.key_prefix().as_bytes(), None) {
-        visit(V::of(&api_json::from_slice(&entry.value).unwrap_or_default()));
+        visit(V::of(&api_json::from_slice(&entry.value()).unwrap_or_default()));
     }
 }

@@ -210,7 +210,7 @@ fn encode(args: &impl Serialize) -> Vec<u8> {
 
 /// The current form of an object.
 pub(super) fn read(options: &Options, resource: Resource, key: &str) -> Option<Value> {
-    api_json::from_slice(&options.store.snapshot().get(format!("{}{key}", resource.prefix()).as_bytes())?.value).ok()
+    api_json::from_slice(&options.store.snapshot().get(format!("{}{key}", resource.prefix()).as_bytes())?.value()).ok()
 }
 
 /// Of a pod that is gone by now, its names: extenders do not expect null.

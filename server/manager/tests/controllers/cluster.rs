@@ -200,7 +200,7 @@ impl Cluster {
         let Address { group, plural, namespace, .. } = address(plural);
         let prefix = format!("/registry/{}/{plural}/{namespace}", if group.is_empty() { "core" } else { group });
         let snapshot = self.options.store.snapshot();
-        snapshot.range(prefix.as_bytes(), None).map(|entry| api_json::from_slice(&entry.value).unwrap()).collect()
+        snapshot.range(prefix.as_bytes(), None).map(|entry| api_json::from_slice(&entry.value()).unwrap()).collect()
     }
 
     pub(crate) fn names(&self, plural: &str) -> Vec<String> {

@@ -111,7 +111,7 @@ impl Monitor {
     fn node(&self, name: &str) -> Option<(Node, Revision)> {
         let snapshot = self.store.snapshot();
         let entry = snapshot.get(NODE.key("", name).as_bytes())?;
-        Some((Node::from_json(api_json::from_slice(&entry.value).ok()?), entry.mod_revision))
+        Some((Node::from_json(api_json::from_slice(&entry.value()).ok()?), entry.mod_revision))
     }
 
     /// Whether each peer that answers reaches a node.

@@ -1,5 +1,7 @@
 //! Converts entries and key ranges between gRPC messages and the state's types.
 
+use std::sync::Arc;
+
 use api_proto::v1;
 use bytes::Bytes;
 use raft_state::{KeyRange, RESERVED_KEY, RangeEnd};
@@ -9,10 +11,10 @@ use tonic::Status;
 pub(super) const LOWEST_KEY: &[u8] = b"\0";
 
 /// An entry as a message.
-pub(super) fn entry(entry: &raft_state::Entry) -> v1::Entry {
+pub(super) fn entry(entry: &Arc<raft_state::Entry>) -> v1::Entry {
     v1::Entry {
-        key: entry.key.clone(),
-        value: entry.value.clone(),
+        key: entry.key_bytes(),
+        value: entry.bytes(),
         create_revision: entry.create_revision,
         mod_revision: entry.mod_revision,
         version: entry.version,

@@ -59,7 +59,7 @@ impl v1::store_server::Store for Service {
             return Err(Status::invalid_argument("no key is empty"));
         }
         let snapshot = self.read(request.freshness, until).await?;
-        let found = snapshot.get(&request.key).map(|found| entry(found));
+        let found = snapshot.get(&request.key).map(entry);
         Ok(Response::new(v1::GetResponse { revision: snapshot.revision(), entry: found }))
     }
 
@@ -139,7 +139,7 @@ impl Iterator for Listing {
                 return Some(response);
             }
             if bytes >= MESSAGE_BYTES {
-                self.keys = Some(KeyRange { start: found.key.clone(), end: keys.end });
+                self.keys = Some(KeyRange { start: found.key_bytes(), end: keys.end });
                 return Some(response);
             }
             self.left -= 1;
@@ -189,7 +189,7 @@ impl Watch {
                 bytes = 0;
             }
             let sent = self.event(&event);
-            bytes += event.entry.key.len() + event.entry.value.len() + 64;
+            bytes += event.entry.key.len() + event.entry.value_len() + 64;
             bytes += sent.previous.as_ref().map_or(0, |previous| previous.key.len() + previous.value.len());
             message.events.push(sent);
         }
@@ -204,7 +204,7 @@ impl Watch {
         v1::Event {
             kind: kind.into(),
             entry: Some(entry(&event.entry)),
-            previous: event.previous.as_ref().filter(|_| self.with_previous).map(|previous| entry(previous)),
+            previous: event.previous.as_ref().filter(|_| self.with_previous).map(entry),
         }
     }
 }

@@ -83,10 +83,9 @@ pub(super) fn written(revision: u64, succeeded: bool, responses: &OpResponses) -
 fn result(revision: u64, answer: &OpResponse) -> v1::OpResult {
     use v1::op_result::Result as Wire;
     let result = match answer {
-        OpResponse::Range(found) => Wire::Range(v1::RangeResult {
-            entries: found.entries.iter().map(|found| entry(found)).collect(),
-            count: found.count,
-        }),
+        OpResponse::Range(found) => {
+            Wire::Range(v1::RangeResult { entries: found.entries.iter().map(entry).collect(), count: found.count })
+        }
         // Requests cannot name a past revision.
         OpResponse::PastRange(_) => Wire::Range(v1::RangeResult::default()),
         OpResponse::Put(_) => Wire::Put(v1::PutResult {}),

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use api_json::Text;
 use api_types::View;
 use api_types::meta::ObjectMeta;
-use bytes::Bytes;
 use raft_state::Revision;
 
 use super::PodClass;
 
 /// The storage key of a pod.
-pub type PodKey = Bytes;
+pub type PodKey = Arc<[u8]>;
 
 /// A pod that waits for a node or occupies one.
 #[derive(Clone, Debug)]

@@ -94,8 +94,9 @@ impl PodReader {
 
     /// `None` for a pod that is plainly of no concern: it has finished, or waits for another scheduler.
     pub fn read(&mut self, entry: &Entry) -> Option<Pod> {
-        self.marks.iter().find_map(|mark| mark.find(&entry.value))?;
-        let mut json: PodJson<'_> = api_json::from_slice(&entry.value).ok()?;
+        let value = entry.value();
+        self.marks.iter().find_map(|mark| mark.find(&value))?;
+        let mut json: PodJson<'_> = api_json::from_slice(&value).ok()?;
         if matches!(PodPhase::parse(word(json.status.phase)), Some(PodPhase::Succeeded | PodPhase::Failed)) {
             return None;
         }

@@ -18,7 +18,7 @@ impl Scheduler {
         self.apply(&event.entry, event.deleted);
     }
 
-    pub(super) fn apply(&mut self, entry: &raft_state::Entry, is_deleted: bool) {
+    pub(super) fn apply(&mut self, entry: &Arc<raft_state::Entry>, is_deleted: bool) {
         let Some((resource, key)) = Resource::locate(&entry.key) else { return };
         let live = (!is_deleted).then_some(entry);
         match resource {
@@ -34,13 +34,13 @@ impl Scheduler {
             Resource::Node => {
                 // A node that cannot be read gets no pods.
                 let read = || {
-                    live.and_then(|entry| api_json::from_slice(&entry.value).ok())
+                    live.and_then(|entry| api_json::from_slice(&entry.value()).ok())
                         .map(|object: Value| Node::of(&object))
                 };
                 self.put_node(key, contain(Part::View, read).ok().flatten().map(Arc::new));
             }
             _ => {
-                self.cluster.objects.put(resource, key, live.map(|entry| entry.value.clone()));
+                self.cluster.objects.put(resource, key, live.map(|entry| entry.bytes()));
                 // Prepared classes have read these.
                 if matches!(
                     resource,

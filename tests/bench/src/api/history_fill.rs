@@ -26,13 +26,13 @@ struct Template {
 
 impl Template {
     /// `None` for an object that is not the benchmark's.
-    fn of(key: &Bytes, json: &[u8]) -> Option<Self> {
+    fn of(key: &[u8], json: &[u8]) -> Option<Self> {
         let mut object: Value = serde_json::from_slice(json).ok()?;
         *object.pointer_mut("/data/version")? = PLACEHOLDER.into();
         object["metadata"].as_object_mut()?.remove("resourceVersion");
         let (json, metadata) = (object.to_string(), r#""metadata":{"#);
         let splice_at = u32::try_from(json.find(metadata)? + metadata.len()).ok()?;
-        Some(Self { key: key.clone(), splice_at, number_at: json.find(PLACEHOLDER)?, json })
+        Some(Self { key: Bytes::copy_from_slice(key), splice_at, number_at: json.find(PLACEHOLDER)?, json })
     }
 
     fn update(&self, number: usize, time_ms: i64) -> Command {
@@ -50,7 +50,7 @@ pub(super) fn fill(folder: &Path, count: usize) -> Result<()> {
     let (store, mut state, applied) = StateStore::open(folder, Arc::new(TestKeyring)).context("opening the state")?;
     let live = state.snapshot();
     let maps = live.range(b"/registry/core/configmaps/", None);
-    let objects: Vec<Template> = maps.filter_map(|entry| Template::of(&entry.key, &entry.value)).collect();
+    let objects: Vec<Template> = maps.filter_map(|entry| Template::of(&entry.key, &entry.value())).collect();
     let boot = rand::random();
     let sequenced = |number: usize, command| {
         let low_water = number as u64;

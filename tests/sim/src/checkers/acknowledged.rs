@@ -49,7 +49,7 @@ fn check_object(
             Action::Put(Payload::Object { json, .. } | Payload::Opaque(json)) => event.entry.same_as(json),
             Action::Put(_) => true,
         };
-        event.entry.key == command.key && same
+        *event.entry.key == *command.key && same
     });
     if !kept {
         violations.push(format!("a write of {key} was acknowledged at revision {revision}; there is {events:?}"));

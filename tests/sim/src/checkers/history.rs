@@ -25,9 +25,10 @@ impl Checker for History {
         for list in &history.change_lists {
             let events = log.events.range(list.after + 1..list.until + 1).flat_map(|(_, events)| events);
             let objects = events.filter(|event| event.entry.spliced.is_some());
-            let expected: Vec<_> = objects.map(|event| (event.revision, &event.entry.key, operation(event))).collect();
+            let expected: Vec<_> =
+                objects.map(|event| (event.revision, &event.entry.key[..], operation(event))).collect();
             let found: Vec<_> =
-                list.changes.iter().map(|change| (change.revision, &change.key, change.operation)).collect();
+                list.changes.iter().map(|change| (change.revision, &change.key[..], change.operation)).collect();
             if found != expected {
                 violations.push(format!("the history after revision {} has {found:?}, not {expected:?}", list.after));
             }

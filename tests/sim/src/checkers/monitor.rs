@@ -114,7 +114,7 @@ impl Monitor {
         self.run_checkers(|checker, violations| checker.committed(&entry, violations));
         for event in &applied.events {
             let (revision, at_us, deleted) = (event.revision, self.now_us, event.deleted);
-            tracing::debug!(target: "committed", revision, at_us, deleted, "{}", String::from_utf8_lossy(&event.entry.value));
+            tracing::debug!(target: "committed", revision, at_us, deleted, "{}", String::from_utf8_lossy(&event.entry.value()));
             self.log.events.entry(event.revision).or_default().push(event.clone());
         }
         self.log.revision = after.revision();

@@ -24,8 +24,8 @@ impl Checker for Reads {
             while let Some((_, at)) = events.next_if(|(revision, _)| **revision <= read.revision) {
                 for event in at {
                     match event.deleted {
-                        true => live.remove(&event.entry.key),
-                        false => live.insert(event.entry.key.clone(), (event.revision, event.entry.value.clone())),
+                        true => live.remove(&event.entry.key[..]),
+                        false => live.insert(event.entry.key_bytes(), (event.revision, event.entry.bytes())),
                     };
                 }
             }

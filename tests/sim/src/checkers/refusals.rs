@@ -44,8 +44,8 @@ impl Checker for Refusals {
             };
             while let Some(event) = events.next_if(|event| event.revision <= revision) {
                 match event.deleted {
-                    true => self.live.remove(&event.entry.key),
-                    false => self.live.insert(event.entry.key.clone(), event.revision),
+                    true => self.live.remove(&event.entry.key[..]),
+                    false => self.live.insert(event.entry.key_bytes(), event.revision),
                 };
             }
         }

@@ -39,7 +39,7 @@ fn digest(events: &[Event]) -> u64 {
     for event in events {
         hasher.update(&event.revision.to_le_bytes());
         hasher.update(&event.entry.key);
-        hasher.update(&event.entry.value);
+        hasher.update(&event.entry.value());
         hasher.update(&[u8::from(event.deleted)]);
         hasher.update(&event.previous.as_ref().map_or(0, |previous| previous.mod_revision).to_le_bytes());
     }

@@ -22,10 +22,10 @@ impl Checker for Revisions {
             }
             self.0 = event.revision;
             let Some(spliced) = event.entry.spliced else { continue };
-            let (from, to) = (spliced.at as usize, (spliced.at + spliced.len) as usize);
             let wanted = format!("\"resourceVersion\":\"{}\",", event.revision);
-            if event.entry.value.get(from..to) != Some(wanted.as_bytes()) {
-                let shown = String::from_utf8_lossy(&event.entry.value);
+            let value = event.entry.value();
+            if value.get(spliced.range()) != Some(wanted.as_bytes()) {
+                let shown = String::from_utf8_lossy(&value);
                 violations.push(format!("the object of revision {} reads {shown}", event.revision));
             }
         }

@@ -71,9 +71,9 @@ fn differs(wanted: &Event, event: &Event) -> Option<String> {
     if event.revision != wanted.revision || event.entry.key != wanted.entry.key {
         return Some(format!("revision {} came where {} was next", event.revision, wanted.revision));
     }
-    let previous = |event: &Event| event.previous.as_ref().map(|p| (p.mod_revision, p.value.clone()));
+    let previous = |event: &Event| event.previous.as_ref().map(|p| (p.mod_revision, p.bytes()));
     let same = event.deleted == wanted.deleted
-        && event.entry.value == wanted.entry.value
+        && event.entry.value() == wanted.entry.value()
         && event.entry.version == wanted.entry.version
         && event.entry.create_revision == wanted.entry.create_revision
         && previous(event) == previous(wanted);

@@ -106,7 +106,7 @@ impl Node {
         let verb = match snapshot.get(key.as_bytes()) {
             None => Verb::Create(self.object()),
             Some(entry) => {
-                let node: Value = api_json::from_slice(&entry.value).unwrap_or_default();
+                let node: Value = api_json::from_slice(&entry.value()).unwrap_or_default();
                 let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
                 if conditions.any(|c| c["type"] == "Ready" && c["status"] == "True") {
                     return;
@@ -122,7 +122,7 @@ impl Node {
     async fn renew_lease(&mut self, snapshot: &Snapshot) {
         let (Some(fence), name) = (&mut self.fence, &self.machine.name) else { return };
         let Some(entry) = snapshot.get(format!("/registry/core/nodes/{name}").as_bytes()) else { return };
-        let node: Value = api_json::from_slice(&entry.value).unwrap_or_default();
+        let node: Value = api_json::from_slice(&entry.value()).unwrap_or_default();
         fence.renew(&mut self.user, name, text(&node["metadata"], "uid"), &mut self.pods).await;
         self.pods.iter().for_each(|(uid, pod)| fence.record(&self.user.cluster, uid, pod));
     }
@@ -140,17 +140,17 @@ impl Node {
     fn update_pods(&mut self, snapshot: &Snapshot) {
         let mut existing = BTreeSet::new();
         for entry in snapshot.range(PODS, None) {
-            existing.insert(entry.key.clone());
-            if self.read.get(&entry.key).is_some_and(|(revision, _)| *revision == entry.mod_revision) {
+            existing.insert(entry.key_bytes());
+            if self.read.get(&entry.key[..]).is_some_and(|(revision, _)| *revision == entry.mod_revision) {
                 continue;
             }
-            let value: Value = api_json::from_slice(&entry.value).unwrap_or_default();
+            let value: Value = api_json::from_slice(&entry.value()).unwrap_or_default();
             let is_ours = value["spec"]["nodeName"] == self.machine.name.as_str();
             let uid = is_ours.then(|| text(&value["metadata"], "uid").to_owned());
             if let Some(uid) = &uid {
                 self.pods.entry(uid.clone()).or_default().pod = Pod::from_json(value);
             }
-            self.read.insert(entry.key.clone(), (entry.mod_revision, uid));
+            self.read.insert(entry.key_bytes(), (entry.mod_revision, uid));
         }
         self.read.retain(|key, _| existing.contains(key));
         let ours: BTreeSet<&String> = self.read.values().filter_map(|(_, uid)| uid.as_ref()).collect();

@@ -66,7 +66,7 @@ pub struct Object {
 
 /// The object of an event, when its key has this prefix and its value can be decoded.
 pub fn object(event: &Event, prefix: &[u8]) -> Option<Object> {
-    event.entry.key.starts_with(prefix).then(|| api_json::from_slice(&event.entry.value).ok())?
+    event.entry.key.starts_with(prefix).then(|| api_json::from_slice(&event.entry.value()).ok())?
 }
 
 impl Object {

@@ -68,10 +68,10 @@ fn get(snapshot: &Snapshot, address: &Address) -> Result<Value, Error> {
     let kind = registry::by_plural(address.group, address.plural).expect("a built-in kind");
     let key = kind.key(&address.namespace, &address.name);
     if address.name.is_empty() {
-        let items: Vec<Value> = snapshot.range(key.as_bytes(), None).map(|entry| parse(&entry.value)).collect();
+        let items: Vec<Value> = snapshot.range(key.as_bytes(), None).map(|entry| parse(&entry.value())).collect();
         return Ok(json!({"items": items}));
     }
-    let found = snapshot.get(key.as_bytes()).map(|entry| parse(&entry.value));
+    let found = snapshot.get(key.as_bytes()).map(|entry| parse(&entry.value()));
     found.ok_or_else(|| Error { code: 404, message: format!("{key} is not found") })
 }
 
@@ -82,7 +82,7 @@ fn changes(reader: &mut HistoryReader<'_>, namespace: &str, since: u64) -> Resul
     while let Some(change) = reader.next_change(Scope::Namespace(namespace.as_bytes()), after)? {
         after = change.revision;
         let mut version = |revision| match reader.version_at(&change.key, revision, &TestKeyring)? {
-            PastVersion::Present(entry) => anyhow::Ok(parse(&entry.value)),
+            PastVersion::Present(entry) => anyhow::Ok(parse(&entry.value())),
             PastVersion::Absent | PastVersion::NotDecryptable => Ok(Value::Null),
         };
         let (previous, object) = (version(after - 1)?, version(after)?);

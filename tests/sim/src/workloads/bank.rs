@@ -60,7 +60,7 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng) {
         let (from, to) = (rng.below(COUNT), rng.below(COUNT));
         let balance = |number: u64| {
             let entry = snapshot.get(&account(number))?;
-            Some((entry.mod_revision, std::str::from_utf8(&entry.value).ok()?.parse::<i64>().ok()?))
+            Some((entry.mod_revision, std::str::from_utf8(&entry.value()).ok()?.parse::<i64>().ok()?))
         };
         let (Some(a), Some(b)) = (balance(from), balance(to)) else { continue };
         let sum = i64::try_from(rng.below(30)).unwrap_or(0);

@@ -73,7 +73,7 @@ pub(super) fn key(group: &str, plural: &str, name: &str) -> String {
 
 /// Reads an object, if it exists.
 pub(super) fn read(snapshot: &Snapshot, key: &str) -> Option<Object> {
-    api_json::from_slice(&snapshot.get(key.as_bytes())?.value).ok()
+    api_json::from_slice(&snapshot.get(key.as_bytes())?.value()).ok()
 }
 
 impl Owner {
@@ -223,7 +223,7 @@ impl Owner {
 /// An object that has lost all its owners.
 pub(super) fn garbage(snapshot: &Snapshot) -> Option<String> {
     let all =
-        || snapshot.range(CONFIG_MAPS, None).filter_map(|entry| api_json::from_slice::<Object>(&entry.value).ok());
+        || snapshot.range(CONFIG_MAPS, None).filter_map(|entry| api_json::from_slice::<Object>(&entry.value()).ok());
     let uids: Vec<String> = all().map(|object| object.metadata.uid).collect();
     all()
         .find(|object| {

@@ -94,7 +94,7 @@ fn objects_at(
     let (mut entries, mut after) = (Vec::new(), None);
     while let Some(key) = reader.next_key(prefix, after.as_deref())? {
         if let PastVersion::Present(entry) = reader.version_at(&key, revision, &TestKeyring)? {
-            entries.push((key.clone(), entry.mod_revision, entry.value.clone()));
+            entries.push((key.clone(), entry.mod_revision, entry.bytes()));
         }
         after = Some(key);
     }

@@ -144,10 +144,8 @@ impl Client {
             // Watches check whether the floor is the true one.
             Err(ReadError::Compacted { .. } | ReadError::DeadlineExceeded { .. } | ReadError::Stopping(_)) => return,
         };
-        let entries: Vec<_> = snapshot
-            .range(&prefix, None)
-            .map(|entry| (entry.key.clone(), entry.mod_revision, entry.value.clone()))
-            .collect();
+        let entries: Vec<_> =
+            snapshot.range(&prefix, None).map(|entry| (entry.key_bytes(), entry.mod_revision, entry.bytes())).collect();
         for (key, revision, _) in &entries {
             self.seen.insert(key.clone(), *revision);
         }

@@ -98,7 +98,7 @@ impl Owner {
     /// Why this user is not done: a deleted object still exists, or one that has lost its owners.
     fn waits_for(&mut self) -> Option<String> {
         let Some(snapshot) = self.user.read() else { return Some("no member serves".to_owned()) };
-        let mut all = snapshot.range(CONFIG_MAPS, None).filter_map(|e| api_json::from_slice::<Object>(&e.value).ok());
+        let mut all = snapshot.range(CONFIG_MAPS, None).filter_map(|e| api_json::from_slice::<Object>(&e.value()).ok());
         let going = all.find(|object| object.metadata.deletion_timestamp.is_some());
         going.map(|object| format!("{} was deleted, and exists", object.metadata.name)).or_else(|| garbage(&snapshot))
     }

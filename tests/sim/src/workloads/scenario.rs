@@ -133,7 +133,7 @@ impl Scenario {
 
     pub fn list(&self, resource: Resource, snapshot: &Snapshot) -> std::vec::IntoIter<Object> {
         let prefix = self.prefix(resource);
-        let objects = snapshot.range(&prefix, None).filter_map(|entry| api_json::from_slice(&entry.value).ok());
+        let objects = snapshot.range(&prefix, None).filter_map(|entry| api_json::from_slice(&entry.value()).ok());
         objects.collect::<Vec<_>>().into_iter()
     }
 

@@ -7,6 +7,7 @@ use api_admission::quota::Write;
 use api_json::Value;
 use futures::FutureExt;
 use raft_state::{Command, Expect, ObjectCommand, Revision, Snapshot};
+use tokio::time::Instant;
 
 use super::ledger::Ledger;
 use crate::Api;
@@ -55,11 +56,17 @@ pub(super) async fn put(
         let writes = gather(api, &mut ledger, &own, others);
         let charges = ledger.charges();
         let quotas = charges.iter().map(|charge| charge.command(api, request)).collect::<Result<_, _>>()?;
+        let begun = Instant::now();
         match propose(api, &writes, quotas).await {
             Err(WriteError::Refused(_)) if charges.iter().any(|charge| charge.is_outdated(api)) => {}
             // The refusal may be another write's.
             Err(WriteError::Refused(_)) if writes.len() > 1 => takes_others = false,
-            outcome => return outcome,
+            outcome => {
+                if let Some(charge) = charges.first().filter(|_| outcome.is_ok()) {
+                    turn.record_charge(&charge.over, writes.len(), begun.elapsed());
+                }
+                return outcome;
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_admission::Refusal;
-use api_admission::quota::{Write, charge};
+use api_admission::quota::{Write, binds, charge};
 use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use api_types::View;
@@ -24,15 +24,25 @@ pub(super) struct Ledger(Vec<(Charge, bool)>);
 impl Ledger {
     /// The quotas of a snapshot, with a request's write.
     pub(super) fn at(api: &Api, request: &Request<'_>, new: &Value, snapshot: &Snapshot) -> Result<Self, Status> {
-        let write = Write { kind: request.context.kind, subresource: request.subresource, new, old: request.old };
-        if !write.may_consume() || !api.config.admission.is_enabled("ResourceQuota") {
-            return Ok(Self::default());
-        }
-        let prefix = RESOURCE_QUOTA.key(&request.context.namespace, "");
-        let mut ledger =
-            Self(snapshot.range(prefix.as_bytes(), None).map(|entry| (Charge::over(entry), false)).collect());
+        let (mut ledger, write) = Self::before(api, request, new, snapshot);
         ledger.add(&write, api.now_us()).map_err(|refusal| request.refused(refusal))?;
         Ok(ledger)
+    }
+
+    /// Whether a request's write may be charged or refused. A creation that a quota binds nearly always is, so it is counted only once.
+    pub(super) fn is_needed(api: &Api, request: &Request<'_>, new: &Value) -> bool {
+        let (mut ledger, write) = Self::before(api, request, new, &api.store.snapshot());
+        ledger.0.iter().any(|(own, _)| binds(own.quota.json(), &write))
+            && (write.old.is_none() || ledger.add(&write, api.now_us()).is_err() || !ledger.charges().is_empty())
+    }
+
+    fn before<'a>(api: &Api, request: &Request<'a>, new: &'a Value, snapshot: &Snapshot) -> (Self, Write<'a>) {
+        let write = Write { kind: request.context.kind, subresource: request.subresource, new, old: request.old };
+        if !write.may_consume() || !api.config.admission.is_enabled("ResourceQuota") {
+            return (Self::default(), write);
+        }
+        let prefix = RESOURCE_QUOTA.key(&request.context.namespace, "");
+        (Self(snapshot.range(prefix.as_bytes(), None).map(|entry| (Charge::over(entry), false)).collect()), write)
     }
 
     /// As [`Ledger::at`] this member's snapshot; but only a snapshot that a quorum has confirmed may refuse.
@@ -75,7 +85,7 @@ impl Charge {
     }
 
     pub(super) fn command(&self, api: &Api, request: &Request<'_>) -> Result<ObjectCommand, WriteError> {
-        let key = self.over.key.clone();
+        let key = self.over.key_bytes();
         let encoded = codec::encode(&RESOURCE_QUOTA, self.quota.json()).map_err(WriteError::OnSnapshot)?;
         let action = Action::Put(encoded.payload(&RESOURCE_QUOTA, &key, &*api.config.keyring));
         let expect = if planted!(QuotaChargedBlindly) { Expect::Any } else { Expect::At(self.over.mod_revision) };

@@ -24,7 +24,7 @@ pub(crate) async fn put(
     encoded: &EncodedObject,
 ) -> Result<Revision, WriteError> {
     let context = request.context;
-    if Ledger::at(api, request, object, &api.store.snapshot()).is_ok_and(|ledger| ledger.charges().is_empty()) {
+    if !Ledger::is_needed(api, request, object) {
         return write::put(api, context, request.name, expect, encoded).await;
     }
     let key = context.key(request.name);

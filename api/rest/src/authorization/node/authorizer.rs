@@ -126,5 +126,5 @@ fn assigned_node<'a>(plural: &str, object: &'a Value) -> Option<&'a str> {
 
 fn stored(snapshot: &Snapshot, a: Attributes<'_>) -> Option<Value> {
     let kind = api_kinds::registry::by_plural(a.group, a.plural)?;
-    api_json::from_slice(&snapshot.get(kind.key(a.namespace, a.name).as_bytes())?.value).ok()
+    api_json::from_slice(&snapshot.get(kind.key(a.namespace, a.name).as_bytes())?.value()).ok()
 }

@@ -44,7 +44,7 @@ impl Index for Graph {
     fn apply(&mut self, prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
         let counts = if prefix == PODS { &mut self.to_nodes } else { &mut self.to_claims };
         let edges = |entry: Option<&Entry>| {
-            let object: Value = entry.and_then(|entry| api_json::from_slice(&entry.value).ok()).unwrap_or_default();
+            let object: Value = entry.and_then(|entry| api_json::from_slice(&entry.value()).ok()).unwrap_or_default();
             if prefix == PODS { edges_of_pod(Pod::of(&object)) } else { edges_of_volume(PersistentVolume::of(&object)) }
         };
         for edge in edges(new) {

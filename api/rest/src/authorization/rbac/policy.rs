@@ -132,7 +132,7 @@ impl Index for Policy {
     ];
 
     fn apply(&mut self, _prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
-        let decode = |entry: &Entry| api_json::from_slice::<Value>(&entry.value).ok();
+        let decode = |entry: &Entry| api_json::from_slice::<Value>(&entry.value()).ok();
         self.generation += 1;
         if let Some(old) = old.and_then(decode) {
             self.remove(&old);

@@ -31,7 +31,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 /// The Secrets that may be of the type, found without parsing the others.
 fn candidates(view: &View, namespace: &str) -> Vec<Key> {
     let finder = Finder::new(TYPE);
-    view.entries(&SECRET, namespace).filter_map(|(key, entry)| finder.find(&entry.value).map(|_| key)).collect()
+    view.entries(&SECRET, namespace).filter_map(|(key, entry)| finder.find(&entry.value()).map(|_| key)).collect()
 }
 
 fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {

@@ -161,7 +161,7 @@ struct TypeMeta {
 }
 
 fn is_stored_as(kind: &Kind, entry: &Entry) -> bool {
-    api_json::from_slice(&entry.value).is_ok_and(|found: TypeMeta| found.api_version == kind.api_version())
+    api_json::from_slice(&entry.value()).is_ok_and(|found: TypeMeta| found.api_version == kind.api_version())
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ pub(super) fn conditions(view: &View, name: &str, namespace: &Namespace, now_us:
     let mut kinds: BTreeMap<KindId, Remainder> = BTreeMap::new();
     let mut finalizers: BTreeMap<String, usize> = BTreeMap::new();
     for ((id, _), entry) in view.in_namespace(name) {
-        let Ok(Left { metadata }) = api_json::from_slice(&entry.value) else { continue };
+        let Ok(Left { metadata }) = api_json::from_slice(&entry.value()) else { continue };
         let kind = kinds.entry(id).or_default();
         let ends_us = metadata.deletion_timestamp.as_deref().and_then(time::parse);
         kind.objects += 1;

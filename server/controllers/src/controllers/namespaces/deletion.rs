@@ -54,7 +54,7 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         if has_pods && !std::ptr::eq(id.kind(), &POD) {
             continue;
         }
-        let Some(meta) = Meta::read_bytes(&entry.value, entry.mod_revision) else { continue };
+        let Some(meta) = Meta::read_bytes(&entry.value(), entry.mod_revision) else { continue };
         // What is going already goes by itself: pods by their nodes, others when their finalizers are done. But nothing here has
         // to wait for dependents, or to leave any behind.
         if meta.deleting && !meta.awaits_collector() {

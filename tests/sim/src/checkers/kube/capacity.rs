@@ -26,12 +26,12 @@ impl Checker for Capacity {
             }
             let Some(pod) = objects::object(event, PODS) else { continue };
             if event.deleted || pod.is_finished() || pod.node().is_empty() {
-                self.pods.remove(&event.entry.key);
+                self.pods.remove(&event.entry.key[..]);
                 continue;
             }
             let containers = pod.spec["containers"].as_array().into_iter().flatten();
             let cores = containers.map(|c| millicores(&c["resources"]["requests"]["cpu"])).sum();
-            self.pods.insert(event.entry.key.clone(), (pod.node().to_owned(), cores));
+            self.pods.insert(event.entry.key_bytes(), (pod.node().to_owned(), cores));
             violations.extend(self.overfilled(pod.node()).map(|how| format!("at revision {}: {how}", event.revision)));
         }
     }

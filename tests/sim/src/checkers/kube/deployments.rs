@@ -40,7 +40,7 @@ impl Checker for Deployments {
             if let Some(object) = objects::object(event, DEPLOYMENTS) {
                 self.learn(&object, entry.at_us);
             } else if let Some(pod) = objects::object(event, PODS) {
-                let key = event.entry.key.clone();
+                let key = event.entry.key_bytes();
                 match event.deleted {
                     true => drop(self.pods.remove(&key)),
                     false => {

@@ -31,10 +31,10 @@ impl Checker for Garbage {
             let Some(object) = objects::object(event, CONFIG_MAPS).filter(|_| !is_of_undo) else { continue };
             let (meta, revision) = (object.metadata, event.revision);
             if !event.deleted {
-                self.objects.insert(event.entry.key.clone(), meta);
+                self.objects.insert(event.entry.key_bytes(), meta);
                 continue;
             }
-            self.objects.remove(&event.entry.key);
+            self.objects.remove(&event.entry.key[..]);
             if meta.name.starts_with(OWNED) && self.is_owned(&meta) {
                 violations
                     .push(format!("{} was collected at revision {revision}, and an owner of it exists", meta.name));

@@ -22,8 +22,8 @@ impl Checker for ReplicaSet {
             };
             let before = self.pods.values().filter(|alive| **alive).count();
             match event.deleted {
-                true => drop(self.pods.remove(&event.entry.key)),
-                false => drop(self.pods.insert(event.entry.key.clone(), pod.is_alive())),
+                true => drop(self.pods.remove(&event.entry.key[..])),
+                false => drop(self.pods.insert(event.entry.key_bytes(), pod.is_alive())),
             }
             let now = self.pods.values().filter(|alive| **alive).count();
             if now < before && now < ADOPTER_SIZE {

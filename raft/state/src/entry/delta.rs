@@ -1,7 +1,7 @@
 //! Deltas: a version as pieces of another one, and the bytes between them.
 //!
 //! A delta is a series of steps: the offset and the length of a piece of the base, then a length and so many bytes of its own.
-//! Numbers are 32 bits, little-endian.
+//! Numbers are 32 bits, little-endian. The history of objects stores deltas, so this format lasts.
 
 use memchr::memmem;
 
@@ -12,7 +12,7 @@ const PIECE_BYTES_MIN: usize = 24;
 const PASSES_MAX: usize = 8;
 
 /// The delta that makes `target` of `base`; `None` when it would be more than half as long as `target`.
-pub(super) fn encode(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn encode(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
     let mut length = common_prefix(base, target);
     let suffix = common_suffix(&base[length..], &target[length..]);
     let middle = &target[..target.len() - suffix];
@@ -32,7 +32,7 @@ pub(super) fn encode(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Appends what a delta makes of `base`; `None` when the delta is not one of it.
-pub(super) fn apply(base: &[u8], mut delta: &[u8], target: &mut Vec<u8>) -> Option<()> {
+pub(crate) fn apply(base: &[u8], mut delta: &[u8], target: &mut Vec<u8>) -> Option<()> {
     let number = |delta: &mut &[u8]| usize::try_from(u32::from_le_bytes(delta.split_off(..4)?.try_into().ok()?)).ok();
     while !delta.is_empty() {
         let (from, length, own) = (number(&mut delta)?, number(&mut delta)?, number(&mut delta)?);

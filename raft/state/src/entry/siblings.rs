@@ -1,0 +1,102 @@
+//! Siblings share their bytes in memory: the pods of a ReplicaSet, their Events, and nodes differ in little more than their names.
+//!
+//! An object is kept as a delta of an earlier sibling, its base, where that takes less than half of its bytes. Nothing stored or
+//! replicated depends on it. A base stays in memory for as long as one object refers to it, so at worst objects take one and a half
+//! times their bytes.
+
+use std::sync::{Arc, Weak};
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Entry, SharedValue, StoredValue, delta};
+
+/// So many bases are remembered: enough for the shapes of a thousand workloads that change at the same time.
+const SLOTS: usize = 8192;
+
+/// Objects whose lengths differ by more than this have other shapes, as a pending and a running pod.
+const SHAPE_BYTES: usize = 256;
+
+/// Larger objects are few, and the search for equal pieces would delay apply.
+const VALUE_BYTES_MAX: usize = 32 << 10;
+
+/// The latest base of each family and shape. Two that share a slot only share less.
+#[derive(Default)]
+pub(crate) struct Siblings(Vec<Weak<Entry>>);
+
+impl Siblings {
+    /// Makes a new entry a delta of a sibling, or else the base for the next ones.
+    pub(crate) fn share(&mut self, mut entry: Entry) -> Arc<Entry> {
+        let length = entry.value_len();
+        // A deleted Secret must not stay in memory as a base.
+        let is_shareable = entry.spliced.is_some() && !entry.sealed && length <= VALUE_BYTES_MAX;
+        let Some(family) = family(&entry.key).filter(|_| is_shareable) else { return Arc::new(entry) };
+        self.0.resize(SLOTS, Weak::new());
+        let slot = &mut self.0[xxh3_64_with_seed(family, (length / SHAPE_BYTES) as u64) as usize % SLOTS];
+        // An object's own earlier version would stay in memory for it alone.
+        let base = slot.upgrade().filter(|base| base.key != entry.key && self::family(&base.key) == Some(family));
+        let shared = base.and_then(|base| {
+            let delta = delta::encode(&base.value(), &entry.value())?.as_slice().into();
+            Some(SharedValue { base, delta, length })
+        });
+        let Some(shared) = shared else {
+            let entry = Arc::new(entry);
+            *slot = Arc::downgrade(&entry);
+            return entry;
+        };
+        entry.value = StoredValue::Shared(Box::new(shared));
+        Arc::new(entry)
+    }
+}
+
+/// A key up to the last hyphen in the object's name: generated names and ordinals follow one.
+fn family(key: &[u8]) -> Option<&[u8]> {
+    memchr::memrchr2(b'-', b'/', key).filter(|at| key[*at] == b'-').map(|at| &key[..at])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::tests::object;
+
+    fn text(name: &str, numbers: std::ops::Range<u32>) -> String {
+        let fields: String = numbers.map(|n| format!(",\"field {n}\":{}", n * 7919)).collect();
+        format!("{{\"metadata\":{{\"name\":\"{name}\"}}{fields}}}")
+    }
+
+    #[test]
+    fn only_like_objects_of_one_family_share_their_bytes() {
+        for (what, key, numbers, is_sealed, is_shared) in [
+            ("a sibling", "/registry/core/pods/a/web-2", 100..200, false, true),
+            ("an unlike sibling", "/registry/core/pods/a/web-2", 300..400, false, false),
+            ("a later version", "/registry/core/pods/a/web-1", 100..200, false, false),
+            ("another family", "/registry/core/pods/a/db-1", 100..200, false, false),
+            ("another namespace", "/registry/core/pods/b/web-2", 100..200, false, false),
+            ("an encrypted object", "/registry/core/pods/a/web-2", 100..200, true, false),
+        ] {
+            let mut siblings = Siblings::default();
+            let base = siblings.share(object("/registry/core/pods/a/web-1", &text("web-1", 100..200), 2));
+            let json = text(&key[key.len() - 4..], numbers);
+            let whole = object(key, &json, 3);
+            let entry = siblings.share(Entry { sealed: is_sealed, ..object(key, &json, 3) });
+            drop(base);
+            assert_eq!(matches!(entry.value, StoredValue::Shared(_)), is_shared, "{what}");
+            assert_eq!((entry.value(), entry.value_len()), (whole.value(), whole.value_len()), "{what}");
+            assert_eq!(
+                (entry.bytes(), entry.recomputed_digest()),
+                (whole.value().to_vec().into(), whole.digest),
+                "{what}"
+            );
+            assert!(entry.same_as(json.as_bytes()) && entry.proposed() == json.as_bytes(), "{what}");
+        }
+    }
+
+    #[test]
+    fn a_base_is_freed_with_its_last_sibling() {
+        let mut siblings = Siblings::default();
+        let [base, sibling] = ["p/web-1", "p/web-2"].map(|key| siblings.share(object(key, &text(key, 0..99), 2)));
+        let base = (Arc::downgrade(&base), drop(base)).0;
+        assert_eq!(base.strong_count(), 1);
+        drop(sibling);
+        assert_eq!(base.strong_count(), 0);
+    }
+}
