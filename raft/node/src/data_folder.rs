@@ -127,7 +127,7 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
             }
         };
         let has_entries = disk.range().1.is_some();
-        let state = machine::open(&folder, loaded, disk.purged(), keyring.clone(), listeners)?;
+        let state = machine::open(&folder, loaded, &disk, keyring.clone(), listeners)?;
         rebuild::check_log_and_state(&disk, state.machine.applied())?;
         let log = LogStorage::new(disk, pending_writes, metrics.clone());
         // A restored cluster begins with a state and no log.

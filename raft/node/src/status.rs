@@ -223,7 +223,11 @@ impl StatusPublisher {
             refusal: self.write_refusal.current(),
         };
         metrics.set_replication_lag(replication_lag(now));
-        self.status.send_if_modified(|old| {
+        let mut is_further = false;
+        let is_changed = self.status.send_if_modified(|old| {
+            // Under load these change all the time, and nobody waits for them here.
+            is_further = (old.applied_index, old.revision) != (status.applied_index, status.revision);
+            (old.applied_index, old.revision) = (status.applied_index, status.revision);
             let changed = *old != status;
             if changed {
                 self.count(old, &status, is_leader);
@@ -233,7 +237,8 @@ impl StatusPublisher {
                 *old = status;
             }
             changed
-        })
+        });
+        is_changed || is_further
     }
 
     /// Whether a quorum has answered this leader within the lease, which a rest extends. No read and no write rests on this.

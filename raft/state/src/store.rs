@@ -50,7 +50,7 @@ pub trait Store: Send + Sync + 'static {
     fn lease_times(&self, ids: Vec<i64>, deadline: Instant)
     -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>>;
 
-    /// The state of this member and its cluster; changes can be awaited.
+    /// The state of this member and its cluster. Changes can be awaited, but for those of the applied index and the revision alone.
     fn status(&self) -> watch::Receiver<StoreStatus>;
 
     /// This member's history of objects; `None` when it has no table, or has stopped.

@@ -104,9 +104,7 @@ impl Lessor {
                     Some(request) => waiting.push(request),
                     None => return false,
                 },
-                changed = self.applied.changed() => if changed.is_err() {
-                    return false;
-                },
+                () = self.reader.lease_changes.notified() => {}
                 () = until(next) => {}
             }
         }

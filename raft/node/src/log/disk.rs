@@ -19,6 +19,7 @@ pub(crate) struct LogDisk {
     writer: Box<dyn LogWriter>,
     recovered: Mutex<RecoveredLog>,
     purged: watch::Sender<Option<LogId>>,
+    commits: watch::Sender<Option<u64>>,
 }
 
 /// The log as it was when it was opened, and the latest vote.
@@ -40,7 +41,7 @@ impl LogDisk {
     pub(crate) fn new(writer: Box<dyn LogWriter>, recovered: raft_log::RecoveredLog) -> io::Result<Self> {
         let recovered = RecoveredLog::decode(&*writer, recovered)?;
         let purged = watch::Sender::new(recovered.purged);
-        Ok(Self { writer, recovered: Mutex::new(recovered), purged })
+        Ok(Self { writer, recovered: Mutex::new(recovered), purged, commits: watch::Sender::new(None) })
     }
 
     /// Sets a callback that gets the duration of every sync.
@@ -68,6 +69,11 @@ impl LogDisk {
         self.purged.subscribe()
     }
 
+    /// The index of the latest commit since the log was opened.
+    pub(crate) fn commits(&self) -> watch::Receiver<Option<u64>> {
+        self.commits.subscribe()
+    }
+
     /// Entries `start..end`, up to a limit of bytes. Blocks.
     pub(crate) fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let records = self.writer.read(start + 1, end.saturating_add(1), limit)?;
@@ -93,6 +99,7 @@ impl LogDisk {
 
     /// Saves how far the log is committed, as a hint for the next start. Nobody waits for it.
     pub(crate) fn save_committed(&self, committed: &LogId) {
+        self.commits.send_replace(Some(committed.index));
         self.writer.save_committed(codec::encode(&stored_id(committed)));
     }
 

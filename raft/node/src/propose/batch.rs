@@ -39,8 +39,8 @@ pub(crate) struct QueuedProposal {
 /// What became of an attempt to put a proposal into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogResult {
-    /// Its entry is committed and applied.
-    Applied,
+    /// Its entry is committed.
+    Committed,
     /// No entry has it by this attempt.
     NotLogged,
     /// It is in an entry that may still be committed.
@@ -123,7 +123,7 @@ pub(crate) async fn run(
         }
         let traces = batch.iter().filter_map(|proposal| proposal.trace);
         let spans: Vec<Span> = traces.map(|trace| commit_span(trace, batch.len())).collect();
-        let results: Vec<ResultSender> = batch.into_iter().map(|proposal| proposal.result).collect();
+        let mut results: Vec<ResultSender> = batch.into_iter().map(|proposal| proposal.result).collect();
         metrics.batch_proposals.record(results.len() as u64);
         pacing.begin_round(results.len());
         let (responder, committed, completed) = ProgressResponder::new();
@@ -139,9 +139,10 @@ pub(crate) async fn run(
             if is_committed {
                 metrics.commit_us.record_elapsed(started);
                 round_time.record(started.elapsed());
+                results.drain(..).for_each(|sender| sender.end_attempt(LogResult::Committed));
             }
             let result = match completed.await {
-                Ok(Ok(_)) => LogResult::Applied,
+                Ok(Ok(_)) => LogResult::Committed,
                 // Raft returns this only before it makes an entry.
                 Ok(Err(ClientWriteError::ForwardToLeader(_))) => LogResult::NotLogged,
                 Ok(Err(_)) | Err(_) => LogResult::Unknown,

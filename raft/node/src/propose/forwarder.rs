@@ -134,7 +134,7 @@ async fn forward(
         for verdict in answer.verdicts {
             unanswered.lock().answer(verdict.ticket);
             let result = match (verdict.accepted, verdict.refused) {
-                (true, _) => LogResult::Applied,
+                (true, _) => LogResult::Committed,
                 (false, true) => LogResult::NotLogged,
                 (false, false) => LogResult::Unknown,
             };

@@ -95,7 +95,7 @@ impl Router {
                     retry_at = Instant::now() + self.resend_after;
                 }
                 Some((first, result)) = self.results.recv() => {
-                    if result != LogResult::Applied && self.pending.encoded(first).is_some() {
+                    if result != LogResult::Committed && self.pending.encoded(first).is_some() {
                         self.refused.insert(first);
                         retry_at = retry_at.min(Instant::now() + RETRY_AFTER);
                     }
@@ -205,7 +205,7 @@ mod tests {
         let mut sent = async || tokio::time::timeout(TIMEOUT, queued.recv()).await.ok().flatten();
         // The log accepts it, and its entry is never applied here.
         let proposal = sent().await.expect("it goes into the log");
-        proposal.result.results.send((proposal.result.ticket, LogResult::Applied)).expect("a router");
+        proposal.result.results.send((proposal.result.ticket, LogResult::Committed)).expect("a router");
         pending.notify_skipped();
         assert!(sent().await.is_some(), "it is sent again");
     }

@@ -174,7 +174,7 @@ impl PeerHandlers {
         let answers = UnboundedReceiverStream::new(answered).ready_chunks(256).map(move |results| {
             let verdict = |(ticket, result)| pb::Verdict {
                 ticket,
-                accepted: result == LogResult::Applied,
+                accepted: result == LogResult::Committed,
                 refused: result == LogResult::NotLogged,
             };
             let verdicts = results.into_iter().map(verdict).collect();

@@ -1,19 +1,21 @@
 //! openraft's state machine. A thread of its own applies the log, so that neither a large entry nor a busy database
 //! delays the Raft core.
 
+use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use openraft::alias::SnapshotOf;
-use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
+use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use raft_log::{StateStore, codec};
 use raft_state::{Command, CommandId, Event, Keyring, Revision, SequencedCommand, State, WatchCache};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::certificates::revocations::Revocations;
@@ -22,6 +24,7 @@ use crate::environment::simulation::{is_simulated, simulated_delay, spawn_thread
 use crate::environment::state_storage::StateStorage;
 use crate::environment::{AppliedEntry, Environment};
 use crate::fence::Fence;
+use crate::log::disk::LogDisk;
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
 use crate::state::applied::{AppliedState, decode_applied, encode_applied, membership_hash};
@@ -33,11 +36,16 @@ use crate::state::reader::{ExpiredHistory, StateReader};
 use crate::state::removed_ids::RemovedIds;
 use crate::types::{Entry, LogId, MemberAddress, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Committed entries that are applied together, with who wants to know.
-type EntryBatch = Vec<(Entry, Option<ApplyResponder<TypeConfig>>)>;
+/// Raft's thread looks for the end of an apply at the next commit, or after so long. Callers get their outcomes from the thread that
+/// applies, so a wake-up for each end would serve nobody.
+const LOOK_AFTER: Duration = Duration::from_millis(2);
+
+/// While more is committed, so many jobs may be queued: on a busy machine, a thread that sleeps after each would wait for a processor
+/// each time. For so long openraft's applied index is ahead of the state, but never at the commit index or at a change of members.
+const JOBS_AHEAD: usize = 8;
 
 enum Job {
-    Apply(EntryBatch, oneshot::Sender<io::Result<()>>),
+    Apply(Vec<Entry>, oneshot::Sender<io::Result<()>>),
     Install(Checkpoint, oneshot::Sender<io::Result<()>>),
 }
 
@@ -47,6 +55,9 @@ pub(crate) struct StateMachine {
     checkpoints: Arc<Checkpoints>,
     /// The position after the last job.
     position: watch::Receiver<SnapshotMeta>,
+    committed: watch::Receiver<Option<u64>>,
+    /// The results of the applies that are not known to have ended.
+    unfinished: VecDeque<oneshot::Receiver<io::Result<()>>>,
 }
 
 /// The state machine with all that belongs to it, opened.
@@ -85,11 +96,11 @@ pub(crate) fn load(
 /// The files of the state, the state, and its applied position.
 pub(crate) type Loaded = (Arc<dyn StateStorage>, State, raft_log::LastApplied);
 
-/// Starts the thread that applies to a loaded state. `purged` is the last entry that was purged from the log. Blocks.
+/// Starts the thread that applies to a loaded state. Blocks.
 pub(crate) fn open(
     folder: &Path,
     loaded: Loaded,
-    purged: watch::Receiver<Option<LogId>>,
+    disk: &LogDisk,
     keyring: Arc<dyn Keyring>,
     listeners: ApplyListeners,
 ) -> io::Result<OpenedState> {
@@ -99,7 +110,7 @@ pub(crate) fn open(
     let (fence_of_reads, fence_of_pruner) = (fence.clone(), fence.clone());
     storage.on_unreadable(Box::new(move |error| fence_of_reads.unreadable(error)));
     let position = decode_applied(&applied)?;
-    let checkpoints = Checkpoints::open(&folder.join("snapshots"), storage.clone(), purged, metrics.clone())?;
+    let checkpoints = Checkpoints::open(&folder.join("snapshots"), storage.clone(), disk.purged(), metrics.clone())?;
     let checkpoints = Arc::new(checkpoints);
     let snapshot = state.snapshot();
     let (reader, watch_cache) = StateReader::new(snapshot, storage.clone(), keyring);
@@ -123,6 +134,7 @@ pub(crate) fn open(
         position: position_sender,
         to_compact: None,
         expired: reader.expired.clone(),
+        lease_changes: reader.lease_changes.clone(),
         pruner: HistoryPruner::new(storage.clone(), fence_of_pruner),
         applied: applied_sender,
     };
@@ -136,7 +148,13 @@ pub(crate) fn open(
     } else {
         Some(std::thread::Builder::new().name("apply".to_owned()).spawn(move || applier.run(queue))?)
     };
-    let machine = StateMachine { jobs, checkpoints, position: position_receiver };
+    let machine = StateMachine {
+        jobs,
+        checkpoints,
+        position: position_receiver,
+        committed: disk.commits(),
+        unfinished: VecDeque::new(),
+    };
     Ok(OpenedState { machine, storage, reader, applied, thread })
 }
 
@@ -158,6 +176,7 @@ struct Applier {
     /// The revision of a compaction that was applied, while the compacted versions are still on the disk.
     to_compact: Option<Revision>,
     expired: ExpiredHistory,
+    lease_changes: Arc<Notify>,
     pruner: HistoryPruner,
     /// What the membership adds to the hash over the whole state.
     membership_hash: u128,
@@ -167,9 +186,7 @@ struct Applier {
 impl Applier {
     fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
         let mut pressure = CpuPressure::of_this_thread();
-        while let Some(job) = jobs.blocking_recv() {
-            self.run_job(job, &mut pressure);
-        }
+        while jobs.blocking_recv().is_some_and(|job| self.run_job(job, &mut pressure)) {}
     }
 
     /// The same as a task, in a simulation.
@@ -177,31 +194,41 @@ impl Applier {
         let mut pressure = CpuPressure::of_this_thread();
         while let Some(job) = jobs.recv().await {
             simulated_delay().await;
-            self.run_job(job, &mut pressure);
+            if !self.run_job(job, &mut pressure) {
+                return;
+            }
         }
     }
 
-    fn run_job(&mut self, job: Job, pressure: &mut CpuPressure) {
+    /// False after an error: the jobs that are queued behind it must not run.
+    fn run_job(&mut self, job: Job, pressure: &mut CpuPressure) -> bool {
+        let (result, done) = match job {
+            Job::Apply(run, done) => (self.apply(run), done),
+            Job::Install(checkpoint, done) => (self.install(checkpoint), done),
+        };
+        let is_ok = result.is_ok();
         // An error: the caller has stopped. The state is applied all the same.
-        match job {
-            Job::Apply(run, done) => drop(done.send(self.apply(run))),
-            Job::Install(checkpoint, done) => drop(done.send(self.install(checkpoint))),
-        }
+        drop(done.send(result));
         self.metrics.is_cpu_pressure_high.store(pressure.is_high(), Ordering::Relaxed);
+        is_ok
     }
 
-    fn apply(&mut self, run: EntryBatch) -> io::Result<()> {
+    fn apply(&mut self, run: Vec<Entry>) -> io::Result<()> {
         let started = Instant::now();
         self.metrics.applied_entries.fetch_add(run.len() as u64, Ordering::Relaxed);
         let mut done = Vec::with_capacity(run.len());
         let mut events = Vec::new();
-        for (entry, responder) in run {
-            let completed = self.apply_entry(entry, &mut events)?;
-            done.push((completed, responder));
+        for entry in run {
+            done.extend(self.apply_entry(entry, &mut events)?);
         }
         // Once for all entries: after each snapshot that readers hold, the next writes copy the parts of the maps that
         // they change.
-        self.watch_cache.publish(self.state.snapshot(), events);
+        let (before, after) = (self.watch_cache.snapshot(), self.state.snapshot());
+        let has_same_leases = before.has_same_leases(&after);
+        self.watch_cache.publish(after, events);
+        if !has_same_leases {
+            self.lease_changes.notify_one();
+        }
         // After the snapshot with the new compaction floor is published: readers that miss what this deletes must see
         // the floor.
         if let Some(to) = self.to_compact.take() {
@@ -209,13 +236,8 @@ impl Applier {
         }
         // Before callers get their outcomes: what they wrote must be visible to them.
         self.publish_position();
-        for (completed, responder) in done {
-            for (id, outcomes) in completed {
-                self.pending.complete_applied(id, || outcomes);
-            }
-            if let Some(responder) = responder {
-                responder.send(());
-            }
+        for (id, outcomes) in done {
+            self.pending.complete_applied(id, || outcomes);
         }
         self.metrics.apply_us.record_elapsed(started);
         Ok(())
@@ -310,6 +332,7 @@ impl Applier {
         self.state = state;
         self.checkpoints.discard();
         self.watch_cache.reset(self.state.snapshot());
+        self.lease_changes.notify_one();
         self.reset_hash_history();
         self.report_state();
         self.publish_members();
@@ -378,6 +401,16 @@ impl StateMachine {
     pub(crate) fn applied(&self) -> Option<LogId> {
         self.position.borrow().last_log_id
     }
+
+    /// Waits until only so many applies are unfinished.
+    async fn wait_for_applies(&mut self, left: usize) -> io::Result<()> {
+        while self.unfinished.len() > left
+            && let Some(applied) = self.unfinished.pop_front()
+        {
+            applied.await.map_err(|_| thread_is_gone())??;
+        }
+        Ok(())
+    }
 }
 
 fn thread_is_gone() -> io::Error {
@@ -397,20 +430,36 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut run = Vec::new();
-        while let Some(entry) = entries.next().await {
-            run.push(entry?);
+        let (mut run, mut responders) = (Vec::new(), Vec::new());
+        while let Some(next) = entries.next().await {
+            let (entry, responder) = next?;
+            run.push(entry);
+            responders.extend(responder);
         }
+        let last = run.last().map(|entry| entry.log_id.index);
         let (done, applied) = oneshot::channel();
-        self.jobs.send(Job::Apply(run, done)).map_err(|_| thread_is_gone())?;
-        applied.await.map_err(|_| thread_is_gone())?
+        let has_only_commands = run.iter().all(|entry| matches!(entry.payload, Payload::Normal(_)));
+        let is_queued = self.jobs.send(Job::Apply(run, done)).is_ok();
+        self.unfinished.push_back(applied);
+        // No commit is known while a start applies the log again.
+        let next_commit = self.committed.wait_for(|committed| committed.is_none() || *committed > last);
+        drop(tokio::time::timeout(LOOK_AFTER, next_commit).await);
+        let may_go_on = is_queued && has_only_commands && *self.committed.borrow() > last;
+        self.wait_for_applies(if may_go_on { JOBS_AHEAD } else { 0 }).await?;
+        responders.into_iter().for_each(|responder| responder.send(()));
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        // Who asked for the snapshot expects all in it that openraft counts as applied. After an error the next apply stops Raft.
+        if let Err(error) = self.wait_for_applies(0).await {
+            tracing::error!("applying the log: {error}");
+        }
         SnapshotBuilder { checkpoints: self.checkpoints.clone() }
     }
 
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Checkpoint) -> Result<(), io::Error> {
+        self.wait_for_applies(0).await?;
         let (done, installed) = oneshot::channel();
         self.jobs.send(Job::Install(snapshot, done)).map_err(|_| thread_is_gone())?;
         installed.await.map_err(|_| thread_is_gone())?

@@ -7,6 +7,7 @@ use raft_state::history::{History, StoredChange};
 use raft_state::object_history::HistoryTable;
 use raft_state::store::{BoxFuture, Cursor, ReadError, WatchError};
 use raft_state::{Keyring, Revision, Snapshot, WatchCache};
+use tokio::sync::Notify;
 
 use crate::environment::state_storage::StateStorage;
 
@@ -16,6 +17,8 @@ pub(crate) struct StateReader {
     watch_cache: Arc<WatchCache>,
     history: Arc<ClosableHistory>,
     pub(crate) expired: ExpiredHistory,
+    /// Notified when a snapshot with other leases, or another lease epoch, has been published.
+    pub(crate) lease_changes: Arc<Notify>,
 }
 
 /// The revision and the time up to which the state machine is to drop the history of objects.
@@ -45,7 +48,8 @@ impl StateReader {
     ) -> (Arc<Self>, Arc<WatchCache>) {
         let history = Arc::new(ClosableHistory(RwLock::new(Some(storage))));
         let watch_cache = WatchCache::new(snapshot, history.clone(), keyring);
-        (Arc::new(Self { watch_cache: watch_cache.clone(), history, expired: Arc::default() }), watch_cache)
+        let (expired, lease_changes) = Default::default();
+        (Arc::new(Self { watch_cache: watch_cache.clone(), history, expired, lease_changes }), watch_cache)
     }
 
     /// The latest snapshot.
