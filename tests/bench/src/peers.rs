@@ -12,7 +12,8 @@ use anyhow::{Context, Result, bail};
 use tests_e2e::Client;
 use tests_e2e::client::Credentials;
 
-const TOKEN: &str = "bench-administrator";
+/// The bearer token of the administrator.
+pub const TOKEN: &str = "bench-administrator";
 /// The first of the ports: API, then client and peer port of each etcd.
 const PORT: u16 = 19_440;
 

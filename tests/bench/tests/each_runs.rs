@@ -38,7 +38,7 @@ fn api_benchmark_runs_without_kubernetes() {
     let sizes = ["--pods=20", "--gets=50", "--watchers=2", "--watched=3", "--deployed=20", "--agents=2"];
     check(
         &[&["api", "--alone"][..], &sizes].concat(),
-        &["Deployment to bound, pods per second", "\"kubernetes\":null"],
+        &["Deployment to bound, pods per second", "net/http {", "\"kubernetes\":null"],
     );
 }
 
@@ -69,5 +69,16 @@ fn schedule_benchmark_binds_every_pod() {
 
 #[test]
 fn cluster_benchmark_finishes_its_rolling_update() {
-    check(&["scale", "--cluster", "--size=0.002"], &["20 nodes, 200 pods, 2 Services", "rolling update"]);
+    check(&["scale", "--cluster", "--size=0.002"], &["10 nodes, 300 pods, 3 Services", "rolling update"]);
+}
+
+#[test]
+fn go_client_is_formatted_and_passes_vet() {
+    if tests_skip::lacks(&["go", "gofmt"]) {
+        return;
+    }
+    for (program, args) in [("gofmt", ["-l", "."]), ("go", ["vet", "."])] {
+        let output = Command::new(program).args(args).current_dir("go").output().unwrap();
+        assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
+    }
 }

@@ -10,19 +10,27 @@ use super::args::Args;
 use super::binding::{self, pod_spec};
 use super::load::{Meter, load, wait_for};
 use super::stages::Stages;
-use super::{custom, tenant, watches};
+use super::{custom, go_client, tenant, watches};
 use crate::usage;
 
-const PODS: &str = "/api/v1/namespaces/default/pods";
-const POD_TYPE: &str = r#""apiVersion":"v1","kind":"Pod""#;
+pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
+pub(super) const POD_TYPE: &str = r#""apiVersion":"v1","kind":"Pod""#;
 
 /// The number of lists, of which the fastest counts.
 const LISTS: usize = 5;
+
+/// The JSON of an object to create.
+pub(super) fn object(type_fields: &str, name: &str, shard: usize, spec: &str) -> String {
+    let metadata = format!(r#"{{"name":"{name}","labels":{{"app":"bench","shard":"{shard}"}}}}"#);
+    format!(r#"{{{type_fields},"metadata":{metadata},"spec":{spec}}}"#)
+}
 
 /// A control plane that is measured.
 pub(super) struct MeasuredApi<'a> {
     pub(super) name: &'static str,
     pub(super) clients: Vec<Client>,
+    /// The flags with which the client in Go is an administrator.
+    pub(super) go_credentials: &'a [String],
     /// The servers' processes by name; those that answer the API come first.
     pub(super) servers: Vec<(String, i32)>,
     /// From the start of the first process until all serve.
@@ -59,6 +67,8 @@ impl MeasuredApi<'_> {
         });
         measured["tenant"] = self.as_tenant().await.context("tenant")?;
         self.print("tenant", &measured["tenant"]);
+        measured["go"] = go_client::measure(self).await.context("the client in Go")?;
+        self.print("net/http", &measured["go"]);
         if args.watchers > 0 {
             let watched =
                 watches::measure(&self.clients, &self.pids(), args.watchers, args.workers, args.watched).await?;
@@ -101,7 +111,7 @@ impl MeasuredApi<'_> {
         println!("{}: {what} {value}", self.name);
     }
 
-    fn pids(&self) -> Vec<i32> {
+    pub(super) fn pids(&self) -> Vec<i32> {
         self.servers.iter().map(|(_, pid)| *pid).collect()
     }
 
@@ -114,11 +124,7 @@ impl MeasuredApi<'_> {
     async fn creates(&self, path: &'static str, type_fields: &'static str, count: usize) -> Result<Value> {
         let spec = pod_spec("nobody").to_string();
         load(&self.clients, &self.pids(), self.args.workers, count, move |client, number| {
-            let body = format!(
-                "{{{type_fields},\"metadata\":{{\"name\":\"pod-{number}\",\
-                 \"labels\":{{\"app\":\"bench\",\"shard\":\"{}\"}}}},\"spec\":{spec}}}",
-                number % 100
-            );
+            let body = object(type_fields, &format!("pod-{number}"), number % 100, &spec);
             async move { client.post_bytes(path, body.into()).await?.ok() }
         })
         .await

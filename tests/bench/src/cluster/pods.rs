@@ -1,6 +1,7 @@
 //! Deployments, and a watch of their pods.
 
 use anyhow::{Context, Result};
+use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tests_e2e::Client;
@@ -34,6 +35,29 @@ struct Event {
 pub struct Pod {
     pub metadata: Metadata,
     pub spec: Spec,
+    #[serde(default)]
+    status: Status,
+}
+
+impl Pod {
+    /// From its creation to its binding, if it is bound.
+    pub fn seconds_until_bound(&self) -> Option<i64> {
+        let bound = self.status.conditions.iter().find(|condition| condition.r#type == "PodScheduled")?;
+        Some(bound.last_transition_time?.as_second() - self.metadata.creation_timestamp.as_second())
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    conditions: Vec<Condition>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Condition {
+    r#type: String,
+    last_transition_time: Option<Timestamp>,
 }
 
 #[derive(Deserialize)]
@@ -41,6 +65,7 @@ pub struct Pod {
 pub struct Metadata {
     pub name: String,
     pub deletion_timestamp: Option<String>,
+    creation_timestamp: Timestamp,
     resource_version: String,
 }
 

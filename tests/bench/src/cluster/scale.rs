@@ -2,6 +2,7 @@
 //!
 //! The benchmark stands in for the kubelets, with one watch for all: it reports bound pods ready, and removes deleted ones.
 
+use std::cell::RefCell;
 use std::collections::HashSet;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -22,35 +23,46 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 /// Users, who read once a second each.
 const READERS: usize = 30;
 const REPLICAS: usize = 100;
-const NODES_PER_SERVICE: usize = 10;
+const PODS_PER_NODE: usize = 30;
 
-/// Measures a cluster with half so many Services, then one with all. `steady` is how long each is left alone.
+/// Measures a cluster with so many Services. `steady` is how long it is left alone.
 ///
 /// # Errors
 /// When a server does not start, refuses an object, or a rollout stalls.
 pub async fn run(services: usize, steady: Duration) -> Result<()> {
     println!("three masters; calls are heartbeats, pod statuses, deletions and reads; latencies in ms");
-    for services in [services / 2, services] {
-        println!("{} nodes, {} pods, {services} Services", services * NODES_PER_SERVICE, services * REPLICAS);
-        println!("{:<16}{}", "", COLUMNS.map(|name| format!("{name:>12}")).concat());
-        let cluster = Cluster::up(3, 0)?;
-        let run = Run { plane: ControlPlane::of(&cluster).await?, calls: Calls::default() };
-        let _heartbeats = nodes::start(&run.plane, services * NODES_PER_SERVICE, HEARTBEAT, &run.calls).await?;
-        let _readers = run.calls.repeat(&run.plane.clients, READERS, Duration::from_secs(1), read);
-        tokio::select! {
-            failed = run.kubelets() => failed?,
-            done = run.phases(services, steady) => done?,
-        }
+    let nodes = (services * REPLICAS).div_ceil(PODS_PER_NODE);
+    println!("{nodes} nodes, {} pods, {services} Services", services * REPLICAS);
+    println!("{:<16}{}", "", COLUMNS.map(|name| format!("{name:>12}")).concat());
+    let cluster = Cluster::up(3, 0)?;
+    let run = Run { plane: ControlPlane::of(&cluster).await?, calls: Calls::default(), waits_s: RefCell::default() };
+    let _heartbeats = nodes::start(&run.plane, nodes, HEARTBEAT, &run.calls).await?;
+    let _readers = run.calls.repeat(&run.plane.clients, READERS, Duration::from_secs(1), read);
+    tokio::select! {
+        failed = run.kubelets() => failed,
+        done = run.phases(services, steady) => done,
     }
-    Ok(())
 }
 
-const COLUMNS: [&str; 10] =
-    ["seconds", "calls/s", "failed", "p50", "p99", "cores", "largest MB", "sum MB", "entries/s", "writes/s"];
+const COLUMNS: [&str; 11] = [
+    "seconds",
+    "calls/s",
+    "failed",
+    "p50",
+    "p99",
+    "bound p99 s",
+    "cores",
+    "largest MB",
+    "sum MB",
+    "entries/s",
+    "writes/s",
+];
 
 struct Run {
     plane: ControlPlane,
     calls: Calls,
+    /// From creation to binding of the pods of this phase, by their timestamps, which have whole seconds.
+    waits_s: RefCell<Vec<i64>>,
 }
 
 impl Run {
@@ -100,7 +112,11 @@ impl Run {
         let [cores, entries, writes] = std::array::from_fn(|at| (after[at] - before[at]) / seconds);
         let (largest, sum) = self.plane.megabytes()?;
         let (rate, p50, p99) = (calls.all.len() as f64 / seconds, calls.percentile_ms(50), calls.percentile_ms(99));
-        let row = [seconds, rate, calls.failed as f64, p50, p99, cores, largest as f64, sum as f64, entries, writes];
+        let mut waits_s = self.waits_s.take();
+        waits_s.sort_unstable();
+        let bound = waits_s.get(waits_s.len() * 99 / 100).map_or(0.0, |seconds| *seconds as f64);
+        let row =
+            [seconds, rate, calls.failed as f64, p50, p99, bound, cores, largest as f64, sum as f64, entries, writes];
         println!(
             "{name:<16}{}",
             row.map(|figure| format!("{figure:>12.*}", if figure < 10.0 { 2 } else { 0 })).concat()
@@ -124,10 +140,12 @@ impl Run {
         let (mut watch, mut handled, mut tasks) = (PodWatch::open(&clients[1]).await?, HashSet::new(), JoinSet::new());
         loop {
             let pod = watch.next().await?;
+            let wait_s = pod.seconds_until_bound();
             let (name, is_deleted) = (pod.metadata.name, pod.metadata.deletion_timestamp.is_some());
             if pod.spec.node_name.is_none() || !handled.insert((name.clone(), is_deleted)) {
                 continue;
             }
+            self.waits_s.borrow_mut().extend(wait_s.filter(|_| !is_deleted));
             if tasks.len() >= WORKERS {
                 tasks.join_next().await.transpose()?;
             }

@@ -11,7 +11,7 @@ pub struct Args {
     /// The fraction of the full size, for runs of seconds: 0.01 is ten thousand keys, a thousand watches, a thousand leases.
     #[arg(long, default_value_t = 1.0)]
     size: f64,
-    /// Kubernetes instead of the store: 10,000 nodes, 100,000 pods, 1,000 Services, a rolling update; and half of it.
+    /// Kubernetes instead of the store: 5,000 nodes, 150,000 pods, 1,500 Services, and a rolling update.
     #[arg(long, conflicts_with = "only")]
     pub(super) cluster: bool,
     /// Only these parts: keys, watches, leases.

@@ -1,0 +1,3 @@
+module trireme/load
+
+go 1.26.0
