@@ -8,6 +8,9 @@ use memchr::memmem;
 /// After a difference, so many equal bytes count as a piece of the base.
 const PIECE_BYTES_MIN: usize = 24;
 
+/// A difference of up to so many bytes is first taken for a replacement by as many.
+const REPLACED_BYTES_MAX: usize = 128;
+
 /// The search for pieces ends when it has passed over the base so many times: unlike versions cost little more than a copy.
 const PASSES_MAX: usize = 8;
 
@@ -64,6 +67,9 @@ struct Search<'a> {
 impl Search<'_> {
     /// Where the next piece from `at` on begins, in the base and in the target. It is most likely to follow `from`.
     fn next_piece(&mut self, from: usize, target: &[u8], at: usize) -> Option<(usize, usize)> {
+        if let Some(skipped) = replaced_length(&self.base[from..], &target[at..]) {
+            return Some((from + skipped, at + skipped));
+        }
         let mut skipped = PIECE_BYTES_MIN;
         loop {
             let piece = target.get(at + skipped..)?.get(..PIECE_BYTES_MIN)?;
@@ -81,6 +87,14 @@ impl Search<'_> {
         self.bytes_left -= found.unwrap_or(searched.len());
         found.map(|offset| within.start + offset)
     }
+}
+
+/// Where both go on alike after a few bytes. Most differences keep their length (ids, times, generated names), and need no search.
+fn replaced_length(a: &[u8], b: &[u8]) -> Option<usize> {
+    (0..REPLACED_BYTES_MAX).step_by(8).find_map(|at| {
+        let pieces = (a.get(at..)?.first_chunk::<PIECE_BYTES_MIN>()?, b.get(at..)?.first_chunk()?);
+        (pieces.0 == pieces.1).then(|| at - common_suffix(&a[..at], &b[..at]))
+    })
 }
 
 fn common_prefix(a: &[u8], b: &[u8]) -> usize {
