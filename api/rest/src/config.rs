@@ -122,7 +122,7 @@ impl Config {
                 let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX)
             },
-            random: || uuid::Uuid::new_v4().as_u128(),
+            random: rand::random,
             service_ranges: Vec::new(),
             pod_ranges: Vec::new(),
             node_ports: (30_000, 32_767),
