@@ -112,6 +112,8 @@ pub struct Runner {
     timers: BTreeSet<(i64, Item)>,
     /// The time of each item in `timers`. The earliest is enough: its reconciliation plans the later ones again.
     timer_of: BTreeMap<Item, i64>,
+    /// How many timers each controller has. Every Event has one: they are too many to count for the metrics.
+    timer_counts: Vec<usize>,
     failures: BTreeMap<Item, u32>,
     set_aside: BTreeMap<Item, SetAside>,
     /// The changes behind the keys in [`UNHANDLED`].
@@ -155,6 +157,7 @@ impl Runner {
             deferred: BTreeSet::new(),
             timers: BTreeSet::new(),
             timer_of: BTreeMap::new(),
+            timer_counts: vec![0; controllers.len()],
             failures: BTreeMap::new(),
             set_aside: BTreeMap::new(),
             unhandled: BTreeMap::new(),
@@ -291,8 +294,9 @@ impl Runner {
         if self.timer_of.get(&item).is_some_and(|planned| *planned <= steady_us) {
             return;
         }
-        if let Some(later) = self.timer_of.insert(item.clone(), steady_us) {
-            self.timers.remove(&(later, item.clone()));
+        match self.timer_of.insert(item.clone(), steady_us) {
+            Some(later) => drop(self.timers.remove(&(later, item.clone()))),
+            None => self.timer_counts[item.0] += 1,
         }
         self.timers.insert((steady_us, item));
     }
@@ -305,6 +309,7 @@ impl Runner {
             && let Some((_, item)) = self.timers.pop_first()
         {
             self.timer_of.remove(&item);
+            self.timer_counts[item.0] -= 1;
             self.wake(item);
         }
         while self.deferred.first().is_some_and(|(revision, _)| *revision <= self.view.revision())
@@ -461,11 +466,11 @@ impl Runner {
             .collect();
         for (row, reconciled) in self.reconciled.iter_mut().enumerate() {
             depths[row].reconciled = std::mem::take(reconciled);
+            depths[row].timed = self.timer_counts[row];
         }
         self.ready.iter().chain(self.blocked.values().flatten()).for_each(|(row, _)| depths[*row].ready += 1);
         self.deferred.iter().for_each(|(_, (row, _))| depths[*row].ready += 1);
         self.in_flight.iter().for_each(|(row, _)| depths[*row].in_flight += 1);
-        self.timers.iter().for_each(|(_, (row, _))| depths[*row].timed += 1);
         let panicking = self.set_aside.keys().filter(|item| !self.failures.contains_key(item));
         self.failures.keys().chain(panicking).for_each(|(row, _)| depths[*row].failing += 1);
         depths

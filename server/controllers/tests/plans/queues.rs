@@ -40,3 +40,14 @@ fn pages_of_any_size_list_each_object_once() {
         assert_eq!(uids, places, "pages of {size}");
     }
 }
+
+#[test]
+fn timer_is_counted_until_it_fires() {
+    let event = json!({"metadata": {"uid": "u", "creationTimestamp": "1970-01-01T00:00:00Z"}});
+    let mut runner = Runner::new(view(&[("core/events/m/a".to_owned(), event)]));
+    for (seconds, timed) in [(0, 1), (3599, 1), (3600, 0)] {
+        let now = Moment { wall_us: seconds * 1_000_000, steady_us: seconds * 1_000_000 };
+        while runner.next(now).is_some() {}
+        assert_eq!(runner.depths().iter().map(|depth| depth.timed).sum::<usize>(), timed, "after {seconds} s");
+    }
+}
