@@ -29,9 +29,13 @@ impl NodeInfo {
         self.pods.push(pod);
     }
 
-    /// The sums are computed again: one that has saturated cannot be subtracted from.
     pub fn remove(&mut self, pod: &Arc<Pod>) {
-        self.pods.retain(|other| !Arc::ptr_eq(other, pod));
+        let Some(position) = self.pods.iter().position(|other| Arc::ptr_eq(other, pod)) else { return };
+        self.pods.remove(position);
+        if self.requested.subtract(&pod.class.request) && self.non_zero_requested.subtract(&pod.class.non_zero_request)
+        {
+            return;
+        }
         (self.requested, self.non_zero_requested) = Default::default();
         for other in &self.pods {
             self.requested.add(&other.class.request);

@@ -86,4 +86,45 @@ impl Resources {
             *own = own.saturating_add(*amount);
         }
     }
+
+    /// Takes back what was added. False when a sum may have saturated: then all must be added up again.
+    #[must_use]
+    pub fn subtract(&mut self, other: &Self) -> bool {
+        if self.iter().any(|(_, amount)| amount == i64::MAX) {
+            return false;
+        }
+        self.cpu_milli = self.cpu_milli.saturating_sub(other.cpu_milli);
+        self.memory = self.memory.saturating_sub(other.memory);
+        self.ephemeral = self.ephemeral.saturating_sub(other.ephemeral);
+        self.pods = self.pods.saturating_sub(other.pods);
+        self.extended.retain(|name, own| {
+            *own = own.saturating_sub(other.get(name));
+            *own != 0
+        });
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resources(memory: i64, gpus: i64) -> Resources {
+        let extended = (gpus > 0).then(|| ("example.com/gpu".into(), gpus)).into_iter().collect();
+        Resources { cpu_milli: 100, memory, ephemeral: 7, pods: 1, extended }
+    }
+
+    #[test]
+    fn what_was_added_is_taken_back_unless_a_sum_has_saturated() {
+        for (first, second, is_exact) in [
+            (resources(5, 0), resources(3, 2), true),
+            (resources(5, 1), resources(3, 2), true),
+            (resources(i64::MAX - 1, 0), resources(3, 0), false),
+            (resources(5, 2), resources(3, i64::MAX), false),
+        ] {
+            let mut sum = first.clone();
+            sum.add(&second);
+            assert_eq!(sum.subtract(&second).then_some(sum), is_exact.then_some(first));
+        }
+    }
 }
