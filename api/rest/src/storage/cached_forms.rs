@@ -113,7 +113,7 @@ fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
     }
     let object = match kind.stored_as {
         // No selectable field lies in a list.
-        None => decode_without_lists(&entry.value()).unwrap_or_default(),
+        None => decode_without_lists(&entry.value_without_managed_fields()).unwrap_or_default(),
         Some(_) => decode(kind, entry).unwrap_or_default(),
     };
     let labels = object["metadata"]["labels"].as_object().map(listed).unwrap_or_default();

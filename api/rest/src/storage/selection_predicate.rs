@@ -98,7 +98,7 @@ impl SelectionPredicate {
 
 /// A selectable field of a custom object. Not cached, for a definition may change its selectable fields.
 fn custom_field(entry: &Entry, path: &str) -> String {
-    let object = decode_without_lists(&entry.value()).unwrap_or_default();
+    let object = decode_without_lists(&entry.value_without_managed_fields()).unwrap_or_default();
     match path.split('.').fold(&object, |value, name| &value[name]) {
         value if value.is_null() => String::new(),
         value => value.as_str().map_or_else(|| value.to_string(), str::to_owned),

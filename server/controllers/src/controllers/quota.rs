@@ -114,7 +114,7 @@ impl Count {
         }
         let mut ends_at_us = None;
         let own = last.and_then(|last| last.known.get(&entry.mod_revision).cloned()).unwrap_or_else(|| {
-            let object: Value = api_json::from_slice(&entry.value()).unwrap_or_default();
+            let object: Value = api_json::from_slice(&entry.value_without_managed_fields()).unwrap_or_default();
             ends_at_us = abandoned_at_us(&object).filter(|at| *at > now.wall_us);
             Arc::new(usage(self.quota.json(), &self.hard, kind, &object, now.wall_us))
         });

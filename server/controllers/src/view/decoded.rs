@@ -42,10 +42,10 @@ impl Decoded {
     /// `None` when the bytes are not an object of the kind.
     pub(super) fn of(kind: &'static Kind, key: &Key, entry: &Arc<Entry>) -> Option<Self> {
         planted_panic!("view", key.name);
-        let (bytes, revision) = (&*entry.value(), entry.mod_revision);
         if kind.is(&pod::POD) {
-            return Pod::read(bytes, revision).map(Self::Pod);
+            return Pod::read(&entry.value_without_managed_fields(), entry.mod_revision).map(Self::Pod);
         }
+        let (bytes, revision) = (&*entry.value(), entry.mod_revision);
         if is_unparsed(kind) {
             let content = Content::Unparsed(entry.clone());
             return Some(Self::Other(Arc::new(Meta::read_bytes(bytes, revision)?), content));

@@ -94,7 +94,7 @@ impl PodReader {
 
     /// `None` for a pod that is plainly of no concern: it has finished, or waits for another scheduler.
     pub fn read(&mut self, entry: &Entry) -> Option<Pod> {
-        let value = entry.value();
+        let value = entry.value_without_managed_fields();
         self.marks.iter().find_map(|mark| mark.find(&value))?;
         let mut json: PodJson<'_> = api_json::from_slice(&value).ok()?;
         if matches!(PodPhase::parse(word(json.status.phase)), Some(PodPhase::Succeeded | PodPhase::Failed)) {
