@@ -21,6 +21,7 @@ const REAL: Finders = Finders { real: true, ..NONE };
 const SIM: Finders = Finders { model: true, real: true, ..NONE };
 const INSTALL: Finders = Finders { script: Some("kill-in-install"), ..NONE };
 const LATE_ANSWERS: Finders = Finders { script: Some("late-answers"), ..NONE };
+const SPARE_FOLLOWER: Finders = Finders { script: Some("spare-follower"), ..NONE };
 const DEPLOYMENTS: Finders = Finders { managers: Some("deployments"), ..NONE };
 const STATEFUL_SETS: Finders = Finders { managers: Some("stateful_sets"), ..NONE };
 const FAILOVER: Finders = Finders { managers: Some("failover"), ..NONE };
@@ -76,6 +77,7 @@ bugs! {
     StaleReadIndex, ALL_STORES, "a read takes the index of a round that began before it";
     OldAnswerConfirms, LATE_ANSWERS, "a read is confirmed by openraft's acknowledgements alone, among which late ones count as new";
     PartnerVoteIgnored, LATE_ANSWERS, "a read is confirmed by a second voter, whichever leader that one follows";
+    HeldEntryAcknowledged, SPARE_FOLLOWER, "a follower's answer also counts for the entries that the leader still holds back from it";
     SnapshotIndexFromMemory, SIM, "a snapshot claims an index newer than what it holds";
     OutdatedSnapshotOffered, INSTALL, "a snapshot from before the log begins counts as the current one";
     WindowNotInSnapshot, SIM, "outcomes of retried commands are not loaded with a snapshot";

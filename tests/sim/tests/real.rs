@@ -42,6 +42,11 @@ fn real_worlds_survive_late_answers() {
     survive("late-answers");
 }
 
+#[test]
+fn real_worlds_survive_partitions_while_a_follower_is_spare() {
+    survive("spare-follower");
+}
+
 fn survive(script: &str) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let (kind, until) = (real(), Some(Instant::now() + FOR));

@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures::stream::{self, Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
+use planted_bugs::planted;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -50,17 +51,34 @@ impl FollowerRequests {
     }
 }
 
-/// The last entry that the follower has acknowledged on this stream.
-pub(crate) type Acknowledged = Arc<Mutex<Option<LogId>>>;
+/// How far the follower is on one stream. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Progress(Arc<Mutex<Ends>>);
+
+#[derive(Default)]
+struct Ends {
+    acknowledged: Option<LogId>,
+    /// For the planted bug alone.
+    held: Option<LogId>,
+}
+
+impl Progress {
+    /// Takes the last entry of an answer, and returns what Raft may count as stored.
+    pub(crate) fn acknowledge(&self, end: Option<LogId>) -> Option<LogId> {
+        let mut ends = self.0.lock();
+        ends.acknowledged = end;
+        if planted!(HeldEntryAcknowledged) { end.max(ends.held) } else { end }
+    }
+}
 
 /// Holds and merges the messages of one stream.
 pub(crate) fn coalesce<S: Stream<Item = Message> + Unpin>(
     messages: S,
-    acknowledged: Acknowledged,
+    progress: Progress,
     last_request: watch::Receiver<Option<Instant>>,
 ) -> impl Stream<Item = Message> {
     let delay = AppendDelay {
-        acknowledged,
+        progress,
         last_request,
         held: None,
         held_since: None,
@@ -92,7 +110,7 @@ pub(crate) fn coalesce<S: Stream<Item = Message> + Unpin>(
 }
 
 struct AppendDelay {
-    acknowledged: Acknowledged,
+    progress: Progress,
     last_request: watch::Receiver<Option<Instant>>,
     /// All that is not sent yet, as one message.
     held: Option<Message>,
@@ -116,7 +134,7 @@ impl AppendDelay {
         let new_end = message.entries.last().map(|entry| entry.log_id);
         if message.leader_commit > self.committed {
             self.committed = message.leader_commit;
-            self.is_spare = self.acknowledged.lock().is_some_and(|end| Some(end) < self.committed);
+            self.is_spare = self.progress.0.lock().acknowledged.is_some_and(|end| Some(end) < self.committed);
         }
         match self.held.take_if(|held| held.vote == message.vote && end_of(held) == message.prev_log_id) {
             Some(mut held) => {
@@ -145,6 +163,9 @@ impl AppendDelay {
                 self.held_since = None;
                 return due;
             }
+        }
+        if planted!(HeldEntryAcknowledged) && !is_due && !message.entries.is_empty() {
+            self.progress.0.lock().held = end_of(&message);
         }
         self.held = Some(message);
         if is_due {
@@ -186,8 +207,9 @@ mod tests {
         let (sender, messages) = mpsc::unbounded_channel();
         let (requests, begun) = (FollowerRequests::default(), Instant::now());
         let id = |index| Some(log_id(1, 1, index));
-        let acknowledged = Acknowledged::new(id(0).into());
-        let sent = coalesce(UnboundedReceiverStream::new(messages), acknowledged.clone(), requests.subscribe(2));
+        let progress = Progress::default();
+        progress.acknowledge(id(0));
+        let sent = coalesce(UnboundedReceiverStream::new(messages), progress.clone(), requests.subscribe(2));
         let show = |message: Message| {
             let entries: Vec<u64> = message.entries.iter().map(|entry| entry.log_id.index).collect();
             assert!(entries.first().is_none_or(|first| message.prev_log_id == id(first - 1)));
@@ -201,7 +223,7 @@ mod tests {
                 last += u64::from("eEx".contains(what));
                 match what {
                     "r" => requests.record(2),
-                    "a" => *acknowledged.lock() = id(last),
+                    "a" => assert_eq!(progress.acknowledge(id(last)), id(last)),
                     "c" => leader_commit = id(last),
                     _ => {
                         let commands = Commands(Bytes::from(vec![0; if what == "E" { HELD_BYTES_MAX } else { 1 }]));

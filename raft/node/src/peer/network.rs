@@ -318,9 +318,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         // Each stream belongs to one leader.
         let sent = Arc::new((UnansweredRequests::default(), OnceLock::new()));
         let sending = sent.clone();
-        let (acknowledged, last_request) =
-            (append_delay::Acknowledged::default(), peers.follower_requests.subscribe(peer));
-        let input = Box::pin(append_delay::coalesce(input, acknowledged.clone(), last_request));
+        let (progress, last_request) = (append_delay::Progress::default(), peers.follower_requests.subscribe(peer));
+        let input = Box::pin(append_delay::coalesce(input, progress.clone(), last_request));
         let requests = pausable(input, self.is_paused.clone()).map(move |request| {
             let leader = *sending.1.get_or_init(|| request.vote.leader_id);
             peers.begin_replication(peer, leader);
@@ -341,10 +340,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let answers = response.into_inner().map(move |answer| {
                 let answer = answer.map_err(|s| network.unreachable(&s))?;
                 let result = network.take_answer(answer, sent.1.get().copied().zip(sent.0.pop()))?;
-                if let Ok(end) = result {
-                    *acknowledged.lock() = end;
-                }
-                Ok(result)
+                Ok(result.map(|end| progress.acknowledge(end)))
             });
             Ok(answers.boxed())
         })

@@ -43,6 +43,12 @@ impl Cluster {
         stores.values().nth(index).cloned()
     }
 
+    /// A member that takes itself for the leader.
+    pub fn leader(&self) -> Option<Arc<dyn Store>> {
+        let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        stores.values().find(|store| store.status().borrow().leads).cloned()
+    }
+
     /// Reads or writes the clients' history.
     pub fn with_history<T>(&self, work: impl FnOnce(&mut ClientHistory) -> T) -> T {
         work(&mut self.history.lock().unwrap_or_else(PoisonError::into_inner))

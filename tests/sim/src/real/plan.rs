@@ -72,7 +72,7 @@ impl Plan {
             None => script_rng.permille(script.chance_permille),
         });
         if let Some(script) = script {
-            plan.faults = (script.draw)(&mut script_rng, &mut plan.settings.limits);
+            plan.faults = (script.draw)(&mut script_rng, &mut plan);
             let end_us = plan.faults.last().map_or(0, |last| last.at_us + last.length_us);
             plan.length_us = end_us + script_rng.between(50_000, 500_000);
         }

@@ -1,10 +1,10 @@
 //! Scripts: faults in an order to which independent ones combine too seldom. One row each in [`ALL`].
 
-use raft_node::Limits;
-
 use super::faults;
+use super::plan::Plan;
 use crate::common::fault::ScheduledFault;
 use crate::common::rng::Rng;
+use crate::workloads;
 
 /// What takes the place of a plan's faults.
 pub struct Script {
@@ -12,18 +12,20 @@ pub struct Script {
     pub name: &'static str,
     /// How many of a thousand worlds have it.
     pub chance_permille: u64,
-    /// Draws the faults, and sets the limits that they need.
-    pub draw: fn(&mut Rng, &mut Limits) -> Vec<ScheduledFault>,
+    /// Draws the faults, and sets what else they need of the plan.
+    pub draw: fn(&mut Rng, &mut Plan) -> Vec<ScheduledFault>,
 }
 
 /// One row each.
 pub static ALL: &[Script] = &[
     Script { name: "kill-in-install", chance_permille: 150, draw: kill_in_install },
     Script { name: "late-answers", chance_permille: 30, draw: late_answers },
+    Script { name: "spare-follower", chance_permille: 30, draw: spare_follower },
 ];
 
 /// One member is down until it needs a snapshot, is killed while it installs it, and leads when members join that need one.
-fn kill_in_install(rng: &mut Rng, limits: &mut Limits) -> Vec<ScheduledFault> {
+fn kill_in_install(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
+    let limits = &mut plan.settings.limits;
     limits.snapshot_log_bytes = rng.between(4_000, 12_000);
     limits.keep_log_bytes = rng.between(0, 500);
     let (down_at_us, down_us) = (rng.between(1_500_000, 2_500_000), rng.between(1_500_000, 2_500_000));
@@ -35,8 +37,24 @@ fn kill_in_install(rng: &mut Rng, limits: &mut Limits) -> Vec<ScheduledFault> {
 }
 
 /// One leader after the other is deposed while the answers to its last entries are on their way.
-fn late_answers(rng: &mut Rng, _: &mut Limits) -> Vec<ScheduledFault> {
+fn late_answers(rng: &mut Rng, _: &mut Plan) -> Vec<ScheduledFault> {
     (0..4).map(|round| fault("late answers", 800_000 + round * 1_400_000, 880_000, rng)).collect()
+}
+
+/// While the leader holds entries back from a spare follower, it loses some followers and then all, and the members change.
+fn spare_follower(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
+    (plan.settings.links.delay_us, plan.settings.sync_us) = ((100, 1_000), (50, 500));
+    let row = workloads::ALL.iter().position(|workload| workload.name == "at_leader").expect("a workload's name");
+    plan.workloads = vec![(row, workloads::ALL[row].most)];
+    let round = |round: u64| {
+        let at_us = 800_000 + round * 800_000;
+        [
+            fault("halves", at_us, 500_000, rng),
+            fault("leader alone", at_us + rng.between(3_000, 15_000), 480_000, rng),
+            fault("membership", at_us + 650_000, 100_000, rng),
+        ]
+    };
+    (0..3).flat_map(round).collect()
 }
 
 fn fault(name: &str, at_us: u64, length_us: u64, rng: &mut Rng) -> ScheduledFault {

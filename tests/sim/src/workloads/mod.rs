@@ -85,6 +85,8 @@ pub static ALL: &[Workload] = &[
     Workload { name: "history", chance_permille: 100, most: 1, needs: Needs::Stores, start: history::start },
     // It runs only when it is named: `history` would prune what it needs.
     Workload { name: "undo", chance_permille: 0, most: 1, needs: Needs::Managers, start: undo::start },
+    // For the script `spare-follower`: it needs a world in which nobody else asks a follower.
+    Workload { name: "at_leader", chance_permille: 0, most: 4, needs: Needs::Stores, start: objects::start_at_leader },
 ];
 
 /// Whether one of these rows needs managers.

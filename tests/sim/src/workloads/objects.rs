@@ -23,13 +23,30 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     let mut shape = rng.fork(900);
     let keys = shape.between(1, 8);
     let pause_us = *shape.pick(&[1_000, 10_000, 100_000]).unwrap_or(&10_000);
+    spawn(cluster, rng, clients, Shape { keys, pause_us, pick: Cluster::pick });
+}
+
+/// Starts clients that keep the leader busy and ask no follower, so that the leader holds entries back from a spare one.
+pub fn start_at_leader(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
+    spawn(cluster, rng, clients, Shape { keys: 8, pause_us: 1_000, pick: |cluster, _| cluster.leader() });
+}
+
+/// What the clients of a world have in common.
+#[derive(Clone, Copy)]
+struct Shape {
+    keys: u64,
+    pause_us: u64,
+    /// The member for the next call.
+    pick: fn(&Cluster, &mut Rng) -> Option<Arc<dyn Store>>,
+}
+
+fn spawn(cluster: &Arc<Cluster>, rng: &Rng, clients: u64, shape: Shape) {
     for number in 0..clients {
         let client = Client {
             cluster: cluster.clone(),
             rng: rng.fork(number),
             number,
-            keys,
-            pause_us,
+            shape,
             seen: BTreeMap::new(),
             written: 0,
         };
@@ -42,8 +59,7 @@ struct Client {
     cluster: Arc<Cluster>,
     rng: Rng,
     number: u64,
-    keys: u64,
-    pause_us: u64,
+    shape: Shape,
     /// The revision at which this client last saw each key.
     seen: BTreeMap<Bytes, Revision>,
     written: u64,
@@ -84,9 +100,9 @@ pub async fn propose(cluster: &Cluster, store: &dyn Store, commands: Vec<Command
 impl Client {
     async fn run(mut self) {
         while !self.cluster.with_history(|history| history.closing) {
-            let pause_us = self.rng.between(1, 2 * self.pause_us);
+            let pause_us = self.rng.between(1, 2 * self.shape.pause_us);
             self.cluster.clock.sleep(pause_us).await;
-            let Some(store) = self.cluster.pick(&mut self.rng) else { continue };
+            let Some(store) = (self.shape.pick)(&self.cluster, &mut self.rng) else { continue };
             if self.rng.permille(650) {
                 self.write(&*store).await;
             } else {
@@ -98,7 +114,7 @@ impl Client {
 
     fn key(&mut self) -> Bytes {
         let resource = self.rng.pick(&RESOURCES).unwrap_or(&RESOURCES[0]);
-        Bytes::from(format!("/registry/core/{resource}/default/k{}", self.rng.below(self.keys)))
+        Bytes::from(format!("/registry/core/{resource}/default/k{}", self.rng.below(self.shape.keys)))
     }
 
     fn command(&mut self) -> Command {
