@@ -17,8 +17,6 @@ fn main() -> ExitCode {
     if let Some(code) = server_network::run_cni_plugin().or_else(trireme_agent::run_watchdog) {
         return code;
     }
-    #[cfg(target_env = "gnu")]
-    allocators::configure_glibc();
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     static_glibc::use_builtin_name_services();
     trireme_pki::tls::install_provider();
