@@ -12,7 +12,7 @@ use crate::{Status, service_allocator};
 /// # Errors
 /// When the object has no metadata.
 pub fn payload(kind: &Kind, key: &str, object: &Value, keyring: &dyn Keyring) -> Result<Payload, Status> {
-    Ok(codec::serialize_unlimited(kind, object, None)?.payload(kind, key.as_bytes(), keyring))
+    Ok(codec::serialize_unlimited(kind, object, codec::Undecoded::default())?.payload(kind, key.as_bytes(), keyring))
 }
 
 /// The keys and values that hold a Service's addresses and node ports. `uid` makes those of IPAddresses.

@@ -42,9 +42,6 @@ pub(crate) async fn mutate_new(
     managers: &mut Option<Vec<u8>>,
 ) -> Result<Vec<String>, Status> {
     let mut warnings = Vec::new();
-    if request.is_admitted() {
-        return Ok(warnings);
-    }
     chain::mutate(api, request, object, &mut warnings).await?;
     dynamic::mutate(api, request, object, managers, &mut warnings).await?;
     if api.config.admission.is_enabled("AlwaysDeny") && !request.context.trusted {
@@ -92,9 +89,6 @@ pub(crate) async fn refuse_invalid(
 /// The validating phase, on the object as it will be stored. Returns warnings.
 pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -> Result<Vec<String>, Status> {
     let mut warnings = Vec::new();
-    if request.is_admitted() {
-        return Ok(warnings);
-    }
     if request.operation != Operation::Delete {
         escalation::check(api, request.context, object, request.old).await?;
     }

@@ -40,11 +40,6 @@ impl<'a> Request<'a> {
         Self { context, operation, subresource, name, old: None, options: None, is_name_generated: false }
     }
 
-    /// Whether this only carries out a request that has passed admission: the update of a pod by its Binding.
-    pub(super) fn is_admitted(&self) -> bool {
-        self.operation == Operation::Update && self.subresource == "binding"
-    }
-
     /// The answer to the client.
     pub(super) fn refused(&self, refusal: Refusal) -> Status {
         let (kind, name) = (self.context.kind, self.name);

@@ -66,7 +66,7 @@ async fn substitute(api: &Api, version: &CustomVersion, entries: Vec<&mut Arc<En
     let mut objects = entries.iter().map(|entry| decode(version, entry)).collect::<Result<Vec<_>, _>>()?;
     convert(api, version, &mut objects).await?;
     for (entry, object) in entries.into_iter().zip(objects) {
-        let encoded = codec::serialize_unlimited(version.kind(), &object, None)?;
+        let encoded = codec::serialize_unlimited(version.kind(), &object, codec::Undecoded::default())?;
         let substitute = (!entry.same_as(&encoded.json))
             .then(|| entry.with_json(&encoded.json, encoded.splice_at))
             .flatten()

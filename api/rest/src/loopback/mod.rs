@@ -138,9 +138,7 @@ impl Api {
                     // The delete is applied on this member: its snapshots are without the object.
                     Ok(self.store.snapshot().revision())
                 }
-                Verb::Bind { uid, node } => {
-                    subresources::bind(self, &context, name, &uid, &node).await.map(|written| written.revision)
-                }
+                Verb::Bind { uid, node } => subresources::bind(self, &context, name, &uid, &node).await,
                 Verb::Evict => {
                     subresources::evict(self, &context, name, &DeleteOptions::default()).await?;
                     Ok(self.store.snapshot().revision())

@@ -17,6 +17,15 @@ pub(crate) struct EncodedObject {
     served: Option<Box<EncodedObject>>,
 }
 
+/// Parts of an object that are beside its value, as text.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Undecoded<'a> {
+    /// `metadata.managedFields`
+    pub(crate) managers: Option<&'a [u8]>,
+    /// Further fields of the spec, without braces.
+    pub(crate) spec: &'a [u8],
+}
+
 /// The largest object that is stored: etcd's default limit of a request.
 pub(crate) const OBJECT_BYTES_MAX: usize = 1_572_864;
 
@@ -27,25 +36,22 @@ pub(crate) fn encode(kind: &Kind, object: &Value) -> Result<EncodedObject, Statu
 
 /// As [`encode`], for an object whose managedFields are already serialised.
 pub(crate) fn encode_with(kind: &Kind, object: &Value, managers: Option<&[u8]>) -> Result<EncodedObject, Status> {
-    let Some(conversion) = &kind.stored_as else { return serialize(kind, object, managers) };
+    let beside = Undecoded { managers, spec: &[] };
+    let Some(conversion) = &kind.stored_as else { return serialize(kind, object, beside) };
     let mut stored = object.clone();
     (conversion.to_storage)(&mut stored);
     normalize(conversion.storage, &mut stored)?;
-    let stored = serialize(conversion.storage, &stored, managers)?;
-    Ok(stored.served_as(serialize(kind, object, managers)?))
+    let stored = serialize(conversion.storage, &stored, beside)?;
+    Ok(stored.served_as(serialize(kind, object, beside)?))
 }
 
-fn serialize(kind: &Kind, object: &Value, managers: Option<&[u8]>) -> Result<EncodedObject, Status> {
-    let encoded = serialize_unlimited(kind, object, managers)?;
+pub(super) fn serialize(kind: &Kind, object: &Value, beside: Undecoded<'_>) -> Result<EncodedObject, Status> {
+    let encoded = serialize_unlimited(kind, object, beside)?;
     if encoded.json.len() > OBJECT_BYTES_MAX { Err(Status::too_large(OBJECT_BYTES_MAX)) } else { Ok(encoded) }
 }
 
 /// Serialises an object of any size. `kind`, `apiVersion` and `metadata` come first.
-pub(crate) fn serialize_unlimited(
-    kind: &Kind,
-    object: &Value,
-    managers: Option<&[u8]>,
-) -> Result<EncodedObject, Status> {
+pub(crate) fn serialize_unlimited(kind: &Kind, object: &Value, beside: Undecoded<'_>) -> Result<EncodedObject, Status> {
     let metadata = object["metadata"].as_object().ok_or_else(|| Status::internal("an object without metadata"))?;
     let mut out = Vec::with_capacity(4096);
     let slash = if kind.group.is_empty() { "" } else { "/" };
@@ -57,14 +63,21 @@ pub(crate) fn serialize_unlimited(
     for (name, value) in metadata.iter().filter(|(name, _)| *name != "resourceVersion") {
         write_field(name, value, &mut out);
     }
-    if let Some(managers) = managers {
+    if let Some(managers) = beside.managers {
         out.extend_from_slice(b",\"managedFields\":");
         out.extend_from_slice(managers);
     }
     out.push(b'}');
     for (name, value) in object.as_object().into_iter().flatten() {
-        if !matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
-            write_field(name, value, &mut out);
+        match (name.as_str(), value) {
+            ("kind" | "apiVersion" | "metadata", _) => {}
+            ("spec", Value::Object(spec)) if !beside.spec.is_empty() => {
+                out.extend_from_slice(b",\"spec\":{");
+                out.extend_from_slice(beside.spec);
+                spec.iter().for_each(|(name, value)| write_field(name, value, &mut out));
+                out.push(b'}');
+            }
+            _ => write_field(name, value, &mut out),
         }
     }
     out.push(b'}');

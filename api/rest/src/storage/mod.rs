@@ -6,6 +6,7 @@ pub(crate) mod codec;
 mod index_refresh;
 pub(crate) mod lazy_index;
 mod partial_decoder;
+pub(crate) mod partial_object;
 pub(crate) mod pods_by_node;
 pub(crate) mod quota_queue;
 pub(crate) mod read;

@@ -1,19 +1,25 @@
 //! `pods/binding`: sets the node of a pod, once.
 
-use api_json::Value;
+use std::sync::Arc;
+
+use api_kinds::meta;
 use api_kinds::pod::binding::BINDING;
-use api_types::core::{Binding, Pod, PodCondition, PodStatus};
+use api_kinds::ratchet::new_causes;
+use api_types::core::{Binding, Pod, PodCondition, PodSpec, PodStatus};
 use api_types::meta::ObjectMeta;
 use api_types::{ConditionStatus, View, typed};
 use axum::response::Response;
 use http::Method;
 use planted_bugs::planted;
+use raft_state::{Entry, Expect, Revision};
 
 use crate::admission::{self, Operation, Request};
 use crate::handlers::decode;
-use crate::handlers::update::{self, Change};
 use crate::request::{Context, RequestBody, Resource};
-use crate::storage::write::Written;
+use crate::storage::codec::EncodedObject;
+use crate::storage::partial_object::PartialObject;
+use crate::storage::retry::{self, AnswerBasis};
+use crate::storage::write::{self, WriteError};
 use crate::{Api, Status};
 
 /// Whether a path is the `bindings` of a namespace, the older way to bind a pod.
@@ -47,7 +53,7 @@ pub(crate) async fn serve(
 }
 
 /// Binds a pod to a node. Refused when it is bound already, is being deleted, or has another uid.
-pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, node: &str) -> Result<Written, Status> {
+pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, node: &str) -> Result<Revision, Status> {
     let binding = typed!(Binding {
         api_version: "v1",
         kind: "Binding",
@@ -57,44 +63,70 @@ pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, no
     apply_binding(api, context, name, binding).await
 }
 
-/// Gives the pod the node, the labels and the annotations of a Binding.
-async fn apply_binding(api: &Api, context: &Context, name: &str, mut binding: Binding) -> Result<Written, Status> {
+/// Admits a Binding and carries it out. The change of the pod passes no admission of its own, as in Kubernetes.
+async fn apply_binding(api: &Api, context: &Context, name: &str, mut binding: Binding) -> Result<Revision, Status> {
     admission::admit(api, &Request::subresource(context, Operation::Create, name, "binding"), binding.json_mut())
         .await?;
-    let (uid, node, now_us) = (binding.metadata().uid(), binding.target().name(), api.now_us());
-    let make = |old: &Value| {
-        let old = Pod::of(old);
-        let refuse = |why: &str| Err(Status::conflict_of("pods/binding", name, why));
-        let (stored_uid, bound) = (old.metadata().uid(), old.spec().node_name());
-        if !uid.is_empty() && stored_uid != uid {
-            return refuse(&format!(
-                "Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
-            ));
+    let binding = &binding;
+    let once = |entry: Arc<Entry>| async move {
+        let encoded = encode_bound(api, context, name, binding, &entry).map_err(WriteError::OnSnapshot)?;
+        if context.dry_run {
+            return Ok((entry.mod_revision, AnswerBasis::Snapshot));
         }
-        if old.metadata().deletion_timestamp().is_present() {
-            return refuse(&format!("pod {name} is being deleted, cannot be assigned to a host"));
-        }
-        if !bound.is_empty() && !planted!(BindingTwice) {
-            return refuse(&format!("pod {name} is already assigned to node {bound:?}"));
-        }
-        if !old.spec().scheduling_gates().is_empty() {
-            return refuse(&format!("pod {name} has non-empty .spec.schedulingGates"));
-        }
-        let mut new = old.clone();
-        new.spec_mut().set_node_name(node);
-        for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
-            for (key, value) in binding.metadata().get(field).iter() {
-                new.metadata_mut().entry(field).insert(key, value);
-            }
-        }
-        let status = new.status_mut();
-        status.remove(PodStatus::NOMINATED_NODE_NAME);
-        let scheduled =
-            typed!(PodCondition { type: "PodScheduled", status: ConditionStatus::True, last_probe_time: null });
-        status.conditions_mut().remove_condition(scheduled.type_());
-        status.conditions_mut().set_condition(scheduled, now_us);
-        Ok(new.into_json())
+        let revision = write::put(api, context, name, Expect::At(entry.mod_revision), &encoded).await?;
+        Ok((revision, AnswerBasis::Committed))
     };
-    update::run(api, context, name, Change { subresource: "binding", make: &make, tracked: true, is_patch: false })
-        .await
+    retry::on_conflict(api, context, name, once).await.map_err(|error| error.status(context.kind, name))
+}
+
+/// The stored pod with its Binding. Its containers, volumes and managedFields are not decoded.
+fn encode_bound(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    binding: &Binding,
+    entry: &Entry,
+) -> Result<EncodedObject, Status> {
+    let (kind, stored) = (context.kind, entry.value());
+    let wanted = [PodSpec::NODE_NAME.name(), PodSpec::SCHEDULING_GATES.name()];
+    let partial = PartialObject::decode(&stored, &wanted).map_err(Status::internal)?;
+    let old = &partial.decoded;
+    let new =
+        bound(Pod::of(old), binding, api.now_us()).map_err(|why| Status::conflict_of("pods/binding", name, &why))?;
+    let causes = new_causes(new.json(), old, &mut |object| meta::validate(kind, object));
+    if !causes.is_empty() {
+        return Err(Status::invalid(kind, name, &kind.reported(causes, new.json(), Some(old))));
+    }
+    partial.encode(kind, new.json())
+}
+
+/// A pod with the node, the labels and the annotations of a Binding; or why it cannot be bound.
+fn bound(old: &Pod, binding: &Binding, now_us: i64) -> Result<Pod, String> {
+    let (name, uid) = (old.metadata().name(), binding.metadata().uid());
+    let (stored_uid, node) = (old.metadata().uid(), old.spec().node_name());
+    if !uid.is_empty() && stored_uid != uid {
+        return Err(format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"));
+    }
+    if old.metadata().deletion_timestamp().is_present() {
+        return Err(format!("pod {name} is being deleted, cannot be assigned to a host"));
+    }
+    if !node.is_empty() && !planted!(BindingTwice) {
+        return Err(format!("pod {name} is already assigned to node {node:?}"));
+    }
+    if !old.spec().scheduling_gates().is_empty() {
+        return Err(format!("pod {name} has non-empty .spec.schedulingGates"));
+    }
+    let mut new = old.clone();
+    new.spec_mut().set_node_name(binding.target().name());
+    for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
+        for (key, value) in binding.metadata().get(field).iter() {
+            new.metadata_mut().entry(field).insert(key, value);
+        }
+    }
+    let status = new.status_mut();
+    status.remove(PodStatus::NOMINATED_NODE_NAME);
+    let scheduled = typed!(PodCondition { type: "PodScheduled", status: ConditionStatus::True, last_probe_time: null });
+    status.conditions_mut().remove_condition(scheduled.type_());
+    status.conditions_mut().set_condition(scheduled, now_us);
+    Ok(new)
 }

@@ -1,5 +1,6 @@
 //! What single kinds and their subresources do.
 
+mod bindings;
 mod bodies;
 mod encodings;
 mod ephemeral;
