@@ -15,8 +15,13 @@ use serde::Deserialize;
 use super::codec::decode;
 use super::partial_decoder::decode_without_lists;
 
+/// A key and its value.
+type Label = (Box<str>, Box<str>);
+
 #[derive(Default)]
 struct CachedForms {
+    /// They are the same in all versions.
+    labels: OnceLock<Box<[Label]>>,
     /// For the kind that the object is stored as.
     own: OnceLock<VersionForms>,
     /// See [`derived`].
@@ -37,7 +42,6 @@ struct OtherVersion {
 
 /// The forms of an object for one version of its kind.
 pub(super) struct VersionForms {
-    pub(super) labels: Vec<(Box<str>, Box<str>)>,
     /// Values of the kind's selectable fields, in their order.
     pub(super) fields: Vec<Box<str>>,
     /// The object in JSON, where it differs from the stored bytes.
@@ -59,6 +63,20 @@ struct Metadata {
     labels: Map,
 }
 
+/// The labels of an object. Where the store knows the place of its metadata, nothing behind that is parsed.
+pub(super) fn labels_of(entry: &Entry) -> &[Label] {
+    entry.forms(|_| CachedForms::default()).labels.get_or_init(|| {
+        let json = entry.value_without_managed_fields();
+        // The revision follows the metadata's brace.
+        let metadata = match entry.spliced.and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..)) {
+            Some(from) => Metadata::deserialize(&mut api_json::Deserializer::from_slice(from)),
+            None => api_json::from_slice(&json).map(|head: LabelsOnly| head.metadata),
+        };
+        let labels = metadata.unwrap_or_default().labels;
+        labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().unwrap_or_default().into())).collect()
+    })
+}
+
 pub(super) fn forms_of<'e>(kind: &Kind, entry: &'e Entry) -> &'e VersionForms {
     let forms = entry.forms(|_| CachedForms::default());
     if kind.stored_as.is_none() {
@@ -76,10 +94,9 @@ pub(super) fn forms_of<'e>(kind: &Kind, entry: &'e Entry) -> &'e VersionForms {
     }
 }
 
-/// An object that cannot be read has no labels and empty fields, so that lists and watches of the others go on.
+/// An object that cannot be read has empty fields, so that lists and watches of the others go on.
 fn build(kind: &Kind, entry: &Entry) -> VersionForms {
     contain(Part::View, || read_forms(kind, entry)).unwrap_or_else(|_| VersionForms {
-        labels: Vec::new(),
         fields: vec![Box::default(); kind.selectable.len()],
         json: kind.stored_as.map(|_| entry.value().into_owned().into()),
         protobuf: OnceLock::new(),
@@ -98,28 +115,15 @@ fn with_type_first(kind: &Kind, object: &Value) -> Value {
 }
 
 fn read_forms(kind: &Kind, entry: &Entry) -> VersionForms {
-    let boxed = |text: &str| text.to_owned().into_boxed_str();
-    let listed = |labels: &Map| {
-        labels.iter().map(|(key, value)| (boxed(key), boxed(value.as_str().unwrap_or_default()))).collect()
-    };
-    if kind.selectable.is_empty() && kind.stored_as.is_none() {
-        let labels = api_json::from_slice(&entry.value()).map(|head: LabelsOnly| listed(&head.metadata.labels));
-        return VersionForms {
-            labels: labels.unwrap_or_default(),
-            fields: Vec::new(),
-            json: None,
-            protobuf: OnceLock::new(),
-        };
-    }
     let object = match kind.stored_as {
+        None if kind.selectable.is_empty() => Value::Null,
         // No selectable field lies in a list.
         None => decode_without_lists(&entry.value_without_managed_fields()).unwrap_or_default(),
         Some(_) => decode(kind, entry).unwrap_or_default(),
     };
-    let labels = object["metadata"]["labels"].as_object().map(listed).unwrap_or_default();
     let fields = kind.selectable.iter().map(|(_, read)| read(&object).into_boxed_str()).collect();
     let json = kind.stored_as.map(|_| with_type_first(kind, &object).to_string().into());
-    VersionForms { labels, fields, json, protobuf: OnceLock::new() }
+    VersionForms { fields, json, protobuf: OnceLock::new() }
 }
 
 /// A stored object, decoded once: for namespaces, accounts and classes, which admission looks up at every request. `Null` when

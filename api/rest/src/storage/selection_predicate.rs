@@ -6,7 +6,7 @@ use api_kinds::Kind;
 use api_kinds::selector::{FieldTerm, Selector};
 use raft_state::Entry;
 
-use super::cached_forms::forms_of;
+use super::cached_forms::{forms_of, labels_of};
 use super::partial_decoder::decode_without_lists;
 use crate::Status;
 
@@ -81,18 +81,17 @@ impl SelectionPredicate {
         if self.is_empty() {
             return true;
         }
-        let forms = || forms_of(kind, entry);
         let field = |term: &FieldTerm| match term.field.as_str() {
             "metadata.name" => address(kind, &entry.key).1 == term.value,
             "metadata.namespace" => address(kind, &entry.key).0 == term.value,
             field if kind.is_custom() => custom_field(entry, field) == term.value,
             field => {
                 let index = kind.selectable.iter().position(|(name, _)| *name == field);
-                index.map_or(term.value.is_empty(), |i| *forms().fields[i] == *term.value)
+                index.map_or(term.value.is_empty(), |i| *forms_of(kind, entry).fields[i] == *term.value)
             }
         };
         self.fields.iter().all(|term| field(term) == term.equal)
-            && self.labels.matches(|key| forms().labels.iter().find(|(k, _)| **k == *key).map(|(_, v)| &**v))
+            && self.labels.matches(|key| labels_of(entry).iter().find(|(k, _)| **k == *key).map(|(_, v)| &**v))
     }
 }
 
