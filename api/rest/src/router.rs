@@ -164,23 +164,40 @@ async fn dispatch(
         let subresource = resource.subresource.to_owned();
         let method = request.method().clone();
         let body = RequestBody::read(request).await?;
-        return subresources::serve(&api, context, &method, (&name, &subresource), &query, &body, form).await;
+        return Box::pin(subresources::serve(&api, context, &method, (&name, &subresource), &query, &body, form)).await;
     }
+    // A future is as large as its largest branch, and is copied for each request: only that of a get is in place.
     let answer = match verb {
         _ if kind.builtin_name() == "ComponentStatus" => handlers::component_status::serve(&api, &context, &name, form),
         "get" => handlers::get::serve(&api, &context, &name, &query, format).await,
-        "list" => handlers::list::serve(&api, &context, &query, format).await,
+        "list" => Box::pin(handlers::list::serve(&api, &context, &query, format)).await,
         "watch" if watch_websocket::is_requested(&request) => {
-            watch_websocket::serve(api, context.clone(), &name, &query, format, request).await
+            Box::pin(watch_websocket::serve(api, context.clone(), &name, &query, format, request)).await
         }
-        "watch" => handlers::watch::serve(&api, &context, &name, &query, format).await,
-        "create" => handlers::create::serve(&api, &context, &RequestBody::read(request).await?, form).await,
-        "update" => handlers::update::serve(&api, &context, &name, &RequestBody::read(request).await?, form).await,
+        "watch" => Box::pin(handlers::watch::serve(&api, &context, &name, &query, format)).await,
+        "create" => Box::pin(handlers::create::serve(&api, &context, &RequestBody::read(request).await?, form)).await,
+        "update" => {
+            Box::pin(handlers::update::serve(&api, &context, &name, &RequestBody::read(request).await?, form)).await
+        }
         "patch" => {
-            handlers::patch::serve(&api, &context, &name, "", &query, &RequestBody::read(request).await?, form).await
+            Box::pin(handlers::patch::serve(
+                &api,
+                &context,
+                &name,
+                "",
+                &query,
+                &RequestBody::read(request).await?,
+                form,
+            ))
+            .await
         }
-        "delete" => handlers::delete::serve(&api, &context, &name, &query, &RequestBody::read(request).await?).await,
-        _ => handlers::delete_collection::serve(&api, &context, &query, &RequestBody::read(request).await?).await,
+        "delete" => {
+            Box::pin(handlers::delete::serve(&api, &context, &name, &query, &RequestBody::read(request).await?)).await
+        }
+        _ => {
+            Box::pin(handlers::delete_collection::serve(&api, &context, &query, &RequestBody::read(request).await?))
+                .await
+        }
     };
     warning::add_kind_warning(answer, &context)
 }

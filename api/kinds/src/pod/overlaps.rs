@@ -13,51 +13,73 @@ use crate::warnings::Warnings;
 const PAIRS_MAX: usize = 100;
 
 /// A file of a volume, and where it comes from when that is not plain.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct File {
-    path: String,
-    source: String,
+struct File<'a> {
+    path: &'a str,
+    source: Source<'a>,
 }
 
-impl File {
-    fn new(path: &str, source: &str) -> Self {
-        Self { path: path.trim_end_matches('/').to_owned(), source: shown_key(source).to_owned() }
+/// Where files come from. Text is made of it only for a warning: nearly every pod has a projected volume.
+#[derive(Clone, Copy)]
+enum Source<'a> {
+    Plain(&'static str),
+    /// The kind and the name of an object.
+    Named(&'static str, &'a str),
+}
+
+/// The files of a volume with one source do not name it.
+const UNNAMED: Source<'_> = Source::Plain("");
+
+impl Source<'_> {
+    fn shown(self) -> String {
+        match self {
+            Self::Plain(what) => what.to_owned(),
+            Self::Named(kind, name) => format!("{kind} {}", quoted(name)),
+        }
+    }
+}
+
+impl<'a> File<'a> {
+    fn new(path: &'a str, source: Source<'a>) -> Self {
+        Self { path: path.trim_end_matches('/'), source }
     }
 
     fn shown(&self) -> String {
-        if self.source.is_empty() { quoted(&self.path) } else { format!("{} ({})", quoted(&self.path), self.source) }
+        match self.source.shown() {
+            source if source.is_empty() => quoted(self.path),
+            source => format!("{} ({})", quoted(self.path), shown_key(&source)),
+        }
     }
 }
 
 /// Warnings about the files of volumes.
 pub(super) fn of_volumes(volumes: &[Volume], warnings: &mut Warnings) {
     for volume in volumes {
-        let name = quoted(volume.name());
+        let name = volume.name();
         if let Some(source) = volume.config_map().present() {
-            report(&name, &named("ConfigMap", source.name()), keys(source.items(), ""), warnings);
+            report(name, Source::Named("ConfigMap", source.name()), keys(source.items(), UNNAMED), warnings);
         }
         if let Some(source) = volume.secret().present() {
-            report(&name, &named("Secret", source.secret_name()), keys(source.items(), ""), warnings);
+            report(name, Source::Named("Secret", source.secret_name()), keys(source.items(), UNNAMED), warnings);
         }
-        report(&name, "DownwardAPI", downward_files(volume.downward_api().items(), ""), warnings);
+        report(name, Source::Plain("DownwardAPI"), downward_files(volume.downward_api().items(), UNNAMED), warnings);
         let mut projected = Vec::new();
         for source in volume.projected().sources() {
             if source.json().as_object().is_none_or(api_json::Map::is_empty) {
-                warnings.say(format!("volume {name} (Projected) has no sources provided"));
+                warnings.say(format!("volume {} (Projected) has no sources provided", quoted(name)));
             }
             projected.extend(projected_files(source));
         }
-        report(&name, "Projected", projected, warnings);
+        report(name, Source::Plain("Projected"), projected, warnings);
     }
 }
 
-fn report(volume: &str, what: &str, files: Vec<File>, warnings: &mut Warnings) {
+fn report(volume: &str, what: Source<'_>, files: Vec<File<'_>>, warnings: &mut Warnings) {
     // With `/` as the lowest character, a path is followed at once by those that are the same or lie below it.
     let mut sorted: Vec<usize> = (0..files.len()).filter(|index| !files[*index].path.is_empty()).collect();
     sorted.sort_by(|a, b| files[*a].path.split('/').cmp(files[*b].path.split('/')));
     let pairs = sorted.iter().enumerate().flat_map(|(place, upper)| {
         let is_below = |lower: &&usize| {
-            let rest = files[**lower].path.strip_prefix(&files[*upper].path);
+            let rest = files[**lower].path.strip_prefix(files[*upper].path);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
         sorted[place + 1..].iter().take_while(is_below).map(move |lower| (*upper.max(lower), *upper.min(lower)))
@@ -66,49 +88,45 @@ fn report(volume: &str, what: &str, files: Vec<File>, warnings: &mut Warnings) {
         if !warnings.is_full() {
             let (file, earlier) = (&files[later], &files[earlier]);
             let pair = format!("{} with {}", file.shown(), earlier.shown());
-            warnings.say(format!("volume {volume} ({what}): overlapping paths: {pair}"));
+            warnings.say(format!("volume {} ({}): overlapping paths: {pair}", quoted(volume), what.shown()));
         }
     }
 }
 
-fn named(kind: &str, name: &str) -> String {
-    format!("{kind} {}", quoted(name))
-}
-
-fn keys(items: &[KeyToPath], source: &str) -> Vec<File> {
+fn keys<'a>(items: &'a [KeyToPath], source: Source<'a>) -> Vec<File<'a>> {
     items.iter().map(|item| File::new(item.path(), source)).collect()
 }
 
-fn downward_files(items: &[DownwardAPIVolumeFile], source: &str) -> Vec<File> {
+fn downward_files<'a>(items: &'a [DownwardAPIVolumeFile], source: Source<'a>) -> Vec<File<'a>> {
     items.iter().map(|item| File::new(item.path(), source)).collect()
 }
 
-fn projected_files(source: &VolumeProjection) -> Vec<File> {
+fn projected_files(source: &VolumeProjection) -> Vec<File<'_>> {
     if let Some(config_map) = source.config_map().present() {
-        return keys(config_map.items(), &named("ConfigMap", config_map.name()));
+        return keys(config_map.items(), Source::Named("ConfigMap", config_map.name()));
     }
     if let Some(secret) = source.secret().present() {
-        return keys(secret.items(), &named("Secret", secret.name()));
+        return keys(secret.items(), Source::Named("Secret", secret.name()));
     }
     if let Some(api) = source.downward_api().present() {
-        return downward_files(api.items(), "DownwardAPI");
+        return downward_files(api.items(), Source::Plain("DownwardAPI"));
     }
     if let Some(token) = source.service_account_token().present() {
-        return vec![File::new(token.path(), "ServiceAccountToken")];
+        return vec![File::new(token.path(), Source::Plain("ServiceAccountToken"))];
     }
     if let Some(bundle) = source.cluster_trust_bundle().present() {
         let name = bundle.text(ClusterTrustBundleProjection::NAME).unwrap_or(bundle.signer_name());
-        return vec![File::new(bundle.path(), &named("ClusterTrustBundle", name))];
+        return vec![File::new(bundle.path(), Source::Named("ClusterTrustBundle", name))];
     }
     let certificate = source.pod_certificate();
     [
-        (certificate.certificate_chain_path(), "chain"),
-        (certificate.key_path(), "key"),
-        (certificate.credential_bundle_path(), "credential bundle"),
+        (certificate.certificate_chain_path(), "PodCertificate chain"),
+        (certificate.key_path(), "PodCertificate key"),
+        (certificate.credential_bundle_path(), "PodCertificate credential bundle"),
     ]
     .iter()
     .filter(|(path, _)| !path.is_empty())
-    .map(|(path, what)| File::new(path, &format!("PodCertificate {what}")))
+    .map(|(path, what)| File::new(path, Source::Plain(what)))
     .collect()
 }
 

@@ -63,8 +63,10 @@ pub fn managers_of_new(schema: Schema<'_>, object: &Value, writer: &Writer<'_>) 
     let mut entries = Vec::new();
     attribute(&mut entries, diff, &Versions::default(), writer, &time);
     managers::normalize(&mut entries);
+    let mut text = Vec::with_capacity(2048);
     // Our own types serialise, and memory takes any write.
-    api_json::to_vec(&entries).ok().filter(|_| !entries.is_empty())
+    api_json::to_writer(&mut text, &entries).ok()?;
+    (!entries.is_empty()).then_some(text)
 }
 
 /// The fields of a new object, except zero values that every object of its kind has: they have no owner.
