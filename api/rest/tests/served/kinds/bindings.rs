@@ -7,6 +7,7 @@ use crate::server::Server;
 const POD: &str = "/api/v1/namespaces/default/pods/p";
 
 async fn create_pod(server: &Server) -> Value {
+    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
     let container =
         json!({"name": "c", "image": "i", "args": ["\"nodeName\":\"\u{e9}\"}"], "ports": [{"containerPort": 80}]});
     let pod = json!({"metadata": {"name": "p", "labels": {"app": "a"}}, "spec": {"containers": [container]}});
