@@ -12,7 +12,7 @@ profile=$PWD/target/static/$TRIREME_COMMIT.profdata order=$PWD/target/static/$TR
 
 say() { printf 'trireme: %s\n' "$*" >&2; }
 # With --target, build scripts do not get RUSTFLAGS. The arguments are for the binary's own crate.
-compile() { cargo rustc --locked --quiet --release --target "$target" -p trireme --bin trireme -- "$@"; }
+compile() { cargo rustc --locked --quiet --release --target "$target" -p trireme --bin trireme --features one-allocator -- "$@"; }
 bench() { RUST_MIN_STACK=$((16 << 20)) TRIREME_BIN=$binary target/debug/tests-bench "$@"; }
 
 record_profile() {

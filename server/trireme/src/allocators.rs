@@ -1,5 +1,5 @@
-//! The allocator: jemalloc, for Rust and for RocksDB. It keeps the blocks of a flushed memtable for the next one, and gives them back
-//! when writes pause.
+//! The two allocators: jemalloc for Rust, the C library's for RocksDB. Both are set to give back what is free.
+//! With the feature `one-allocator`, jemalloc is the C library's too.
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -7,5 +7,21 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// The options of jemalloc, which reads them before `main`: one arena a processor instead of four, and free memory goes back to the
 /// system after two seconds, by a thread of jemalloc's.
 #[expect(unsafe_code, reason = "the name under which jemalloc looks for its options")]
-#[unsafe(export_name = "malloc_conf")]
+#[cfg_attr(feature = "one-allocator", unsafe(export_name = "malloc_conf"))]
+#[cfg_attr(not(feature = "one-allocator"), unsafe(export_name = "_rjem_malloc_conf"))]
 static MALLOC_CONF: &[u8] = b"background_thread:true,percpu_arena:percpu,dirty_decay_ms:2000,muzzy_decay_ms:0\0";
+
+/// Makes glibc give back the blocks of a flushed memtable. Left to itself, it raises its thresholds at the first flush, and each
+/// thread keeps the most that it ever had. To be called before there are threads.
+#[cfg(all(target_env = "gnu", not(feature = "one-allocator")))]
+#[expect(unsafe_code, reason = "glibc has no other way to say it, but the environment")]
+pub fn configure_glibc() {
+    use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
+
+    /// Just under a block of a memtable, which is an eighth of a write buffer.
+    const THRESHOLD_BYTES: i32 = 500_000;
+    for threshold in [M_MMAP_THRESHOLD, M_TRIM_THRESHOLD] {
+        // SAFETY: it takes two numbers, and ignores what it does not know.
+        unsafe { mallopt(threshold, THRESHOLD_BYTES) };
+    }
+}

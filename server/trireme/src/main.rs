@@ -17,6 +17,8 @@ fn main() -> ExitCode {
     if let Some(code) = server_network::run_cni_plugin().or_else(trireme_agent::run_watchdog) {
         return code;
     }
+    #[cfg(all(target_env = "gnu", not(feature = "one-allocator")))]
+    allocators::configure_glibc();
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     static_glibc::use_builtin_name_services();
     trireme_pki::tls::install_provider();
