@@ -26,6 +26,35 @@ pub struct Sample {
     pub switches: f64,
 }
 
+impl Sample {
+    /// Each figure of this one, divided by the other's.
+    pub fn ratio_to(&self, other: &Self) -> Self {
+        Self::from_fn(|figure| figure(self) / figure(other))
+    }
+
+    /// The median of each figure; of an even number, the higher one.
+    ///
+    /// # Panics
+    /// Without samples.
+    pub fn median(samples: &[Self]) -> Self {
+        Self::from_fn(|figure| {
+            let mut figures: Vec<f64> = samples.iter().map(figure).collect();
+            figures.sort_by(f64::total_cmp);
+            figures[figures.len() / 2]
+        })
+    }
+
+    fn from_fn(make: impl Fn(fn(&Self) -> f64) -> f64) -> Self {
+        Self {
+            per_second: make(|sample| sample.per_second),
+            p50_ms: make(|sample| sample.p50_ms),
+            p99_ms: make(|sample| sample.p99_ms),
+            cpu_us: make(|sample| sample.cpu_us),
+            switches: make(|sample| sample.switches),
+        }
+    }
+}
+
 /// How much load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {

@@ -21,16 +21,12 @@ use tests_e2e::Cluster;
 use tests_e2e::etcd::{self, Etcd};
 
 use client::{Client, framed};
-use load::Sample;
 use measured_store::{MeasuredStore, Members};
 pub use table::Args;
 use table::{KEYS, Table, VALUE_BYTES};
 
 /// The load that the floor is compared with.
 const ONE_CLIENT: &str = "put, 1 on 1";
-
-/// The results of a store, by the names of the loads.
-type Rows = Vec<(String, Sample)>;
 
 /// Runs the benchmark and prints its tables.
 ///
@@ -46,28 +42,35 @@ pub async fn run(args: Args) -> Result<()> {
     if ONE_CLIENT.contains(&args.only) {
         table::print_row("floor", ONE_CLIENT, floor::measure(Duration::from_secs_f64(args.seconds))?);
     }
-    let (cluster, ours) = trireme("trireme", &tests_e2e::cluster::binary(), scheme, &args).await?;
-    if let Some(release) = &args.release {
-        print_ratios("the release", &ours, &trireme("release", release, scheme, &args).await?.1);
-    }
-    let Some(binary) = etcd::binary("etcd").filter(|_| !args.alone) else {
-        println!("no etcd found (TRIREME_PEERS names no folder with it): no comparison");
-        return Ok(());
-    };
-    let peer = Etcd::start(&binary, args.tls.then(|| cluster.dir()))?;
-    let store = MeasuredStore {
+    let (cluster, ours) = trireme("trireme", &tests_e2e::cluster::binary(), scheme, &args)?;
+    let release = args.release.as_ref().map(|binary| trireme("release", binary, scheme, &args)).transpose()?;
+    let (_release_cluster, release) = release.unzip();
+    let binary = etcd::binary("etcd").filter(|_| !args.alone);
+    let peer = binary.map(|binary| Etcd::start(&binary, args.tls.then(|| cluster.dir()))).transpose()?;
+    let theirs = peer.as_ref().map(|peer| MeasuredStore {
         name: "etcd",
         addresses: peer.addresses(),
         pids: peer.pids(),
-        credentials: args.tls.then(|| cluster.credentials().clone()),
-        certificates: args.tls.then(|| cluster.dir().to_owned()),
-    };
-    print_ratios("etcd", &ours, &measure(&store.wait_for_leader().await?, &args).await?);
+        credentials: ours.credentials.clone(),
+        certificates: ours.certificates.clone(),
+    });
+    if theirs.is_none() {
+        println!("no etcd found (TRIREME_PEERS names no folder with it): no comparison");
+    }
+    let mut stores = Vec::new();
+    for store in [Some(ours), release, theirs].into_iter().flatten() {
+        let store = store.wait_for_leader().await?;
+        fill(&store).await?;
+        stores.push(store);
+    }
+    let mut table = Table { stores: &stores, args: &args, rows: Vec::new() };
+    measure(&mut table).await?;
+    table.print_ratios();
     Ok(())
 }
 
-/// Measures a binary of Trireme. Its cluster is stopped afterwards, and its certificates stay.
-async fn trireme(name: &'static str, binary: &Path, scheme: &str, args: &Args) -> Result<(Cluster, Rows)> {
+/// Starts three members of a binary of Trireme. They run until the cluster is dropped.
+fn trireme(name: &'static str, binary: &Path, scheme: &str, args: &Args) -> Result<(Cluster, MeasuredStore)> {
     let cluster = Cluster::store_started_by(binary, 3, scheme, &[])?;
     let store = MeasuredStore {
         name,
@@ -76,32 +79,7 @@ async fn trireme(name: &'static str, binary: &Path, scheme: &str, args: &Args) -
         credentials: args.tls.then(|| cluster.credentials().clone()),
         certificates: args.tls.then(|| cluster.dir().to_owned()),
     };
-    let rows = measure(&store.wait_for_leader().await?, args).await?;
-    cluster.local(&["down"])?;
-    Ok((cluster, rows))
-}
-
-fn print_ratios(other: &str, ours: &Rows, theirs: &Rows) {
-    println!(
-        "\n{:<44}{:>10}{:>9}{:>9}{:>9}{:>10}",
-        format!("Trireme to {other}"),
-        "per s",
-        "p50",
-        "p99",
-        "CPU",
-        "switches"
-    );
-    for ((name, ours), (_, theirs)) in ours.iter().zip(theirs) {
-        println!(
-            "{name:<44}{:>10.2}{:>9.2}{:>9.2}{:>9.2}{:>10.2}",
-            ours.per_second / theirs.per_second,
-            ours.p50_ms / theirs.p50_ms,
-            ours.p99_ms / theirs.p99_ms,
-            ours.cpu_us / theirs.cpu_us,
-            ours.switches / theirs.switches
-        );
-    }
-    println!();
+    Ok((cluster, store))
 }
 
 fn key(number: u64) -> Bytes {
@@ -164,9 +142,7 @@ async fn mixed(client: Client, number: u64) -> Result<()> {
     }
 }
 
-async fn measure(store: &MeasuredStore, args: &Args) -> Result<Rows> {
-    let mut table = Table { store, args, rows: Vec::new() };
-    fill(store).await?;
+async fn measure(table: &mut Table<'_>) -> Result<()> {
     table.load("put", Members::Leader, 1, 1, one_put).await?;
     table.load("put", Members::All, 100, 100, one_put).await?;
     table.load("put", Members::All, 100, 4, one_put).await?;
@@ -180,21 +156,16 @@ async fn measure(store: &MeasuredStore, args: &Args) -> Result<Rows> {
         table.load(&format!("stale get at {whom}"), members, 1000, 100, one_stale_get).await?;
     }
     table.load("mixed", Members::All, 100, 12, mixed).await?;
-    if table.wants("watch events") {
-        let sample = streams::watches(store, streams::load(1, args.seconds)).await?;
-        table.add("watch events, 1000 on 100 streams".to_owned(), sample);
-    }
-    if table.wants("renewals") {
-        let sample = streams::renewals(store, streams::load(1, args.seconds)).await?;
-        table.add("renewals, 2000 on 100 streams".to_owned(), sample);
-    }
+    let load = streams::load(1, table.args.seconds);
+    table.add("watch events, 1000 on 100 streams", async |store| streams::watches(store, load).await).await?;
+    table.add("renewals, 2000 on 100 streams", async |store| streams::renewals(store, load).await).await?;
     match etcd::binary("benchmark") {
-        Some(binary) => tool::rows(&binary, &mut table).await?,
+        Some(binary) => tool::rows(&binary, table).await?,
         None => {
             println!("etcd's benchmark tool was not found (TRIREME_PEERS names no folder with it): no rows with it")
         }
     }
-    Ok(table.rows)
+    Ok(())
 }
 
 /// Writes every key once.

@@ -26,9 +26,6 @@ pub(super) async fn rows(binary: &Path, table: &mut Table<'_>) -> Result<()> {
     for (what, clients, command) in loads {
         let connections = clients.min(100);
         let name = format!("{what} by etcd's tool, {clients} on {connections}");
-        if !table.wants(&name) {
-            continue;
-        }
         let rate = if clients == 1 { ONE_PER_SECOND } else { MANY_PER_SECOND };
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "seconds of a benchmark")]
         let total = (table.args.seconds * rate).ceil() as u64;
@@ -37,8 +34,7 @@ pub(super) async fn rows(binary: &Path, table: &mut Table<'_>) -> Result<()> {
             command.extend([format!("--val-size={VALUE_BYTES}"), format!("--key-space-size={KEYS}")]);
         }
         command.push(format!("--total={total}"));
-        let sample = run(binary, table.store, clients, connections, &command, total).await?;
-        table.add(name, sample);
+        table.add(&name, async |store| run(binary, store, clients, connections, &command, total).await).await?;
     }
     Ok(())
 }
