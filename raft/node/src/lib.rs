@@ -7,7 +7,7 @@
 //! Where things are:
 //! - `start` opens the data folder and starts every task; `node` is what the layers above see;
 //! - `log`, `state`: what is on the disk, and the state machine;
-//! - `peer`, `service`: the two sides of the peer protocol;
+//! - `peer`, `service`: the two sides of the peer protocol; `transport`: its connections;
 //! - `certificates`: which are revoked, and the end of their connections;
 //! - `propose`, `read`, `leases`: what clients ask for;
 //! - `election`, `members`: who leads, and who belongs;
@@ -61,6 +61,7 @@ mod start;
 mod state;
 mod status;
 mod threads;
+mod transport;
 mod types;
 
 pub use certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use raft_log::Identity;
 use raft_state::store::{Store, StoreStatus};
 use tokio::net::TcpListener;
-use tokio::runtime::Runtime;
+use tokio::runtime::{self, Handle, Runtime};
 use tokio::sync::{mpsc, watch};
 
 use crate::certificates::revocations::Revocations;
@@ -35,6 +35,7 @@ use crate::peer::headers::MessageHeaders;
 use crate::peer::network::{PeerNetworkFactory, SentSnapshotCheck};
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::raft::Raft;
+use crate::read::lone_read::LoneReads;
 use crate::read::read_index::ReadIndexQueue;
 use crate::repair;
 use crate::repair::rebuild::{self, OpenError};
@@ -125,11 +126,12 @@ impl Node {
 
     async fn start_threads(config: NodeConfig, hooks: Hooks) -> Result<Arc<Self>, StartError> {
         config.check().map_err(StartError::Config)?;
+        let callers = Handle::current().id();
         if hooks.environment.is_some() {
-            return assemble(config, hooks).await.map(|(node, _)| node);
+            return assemble(config, hooks, callers).await.map(|(node, _)| node);
         }
         let mut starting = StartingRuntime(Some(threads::runtime(&config.name)?));
-        let work = starting.0.as_ref().map(|runtime| runtime.spawn(assemble(config, hooks)));
+        let work = starting.0.as_ref().map(|runtime| runtime.spawn(assemble(config, hooks, callers)));
         let assembled = work.expect("a runtime was made").await;
         let (node, resources) = assembled.map_err(|e| StartError::Raft(e.to_string())).flatten()?;
         *node.threads.lock() = starting.0.take().map(|runtime| MemberThreads { runtime, resources });
@@ -148,8 +150,13 @@ impl Drop for StartingRuntime {
     }
 }
 
-/// Opens the data folder and the peer port, settles this member's identity, and starts Raft on them.
-async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResources), StartError> {
+/// Opens the data folder and the peer port, settles this member's identity, and starts Raft on them. `callers` is the
+/// runtime that starts the member.
+async fn assemble(
+    config: NodeConfig,
+    hooks: Hooks,
+    callers: runtime::Id,
+) -> Result<(Arc<Node>, HeldResources), StartError> {
     let config = Arc::new(config);
     let revocations = Revocations::default();
     let listener = listen(&config, &hooks, &revocations).await?;
@@ -227,7 +234,7 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
     let resources = HeldResources { reader: reader.clone(), applier: thread, peers: peers.clone(), lock };
     let core = Core { raft, peers, reader, applied, replication_pause, damage_reports, maintained };
     let port = PeerPort { service, closing, snapshot_receiver };
-    Ok((run(config, shared, core, port, joined), resources))
+    Ok((run(config, shared, core, port, joined, callers), resources))
 }
 
 /// Opens the peer port. Nothing is served on it yet.
@@ -263,7 +270,14 @@ struct PeerPort {
 }
 
 /// Starts Raft and every task of this member.
-fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort, joined: JoinOutcome) -> Arc<Node> {
+fn run(
+    config: Arc<NodeConfig>,
+    shared: SharedParts,
+    core: Core,
+    port: PeerPort,
+    joined: JoinOutcome,
+    callers: runtime::Id,
+) -> Arc<Node> {
     let Core { raft, peers, reader, applied, replication_pause, damage_reports, maintained } = core;
     let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
     let JoinOutcome { identity, first_members } = joined;
@@ -275,6 +289,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
 
     let responder = maintenance::responder(&context, hash_history, hooks.faults);
     let (read_index, pending_reads) = ReadIndexQueue::new();
+    let confirmer = read::confirmer(&context, pending_writes.clone(), replication_pause.subscribe());
     let (leases, lease_requests) = LeaseQueue::new();
     let (broken, broken_streams) = mpsc::unbounded_channel();
     let (batch, queued) = mpsc::unbounded_channel();
@@ -287,6 +302,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         proposals,
         manager_window: Arc::new(propose::manager_window::ManagerWindow::new()),
         read_index: read_index.clone(),
+        lone_reads: LoneReads::new(confirmer.clone(), callers),
         leases: leases.clone(),
         write_refusal: responder.write_refusal.clone(),
         levels: responder.levels.clone(),
@@ -309,6 +325,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
         batch,
         manager_window: node.manager_window.clone(),
         read_index: read_index.clone(),
+        standings: confirmer.standings.clone(),
         leases,
         snapshots: port.snapshot_receiver,
         admin: node.admin.clone(),
@@ -337,7 +354,7 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     repair::start(&context, &node.admin, responder.fence.clone(), damage_reports);
     propose::start(&context, router, queued, responder.levels.clone());
     maintenance::start(&context, maintained, responder, store.clone());
-    read::start(&context, pending_reads, is_paused.clone());
+    tokio::spawn(confirmer.run(pending_reads));
     election::start(&context, pending_writes, broken_streams, pause_request, is_paused);
     peer::start(&context.peers, &context.status);
     members::start(&context, &node.admin, first_members, is_removed, node.closing.subscribe());

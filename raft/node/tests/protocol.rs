@@ -1,13 +1,23 @@
-//! The peer port refuses messages with wrong headers or certificates.
+//! The peer port refuses wrong headers and certificates, and leaves out answers that nobody needs.
 
 #![allow(missing_docs)]
 
 mod cluster;
 
+use std::sync::Arc;
+
+use api_proto::peer::append_response::Result as Answer;
 use api_proto::peer::peer_client::PeerClient;
-use api_proto::peer::{Ballot, Header, VoteRequest};
+use api_proto::peer::{AppendRequest, AppendResponse, Ballot, Header, VoteRequest};
 use cluster::Cluster;
+use futures::TryStreamExt;
 use raft_node::{MASTERS_GROUP, PEER_NAME, PROTOCOL_VERSION};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 
@@ -57,4 +67,44 @@ async fn only_certificates_of_members_are_accepted() {
     let mut client = client(&cluster, "system:nodes").await;
     let refused = client.pre_vote(ask(None)).await.expect_err("no master");
     assert_eq!(refused.code(), Code::PermissionDenied);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_members_are_served_in_frames() {
+    let cluster = Cluster::start(1).await;
+    let frame =
+        |letter: u8, payload: &[u8]| [&[0, 0, 0, payload.len() as u8][..], &[0; 8], &[letter], payload].concat();
+    for (organization, expected) in [(MASTERS_GROUP, Some(frame(b'w', &[0; 4]))), ("system:nodes", None)] {
+        let tls = cluster.authority.issue(organization);
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(tls.ca_pem.as_bytes()).unwrap()).unwrap();
+        let chain = vec![CertificateDer::from_pem_slice(tls.cert_pem.as_bytes()).unwrap()];
+        let key = PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes()).unwrap();
+        let mut config =
+            ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key).unwrap();
+        config.alpn_protocols = vec![b"trireme-peer/1".to_vec()];
+        let socket = TcpStream::connect(cluster.config(1).peer_listen).await.unwrap();
+        let connect = TlsConnector::from(Arc::new(config)).connect(PEER_NAME.try_into().unwrap(), socket);
+        let (mut stream, mut answer) = (connect.await.unwrap(), vec![0; 17]);
+        let pinged = stream.write_all(&frame(b'p', &[])).await;
+        let answered = pinged.and(stream.read_exact(&mut answer).await);
+        assert_eq!(answered.ok().map(|_| answer), expected, "{organization}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_needs_no_answer_gets_one_only_when_refused() {
+    let cluster = Cluster::start(1).await;
+    let append = |term, needs_no_answer| AppendRequest {
+        header: Some(Header { protocol: PROTOCOL_VERSION, cluster: "test".to_owned(), from: 2, to: 1 }),
+        leader: Some(Ballot { term, candidate: 2, granted_by_quorum: true }),
+        needs_no_answer,
+        ..AppendRequest::default()
+    };
+    // Each term is above any that the member has reached by an election of its own; but for the last one.
+    let requests = [(100, true), (200, true), (300, false), (400, false), (500, true), (1, true)];
+    let requests = futures::stream::iter(requests.map(|(term, needs_no_answer)| append(term, needs_no_answer)));
+    let answers = client(&cluster, MASTERS_GROUP).await.append(requests).await.unwrap().into_inner();
+    let summary = |answer: AppendResponse| (matches!(answer.result, Some(Answer::Stored(_))), answer.skipped);
+    assert_eq!(answers.map_ok(summary).try_collect::<Vec<_>>().await.unwrap(), [(true, 2), (true, 0), (false, 1)]);
 }

@@ -27,6 +27,11 @@ impl PendingWrites {
         begun.map(|at| at.elapsed()).unwrap_or_default()
     }
 
+    /// How many writes have begun.
+    pub(crate) fn begun(&self) -> u64 {
+        self.inner.lock().0
+    }
+
     /// The ticket of the oldest write in progress.
     pub(crate) fn oldest(&self) -> Option<u64> {
         self.inner.lock().1.first_key_value().map(|(ticket, _)| *ticket)

@@ -244,13 +244,14 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             return Ok(());
         };
         self.size.add(last, entries.iter().map(|e| entry_size(e) as u64).sum());
+        // Before replication can find the entries in the cache: linearizable reads rely on that.
+        let ticket = self.pending_writes.begin();
         {
             let mut cache = self.cache.lock();
             for entry in &entries {
                 cache.push(entry.clone());
             }
         }
-        let ticket = self.pending_writes.begin();
         let (writes, cache, metrics) = (self.pending_writes.clone(), self.cache.clone(), self.metrics.clone());
         self.disk.append(entries, move |written| {
             metrics.append_us.record_duration(writes.end(ticket));

@@ -4,7 +4,7 @@
 //! request when both end at the same log index (alpha.37, `InflightAppendQueue::drain_acked`: an update of the commit
 //! index has no entries). A leader that was cut off while its last entry was on the way would be confirmed by the old
 //! answers, though another member leads, and serve a stale read. Here the first answer of a stream belongs to its first
-//! request, and so on.
+//! request, and so on; a follower that leaves answers out says how many.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -140,9 +140,10 @@ impl UnansweredRequests {
         self.0.lock().push_back(sent);
     }
 
-    /// An answer has arrived: returns when its request was sent.
-    pub(crate) fn pop(&self) -> Option<SendTime> {
-        self.0.lock().pop_front()
+    /// An answer has arrived, after so many requests that got none: returns when its request was sent.
+    pub(crate) fn pop(&self, skipped: u32) -> Option<SendTime> {
+        let mut unanswered = self.0.lock();
+        std::iter::from_fn(|| unanswered.pop_front()).nth(skipped as usize)
     }
 
     /// Whether all requests are answered.
@@ -212,10 +213,18 @@ mod tests {
         unanswered.push(entry);
         // The commit index was sent before the peer had answered anything.
         unanswered.push(all.now());
-        all.record(2, LEADER, unanswered.pop().expect("the first"));
+        all.record(2, LEADER, unanswered.pop(0).expect("the first"));
         let voters = [BTreeSet::from([1, 2, 3])];
         assert!(all.last_quorum(LEADER, 1, &voters).is_some_and(|sent| sent < read), "the read began later");
-        all.record(2, LEADER, unanswered.pop().expect("the second"));
+        all.record(2, LEADER, unanswered.pop(0).expect("the second"));
         assert!(all.last_quorum(LEADER, 1, &voters).is_some_and(|sent| sent > read));
+    }
+
+    #[test]
+    fn an_answer_after_skipped_ones_counts_for_its_own_request() {
+        let (all, unanswered) = (Acks::default(), UnansweredRequests::default());
+        let sent = [(); 4].map(|()| all.now());
+        sent.iter().for_each(|sent| unanswered.push(*sent));
+        assert_eq!([2, 0, 0].map(|skipped| unanswered.pop(skipped)), [Some(sent[2]), Some(sent[3]), None]);
     }
 }

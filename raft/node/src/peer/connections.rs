@@ -7,12 +7,11 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use api_proto::peer::peer_client::PeerClient;
-use hyper_util::rt::TokioIo;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use raft_state::store::StoreStatus;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use tonic::transport::Endpoint;
 
 use crate::config::{PeerTls, Timing};
 use crate::environment::Environment;
@@ -20,20 +19,19 @@ use crate::environment::faults::Faults;
 use crate::peer::acks::Acks;
 use crate::peer::address_book::AddressBook;
 use crate::peer::append_delay::FollowerRequests;
-use crate::peer::channel::PeerChannel;
 use crate::peer::headers::MessageHeaders;
-use crate::peer::link::{Ends, Link};
 use crate::peer::log_match::LogMatch;
-use crate::peer::resolver::Resolver;
 use crate::peer::stored_logs::StoredLogs;
-use crate::peer::{socket, tls};
+use crate::transport::channel::PeerChannel;
+use crate::transport::framing::client::KeepAlive;
+use crate::transport::link::{Ends, Link};
+use crate::transport::resolver::Resolver;
+use crate::transport::tls_channel::TlsChannel;
+use crate::transport::{socket, tls};
 use crate::types::LeaderId;
 
 /// A message may be this large: one log entry and what surrounds it.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-
-/// The flow-control window of a stream, so that replication does not wait for window updates.
-pub(crate) const WINDOW_BYTES: u32 = 16 << 20;
 
 /// The handshakes may take so many times as long as the TCP connection. Its lost packets are sent again soon, and to
 /// begin anew would take longer.
@@ -56,6 +54,8 @@ pub(crate) enum Lane {
     Forward,
     /// Snapshots.
     Bulk,
+    /// Read indexes that a reader asks for by itself. This connection is not served by Raft's threads.
+    LoneRead,
 }
 
 /// The other members: connections to them, and what this member knows of them.
@@ -198,32 +198,27 @@ impl Peers {
         if let Some(environment) = &self.environment {
             return Ok(PeerChannel::Environment(environment.clone(), address.to_owned(), lane as usize));
         }
-        let config = tls::client_config(&self.tls.lock().borrow()).map_err(io::Error::other)?;
-        // The connector does TLS, because tonic does not show the other end's certificate.
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(io::Error::other)?
-            .connect_timeout(self.connect_timeout * HANDSHAKE_TIMES)
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
-            // The kernel's probes find a lost connection; pings find a process that has stopped with a call open.
-            .http2_keep_alive_interval(self.keep_alive * PING_TIMES)
-            .keep_alive_timeout(self.keep_alive);
+        // A snapshot's call that has stalled must not hold up the next one, so that lane has HTTP/2's window for each call.
+        let config = tls::client_config(&self.tls.lock().borrow(), lane != Lane::Bulk).map_err(io::Error::other)?;
+        // The kernel's probes find a lost connection.
+        let keep_alive = KeepAlive { interval: self.keep_alive * PING_TIMES, timeout: self.keep_alive };
         let (ends, faults, address) = (self.ends(peer, lane), self.faults.clone(), address.to_owned());
         // The receiver of a snapshot may be slow to take it.
         let unacknowledged_max = if lane == Lane::Bulk { self.keep_alive * 2 } else { self.unacknowledged_max };
         let (timeout, resolver) = (self.connect_timeout, self.resolver.clone());
         let revocations = self.headers.revocations.clone();
-        Ok(PeerChannel::Tls(endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
+        Ok(PeerChannel::Tls(TlsChannel::new(move || {
             let (faults, address) = (faults.clone(), address.clone());
             let (disconnected, resolver) = (disconnected.clone(), resolver.clone());
             let (config, revocations) = (config.clone(), revocations.clone());
-            async move {
+            let connect = async move {
                 let addresses = resolver.resolve(&address).await?;
                 let link = tokio::time::timeout(timeout, Link::connect(&addresses, ends, faults)).await??;
                 socket::set_user_timeout(link.stream(), unacknowledged_max)?;
-                Box::pin(tls::connect(link.notifies(disconnected), config, &revocations)).await.map(TokioIo::new)
-            }
-        }))))
+                Box::pin(tls::connect(link.notifies(disconnected), config, &revocations, keep_alive)).await
+            };
+            async move { tokio::time::timeout(timeout * HANDSHAKE_TIMES, connect).await? }.boxed()
+        })))
     }
 
     fn ends(&self, peer: u64, lane: Lane) -> Ends {

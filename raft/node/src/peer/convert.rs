@@ -140,6 +140,7 @@ pub(crate) fn append_request_to_pb(
         committed: request.leader_commit.as_ref().map(log_id_to_pb),
         heartbeat: false,
         rest_ms: 0,
+        needs_no_answer: false,
     }
 }
 
@@ -170,7 +171,7 @@ pub(crate) fn append_result_to_pb(
         Err(StreamAppendError::Conflict(at)) => R::Conflict(log_id_to_pb(&at)),
         Err(StreamAppendError::HigherVote(vote)) => R::Higher(vote_to_pb(&vote)),
     };
-    pb::AppendResponse { header, result: Some(result) }
+    pb::AppendResponse { header, result: Some(result), skipped: 0 }
 }
 
 /// The last entry of the follower's log before the request that it answers.
@@ -185,7 +186,7 @@ pub(crate) fn log_end_from_pb(response: &pb::AppendResponse) -> Option<LogId> {
 pub(crate) fn heartbeat_ack_to_pb(received: Option<LogId>, header: Option<pb::Header>) -> pb::AppendResponse {
     // A member whose disk is busy allows no rest: the leader's watchdog needs to know how far it is.
     let stored = pb::Stored { received: received.as_ref().map(log_id_to_pb), ..pb::Stored::default() };
-    pb::AppendResponse { header, result: Some(pb::append_response::Result::Stored(stored)) }
+    pb::AppendResponse { header, result: Some(pb::append_response::Result::Stored(stored)), skipped: 0 }
 }
 
 /// Whether the leader may rest, as far as this follower is concerned.

@@ -56,7 +56,7 @@ impl HeartbeatStream {
     }
 
     fn ack(&self, answer: pb::AppendResponse) -> Result<HeartbeatAck, Status> {
-        let sent = self.unanswered.pop().ok_or_else(|| Status::internal("an answer to nothing"))?;
+        let sent = self.unanswered.pop(answer.skipped).ok_or_else(|| Status::internal("an answer to nothing"))?;
         Ok(HeartbeatAck { answer, leader: self.leader, sent, is_late: !self.unanswered.is_empty() })
     }
 }

@@ -10,7 +10,6 @@ use crate::peer::connections::Peers;
 pub(crate) mod acks;
 pub(crate) mod address_book;
 pub(crate) mod append_delay;
-pub(crate) mod channel;
 pub(crate) mod connections;
 pub(crate) mod convert;
 pub(crate) mod discovery;
@@ -18,16 +17,12 @@ pub(crate) mod headers;
 pub(crate) mod heartbeat_stream;
 pub(crate) mod hello;
 pub(crate) mod identity;
-pub(crate) mod link;
 pub(crate) mod log_match;
 pub(crate) mod network;
 pub(crate) mod prewarm;
 pub(crate) mod request_stream;
-pub(crate) mod resolver;
 pub(crate) mod snapshot_transfer;
-pub(crate) mod socket;
 pub(crate) mod stored_logs;
-pub(crate) mod tls;
 
 /// Starts to follow the membership's addresses, and to keep connections to the voters open.
 pub(crate) fn start(peers: &Arc<Peers>, status: &watch::Receiver<StoreStatus>) {

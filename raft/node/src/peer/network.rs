@@ -320,11 +320,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let sending = sent.clone();
         let (progress, last_request) = (append_delay::Progress::default(), peers.follower_requests.subscribe(peer));
         let input = Box::pin(append_delay::coalesce(input, progress.clone(), last_request));
+        let mut has_had_entries = false;
         let requests = pausable(input, self.is_paused.clone()).map(move |request| {
             let leader = *sending.1.get_or_init(|| request.vote.leader_id);
             peers.begin_replication(peer, leader);
             sending.0.push(peers.acks.now());
-            convert::append_request_to_pb(request, header.clone())
+            // The answer to the last entries says all that the answer to their commit would.
+            let needs_no_answer = has_had_entries && request.entries.is_empty();
+            has_had_entries |= !request.entries.is_empty();
+            pb::AppendRequest { needs_no_answer, ..convert::append_request_to_pb(request, header.clone()) }
         });
         Box::pin(async move {
             let mut client = self.client(self.lane)?;
@@ -339,7 +343,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let network = &*self;
             let answers = response.into_inner().map(move |answer| {
                 let answer = answer.map_err(|s| network.unreachable(&s))?;
-                let result = network.take_answer(answer, sent.1.get().copied().zip(sent.0.pop()))?;
+                let request = sent.1.get().copied().zip(sent.0.pop(answer.skipped));
+                let result = network.take_answer(answer, request)?;
                 Ok(result.map(|end| progress.acknowledge(end)))
             });
             Ok(answers.boxed())

@@ -1,22 +1,27 @@
 //! Linearizable reads: ReadIndex (Raft thesis, 6.4), and whether this member is ready to serve them.
 
-use tokio::sync::{mpsc, watch};
+use std::sync::Arc;
+
+use tokio::sync::watch;
 
 use crate::context::Context;
-use crate::read::read_index::{PendingRead, ReadIndexConfirmer};
+use crate::log::pending_writes::PendingWrites;
+use crate::read::pair::Standings;
+use crate::read::read_index::ReadIndexConfirmer;
 
+pub(crate) mod lone_read;
 pub(crate) mod pair;
 pub(crate) mod read_index;
 pub(crate) mod readiness;
 
-/// Starts to confirm read indexes, for this member and for followers that ask it.
-pub(crate) fn start(
+/// What confirms read indexes, for this member and for followers that ask it.
+pub(crate) fn confirmer(
     context: &Context,
-    pending_reads: mpsc::UnboundedReceiver<Vec<PendingRead>>,
+    writes: Arc<PendingWrites>,
     is_paused: watch::Receiver<bool>,
-) {
+) -> ReadIndexConfirmer {
     let timeout = context.attempt_timeout();
     let Context { raft, peers, leader, metrics, .. } = context.clone();
-    let confirmer = ReadIndexConfirmer { raft, peers, leader, metrics, timeout, is_paused };
-    tokio::spawn(confirmer.run(pending_reads));
+    let standings = Standings::new(raft.clone(), writes);
+    ReadIndexConfirmer { raft, standings, peers, leader, metrics, timeout, is_paused, is_quiet: Arc::default() }
 }

@@ -6,14 +6,18 @@
 //! request; the leader asks one follower for it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use openraft::ServerState;
+use parking_lot::Mutex;
 use planted_bugs::planted;
 
+use crate::log::pending_writes::PendingWrites;
 use crate::raft::Raft;
 use crate::types::{LeaderId, Vote};
 
 /// A member's vote and what follows from it, at one moment.
+#[derive(Clone)]
 pub(crate) struct Standing {
     pub(crate) vote: Vote,
     /// Its commit index, if it leads and has committed an entry of its own: before that the index may be too low.
@@ -22,22 +26,50 @@ pub(crate) struct Standing {
     pub(crate) partners: Vec<u64>,
 }
 
-impl Standing {
-    /// Asks the Raft core, whose metrics may be older than a vote that it has granted. `None` when it has stopped.
-    pub(crate) async fn of(raft: &Raft) -> Option<Self> {
-        let id = *raft.node_id();
-        let standing = raft.with_raft_state(move |state| {
+/// The source of this member's standing.
+///
+/// A standing is kept until the next write to the log begins. No other member learns of a vote or an entry before that, and a
+/// leader's index is kept only when all of its log is committed.
+#[derive(Clone)]
+pub(crate) struct Standings {
+    raft: Raft,
+    writes: Arc<PendingWrites>,
+    /// With the number of writes before it.
+    kept: Arc<Mutex<Option<(u64, Standing)>>>,
+}
+
+impl Standings {
+    pub(crate) fn new(raft: Raft, writes: Arc<PendingWrites>) -> Self {
+        Self { raft, writes, kept: Arc::default() }
+    }
+
+    /// The standing at some moment of this call; `None` when Raft has stopped.
+    pub(crate) async fn current(&self) -> Option<Standing> {
+        let begun = self.writes.begun();
+        if let Some((writes, kept)) = &*self.kept.lock()
+            && (*writes == begun || (kept.index.is_none() && planted!(OldStandingKept)))
+        {
+            return Some(kept.clone());
+        }
+        // Raft's metrics may be older than a vote that it has granted.
+        let (id, writes, kept) = (*self.raft.node_id(), self.writes.clone(), self.kept.clone());
+        let standing = self.raft.with_raft_state(move |state| {
             let vote = *state.vote_ref();
             let leads = state.server_state == ServerState::Leader && vote.leader_id.node_id == id;
             let committed = state.cluster_committed().max(state.local_committed());
             let index = committed.filter(|last| leads && last.leader_id == vote.leader_id).map(|last| last.index);
             let voters = state.membership_state.effective().membership().get_joint_config();
             let partners = index.map(|_| partners(id, voters)).unwrap_or_default();
-            Self { vote, index, partners }
+            let lasts = vote.leader_id.node_id != id || (index.is_some() && committed == state.log_ids.last());
+            let standing = Standing { vote, index, partners };
+            *kept.lock() = lasts.then(|| (writes.begun(), standing.clone()));
+            standing
         });
         standing.await.ok()
     }
+}
 
+impl Standing {
     /// Whether this member's vote is for this leader.
     pub(crate) fn follows(&self, leader: LeaderId) -> bool {
         self.vote.leader_id == leader || planted!(PartnerVoteIgnored)

@@ -1,6 +1,7 @@
 //! ReadIndex: the log index that a linearizable read must wait for, confirmed by a quorum, for many reads at a time.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api_proto::peer as pb;
@@ -21,14 +22,14 @@ use crate::peer::convert;
 use crate::peer::request_stream::RequestStream;
 use crate::propose::pacing::{BatchPacing, PacingPolicy};
 use crate::raft::Raft;
-use crate::read::pair::Standing;
+use crate::read::pair::{Standing, Standings};
 use crate::types::Vote;
 
 /// How long until a failed confirmation is tried again, unless the leader changes first.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// How long the leader waits for its partner, before it asks all followers too.
-const PARTNER_WAIT: Duration = Duration::from_millis(10);
+pub(crate) const PARTNER_WAIT: Duration = Duration::from_millis(10);
 
 /// A round is a confirmation. It mostly takes less than the resolution of timers, so that waiting pays only for many
 /// reads.
@@ -74,8 +75,10 @@ impl ReadIndexQueue {
 
 /// Confirms read indexes, one round after the other. Reads that arrive during a round share the next one, for a round
 /// may serve only reads that began before it.
+#[derive(Clone)]
 pub(crate) struct ReadIndexConfirmer {
     pub(crate) raft: Raft,
+    pub(crate) standings: Standings,
     pub(crate) peers: Arc<Peers>,
     pub(crate) leader: watch::Receiver<LeaderView>,
     pub(crate) metrics: Arc<Metrics>,
@@ -83,15 +86,18 @@ pub(crate) struct ReadIndexConfirmer {
     pub(crate) timeout: Duration,
     /// While it is true, this member as the leader sends nothing to followers.
     pub(crate) is_paused: watch::Receiver<bool>,
+    /// Whether the last round had one read, and took less than half of [`PARTNER_WAIT`].
+    pub(crate) is_quiet: Arc<AtomicBool>,
 }
 
 /// Requests to the leader, or as the leader to a partner. Their stream stays open.
-struct PeerRequests {
+pub(crate) struct PeerRequests {
     peers: Arc<Peers>,
+    lane: Lane,
     timeout: Duration,
     open: Option<PeerStream>,
     /// How many times a partner has failed: it chooses the next one.
-    failures: usize,
+    pub(crate) failures: usize,
 }
 
 struct PeerStream {
@@ -110,7 +116,7 @@ impl PeerRequests {
         let mut open = match self.open.take().filter(|open| open.peer == peer && open.address == address) {
             Some(open) => open,
             None => {
-                let mut client = self.peers.client(peer, address, Lane::Control).ok()?;
+                let mut client = self.peers.client(peer, address, self.lane).ok()?;
                 let stream = RequestStream::open(|requests| async move { client.read_index(requests).await });
                 PeerStream { peer, address: address.to_owned(), stream }
             }
@@ -126,7 +132,7 @@ impl ReadIndexConfirmer {
     /// Runs until all queues are dropped.
     pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
-        let mut requests = PeerRequests { peers: self.peers.clone(), timeout: self.timeout, open: None, failures: 0 };
+        let mut requests = self.requests(Lane::Control);
         let (mut pacing, mut pressure) = (BatchPacing::new(PACING), CpuPressure::of_this_thread());
         loop {
             if reads.is_empty() {
@@ -141,8 +147,7 @@ impl ReadIndexConfirmer {
             }
             reads.retain(|read| !read.index.is_closed());
             let view = self.leader.borrow_and_update().clone();
-            let leads = view.leader == Some(*self.raft.node_id());
-            if !leads {
+            if view.leader != Some(*self.raft.node_id()) {
                 reads.retain(|read| !read.leader_only);
             }
             if reads.is_empty() {
@@ -151,13 +156,7 @@ impl ReadIndexConfirmer {
             let started = Instant::now();
             pacing.begin_round(reads.len());
             let mut change = self.leader.clone();
-            let confirmation = async {
-                match (leads, view.leader) {
-                    (true, _) => self.confirm(&mut requests).await,
-                    (false, Some(leader)) => self.ask_leader(&mut requests, leader, &view.address).await,
-                    (false, None) => None,
-                }
-            };
+            let confirmation = self.round(&mut requests, &view);
             // An answer of a leader that was deposed meanwhile still counts, but none is waited for.
             let confirmed = tokio::select! {
                 biased;
@@ -171,9 +170,9 @@ impl ReadIndexConfirmer {
                             reads.extend(burst);
                         }
                     }
-                    self.metrics.read_index_us.record_elapsed(started);
+                    self.record_round(started, reads.len());
+                    self.is_quiet.store(reads.len() == 1 && started.elapsed() < PARTNER_WAIT / 2, Ordering::Relaxed);
                     pacing.round_time().record(started.elapsed());
-                    self.metrics.batch_reads.record(reads.len() as u64);
                     for read in reads.drain(..) {
                         // An error: the reader has given up.
                         let _ = read.index.send(index);
@@ -191,12 +190,30 @@ impl ReadIndexConfirmer {
         }
     }
 
+    pub(crate) fn requests(&self, lane: Lane) -> PeerRequests {
+        PeerRequests { peers: self.peers.clone(), lane, timeout: self.timeout, open: None, failures: 0 }
+    }
+
+    /// One attempt to confirm an index.
+    pub(crate) async fn round(&self, requests: &mut PeerRequests, view: &LeaderView) -> Option<u64> {
+        match view.leader? {
+            leader if leader == *self.raft.node_id() => self.confirm(requests).await,
+            leader => self.ask_leader(requests, leader, &view.address).await,
+        }
+    }
+
+    /// Counts a round that has confirmed so many reads.
+    pub(crate) fn record_round(&self, started: Instant, reads: usize) {
+        self.metrics.read_index_us.record_elapsed(started);
+        self.metrics.batch_reads.record(reads as u64);
+    }
+
     /// As the leader: one partner confirms, or where there is none, or it is slow, any quorum.
     async fn confirm(&self, requests: &mut PeerRequests) -> Option<u64> {
         if *self.is_paused.borrow() {
             return None;
         }
-        let Standing { vote, index, partners } = Standing::of(&self.raft).await?;
+        let Standing { vote, index, partners } = self.standings.current().await?;
         let Some(&partner) = partners.get(requests.failures % partners.len().max(1)) else {
             return self.confirm_by_heartbeats().await;
         };
@@ -239,7 +256,7 @@ impl ReadIndexConfirmer {
 
     /// As a follower: the leader confirms.
     async fn ask_leader(&self, requests: &mut PeerRequests, leader: u64, address: &str) -> Option<u64> {
-        let response = requests.send(leader, address, &Standing::of(&self.raft).await?.vote).await?;
+        let response = requests.send(leader, address, &self.standings.current().await?.vote).await?;
         response.confirmed.then_some(response.index)
     }
 }

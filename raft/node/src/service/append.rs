@@ -1,5 +1,7 @@
 //! Append streams: log entries and heartbeats of a leader, checked and handed to Raft.
 
+use std::collections::VecDeque;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,6 +50,8 @@ struct Shared {
     peer: Mutex<u64>,
     /// The last entry of this member's log before the first entries of the stream. It goes with the first answer.
     end_before: Mutex<Option<LogId>>,
+    /// For each request with which Raft is not done, whether it needs no answer.
+    needs_no_answer: Mutex<VecDeque<bool>>,
     /// Why the requests ended.
     failure: Mutex<Option<Status>>,
 }
@@ -69,12 +73,21 @@ pub(crate) fn answers(context: AppendContext, messages: Streaming<pb::AppendRequ
         if is_heartbeat {
             return heartbeat::answers(raft, requests, move || headers.to(*shared.peer.lock())).boxed();
         }
-        let answers = raft.stream_append(requests).map(move |result| match result {
-            Ok(result) => {
-                let header = headers.to(*shared.peer.lock());
-                Ok(convert::append_result_to_pb(result, header, shared.end_before.lock().take()))
-            }
-            Err(fatal) => Err(raft_stopped(&fatal)),
+        let mut skipped = 0;
+        let answers = raft.stream_append(requests).filter_map(move |result| {
+            let needs_no_answer = shared.needs_no_answer.lock().pop_front() == Some(true);
+            ready(match result {
+                Ok(Ok(_)) if needs_no_answer => {
+                    skipped += 1;
+                    None
+                }
+                Ok(result) => {
+                    let header = headers.to(*shared.peer.lock());
+                    let answer = convert::append_result_to_pb(result, header, shared.end_before.lock().take());
+                    Some(Ok(pb::AppendResponse { skipped: std::mem::take(&mut skipped), ..answer }))
+                }
+                Err(fatal) => Some(Err(raft_stopped(&fatal))),
+            })
         });
         answers.boxed()
     };
@@ -98,6 +111,9 @@ impl AppendRequests {
             Ok(Some(message)) => self.context.headers.check(message.header.as_ref()).and_then(|from| {
                 *self.shared.peer.lock() = from;
                 self.is_heartbeat = message.heartbeat;
+                if !message.heartbeat {
+                    self.shared.needs_no_answer.lock().push_back(message.needs_no_answer);
+                }
                 if message.rest_ms > 0 {
                     self.context.leader_contact.rest(Duration::from_millis(message.rest_ms.into()));
                 }

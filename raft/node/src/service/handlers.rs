@@ -25,6 +25,7 @@ use crate::peer::stored_logs::{check_rollback, stored_entries};
 use crate::propose::batch::{LogResult, QueuedProposal, ResultSender};
 use crate::propose::manager_window::ManagerWindow;
 use crate::raft::Raft;
+use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexQueue;
 use crate::service::append::{self, AppendContext, AppendStream};
 use crate::service::heartbeat::raft_stopped;
@@ -37,6 +38,7 @@ pub(crate) struct PeerHandlers {
     pub(crate) batch: mpsc::UnboundedSender<QueuedProposal>,
     pub(crate) manager_window: Arc<ManagerWindow>,
     pub(crate) read_index: ReadIndexQueue,
+    pub(crate) standings: Standings,
     pub(crate) leases: LeaseQueue,
     pub(crate) snapshots: SnapshotReceiver,
     pub(crate) admin: AdminClient,
@@ -189,7 +191,7 @@ impl PeerHandlers {
         request: Request<Streaming<pb::ReadIndexRequest>>,
     ) -> Result<Response<ReadIndexStream>, Status> {
         let handler = Arc::new(ReadIndexHandler {
-            raft: self.raft().clone(),
+            standings: self.standings.clone(),
             headers: self.headers().of_call(&request),
             queue: self.read_index.clone(),
             follower_requests: self.admin.peers.follower_requests.clone(),

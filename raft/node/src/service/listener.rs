@@ -24,11 +24,12 @@ use crate::certificates::certificate::Certificate;
 use crate::certificates::guard::Guarded;
 use crate::certificates::revocations::Revocations;
 use crate::config::{PeerTls, Timing};
-use crate::environment::Environment;
-use crate::peer::connections::{MESSAGE_BYTES_MAX, WINDOW_BYTES};
+use crate::environment::{Environment, PeerHandler};
+use crate::peer::connections::MESSAGE_BYTES_MAX;
 use crate::peer::identity::{PeerIdentity, require_member};
-use crate::peer::{socket, tls};
 use crate::service::grpc::PeerService;
+use crate::transport::framing::{self, WINDOW_BYTES};
+use crate::transport::{socket, tls};
 
 /// A connection without a finished TLS handshake is dropped after this time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -91,15 +92,17 @@ impl Handshake {
         let ip = socket.peer_addr().ok().map(|address| address.ip());
         let stream = TlsAcceptor::from(self.config).accept(socket).await?;
         let certificate = Arc::new(tls::peer_certificate(stream.get_ref().1)?);
+        let has_frames = tls::has_frames(stream.get_ref().1);
         let (stream, validity) = self.revocations.guard(stream, &certificate);
         let is_named = self.is_named && certificate.key_hash != self.own.key_hash;
-        Ok(PeerStream { stream, identity: PeerIdentity { ip, certificate, validity, is_named } })
+        Ok(PeerStream { stream, has_frames, identity: PeerIdentity { ip, certificate, validity, is_named } })
     }
 }
 
 /// A connection of a peer. tonic gives each of its requests the identity.
 struct PeerStream {
     stream: Guarded<TlsStream<TcpStream>>,
+    has_frames: bool,
     identity: PeerIdentity,
 }
 
@@ -165,11 +168,27 @@ impl PeerListener {
             Self::Tls(listener, certificate) => {
                 serve(listener, certificate, service, closed, socket::unacknowledged_max(timing))
             }
-            Self::Environment(environment) => environment.listen(Arc::new(move |request| {
-                let mut service = service.clone();
-                async move { service.call(request).await.unwrap_or_else(|never| match never {}) }.boxed()
-            })),
+            Self::Environment(environment) => environment.listen(handler(service, None)),
         }
+    }
+}
+
+/// Answers the calls of a peer.
+fn handler(service: PeerServer<PeerService>, identity: Option<PeerIdentity>) -> PeerHandler {
+    Arc::new(move |mut request| {
+        if let Some(identity) = &identity {
+            request.extensions_mut().insert(identity.clone());
+        }
+        let mut service = service.clone();
+        async move { service.call(request).await.unwrap_or_else(|never| match never {}) }.boxed()
+    })
+}
+
+/// Serves a connection that has chosen [`framing`]. One whose certificate is no member's is closed.
+async fn serve_frames(peer: PeerStream, service: PeerServer<PeerService>, mut closed: watch::Receiver<bool>) {
+    if peer.identity.certificate.is_member() {
+        let shutdown = closed.wait_for(|closed| *closed).map(drop);
+        framing::server::serve(peer.stream, handler(service, Some(peer.identity)), shutdown).await;
     }
 }
 
@@ -181,7 +200,16 @@ fn serve(
     unacknowledged_max: Duration,
 ) {
     let (connected, incoming) = mpsc::unbounded_channel();
-    let accepting = tokio::spawn(accept(listener, certificate, connected, unacknowledged_max));
+    let (of_frames, until) = (service.clone(), closed.clone());
+    let take = move |peer: PeerStream| {
+        if peer.has_frames {
+            tokio::spawn(serve_frames(peer, of_frames, until));
+        } else {
+            // An error: this member stops.
+            drop(connected.send(io::Result::Ok(peer)));
+        }
+    };
+    let accepting = tokio::spawn(accept(listener, certificate, take, unacknowledged_max));
     let guarded = InterceptedService::new(service, require_member);
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
@@ -206,7 +234,7 @@ fn serve(
 async fn accept(
     listener: TcpListener,
     mut certificate: ServerCertificate,
-    connected: mpsc::UnboundedSender<io::Result<PeerStream>>,
+    take: impl FnOnce(PeerStream) + Clone + Send + 'static,
     unacknowledged_max: Duration,
 ) {
     loop {
@@ -218,7 +246,7 @@ async fn accept(
                 continue;
             }
         };
-        let (handshake, connected) = (certificate.latest(), connected.clone());
+        let (handshake, take) = (certificate.latest(), take.clone());
         tokio::spawn(async move {
             if let Err(e) =
                 socket::set_options(&stream).and_then(|()| socket::set_user_timeout(&stream, unacknowledged_max))
@@ -227,8 +255,7 @@ async fn accept(
                 return;
             }
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake.accept(stream)).await {
-                // An error: this member stops.
-                Ok(Ok(stream)) => drop(connected.send(Ok(stream))),
+                Ok(Ok(stream)) => take(stream),
                 Ok(Err(e)) => tracing::debug!("a handshake on the peer port failed: {e}"),
                 Err(_) => tracing::debug!("a handshake on the peer port took too long"),
             }

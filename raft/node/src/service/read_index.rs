@@ -8,13 +8,12 @@ use tonic::Status;
 use crate::peer::append_delay::FollowerRequests;
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
-use crate::raft::Raft;
-use crate::read::pair::Standing;
+use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexQueue;
 
 /// Answers the requests of one stream.
 pub(crate) struct ReadIndexHandler {
-    pub(crate) raft: Raft,
+    pub(crate) standings: Standings,
     pub(crate) headers: MessageHeaders,
     pub(crate) queue: ReadIndexQueue,
     pub(crate) follower_requests: FollowerRequests,
@@ -24,7 +23,7 @@ impl ReadIndexHandler {
     pub(crate) async fn answer(&self, request: pb::ReadIndexRequest) -> Result<pb::ReadIndexResponse, Status> {
         let from = self.headers.check(request.header.as_ref())?;
         let refusal = pb::ReadIndexResponse { header: self.headers.to(from), ..pb::ReadIndexResponse::default() };
-        let Some(standing) = Standing::of(&self.raft).await else { return Ok(refusal) };
+        let Some(standing) = self.standings.current().await else { return Ok(refusal) };
         // Releases before 0.2 send no vote.
         let leader = convert::vote_from_pb(request.vote.as_ref()).ok().map(|vote| vote.leader_id);
         if let Some(leader) = leader.filter(|leader| leader.node_id == from) {

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 use crate::environment::faults::Faults;
-use crate::peer::socket;
+use crate::transport::socket;
 
 /// The ends of a connection, by which tests choose faults.
 #[derive(Clone, Copy, Debug)]
