@@ -22,8 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The most changed objects that are not applied yet. Many objects change again and again, and only the last event of each is
 /// parsed. Applying this many takes some ten milliseconds at the start of an epoch.
 const PENDING_MAX: usize = 4096;
-/// Then the latest of them stay pending: these are the most likely to change again, as a new pod does.
-const PENDING_KEPT: usize = PENDING_MAX / 4 * 3;
 
 /// The view and the scheduler, some moments behind the state.
 pub(super) struct Informer {
@@ -73,7 +71,7 @@ impl Informer {
                 return false;
             }
         }
-        self.apply_pending(store, Revision::MAX);
+        self.apply_pending(store);
         true
     }
 
@@ -97,20 +95,17 @@ impl Informer {
         }
         self.progress = self.progress.max(batch.progress);
         if self.pending.len() > PENDING_MAX {
-            let mut revisions: Vec<Revision> = self.pending.values().map(|event| event.revision).collect();
-            let through = *revisions.select_nth_unstable(self.pending.len() - PENDING_KEPT).1;
-            self.apply_pending(store, through);
+            self.apply_pending(store);
         }
         Some(count)
     }
 
-    /// Applies the pending events up to a revision.
-    fn apply_pending(&mut self, store: &Arc<dyn Store>, through: Revision) {
-        let due: Vec<_> = self.pending.extract_if(.., |_, event| event.revision <= through).collect();
-        for (_, event) in due {
+    /// Applies all pending events.
+    fn apply_pending(&mut self, store: &Arc<dyn Store>) {
+        for event in std::mem::take(&mut self.pending).into_values() {
             self.apply(&event);
         }
-        self.view.advance(through.min(self.progress), store.snapshot());
+        self.view.advance(self.progress, store.snapshot());
     }
 
     fn apply(&mut self, event: &Event) {
