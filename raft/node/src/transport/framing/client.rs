@@ -67,22 +67,26 @@ struct Client<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     async fn run(mut self, keep_alive: KeepAlive) {
-        let (mut timer, mut has_pinged) = (pin!(sleep(keep_alive.interval)), false);
+        let (mut timer, mut pinged_at) = (pin!(sleep(keep_alive.interval)), None);
         let ended = poll_fn(|context| {
             if self.connection.poll_receive(context)?.is_ready() {
                 return Poll::Ready(Err(io::Error::other("the server makes a call")));
             }
             while timer.as_mut().poll(context).is_ready() {
-                let is_silent = !std::mem::take(&mut self.connection.has_received);
-                if is_silent && has_pinged {
+                let (now, received_at) = (Instant::now(), self.connection.received_at);
+                if pinged_at.take().is_some_and(|at| received_at < at) {
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "no answer to a ping")));
                 }
-                has_pinged = is_silent && self.connection.has_calls();
-                if has_pinged {
+                let next = if now < received_at + keep_alive.interval {
+                    received_at + keep_alive.interval
+                } else if self.connection.has_calls() {
                     self.connection.queue(0, Frame::Ping)?;
-                }
-                let pause = if has_pinged { keep_alive.timeout } else { keep_alive.interval };
-                timer.as_mut().reset(Instant::now() + pause);
+                    pinged_at = Some(now);
+                    now + keep_alive.timeout
+                } else {
+                    now + keep_alive.interval
+                };
+                timer.as_mut().reset(next);
             }
             let has_callers = self.take_new_calls(context);
             std::task::ready!(self.connection.poll_send(context))?;

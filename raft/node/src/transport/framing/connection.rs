@@ -9,6 +9,7 @@ use futures::stream::{AbortHandle, BoxStream, SelectAll, abortable};
 use futures::{SinkExt, Stream, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::codec::{Encoder, Framed};
 use tonic::Status;
 
@@ -32,8 +33,8 @@ pub(super) struct Connection<S> {
     /// The bytes of data that may still be sent. The last message may exceed them.
     window: i64,
     read: Arc<ReadBytes>,
-    /// Whether a frame has arrived since this was last set to false.
-    pub(super) has_received: bool,
+    /// When the last frame arrived, or the connection was opened.
+    pub(super) received_at: Instant,
 }
 
 /// An open call. Dropping it ends its outgoing frames.
@@ -57,7 +58,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             outgoing: SelectAll::new(),
             window: WINDOW_BYTES.into(),
             read: Arc::default(),
-            has_received: false,
+            received_at: Instant::now(),
         }
     }
 
@@ -87,7 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         loop {
             let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "the peer has closed the connection");
             let (id, frame) = ready!(self.framed.poll_next_unpin(context)).ok_or_else(closed)??;
-            self.has_received = true;
+            self.received_at = Instant::now();
             match frame {
                 Frame::Open(path) => return Poll::Ready(Ok((id, path.into()))),
                 Frame::WindowUpdate(bytes) => self.window = self.window.saturating_add(bytes.into()),

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, SinkExt, StreamExt};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::codec::FramedWrite;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::client::{Caller, KeepAlive};
+use super::frame::{self, FrameCodec};
 use super::{WINDOW_BYTES, server};
 use crate::environment::{PeerHandler, PeerRequest, PeerResponse};
 
@@ -133,10 +135,13 @@ async fn a_lost_connection_fails_its_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn a_ping_finds_a_server_that_has_stopped() {
-    let (near, _far) = tokio::io::duplex(1000);
-    let begun = Instant::now();
-    let failure = Caller::start(near, KEEP_ALIVE).call(PeerRequest::new(Body::empty())).await.unwrap_err();
-    assert_eq!((failure.message(), begun.elapsed()), ("no answer to a ping", KEEP_ALIVE.interval + KEEP_ALIVE.timeout));
+    let (near, mut far) = tokio::io::duplex(1000);
+    let call = tokio::spawn(Caller::start(near, KEEP_ALIVE).call(PeerRequest::new(Body::empty())));
+    tokio::time::advance(KEEP_ALIVE.interval / 4).await;
+    FramedWrite::new(&mut far, FrameCodec).send((0, frame::Frame::WindowUpdate(0))).await.unwrap();
+    let last_frame = Instant::now();
+    assert_eq!(call.await.unwrap().unwrap_err().message(), "no answer to a ping");
+    assert_eq!(last_frame.elapsed(), KEEP_ALIVE.interval + KEEP_ALIVE.timeout);
 }
 
 #[tokio::test(start_paused = true)]
