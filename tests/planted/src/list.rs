@@ -77,7 +77,7 @@ bugs! {
     StaleReadIndex, ALL_STORES, "a read takes the index of a round that began before it";
     OldAnswerConfirms, LATE_ANSWERS, "a read is confirmed by openraft's acknowledgements alone, among which late ones count as new";
     PartnerVoteIgnored, LATE_ANSWERS, "a read is confirmed by a second voter, whichever leader that one follows";
-    OldStandingKept, LATE_ANSWERS, "a follower confirms reads by the vote that it had before its last write";
+    IndexKeptBeforeCommit, REAL, "a leader keeps its read index while entries are still to be committed";
     HeldEntryAcknowledged, SPARE_FOLLOWER, "a follower's answer also counts for the entries that the leader still holds back from it";
     SnapshotIndexFromMemory, SIM, "a snapshot claims an index newer than what it holds";
     OutdatedSnapshotOffered, INSTALL, "a snapshot from before the log begins counts as the current one";

@@ -47,7 +47,7 @@ impl Standings {
     pub(crate) async fn current(&self) -> Option<Standing> {
         let begun = self.writes.begun();
         if let Some((writes, kept)) = &*self.kept.lock()
-            && (*writes == begun || (kept.index.is_none() && planted!(OldStandingKept)))
+            && *writes == begun
         {
             return Some(kept.clone());
         }
@@ -60,7 +60,8 @@ impl Standings {
             let index = committed.filter(|last| leads && last.leader_id == vote.leader_id).map(|last| last.index);
             let voters = state.membership_state.effective().membership().get_joint_config();
             let partners = index.map(|_| partners(id, voters)).unwrap_or_default();
-            let lasts = vote.leader_id.node_id != id || (index.is_some() && committed == state.log_ids.last());
+            let is_all_committed = committed == state.log_ids.last() || planted!(IndexKeptBeforeCommit);
+            let lasts = vote.leader_id.node_id != id || (index.is_some() && is_all_committed);
             let standing = Standing { vote, index, partners };
             *kept.lock() = lasts.then(|| (writes.begun(), standing.clone()));
             standing
