@@ -87,7 +87,7 @@ impl Peer {
             "kube-apiserver",
             Command::new(bin.join("kube-apiserver"))
                 .arg(format!("--etcd-servers={}", etcds.join(",")))
-                .arg("--bind-address=127.0.0.1")
+                .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1"])
                 .arg(format!("--secure-port={PORT}"))
                 .arg("--endpoint-reconciler-type=none")
                 .arg("--service-cluster-ip-range=10.96.0.0/16")
