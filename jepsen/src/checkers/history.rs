@@ -33,6 +33,10 @@ fn check(record: &RoundRecord) -> CheckResult {
             }
             // No round lasts until its history expires.
             End::Refused { reason, why } if reason != "TooManyRequests" => Some(format!("is refused: {why}")),
+            // A master notices a hole in an object's changes. No fault excuses one, as faults excuse other failed reads.
+            End::Fail(why) if why.contains("the history cannot be read") && why.ends_with(" is missing") => {
+                Some(format!("has a hole: {why}"))
+            }
             _ => None,
         };
         if let Some(wrong) = wrong {
@@ -115,6 +119,21 @@ mod tests {
                 anomalies,
                 "{versions:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_read_may_fail_but_not_for_a_missing_change() {
+        for (why, anomalies) in [
+            ("no answer within 5s", 0),
+            ("500 Internal Server Error: the history cannot be read: the change at revision 400 is missing", 1),
+        ] {
+            let (key, input, end) = ("a".to_owned(), Value::Null, End::Fail(why.to_owned()));
+            let (invoked, completed) = (Duration::ZERO, Some(Duration::ZERO));
+            let read =
+                Op { process: 0, workload: "history", f: "changes", key, input, master: 0, invoked, completed, end };
+            let record = RoundRecord { ops: vec![read], ..RoundRecord::default() };
+            assert_eq!(check(&record).anomalies.len(), anomalies, "{why}");
         }
     }
 }
