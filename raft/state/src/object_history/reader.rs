@@ -138,6 +138,14 @@ impl<'a> HistoryReader<'a> {
         revision: Revision,
         keyring: &dyn Keyring,
     ) -> Result<PastVersion, Unreadable> {
+        if let Some(entry) = self.live.get(key) {
+            if entry.mod_revision <= revision {
+                return Ok(PastVersion::Present(entry.clone()));
+            }
+            if entry.create_revision > revision && !self.has_row_between(key, revision, entry.create_revision)? {
+                return Ok(PastVersion::Absent);
+            }
+        }
         self.chain.seek(self.rows, self.live, key, revision)?;
         let at = match self.chain.first_after(revision).map(|later| later.previous) {
             None => return Ok(self.live.get(key).cloned().map_or(PastVersion::Absent, PastVersion::Present)),
@@ -147,6 +155,12 @@ impl<'a> HistoryReader<'a> {
         let record = self.chain.replaced_after(revision, self.live)?;
         let entry = Entry::from_record(at, &record, keyring);
         Ok(entry.map_or(PastVersion::NotDecryptable, |entry| PastVersion::Present(Arc::new(entry))))
+    }
+
+    /// Whether the index, which has every deletion, has a change of a key between two revisions.
+    fn has_row_between(&mut self, key: &[u8], after: Revision, before: Revision) -> Result<bool, Unreadable> {
+        let row = seek_revision(self.rows, &index_key(BY_KEY, key, after.saturating_add(1)))?;
+        Ok(row.is_some_and(|(revision, _)| revision < before))
     }
 
     /// The first key with a prefix, and above `after`, that is live or in the index, which has every deletion.
