@@ -1,7 +1,21 @@
 //! The handle of the Raft core.
 
+use openraft::RaftState;
+use tokio::sync::oneshot;
+
 use crate::state::machine::StateMachine;
 use crate::types::TypeConfig;
 
 /// openraft, with the types and the state machine of this crate.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// Reads the state of the core; `None` when that has stopped. `Raft::with_raft_state` logs an error when its caller is
+/// cancelled.
+pub(crate) async fn read_state<T: Send + 'static>(
+    raft: &Raft,
+    read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
+) -> Option<T> {
+    let (sender, answer) = oneshot::channel();
+    raft.external_request(move |state| drop(sender.send(read(state)))).await.ok()?;
+    answer.await.ok()
+}

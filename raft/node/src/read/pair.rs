@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use planted_bugs::planted;
 
 use crate::log::pending_writes::PendingWrites;
-use crate::raft::Raft;
+use crate::raft::{Raft, read_state};
 use crate::types::{LeaderId, Vote};
 
 /// A member's vote and what follows from it, at one moment.
@@ -53,7 +53,7 @@ impl Standings {
         }
         // Raft's metrics may be older than a vote that it has granted.
         let (id, writes, kept) = (*self.raft.node_id(), self.writes.clone(), self.kept.clone());
-        let standing = self.raft.with_raft_state(move |state| {
+        let standing = read_state(&self.raft, move |state| {
             let vote = *state.vote_ref();
             let leads = state.server_state == ServerState::Leader && vote.leader_id.node_id == id;
             let committed = state.cluster_committed().max(state.local_committed());
@@ -66,7 +66,7 @@ impl Standings {
             *kept.lock() = lasts.then(|| (writes.begun(), standing.clone()));
             standing
         });
-        standing.await.ok()
+        standing.await
     }
 }
 

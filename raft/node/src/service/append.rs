@@ -16,7 +16,7 @@ use crate::leader::LeaderContact;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
-use crate::raft::Raft;
+use crate::raft::{Raft, read_state};
 use crate::service::heartbeat::{self, raft_stopped};
 use crate::types::{LeaderId, LogId, TypeConfig};
 
@@ -99,11 +99,11 @@ pub(crate) fn answers(context: AppendContext, messages: Streaming<pb::AppendRequ
 impl AppendRequests {
     /// The last entry of this member's log, if nobody but this leader writes to it any longer.
     async fn log_end(&self, leader: LeaderId) -> Option<LogId> {
-        let end = self.context.raft.with_raft_state(move |state| {
+        let end = read_state(&self.context.raft, move |state| {
             state.log_ids.last().copied().filter(|_| state.vote_ref().leader_id == leader)
         });
-        // An error: the core has stopped, which the append will tell.
-        end.await.ok().flatten()
+        // When the core has stopped, the append will tell.
+        end.await.flatten()
     }
 
     async fn next(&mut self) -> Option<AppendEntriesRequest<TypeConfig>> {

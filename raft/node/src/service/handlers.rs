@@ -24,7 +24,7 @@ use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::stored_logs::{check_rollback, stored_entries};
 use crate::propose::batch::{LogResult, QueuedProposal, ResultSender};
 use crate::propose::manager_window::ManagerWindow;
-use crate::raft::Raft;
+use crate::raft::{Raft, read_state};
 use crate::read::pair::Standings;
 use crate::read::read_index::ReadIndexQueue;
 use crate::service::append::{self, AppendContext, AppendStream};
@@ -310,9 +310,9 @@ impl PeerHandlers {
         if self.responder.applied.borrow().index + 1 >= stored {
             return;
         }
-        let end = self.raft().with_raft_state(|state| state.log_ids.last().copied()).await;
-        // An error: the core has stopped, which the status publisher notices.
-        let Ok(end) = end else { return };
+        let end = read_state(self.raft(), |state| state.log_ids.last().copied()).await;
+        // When the core has stopped, the status publisher notices.
+        let Some(end) = end else { return };
         if let Some(why) = check_rollback(end.map_or(0, |id| id.index + 1), stored) {
             self.responder.fence.fence(&why);
         }
