@@ -212,13 +212,13 @@ async fn a_leader_whose_entries_reach_nobody_hands_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_entries_reach_one_of_four_pauses() {
+async fn a_leader_whose_entries_reach_one_of_four_gives_way_to_the_others() {
     let cluster = Cluster::start(5).await;
     let old = cluster.leader().await;
     cluster.create_one(old).await;
     let friend = (1..=5).find(|id| *id != old).expect("another");
     let others: Vec<u64> = (1..=5).filter(|id| ![old, friend].contains(id)).collect();
-    // The member that the leader could hand over to does not reach the others either.
+    // The member with the longest log does not reach the others either.
     for one in [old, friend] {
         cluster.faults.hold_entries(one, others.clone());
     }
@@ -264,11 +264,11 @@ const HICCUP_MAX: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quorum_that_is_late_once_causes_no_election() {
-    let cluster = Cluster::start(3).await;
     let (mut hiccups, mut lapses) = (0, 0);
     let begun = Instant::now();
     while hiccups < 5 {
         assert!(begun.elapsed() < TIMEOUT, "this machine is too slow to show anything: {hiccups} hiccups");
+        let cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         cluster.create_one(leader).await;
         let term = cluster.node(leader).status().borrow().term;
@@ -289,6 +289,34 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
         lapses += u64::from(has_lapsed);
     }
     assert!(lapses > 0, "no lease lapsed, so nothing was shown");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_side() {
+    let cluster = Cluster::start(5).await;
+    let old = cluster.leader().await;
+    cluster.create_one(old).await;
+    let friend = (1..=5).rfind(|id| *id != old).expect("another");
+    let others: Vec<u64> = (1..=5).filter(|id| ![old, friend].contains(id)).collect();
+    let status = cluster.node(old).status();
+    let (term, mut gaps) = (status.borrow().term, 0);
+    while status.borrow().term == term {
+        assert!(gaps < 10, "it still leads after {gaps} gaps");
+        for far in &others {
+            cluster.faults.cut(old, *far);
+            cluster.faults.cut(friend, *far);
+        }
+        tokio::time::sleep(HICCUP_MAX).await;
+        cluster.faults.heal();
+        gaps += 1;
+        let begun = Instant::now();
+        while begun.elapsed() < HICCUP {
+            cluster.create_one(others[0]).await;
+        }
+    }
+    let new = cluster.leader().await;
+    eprintln!("leadership moved after {gaps} gaps");
+    assert!(others.contains(&new), "{new} leads, of {old} and {friend} against {others:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -126,7 +126,9 @@ impl FailureDetector {
         if !leads {
             self.paused_until = None;
             // openraft's election timer is longer than a lease, so this delays no election where processors are idle.
-            return Permissions { elect: self.silent >= self.timeout(1), lead: true };
+            // In a term that has had no leader there is none to be patient with.
+            let timeout = if self.is_new_term { self.lease } else { self.timeout(1) };
+            return Permissions { elect: self.silent >= timeout, lead: true };
         }
         // A leader that reaches a few members, but no quorum, would keep those few from voting. One whose quorum was
         // only late must not pause: then the quorum would hear it too late.
@@ -218,6 +220,21 @@ mod tests {
                 "{what}: another leader was elected, not late"
             );
         }
+    }
+
+    #[test]
+    fn a_term_without_a_leader_gets_no_patience() {
+        let mut now = Instant::now();
+        let mut detector = FailureDetector::new(&Timing::default(), INTERVAL, now);
+        let mut observe = |detector: &mut FailureDetector, heard| {
+            now += INTERVAL;
+            detector.observe(now, heard, false).elect
+        };
+        for count in 0..=16 {
+            observe(&mut detector, count % 16 == 0);
+        }
+        detector.set_term(2);
+        assert_eq!((1..).find(|_| observe(&mut detector, false)), Some(10));
     }
 
     #[test]

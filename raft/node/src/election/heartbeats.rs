@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::context::Context;
+use crate::election::flapping::FlappingDetector;
 use crate::metrics::increment;
 use crate::peer::acks::SendTime;
 
@@ -55,6 +56,7 @@ pub(crate) async fn run(context: Context, is_paused: watch::Receiver<bool>) {
     let Context { raft, peers, leader_contact, config, .. } = &context;
     let (mut server, metrics) = (raft.server_metrics(), raft.metrics());
     let (mut activity, mut last_sent) = (None, peers.acks.now());
+    let mut flapping = FlappingDetector::default();
     loop {
         let leads_others = {
             let now = server.borrow_watched();
@@ -71,6 +73,9 @@ pub(crate) async fn run(context: Context, is_paused: watch::Receiver<bool>) {
         let (begun, is_paused) = (Instant::now(), *is_paused.borrow());
         let is_quiet = {
             let now = metrics.borrow_watched();
+            if !is_paused {
+                flapping.observe(&context, &now);
+            }
             let last_index = now.last_log_index.unwrap_or(0);
             let is_busy = activity.get_or_insert_with(|| Activity::new(begun, last_index)).is_busy(begun, last_index);
             !is_busy && now.last_applied.map(|id| id.index) >= now.last_log_index

@@ -13,8 +13,10 @@ use crate::log::pending_writes::PendingWrites;
 
 pub(crate) mod failure_detector;
 pub(crate) mod fast_failover;
+mod flapping;
 pub(crate) mod heartbeats;
 pub(crate) mod quorum_loss;
+mod stall_timer;
 pub(crate) mod successor;
 pub(crate) mod watchdog;
 

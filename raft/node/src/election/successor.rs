@@ -1,7 +1,15 @@
-//! The choice of the next leader, when this one hands leadership over.
+//! Handing leadership over: to whom, across a bad link, and how often.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
+use tokio::time::{Instant, timeout};
+
+use crate::peer::connections::{Lane, Peers};
+use crate::peer::convert;
+use crate::raft::Raft;
 use crate::types::RaftMetrics;
 
 /// The other voter with the longest log; of equal ones the one that answered last.
@@ -17,4 +25,68 @@ pub(crate) fn choose_successor_except(now: &RaftMetrics, except: &BTreeSet<u64>)
     others.max_by_key(|id| {
         (replication.get(id).copied().flatten().map(|m| m.index), answered.get(id).copied().flatten().map(|at| *at))
     })
+}
+
+/// Asks a voter beyond a bad link to stand for election with the log that it has: the best of those that are not `near`.
+/// Returns it, unless none answers within `patience` or has all that is committed.
+///
+/// openraft's transfer would wait until the last entries have crossed that link. They are not committed, and are proposed
+/// again. The request follows an answer of the voter at once, so it finds the link working.
+pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>, patience: Duration) -> Option<u64> {
+    let (metrics, begun) = (raft.metrics(), peers.acks.now());
+    let vote = metrics.borrow_watched().vote;
+    let answering = || {
+        let now = metrics.borrow_watched();
+        let to = choose_successor_except(&now, near)?;
+        let matched = now.replication.as_ref()?.get(&to).copied().flatten();
+        let address = now.membership_config.membership().get_node(&to)?.peer.clone();
+        let has_answered = peers.acks.last(to, vote.leader_id) > Some(begun);
+        (has_answered && now.vote == vote && matched >= now.local_committed).then_some((to, address, matched))
+    };
+    timeout(patience, peers.acks.wait_until(|| answering().is_some())).await.ok()?;
+    let (to, address, matched) = answering()?;
+    let request = convert::transfer_request_to_pb(&TransferLeaderRequest::new(vote, to, matched), peers.headers.to(to));
+    let mut client = peers.client(to, &address, Lane::Control).ok()?;
+    let answer = timeout(patience, client.transfer_leader(request)).await.ok()?.ok()?;
+    answer.into_inner().refusal.is_empty().then_some(to)
+}
+
+/// How often a member may give way for one reason within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader would do
+/// better.
+const ATTEMPTS: usize = 3;
+const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
+
+/// When this member gave way as the leader, or tried to.
+#[derive(Default)]
+pub(crate) struct HandoverAttempts {
+    made: VecDeque<Instant>,
+}
+
+impl HandoverAttempts {
+    /// Whether another attempt is allowed. If so, it counts.
+    pub(crate) fn begin(&mut self, now: Instant) -> bool {
+        while self.made.front().is_some_and(|at| now.saturating_duration_since(*at) >= ATTEMPTS_WITHIN) {
+            self.made.pop_front();
+        }
+        let is_allowed = self.made.len() < ATTEMPTS;
+        if is_allowed {
+            self.made.push_back(now);
+        }
+        is_allowed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_gives_way_three_times_a_minute_at_most() {
+        let begun = Instant::now();
+        let mut attempts = HandoverAttempts::default();
+        let mut begin = |s: u64| attempts.begin(begun + Duration::from_secs(s));
+        assert_eq!([0, 1, 50, 51, 59].map(&mut begin), [true, true, true, false, false]);
+        assert_eq!([60, 60, 61, 62].map(&mut begin), [true, false, true, false], "the first ones are a minute ago");
+        assert_eq!([200, 300, 400, 500].map(&mut begin), [true; 4], "far apart");
+    }
 }

@@ -5,7 +5,7 @@
 //! it again. The watchdog hands leadership to another member, or makes the leader pause so that the others can elect
 //! one.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,29 +18,13 @@ use tokio::time::Instant;
 
 use crate::config::Timing;
 use crate::election::failure_detector;
-use crate::election::successor::choose_successor;
+use crate::election::stall_timer::StallTimer;
+use crate::election::successor::{HandoverAttempts, choose_successor, hand_across};
 use crate::exit::Exit;
 use crate::log::pending_writes::PendingWrites;
 use crate::peer::connections::Peers;
 use crate::raft::Raft;
-use crate::types::{Fatal, LogId, RaftMetrics};
-
-/// How long one position, such as the applied index, has not moved although it should.
-#[derive(Default)]
-struct StallTimer {
-    /// The position at the last sample, if it was waited for.
-    waiting_at: Option<Option<u64>>,
-    stalled: Duration,
-}
-
-impl StallTimer {
-    fn update(&mut self, position: Option<u64>, is_waited_for: bool, awake: Duration) -> Duration {
-        let is_same = is_waited_for && self.waiting_at == Some(position);
-        self.stalled = if is_same { self.stalled + awake } else { Duration::ZERO };
-        self.waiting_at = is_waited_for.then_some(position);
-        self.stalled
-    }
-}
+use crate::types::{LogId, RaftMetrics};
 
 /// What the watchdog reads at a time, as indexes of the log.
 #[derive(Clone, Copy, Default)]
@@ -68,9 +52,9 @@ struct Stall {
 struct StallDetector {
     interval: Duration,
     last: Instant,
-    write: StallTimer,
-    apply: StallTimer,
-    commit: StallTimer,
+    write: StallTimer<Option<u64>>,
+    apply: StallTimer<Option<u64>>,
+    commit: StallTimer<Option<u64>>,
 }
 
 impl StallDetector {
@@ -94,30 +78,6 @@ impl StallDetector {
 const UNCOMMITTED_MAX: u32 = 2;
 /// In stalls: a leader whose disk hangs for so long ends its process, whatever the others have.
 const HANGING_MAX: u32 = 10;
-/// How often a member may give way for want of commits within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader
-/// would do better.
-const ATTEMPTS: usize = 3;
-const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
-
-/// When this member gave way as the leader, or tried to, for want of commits.
-#[derive(Default)]
-struct HandoverAttempts {
-    made: VecDeque<Instant>,
-}
-
-impl HandoverAttempts {
-    /// Whether another attempt is allowed. If so, it counts.
-    fn begin(&mut self, now: Instant) -> bool {
-        while self.made.front().is_some_and(|at| now.saturating_duration_since(*at) >= ATTEMPTS_WITHIN) {
-            self.made.pop_front();
-        }
-        let is_allowed = self.made.len() < ATTEMPTS;
-        if is_allowed {
-            self.made.push_back(now);
-        }
-        is_allowed
-    }
-}
 
 /// Watches the progress of a leader: writes of its log, what it applies, and what a quorum commits.
 pub(crate) struct Watchdog {
@@ -191,27 +151,36 @@ impl Watchdog {
             // When this member's disk is slow too, all may be, and any leader would wait for the disks of a quorum.
             let is_uncommitted =
                 stall.quorum >= quorum_max && stall.disk * 2 < stall.quorum && !self.waits_for_disks(&now);
-            let result = if is_stuck {
+            if is_stuck {
                 next_attempt = Instant::now() + stall_max / 2;
-                self.hand_over(&now, "the disk is stuck", stall.disk).await
-            } else if is_uncommitted && attempts.begin(Instant::now()) {
-                next_attempt = Instant::now() + uncommitted_max;
-                if !std::mem::replace(&mut has_transferred, true) && !is_partly_replicated(&now) {
-                    self.hand_over(&now, "no quorum gets this leader's entries", stall.quorum).await
-                } else {
-                    let waiting_ms = stall.quorum.as_millis();
-                    tracing::warn!(waiting_ms, "no quorum gets this leader's entries: pausing for an election");
-                    self.pause_request.store(true, Ordering::Relaxed);
-                    next_attempt += failure_detector::election_pause(&self.timing);
-                    Ok(())
+                let Some(to) = choose_successor(&now) else { continue };
+                tracing::warn!(to, waiting_ms = stall.disk.as_millis(), "the disk is stuck: handing leadership over");
+                if self.raft.trigger().transfer_leader(to).await.is_err() {
+                    return;
                 }
-            } else {
-                Ok(())
-            };
-            if result.is_err() {
-                return;
+            } else if is_uncommitted && attempts.begin(Instant::now()) {
+                let may_transfer = !std::mem::replace(&mut has_transferred, true);
+                next_attempt = self.give_way(&now, stall.quorum, may_transfer).await + uncommitted_max;
             }
         }
+    }
+
+    /// Hands leadership to a member that this leader's entries do not reach, or else pauses. Returns when that is over.
+    async fn give_way(&self, now: &RaftMetrics, waiting: Duration, may_transfer: bool) -> Instant {
+        let waiting_ms = waiting.as_millis();
+        if may_transfer
+            && let Some(to) =
+                hand_across(&self.raft, &self.peers, &reached(now), self.timing.election_max * UNCOMMITTED_MAX).await
+        {
+            tracing::warn!(to, waiting_ms, "no quorum gets this leader's entries: handing leadership over");
+            return Instant::now();
+        }
+        if self.raft.metrics().borrow_watched().local_committed > now.local_committed {
+            return Instant::now();
+        }
+        tracing::warn!(waiting_ms, "no quorum gets this leader's entries: pausing for an election");
+        self.pause_request.store(true, Ordering::Relaxed);
+        Instant::now() + failure_detector::election_pause(&self.timing)
     }
 
     /// Whether this member leads, and has entries to write, commit or apply. Nothing else can stall.
@@ -226,13 +195,6 @@ impl Watchdog {
         let voters = now.membership_config.membership().get_joint_config();
         self.peers.acks.is_received_by_quorum(next, now.vote.leader_id, now.id, voters)
     }
-
-    /// Asks the voter with the longest log to take over.
-    async fn hand_over(&self, now: &RaftMetrics, why: &str, waiting: Duration) -> Result<(), Fatal> {
-        let Some(to) = choose_successor(now) else { return Ok(()) };
-        tracing::warn!(to, waiting_ms = waiting.as_millis(), "{why}: handing leadership over");
-        self.raft.trigger().transfer_leader(to).await
-    }
 }
 
 /// Whether another member has entries on its disk that this one has not, or a quorum has entries that are not applied
@@ -244,13 +206,10 @@ fn is_behind(now: &RaftMetrics) -> bool {
     now.last_applied < now.local_committed || others.map(|id| matched(&id)).any(|other| other > own)
 }
 
-/// Whether another member has entries that no quorum has. Leadership could only be handed to such a member, for its log
-/// is longest, and it is likely to be on this member's side of a partition: the members on the other side must elect a
-/// leader themselves.
-fn is_partly_replicated(now: &RaftMetrics) -> bool {
-    let committed = now.local_committed.map(|id| id.index);
-    let matched = now.replication.iter().flatten().filter(|(id, _)| **id != now.id);
-    matched.filter_map(|(_, matched)| *matched).any(|matched| Some(matched.index) > committed)
+/// The members that have entries which no quorum has. They are likely to be on this member's side of a partition.
+fn reached(now: &RaftMetrics) -> BTreeSet<u64> {
+    let replication = now.replication.iter().flatten();
+    replication.filter(|(_, matched)| **matched > now.local_committed).map(|(id, _)| *id).collect()
 }
 
 #[cfg(test)]
@@ -316,15 +275,5 @@ mod tests {
         assert_eq!(disk(&[(100, Some(1), 9), (200, Some(1), 9), (3300, Some(1), 9)]), 300);
         assert_eq!(disk(&[(100, None, 3), (200, None, 3), (3300, None, 3)]), 300);
         assert_eq!(quorum(&[(100, 3, 5), (200, 3, 5), (3300, 3, 5)]), 300);
-    }
-
-    #[test]
-    fn a_leader_gives_way_three_times_a_minute_at_most() {
-        let begun = Instant::now();
-        let mut attempts = HandoverAttempts::default();
-        let mut begin = |s: u64| attempts.begin(begun + Duration::from_secs(s));
-        assert_eq!([0, 1, 50, 51, 59].map(&mut begin), [true, true, true, false, false]);
-        assert_eq!([60, 60, 61, 62].map(&mut begin), [true, false, true, false], "the first ones are a minute ago");
-        assert_eq!([200, 300, 400, 500].map(&mut begin), [true; 4], "far apart");
     }
 }

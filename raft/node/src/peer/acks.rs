@@ -61,6 +61,16 @@ impl Acks {
         self.changed.notify_waiters();
     }
 
+    /// When the last request of this leader was sent that a peer has answered.
+    pub(crate) fn last(&self, peer: u64, leader: LeaderId) -> Option<SendTime> {
+        self.peers.lock().get(&peer).filter(|known| known.leader == leader).map(|known| known.sent)
+    }
+
+    /// The last entry that a follower has received while its disk is still writing.
+    pub(crate) fn received(&self, peer: u64, leader: LeaderId) -> Option<u64> {
+        self.peers.lock().get(&peer).filter(|known| known.leader == leader)?.received
+    }
+
     /// Sets the last entry that a follower has received and its disk is still writing; `None` when its disk has
     /// finished.
     pub(crate) fn set_received(&self, peer: u64, leader: LeaderId, index: Option<u64>) {
