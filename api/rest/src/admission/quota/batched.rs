@@ -49,9 +49,8 @@ pub(super) async fn put(
         return outcome;
     }
     turn.yield_to_other_masters(&*api.store, context.deadline).await?;
-    let mut takes_others = true;
+    let (mut ledger, mut takes_others) = (Ledger::current(api, request, object).await?, true);
     loop {
-        let mut ledger = Ledger::current(api, request, object).await?;
         let others = if takes_others { queue.waiting() } else { Vec::new() };
         let writes = gather(api, &mut ledger, &own, others);
         let charges = ledger.charges();
@@ -68,6 +67,8 @@ pub(super) async fn put(
                 return outcome;
             }
         }
+        // The refused command has confirmed this snapshot. During another round there could be room again, for another lost race.
+        ledger = Ledger::at(api, request, object, &api.store.snapshot()).map_err(WriteError::OnSnapshot)?;
     }
 }
 

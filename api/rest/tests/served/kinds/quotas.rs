@@ -1,6 +1,7 @@
 //! Charges of quotas, without the controller that would correct them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use api_json::{Value, json};
 use futures::future::join_all;
@@ -67,6 +68,20 @@ async fn a_lagging_master_cannot_take_room_that_is_gone() {
         let quota = server.get("/api/v1/namespaces/default/resourcequotas/small").await.ok();
         assert!(quota["metadata"]["annotations"].is_null(), "no charge is left pending");
     }
+}
+
+#[tokio::test]
+async fn the_loser_of_the_last_place_is_refused_without_another_round() {
+    let store = Solo::new();
+    let follower = FollowerStore::of(store.clone());
+    let server = Server::over(store.clone(), store.clone()).await;
+    let loser = server.member(follower.clone(), |_| {}).await;
+    limit(&server, "small", "1").await;
+    follower.lag_at(store.snapshot());
+    assert_eq!(create(&server, "a", "").await, 201);
+    let reads = follower.linearizable_reads.load(Ordering::SeqCst);
+    assert_eq!(create(&loser, "b", "").await, 403);
+    assert_eq!(follower.linearizable_reads.load(Ordering::SeqCst), reads);
 }
 
 /// A master whose proposals can be held up, with room for so many Secrets.
