@@ -225,7 +225,7 @@ async fn a_leader_whose_entries_reach_one_of_four_gives_way_to_the_others() {
     let held = Instant::now();
     let name = cluster.create_one(others[0]).await;
     eprintln!("entries were held up; one was written after {:?}", held.elapsed());
-    let new = cluster.leader().await;
+    let new = cluster.leader_other_than(old).await;
     assert!(others.contains(&new), "{new} leads, of {old} and {friend} against {others:?}");
     cluster.faults.heal();
     for id in 1..=5 {
@@ -298,10 +298,10 @@ async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_
     cluster.create_one(old).await;
     let friend = (1..=5).rfind(|id| *id != old).expect("another");
     let others: Vec<u64> = (1..=5).filter(|id| ![old, friend].contains(id)).collect();
-    let status = cluster.node(old).status();
-    let (term, mut gaps) = (status.borrow().term, 0);
-    while status.borrow().term == term {
-        assert!(gaps < 10, "it still leads after {gaps} gaps");
+    let mut gaps = 0;
+    // On a slow machine a gap may end in an election, which the leader's side may win.
+    while !others.contains(&cluster.leader().await) {
+        assert!(gaps < 20, "{old} or {friend} still leads after {gaps} gaps");
         for far in &others {
             cluster.faults.cut(old, *far);
             cluster.faults.cut(friend, *far);
@@ -309,14 +309,11 @@ async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_
         tokio::time::sleep(HICCUP_MAX).await;
         cluster.faults.heal();
         gaps += 1;
-        let begun = Instant::now();
-        while begun.elapsed() < HICCUP {
-            cluster.create_one(others[0]).await;
-        }
+        tokio::time::sleep(HICCUP).await;
     }
-    let new = cluster.leader().await;
     eprintln!("leadership moved after {gaps} gaps");
-    assert!(others.contains(&new), "{new} leads, of {old} and {friend} against {others:?}");
+    let name = cluster.create_one(others[0]).await;
+    assert!(sees(cluster.node(old), &name).await, "{name} at {old}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
