@@ -99,14 +99,8 @@ impl FlappingDetector {
         {
             let context = context.clone();
             self.handover = Some(tokio::spawn(async move {
-                if let Some(to) =
-                    hand_across(&context.raft, &context.peers, &near, timing.election_max * REMEMBERED / 2).await
-                {
+                if let Some(to) = hand_across(&context.raft, &context.peers, &near, context.attempt_timeout()).await {
                     tracing::warn!(to, "links to a majority fail again and again: handing leadership over");
-                    // This member hears of the election only when the link works.
-                    let mut status = context.status.clone();
-                    let deposed = status.wait_for(|status| status.term != leader.term);
-                    drop(tokio::time::timeout(timing.election_max * REMEMBERED, deposed).await);
                 }
             }));
         }

@@ -35,6 +35,8 @@ pub(crate) fn choose_successor_except(now: &RaftMetrics, except: &BTreeSet<u64>)
 pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>, patience: Duration) -> Option<u64> {
     let (metrics, begun) = (raft.metrics(), peers.acks.now());
     let vote = metrics.borrow_watched().vote;
+    // An entry that reached the successor's neighbours first would cost it their votes.
+    let _no_entries = peers.entries_gate.write().await;
     let answering = || {
         let now = metrics.borrow_watched();
         let to = choose_successor_except(&now, near)?;
@@ -48,7 +50,11 @@ pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>
     let request = convert::transfer_request_to_pb(&TransferLeaderRequest::new(vote, to, matched), peers.headers.to(to));
     let mut client = peers.client(to, &address, Lane::Control).ok()?;
     let answer = timeout(patience, client.transfer_leader(request)).await.ok()?.ok()?;
-    answer.into_inner().refusal.is_empty().then_some(to)
+    if !answer.into_inner().refusal.is_empty() {
+        return None;
+    }
+    drop(timeout(patience, raft.metrics().wait_until(|now| now.vote != vote)).await);
+    Some(to)
 }
 
 /// How often a member may give way for one reason within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader would do

@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api_proto::peer as pb;
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream};
+use futures::{FutureExt, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
@@ -320,6 +320,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let sending = sent.clone();
         let (progress, last_request) = (append_delay::Progress::default(), peers.follower_requests.subscribe(peer));
         let input = Box::pin(append_delay::coalesce(input, progress.clone(), last_request));
+        let gated = peers.clone();
+        let input = Box::pin(input.then(move |request| {
+            let peers = gated.clone();
+            async move { peers.entries_gate.read().map(|_| request).await }
+        }));
         let mut has_had_entries = false;
         let requests = pausable(input, self.is_paused.clone()).map(move |request| {
             let leader = *sending.1.get_or_init(|| request.vote.leader_id);
@@ -421,8 +426,6 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
-
     use super::*;
 
     #[tokio::test]
