@@ -220,19 +220,17 @@ async fn assemble(
             damage: damage.clone(),
         }),
     };
-    let (replication_pause, is_paused) = watch::channel(false);
     let network = PeerNetworkFactory {
         peers: peers.clone(),
         snapshot_check: SentSnapshotCheck { damage, storage, keyring: config.keyring.clone() },
         retention,
-        is_paused,
     };
     let raft_config = Arc::new(config.raft().map_err(StartError::Config)?);
     let raft = Raft::build(joined.identity.member, raft_config, network, log, machine)
         .await
         .map_err(|e| StartError::Raft(e.to_string()))?;
     let resources = HeldResources { reader: reader.clone(), applier: thread, peers: peers.clone(), lock };
-    let core = Core { raft, peers, reader, applied, replication_pause, damage_reports, maintained };
+    let core = Core { raft, peers, reader, applied, damage_reports, maintained };
     let port = PeerPort { service, closing, snapshot_receiver };
     Ok((run(config, shared, core, port, joined, callers), resources))
 }
@@ -255,8 +253,6 @@ struct Core {
     peers: Arc<Peers>,
     reader: Arc<StateReader>,
     applied: watch::Receiver<AppliedState>,
-    /// While it is set, this member as the leader sends nothing to followers.
-    replication_pause: watch::Sender<bool>,
     /// Damage that was found on this member's disk.
     damage_reports: mpsc::UnboundedReceiver<String>,
     maintained: Maintained,
@@ -278,7 +274,7 @@ fn run(
     joined: JoinOutcome,
     callers: runtime::Id,
 ) -> Arc<Node> {
-    let Core { raft, peers, reader, applied, replication_pause, damage_reports, maintained } = core;
+    let Core { raft, peers, reader, applied, damage_reports, maintained } = core;
     let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
     let JoinOutcome { identity, first_members } = joined;
     let (leader_sender, leader) = watch::channel(LeaderView::default());
@@ -289,7 +285,7 @@ fn run(
 
     let responder = maintenance::responder(&context, hash_history, hooks.faults);
     let (read_index, pending_reads) = ReadIndexQueue::new();
-    let confirmer = read::confirmer(&context, pending_writes.clone(), replication_pause.subscribe());
+    let confirmer = read::confirmer(&context, pending_writes.clone());
     let (leases, lease_requests) = LeaseQueue::new();
     let (broken, broken_streams) = mpsc::unbounded_channel();
     let (batch, queued) = mpsc::unbounded_channel();
@@ -336,7 +332,7 @@ fn run(
     let _ = port.service.handlers.set(handlers);
 
     context.raft.run();
-    let (is_paused, pause_request) = (replication_pause.subscribe(), Arc::<AtomicBool>::default());
+    let pause_request = Arc::<AtomicBool>::default();
     let publisher = StatusPublisher {
         context: context.clone(),
         read_index: read_index.clone(),
@@ -345,7 +341,6 @@ fn run(
         leader: leader_sender,
         is_stopping,
         is_removed: is_removed.clone(),
-        replication_pause,
         pause_request: pause_request.clone(),
     };
     tokio::spawn(publisher.run());
@@ -355,7 +350,7 @@ fn run(
     propose::start(&context, router, queued, responder.levels.clone());
     maintenance::start(&context, maintained, responder, store.clone());
     tokio::spawn(confirmer.run(pending_reads));
-    election::start(&context, pending_writes, broken_streams, pause_request, is_paused);
+    election::start(&context, pending_writes, broken_streams, pause_request);
     peer::start(&context.peers, &context.status);
     members::start(&context, &node.admin, first_members, is_removed, node.closing.subscribe());
     leases::start(&context, store, node.boot_id(), read_index, lease_requests);

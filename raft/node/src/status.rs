@@ -41,8 +41,6 @@ pub(crate) struct StatusPublisher {
     pub(crate) is_stopping: Arc<AtomicBool>,
     /// Other members say that this one was removed.
     pub(crate) is_removed: Arc<AtomicBool>,
-    /// While it is set, this member as the leader sends nothing to followers.
-    pub(crate) replication_pause: watch::Sender<bool>,
     /// Set by the watchdog when the leader is to pause for one election.
     pub(crate) pause_request: Arc<AtomicBool>,
 }
@@ -153,7 +151,7 @@ impl StatusPublisher {
             // The only voter has nobody to hear. What was forbidden while there were others is allowed again.
             config.elect(true);
             config.tick(!leads);
-            self.replication_pause.send_if_modified(std::mem::take);
+            self.context.peers.pause.set_silent(false);
             return true;
         }
         detector.set_term(now.current_term);
@@ -165,8 +163,7 @@ impl StatusPublisher {
         let permissions = detector.observe(Instant::now(), is_heard, leads);
         config.elect(permissions.elect);
         config.tick(permissions.elect && !leads);
-        let is_paused = !permissions.lead;
-        self.replication_pause.send_if_modified(|paused| std::mem::replace(paused, is_paused) != is_paused);
+        self.context.peers.pause.set_silent(!permissions.lead);
         is_heard
     }
 

@@ -211,13 +211,19 @@ async fn a_leader_whose_entries_reach_nobody_hands_over() {
     }
 }
 
+/// Five members that have written once: the leader and one other, and the rest.
+async fn two_and_three() -> (Cluster, [u64; 2], Vec<u64>) {
+    let cluster = Cluster::start(5).await;
+    let leader = cluster.leader().await;
+    cluster.create_one(leader).await;
+    let mut others: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
+    let friend = others.pop().expect("another");
+    (cluster, [leader, friend], others)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_entries_reach_one_of_four_gives_way_to_the_others() {
-    let cluster = Cluster::start(5).await;
-    let old = cluster.leader().await;
-    cluster.create_one(old).await;
-    let friend = (1..=5).find(|id| *id != old).expect("another");
-    let others: Vec<u64> = (1..=5).filter(|id| ![old, friend].contains(id)).collect();
+    let (cluster, [old, friend], others) = two_and_three().await;
     // The member with the longest log does not reach the others either.
     for one in [old, friend] {
         cluster.faults.hold_entries(one, others.clone());
@@ -230,6 +236,21 @@ async fn a_leader_whose_entries_reach_one_of_four_gives_way_to_the_others() {
     cluster.faults.heal();
     for id in 1..=5 {
         assert!(sees(cluster.node(id), &name).await, "{name} at {id}, led by {new}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_commits_nothing_and_finds_no_successor_pauses() {
+    let (mut cluster, [old, friend], others) = two_and_three().await;
+    cluster.faults.hold_entries(old, others[1..].to_vec());
+    let committed = cluster.create_one(old).await;
+    // Beyond the friend only this member has what is committed. The two that lack it answer heartbeats.
+    cluster.kill(others[0]).await;
+    let name = cluster.create_one(friend).await;
+    assert_eq!(cluster.leader_other_than(old).await, friend);
+    cluster.faults.heal();
+    for node in cluster.running() {
+        assert!(sees(node, &committed).await && sees(node, &name).await, "at {}", node.id());
     }
 }
 
@@ -293,11 +314,7 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_side() {
-    let cluster = Cluster::start(5).await;
-    let old = cluster.leader().await;
-    cluster.create_one(old).await;
-    let friend = (1..=5).rfind(|id| *id != old).expect("another");
-    let others: Vec<u64> = (1..=5).filter(|id| ![old, friend].contains(id)).collect();
+    let (cluster, [old, friend], others) = two_and_three().await;
     let mut gaps = 0;
     // On a slow machine a gap may end in an election, which the leader's side may win.
     while !others.contains(&cluster.leader().await) {

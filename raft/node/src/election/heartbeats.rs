@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::context::Context;
@@ -52,7 +51,7 @@ impl Activity {
 }
 
 /// Sends heartbeats while this member leads others and is not paused. Runs until Raft stops.
-pub(crate) async fn run(context: Context, is_paused: watch::Receiver<bool>) {
+pub(crate) async fn run(context: Context) {
     let Context { raft, peers, leader_contact, config, .. } = &context;
     let (mut server, metrics) = (raft.server_metrics(), raft.metrics());
     let (mut activity, mut last_sent) = (None, peers.acks.now());
@@ -70,7 +69,7 @@ pub(crate) async fn run(context: Context, is_paused: watch::Receiver<bool>) {
             }
             continue;
         }
-        let (begun, is_paused) = (Instant::now(), *is_paused.borrow());
+        let (begun, is_paused) = (Instant::now(), peers.pause.is_silent());
         let is_quiet = {
             let now = metrics.borrow_watched();
             if !is_paused {

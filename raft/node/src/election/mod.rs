@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 use crate::context::Context;
 use crate::election::fast_failover::FastFailover;
@@ -29,10 +29,9 @@ pub(crate) fn start(
     pending_writes: Arc<PendingWrites>,
     broken_streams: mpsc::UnboundedReceiver<u64>,
     pause_request: Arc<AtomicBool>,
-    is_paused: watch::Receiver<bool>,
 ) {
     let Context { config, raft, peers, leader, leader_contact, status, exit, .. } = context.clone();
-    tokio::spawn(heartbeats::run(context.clone(), is_paused));
+    tokio::spawn(heartbeats::run(context.clone()));
     let failover =
         FastFailover { raft: raft.clone(), peers: peers.clone(), leader, leader_contact: leader_contact.clone() };
     tokio::spawn(failover.run(broken_streams));

@@ -35,8 +35,7 @@ pub(crate) fn choose_successor_except(now: &RaftMetrics, except: &BTreeSet<u64>)
 pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>, patience: Duration) -> Option<u64> {
     let (metrics, begun) = (raft.metrics(), peers.acks.now());
     let vote = metrics.borrow_watched().vote;
-    // An entry that reached the successor's neighbours first would cost it their votes.
-    let _no_entries = peers.entries_gate.write().await;
+    let _no_entries = peers.pause.for_hand_over().await;
     let answering = || {
         let now = metrics.borrow_watched();
         let to = choose_successor_except(&now, near)?;

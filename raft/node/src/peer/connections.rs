@@ -10,7 +10,7 @@ use api_proto::peer::peer_client::PeerClient;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use raft_state::store::StoreStatus;
-use tokio::sync::{Notify, RwLock, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::config::{PeerTls, Timing};
@@ -21,6 +21,7 @@ use crate::peer::address_book::AddressBook;
 use crate::peer::append_delay::FollowerRequests;
 use crate::peer::headers::MessageHeaders;
 use crate::peer::log_match::LogMatch;
+use crate::peer::pause::Pause;
 use crate::peer::stored_logs::StoredLogs;
 use crate::transport::channel::PeerChannel;
 use crate::transport::framing::client::KeepAlive;
@@ -79,8 +80,7 @@ pub(crate) struct Peers {
     pub(crate) acks: Acks,
     /// What this leader's heartbeats say of its rest; 0 while it does not rest.
     pub(crate) rest_ms: AtomicU32,
-    /// No entries are sent while somebody holds it for writing.
-    pub(crate) entries_gate: RwLock<()>,
+    pub(crate) pause: Pause,
     pub(crate) follower_requests: FollowerRequests,
     pub(crate) log_match: LogMatch,
     pub(crate) stored_logs: StoredLogs,
@@ -126,7 +126,7 @@ impl Peers {
             replicated: Mutex::default(),
             acks: Acks::default(),
             rest_ms: AtomicU32::new(0),
-            entries_gate: RwLock::default(),
+            pause: Pause::default(),
             follower_requests: FollowerRequests::default(),
             log_match: LogMatch::default(),
             stored_logs: StoredLogs::default(),

@@ -19,6 +19,7 @@ pub(crate) mod hello;
 pub(crate) mod identity;
 pub(crate) mod log_match;
 pub(crate) mod network;
+pub(crate) mod pause;
 pub(crate) mod prewarm;
 pub(crate) mod request_stream;
 pub(crate) mod snapshot_transfer;

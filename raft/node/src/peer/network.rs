@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api_proto::peer as pb;
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream};
-use futures::{FutureExt, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
@@ -18,7 +18,6 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use raft_state::Keyring;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
@@ -43,8 +42,6 @@ pub(crate) struct PeerNetworkFactory {
     pub(crate) peers: Arc<Peers>,
     pub(crate) snapshot_check: SentSnapshotCheck,
     pub(crate) retention: LogRetention,
-    /// While it is true, this member as the leader sends nothing to followers.
-    pub(crate) is_paused: watch::Receiver<bool>,
 }
 
 /// Checks a snapshot that a peer did not accept: the damage may be on this member's disk.
@@ -78,7 +75,6 @@ impl PeerNetworkFactory {
             peers: self.peers.clone(),
             snapshot_check: self.snapshot_check.clone(),
             retention: self.retention.clone(),
-            is_paused: self.is_paused.clone(),
             peer,
             address: node.peer.clone(),
             lane,
@@ -110,7 +106,6 @@ pub(crate) struct PeerNetwork {
     peers: Arc<Peers>,
     snapshot_check: SentSnapshotCheck,
     retention: LogRetention,
-    is_paused: watch::Receiver<bool>,
     peer: u64,
     address: String,
     lane: Lane,
@@ -272,17 +267,6 @@ fn backoff() -> impl Iterator<Item = Duration> + Send {
     [5, 10, 20, 40].into_iter().chain(std::iter::repeat(80)).map(Duration::from_millis)
 }
 
-/// Holds requests back while this leader is paused: an entry, like a heartbeat, keeps its receiver from voting for
-/// another leader.
-fn pausable<S: Stream + Unpin>(requests: S, is_paused: watch::Receiver<bool>) -> impl Stream<Item = S::Item> {
-    futures::stream::unfold((requests, is_paused), |(mut requests, mut is_paused)| async move {
-        let request = requests.next().await?;
-        // An error: this member stops.
-        let _ = is_paused.wait_for(|is_paused| !is_paused).await;
-        Some((request, (requests, is_paused)))
-    })
-}
-
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = Checkpoint;
 
@@ -320,13 +304,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let sending = sent.clone();
         let (progress, last_request) = (append_delay::Progress::default(), peers.follower_requests.subscribe(peer));
         let input = Box::pin(append_delay::coalesce(input, progress.clone(), last_request));
-        let gated = peers.clone();
-        let input = Box::pin(input.then(move |request| {
-            let peers = gated.clone();
-            async move { peers.entries_gate.read().map(|_| request).await }
-        }));
         let mut has_had_entries = false;
-        let requests = pausable(input, self.is_paused.clone()).map(move |request| {
+        let requests = self.peers.pause.gate(input).map(move |request| {
             let leader = *sending.1.get_or_init(|| request.vote.leader_id);
             peers.begin_replication(peer, leader);
             sending.0.push(peers.acks.now());
@@ -421,24 +400,5 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 
     fn backoff(&self) -> Option<Backoff> {
         Some(Backoff::new(backoff()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn requests_wait_while_the_leader_is_paused() {
-        let (pause, is_paused) = watch::channel(false);
-        let mut sent = std::pin::pin!(pausable(futures::stream::iter([1, 2, 3]), is_paused));
-        assert_eq!(sent.next().now_or_never(), Some(Some(1)));
-        pause.send_replace(true);
-        assert_eq!(sent.next().now_or_never(), None);
-        assert_eq!(sent.next().now_or_never(), None);
-        pause.send_replace(false);
-        assert_eq!(sent.next().now_or_never(), Some(Some(2)), "no request is lost");
-        assert_eq!(sent.next().now_or_never(), Some(Some(3)));
-        assert_eq!(sent.next().now_or_never(), Some(None));
     }
 }

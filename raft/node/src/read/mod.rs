@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-
 use crate::context::Context;
 use crate::log::pending_writes::PendingWrites;
 use crate::read::pair::Standings;
@@ -15,13 +13,9 @@ pub(crate) mod read_index;
 pub(crate) mod readiness;
 
 /// What confirms read indexes, for this member and for followers that ask it.
-pub(crate) fn confirmer(
-    context: &Context,
-    writes: Arc<PendingWrites>,
-    is_paused: watch::Receiver<bool>,
-) -> ReadIndexConfirmer {
+pub(crate) fn confirmer(context: &Context, writes: Arc<PendingWrites>) -> ReadIndexConfirmer {
     let timeout = context.attempt_timeout();
     let Context { raft, peers, leader, metrics, .. } = context.clone();
     let standings = Standings::new(raft.clone(), writes);
-    ReadIndexConfirmer { raft, standings, peers, leader, metrics, timeout, is_paused, is_quiet: Arc::default() }
+    ReadIndexConfirmer { raft, standings, peers, leader, metrics, timeout, is_quiet: Arc::default() }
 }

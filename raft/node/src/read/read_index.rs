@@ -84,8 +84,6 @@ pub(crate) struct ReadIndexConfirmer {
     pub(crate) metrics: Arc<Metrics>,
     /// The longest that one attempt may take.
     pub(crate) timeout: Duration,
-    /// While it is true, this member as the leader sends nothing to followers.
-    pub(crate) is_paused: watch::Receiver<bool>,
     /// Whether the last round had one read, and took less than half of [`PARTNER_WAIT`].
     pub(crate) is_quiet: Arc<AtomicBool>,
 }
@@ -210,7 +208,7 @@ impl ReadIndexConfirmer {
 
     /// As the leader: one partner confirms, or where there is none, or it is slow, any quorum.
     async fn confirm(&self, requests: &mut PeerRequests) -> Option<u64> {
-        if *self.is_paused.borrow() {
+        if self.peers.pause.is_silent() {
             return None;
         }
         let Standing { vote, index, partners } = self.standings.current().await?;
