@@ -246,12 +246,8 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::super::chunked_reader::ChunkedReader;
+    use super::super::http2_frame::frame;
     use super::*;
-
-    fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
-        let length = u32::try_from(payload.len()).expect("a small one").to_be_bytes();
-        [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
-    }
 
     /// A request as grpc-go sends it, with this authority (compressed where the first bit of its length is set).
     fn request(authority: &[u8]) -> Vec<u8> {

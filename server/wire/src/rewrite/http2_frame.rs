@@ -31,3 +31,10 @@ impl FrameHeader {
         Some(Self { length: usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c), kind, flags })
     }
 }
+
+/// A frame of stream 1.
+#[cfg(test)]
+pub(super) fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(payload.len()).expect("a small one").to_be_bytes();
+    [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
+}

@@ -1,6 +1,8 @@
-//! Rewrites of requests that hyper refuses and the servers of Kubernetes and etcd take, made before hyper reads them.
+//! Rewrites of what clients send, made before hyper reads it: requests that it refuses and the servers of Kubernetes and etcd take,
+//! and needless pings.
 
 pub mod authority;
+pub mod bandwidth_ping;
 #[cfg(test)]
 mod chunked_reader;
 mod hpack;
