@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use api_schema::apply::ShapeCache;
 use api_schema::openapi::SwaggerFragment;
 use raft_state::store::Store;
 
@@ -34,6 +35,7 @@ pub struct Api {
     pub(crate) builtin_swagger: Arc<OnceLock<SwaggerFragment>>,
     pub(crate) quota_queues: QuotaQueues,
     pub(crate) tenants: Tenants,
+    pub(crate) shapes: ShapeCache,
 }
 
 impl Api {
@@ -54,6 +56,7 @@ impl Api {
             builtin_swagger: Arc::default(),
             quota_queues: QuotaQueues::default(),
             tenants: Tenants::default(),
+            shapes: ShapeCache::default(),
         })
     }
 

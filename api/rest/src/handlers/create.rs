@@ -151,6 +151,7 @@ fn already_exists(api: &Api, context: &Context, name: &str) -> Status {
 
 /// Writes the managedFields of a new object: into the object if it was applied, else as text to be spliced in.
 fn managed_fields_of_new(
+    api: &Api,
     context: &Context,
     object: &mut Value,
     applied: Option<&Value>,
@@ -164,7 +165,11 @@ fn managed_fields_of_new(
     let (schema, api_version) = (context.object_type().schema()?, kind.api_version());
     let reset = context.object_type().resets("");
     let writer = Writer { manager: &context.manager, api_version: &api_version, subresource: "", now_us, reset };
-    let Some(config) = applied else { return Ok(managers_of_new(schema, object, &writer)) };
+    let config = match applied {
+        Some(config) => config,
+        None if kind.is_custom() => return Ok(managers_of_new(schema, object, &writer)),
+        None => return Ok(api.shapes.managers_of_new(kind.kind, schema, object, &writer)),
+    };
     // Without a live object there are no conflicts.
     if let Ok(mut owned) = apply(schema, None, config, &writer, false)
         && let Some(fields) = owned["metadata"].get_mut("managedFields")
@@ -241,7 +246,7 @@ async fn try_create(
     let duplicates = meta::deduplicate_owners(&mut object, false);
     // Before admission and allocation: no manager owns what they add.
     let mut managers = stage::MANAGED_FIELDS
-        .run(|| managed_fields_of_new(context, &mut object, applied.as_ref(), now_us))
+        .run(|| managed_fields_of_new(api, context, &mut object, applied.as_ref(), now_us))
         .map_err(WriteError::Final)?;
     let base = request.is_name_generated.then(|| object["metadata"]["generateName"].clone());
     *warnings = stage::ADMISSION
