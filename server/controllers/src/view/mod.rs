@@ -39,6 +39,9 @@ use crate::{Change, Key, NodeSettings};
 /// Kind and key of an object.
 pub type ObjectRef = (KindId, Key);
 
+/// A pod before and after an event; nothing for other kinds.
+type OldAndNewPod = [Option<Arc<Pod>>; 2];
+
 /// The result of looking up an owner reference.
 pub enum OwnerLookup {
     /// The owner exists.
@@ -107,7 +110,7 @@ impl View {
             snapshot.range(prefix.as_bytes(), None).filter(|entry| is_cached || has_relevant_metadata(&entry.value()))
         {
             if let Some((_, key)) = split_storage_key(&entry.key) {
-                self.put((id_of(kind), key), entry);
+                self.put(&(id_of(kind), key), entry);
             }
         }
     }
@@ -147,16 +150,17 @@ impl View {
     /// Applies an event. Returns the change; `None` when the key is not that of an object.
     pub fn apply(&mut self, event: &Event) -> Option<Change> {
         let object_ref = self.locate(&event.entry.key)?;
+        self.revision = self.revision.max(event.revision);
         let read = |entry: &Entry| {
             contain(Part::View, || Meta::read_bytes(&entry.value(), entry.mod_revision)).ok()?.map(Arc::new)
         };
-        let old = self.meta_of(&object_ref).cloned().or_else(|| event.previous.as_deref().and_then(read));
-        let (old_pod, old_object) = self.cached(&object_ref);
-        self.update(event);
-        let (new_pod, new_object) = self.cached(&object_ref);
-        let kept = || self.meta_of(&object_ref).cloned();
-        let new = if event.deleted { None } else { kept().or_else(|| read(&event.entry)) };
-        let (pods, objects) = ([old_pod, new_pod], [old_object, new_object]);
+        let (old_meta, old_object) = self.cached(&object_ref);
+        let pods = self.update_object(&object_ref, event);
+        let (new_meta, new_object) = self.cached(&object_ref);
+        let [old_of_pod, new_of_pod] = pods.each_ref().map(|pod| pod.as_ref().map(|pod| pod.meta.clone()));
+        let old = old_of_pod.or(old_meta).or_else(|| event.previous.as_deref().and_then(read));
+        let new = if event.deleted { None } else { new_of_pod.or(new_meta).or_else(|| read(&event.entry)) };
+        let objects = [old_object, new_object];
         Some(Change { kind: object_ref.0.kind(), key: object_ref.1, old, new, pods, objects })
     }
 
@@ -168,27 +172,32 @@ impl View {
         }
     }
 
-    /// What is cached of an object beside its metadata.
-    fn cached(&self, object_ref: &ObjectRef) -> (Option<Arc<Pod>>, Option<Arc<Value>>) {
+    /// What is cached of an object that is no pod.
+    fn cached(&self, object_ref: &ObjectRef) -> (Option<Arc<Meta>>, Option<Arc<Value>>) {
         if object_ref.0.kind().is(&pod::POD) {
-            (self.pods.get(&object_ref.1).cloned(), None)
-        } else {
-            (None, self.whole.get(object_ref).cloned())
+            return (None, None);
         }
+        let meta = self.metas.get(object_ref);
+        (meta.cloned(), meta.and_then(|_| self.whole.get(object_ref)).cloned())
     }
 
     /// Applies an event without computing the change: enough for a follower, which runs no controllers.
     pub fn update(&mut self, event: &Event) {
         self.revision = self.revision.max(event.revision);
-        let Some(object_ref) = self.locate(&event.entry.key) else { return };
-        if !event.deleted && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value())) {
-            self.put(object_ref, &event.entry);
-        } else {
-            self.remove(&object_ref);
-            if object_ref.0.kind().is(&CUSTOM_RESOURCE_DEFINITION) {
-                self.undefine(&object_ref.1.name);
-            }
+        if let Some(object_ref) = self.locate(&event.entry.key) {
+            self.update_object(&object_ref, event);
         }
+    }
+
+    fn update_object(&mut self, object_ref: &ObjectRef, event: &Event) -> OldAndNewPod {
+        if !event.deleted && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value())) {
+            return self.put(object_ref, &event.entry);
+        }
+        let old = self.remove(object_ref);
+        if object_ref.0.kind().is(&CUSTOM_RESOURCE_DEFINITION) {
+            self.undefine(&object_ref.1.name);
+        }
+        [old, None]
     }
 
     /// Whether an event may add a kind. It must be applied before the events of that kind's objects.
@@ -206,26 +215,42 @@ impl View {
         }
     }
 
-    fn put(&mut self, object_ref: ObjectRef, entry: &Arc<Entry>) {
-        self.remove(&object_ref);
+    fn put(&mut self, object_ref: &ObjectRef, entry: &Arc<Entry>) -> OldAndNewPod {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
+        let mut unreadable = None;
         let decoded = contain(Part::View, || Decoded::of(kind, key, entry)).unwrap_or_else(|panic| {
-            self.unreadable.insert(object_ref.clone(), panic);
+            unreadable = Some(panic);
             contain(Part::View, || Decoded::metadata(kind, &entry.value(), entry.mod_revision)).ok()?
         });
-        match decoded {
-            Some(Decoded::Pod(pod)) => {
-                let pod = self.pods.insert(key, pod);
-                self.indexes.insert(self.indexes.of_pod(&pod), key);
-                self.add_dependent(&object_ref, &pod.meta, Some(&pod));
-            }
+        let pods = match decoded {
+            Some(Decoded::Pod(pod)) => self.put_pod(object_ref, pod),
             Some(Decoded::Other(meta, content)) => {
-                self.insert(&object_ref, content);
-                self.add_dependent(&object_ref, &meta, None);
-                self.metas.insert(object_ref, meta);
+                self.remove(object_ref);
+                self.insert(object_ref, content);
+                self.add_dependent(object_ref, &meta, None);
+                self.metas.insert(object_ref.clone(), meta);
+                [None, None]
             }
-            None => {}
+            None => [self.remove(object_ref), None],
+        };
+        self.unreadable.extend(unreadable.map(|panic| (object_ref.clone(), panic)));
+        pods
+    }
+
+    /// A pod changes several times before it runs, and mostly stays in its places: it is replaced there.
+    fn put_pod(&mut self, object_ref: &ObjectRef, pod: Pod) -> OldAndNewPod {
+        self.unreadable.remove(object_ref);
+        let key = &object_ref.1;
+        let (old, new) = self.pods.insert(key, pod);
+        if let Some(old) = &old {
+            self.indexes.remove(self.indexes.of_pod(old), key);
+            if old.meta.owners != new.meta.owners {
+                self.remove_dependent(object_ref, &old.meta);
+            }
         }
+        self.indexes.insert(self.indexes.of_pod(&new), key);
+        self.add_dependent(object_ref, &new.meta, Some(&new));
+        [old, Some(new)]
     }
 
     fn insert(&mut self, object_ref: &ObjectRef, content: Content) {
@@ -293,15 +318,17 @@ impl View {
         }
     }
 
-    fn remove(&mut self, object_ref: &ObjectRef) {
+    /// Returns the object, if it was a pod.
+    fn remove(&mut self, object_ref: &ObjectRef) -> Option<Arc<Pod>> {
         self.unreadable.remove(object_ref);
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         if kind.is(&pod::POD) {
-            let Some(pod) = self.pods.remove(key) else { return };
+            let pod = self.pods.remove(key)?;
             self.indexes.remove(self.indexes.of_pod(&pod), key);
-            return self.remove_dependent(object_ref, &pod.meta);
+            self.remove_dependent(object_ref, &pod.meta);
+            return Some(pod);
         }
-        let Some(meta) = self.metas.remove(object_ref) else { return };
+        let meta = self.metas.remove(object_ref)?;
         self.remove_dependent(object_ref, &meta);
         if is_unparsed(kind) {
             self.unparsed.remove(object_ref);
@@ -319,6 +346,7 @@ impl View {
                 self.indexes.remove(indexes::of_object(kind, key, &object), key);
             }
         }
+        None
     }
 
     /// The keys in an index.

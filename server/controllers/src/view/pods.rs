@@ -59,23 +59,34 @@ impl Pods {
         })
     }
 
-    /// Adds a pod under a key that has none.
-    pub(super) fn insert(&mut self, key: &Key, mut pod: Pod) -> Arc<Pod> {
+    /// Sets the pod of a key. Returns the one that it replaces, and the new one.
+    pub(super) fn insert(&mut self, key: &Key, mut pod: Pod) -> (Option<Arc<Pod>>, Arc<Pod>) {
         let meta = Arc::make_mut(&mut pod.meta);
         self.labels.share(&mut meta.labels.0);
         self.owners.share(&mut meta.owners);
         self.ports.share(&mut pod.ports);
         self.tolerations.share(&mut pod.tolerations);
-        let (name, pod) = (Arc::<str>::from(&*key.name), Arc::new(pod));
+        let pod = Arc::new(pod);
+        let namespace = self.namespaces.entry(key.namespace.clone()).or_default();
+        let slot = namespace.by_name.entry(key.name.as_str().into());
+        let name = slot.key().clone();
+        let mut old = None;
+        slot.and_modify(|slot| old = Some(std::mem::replace(slot, pod.clone()))).or_insert_with(|| pod.clone());
+        if let Some(old) = &old {
+            if old.meta.controller().is_none() {
+                namespace.orphans.remove(&old.meta.labels, &name);
+            }
+            if old.node != pod.node {
+                self.by_node.remove(&old.node, key);
+            }
+        }
         if !pod.node.is_empty() {
             self.by_node.insert(pod.node.clone(), key.clone(), pod.clone());
         }
-        let namespace = self.namespaces.entry(key.namespace.clone()).or_default();
         if pod.meta.controller().is_none() {
-            namespace.orphans.insert(pod.meta.labels.clone(), name.clone(), pod.clone());
+            namespace.orphans.insert(pod.meta.labels.clone(), name, pod.clone());
         }
-        namespace.by_name.insert(name, pod.clone());
-        pod
+        (old, pod)
     }
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Arc<Pod>> {
@@ -125,6 +136,16 @@ mod tests {
         pods.remove(&Key::new("n", "d"));
         assert_eq!(found(&pods), ["bc", "c", "c"]);
         assert_eq!(pods.namespaces.len(), 1);
+    }
+
+    #[test]
+    fn a_replaced_pod_is_listed_as_it_is_now() {
+        let pods = pods(&[("m", "a", "x"), ("m", "b", "x"), ("m", "a", "y"), ("m", "b", "x")]);
+        for (app, expected) in [("x", "b"), ("y", "a")] {
+            let selector = Selector::from_object(&json!({"matchLabels": {"app": app}}));
+            assert_eq!([names(pods.orphans("m", &selector)), names(pods.on_node(app))], [expected; 2]);
+        }
+        assert_eq!(names(pods.in_namespace("m")), "ab");
     }
 
     #[test]
