@@ -1,5 +1,6 @@
 //! What servers and clients share: TCP options, graceful shutdown, the readiness probe, an HTTP client for servers of others.
 
+pub mod cork;
 pub mod graceful_shutdown;
 pub mod http_client;
 pub mod readiness;

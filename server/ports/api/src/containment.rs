@@ -6,16 +6,20 @@ use std::pin::pin;
 use api_rest::Status;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
 use hyper::rt::Executor;
 use panic_boundary::{Part, contain_future};
 
+use crate::write_batching::OpenStreams;
+
 /// Runs each stream of an HTTP/2 connection in a task with a boundary. A panic in a response's body resets that stream.
-#[derive(Clone, Copy)]
-pub struct StreamExecutor;
+#[derive(Clone)]
+pub struct StreamExecutor(pub(crate) OpenStreams);
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
     fn execute(&self, stream: F) {
-        tokio::spawn(contain_future(Part::Request, stream));
+        let open = self.0.open();
+        tokio::spawn(contain_future(Part::Request, stream).map(move |_| drop(open)));
     }
 }
 

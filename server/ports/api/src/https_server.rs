@@ -17,6 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
+use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::{is_grpc, tcp};
 
@@ -24,6 +25,7 @@ use crate::client_authentication::ServerTls;
 use crate::connection_identity::ConnectionIdentity;
 use crate::containment::{self, StreamExecutor};
 use crate::drained_body::DrainedBody;
+use crate::write_batching::OpenStreams;
 
 /// A client that does not finish its handshake within this is dropped.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
@@ -92,7 +94,8 @@ async fn connection(
             response
         });
     let service = service_fn(move |request| containment::respond(is_grpc(&request), service.clone().oneshot(request)));
-    let mut builder = Builder::new(StreamExecutor);
+    let streams = OpenStreams::default();
+    let mut builder = Builder::new(StreamExecutor(streams.clone()));
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -108,9 +111,13 @@ async fn connection(
         .max_buf_size(long_uri::HEAD_BYTES_MAX)
         .max_headers(HTTP1_HEADERS_MAX)
         .header_read_timeout(HTTP1_IDLE_LIMIT);
+    let (stream, cork) = cork(stream, protocol);
     let stream = TokioIo::new(LongUriRewriter::new(stream, first));
     let connection = builder.serve_connection_with_upgrades(stream, service).into_owned();
-    graceful_shutdown::serve(connection, protocol, stop).await.map_err(|error| anyhow!(error))
+    streams
+        .batch_writes(cork.run(graceful_shutdown::serve(connection, protocol, stop)))
+        .await
+        .map_err(|error| anyhow!(error))
 }
 
 #[cfg(test)]

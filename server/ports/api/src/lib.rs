@@ -9,3 +9,4 @@ mod containment;
 mod drained_body;
 pub mod https_server;
 pub mod middleware;
+mod write_batching;

@@ -28,6 +28,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
+use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, Protocol, first_bytes};
 use trireme_net::is_grpc;
 use trireme_pki::{CertifiedKey, tls};
@@ -207,9 +208,10 @@ where
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(Duration::from_secs(30));
     builder.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEADERS_MAX as usize);
+    let (stream, cork) = cork(stream, protocol);
     let stream = TokioIo::new(PingLimiter::new(AuthorityRewriter::new(stream, &first), protocol == Protocol::Http2));
     let connection = graceful_shutdown::serve(builder.serve_connection(stream, service).into_owned(), protocol, stop);
-    ConnectionTask::new(Box::pin(connection), calls).await.map_err(|error| anyhow!(error))
+    ConnectionTask::new(Box::pin(cork.run(connection)), calls).await.map_err(|error| anyhow!(error))
 }
 
 #[cfg(test)]
