@@ -10,12 +10,14 @@ use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper::rt::Executor;
+use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
 /// A client's certificate, and the authority that it trusts.
@@ -66,6 +68,8 @@ impl Credentials {
 pub struct Client {
     address: SocketAddr,
     sender: http2::SendRequest<Full<Bytes>>,
+    /// Closed when the last of the connection's tasks has ended.
+    tasks: watch::Receiver<()>,
     bearer: Option<Arc<str>>,
     trace: Option<Arc<str>>,
     impersonated: Option<Arc<str>>,
@@ -112,6 +116,32 @@ impl Reply {
     }
 }
 
+/// Runs the tasks of one connection, each of which holds the sender.
+#[derive(Clone)]
+struct ConnectionTasks(watch::Sender<()>);
+
+impl<F: Future + Send + 'static> Executor<F> for ConnectionTasks {
+    fn execute(&self, task: F) {
+        let alive = self.0.clone();
+        tokio::spawn(async move {
+            task.await;
+            drop(alive);
+        });
+    }
+}
+
+/// A request entered hyper's queue while the connection ended. hyper would fail it only when the client is dropped.
+#[derive(Debug)]
+pub struct NeverSent;
+
+impl std::fmt::Display for NeverSent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the connection ended before the request was sent")
+    }
+}
+
+impl std::error::Error for NeverSent {}
+
 impl Client {
     /// Connects.
     ///
@@ -122,13 +152,15 @@ impl Client {
         socket.set_nodelay(true)?;
         let name = ServerName::from(address.ip());
         let stream = TlsConnector::from(credentials.0.clone()).connect(name, socket).await?;
-        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+        let (alive, tasks) = watch::channel(());
+        let executor = ConnectionTasks(alive);
+        let (sender, connection) = http2::Builder::new(executor.clone())
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(16 << 20)
             .handshake(TokioIo::new(stream))
             .await?;
-        tokio::spawn(connection);
-        Ok(Self { address, sender, bearer: None, trace: None, impersonated: None, accepted: None })
+        executor.execute(connection);
+        Ok(Self { address, sender, tasks, bearer: None, trace: None, impersonated: None, accepted: None })
     }
 
     /// Whether the server has sent GOAWAY, or the connection is closed.
@@ -190,7 +222,12 @@ impl Client {
         }
         let mut sender = self.sender.clone();
         sender.ready().await?;
-        Ok(sender.send_request(request.body(Full::new(body))?).await?)
+        let mut tasks = self.tasks.clone();
+        tokio::select! {
+            biased;
+            response = sender.send_request(request.body(Full::new(body))?) => Ok(response?),
+            _ = tasks.changed() => Err(NeverSent.into()),
+        }
     }
 
     /// Sends a request and reads the answer.

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tests_e2e::build::Build;
+use tests_e2e::client::NeverSent;
 use tests_e2e::cluster::{Cluster, binary};
 use tests_e2e::{Client, Reply};
 
@@ -46,6 +47,7 @@ impl RetryingClient {
                     self.connection = Some(client);
                     return Ok(reply);
                 }
+                Err(error) if error.is::<NeverSent>() => {}
                 Err(error) => match error.downcast_ref::<hyper::Error>() {
                     // It was never sent: cancelled, or the connection was closed when its turn came.
                     Some(error) if error.is_canceled() || error.is_closed() => {}
