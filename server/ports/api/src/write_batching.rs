@@ -5,19 +5,29 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 
 use futures::{pending, poll};
 use tokio::task::yield_now;
 
-/// Counts the streams of a connection, by the holders of the inner `Arc`.
+/// Counts the streams of a connection.
 #[derive(Clone, Default)]
-pub(crate) struct OpenStreams(Arc<Arc<()>>);
+pub(crate) struct OpenStreams(Arc<AtomicUsize>);
+
+/// A stream counts until this is dropped.
+pub(crate) struct OpenStream(Arc<AtomicUsize>);
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 impl OpenStreams {
-    /// A stream is open until the result is dropped.
-    pub(crate) fn open(&self) -> Arc<()> {
-        Arc::clone(&*self.0)
+    pub(crate) fn open(&self) -> OpenStream {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        OpenStream(self.0.clone())
     }
 
     /// Runs a connection. While it has several streams, it lets the other tasks that are ready go first whenever it is woken.
@@ -28,8 +38,7 @@ impl OpenStreams {
                 return ended;
             }
             pending!();
-            let streams = Arc::strong_count(&*self.0) - 1;
-            if streams > 1 {
+            if self.0.load(Ordering::Relaxed) > 1 {
                 yield_now().await;
             }
         }
