@@ -44,7 +44,7 @@ impl View {
             page.truncate(max);
         }
         let change = |object_ref: &ObjectRef, meta: &Arc<Meta>| {
-            let pod = self.pods.get(&object_ref.1).filter(|_| object_ref.0 == id_of(&POD)).cloned();
+            let pod = if object_ref.0 == id_of(&POD) { self.pods.get(&object_ref.1).cloned() } else { None };
             let object = self.whole.get(object_ref).cloned();
             let change = Change::new(object_ref.0.kind(), object_ref.1.clone(), None, Some(meta.clone()));
             Change { pods: [None, pod], objects: [None, object], ..change }
