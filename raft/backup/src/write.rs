@@ -123,11 +123,15 @@ fn revocation_message(revocation: Revocation) -> pb::Revocation {
 /// The message of an entry.
 fn entry_message(entry: &Arc<Entry>, keyring: &dyn Keyring) -> pb::Entry {
     use pb::entry::Payload as Wire;
-    let payload = match entry.spliced {
+    let payload = match entry.spliced() {
         None => Wire::Opaque(entry.bytes()),
         Some(spliced) => {
             let json = Bytes::from(entry.proposed());
-            if entry.sealed { sealed(keyring.seal(&entry.key, &json, spliced.at)) } else { object(json, spliced.at) }
+            if entry.is_sealed() {
+                sealed(keyring.seal(&entry.key, &json, spliced.at))
+            } else {
+                object(json, spliced.at)
+            }
         }
     };
     pb::Entry {

@@ -68,7 +68,7 @@ impl State {
     /// When the value cannot be decrypted.
     pub fn load_record(&mut self, at: RevisionKey, record: &VersionRecord) -> Result<(), Refusal> {
         if record.payload.is_none() {
-            self.live.remove(&record.key);
+            self.load_deletion(&record.key);
             return Ok(());
         }
         self.load_entry(Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?);
@@ -78,6 +78,11 @@ impl State {
     /// As [`State::load_record`], with the entry of a version that is no deletion.
     pub fn load_entry(&mut self, entry: Entry) {
         self.live.put(self.siblings.share(entry));
+    }
+
+    /// As [`State::load_record`], with the key of a deletion.
+    pub fn load_deletion(&mut self, key: &[u8]) {
+        self.live.remove(key);
     }
 
     /// Loads a lease.
@@ -270,7 +275,7 @@ impl State {
         // This covers a splice offset outside of the value too.
         let mut entry = Entry::from_record(at, &record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
         if let Some(previous) = &previous {
-            // The map keeps the key of the first version.
+            // Indexes and views keep the key of the first version.
             entry.key = previous.key.clone();
         }
         let entry = self.siblings.share(entry);

@@ -7,13 +7,13 @@ mod siblings;
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt;
-use std::num::NonZeroU32;
-use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::ops::{Deref, Range};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use once_cell::race::OnceBox;
 use planted_bugs::planted;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::xxh3_128;
 
 pub(crate) use self::siblings::Siblings;
 use crate::Revision;
@@ -36,18 +36,15 @@ pub struct Entry {
     pub version: u64,
     /// The lease that the key is attached to; 0 for none.
     pub lease: i64,
-    /// Position of the spliced bytes `"resourceVersion":"N",` in the value; `None` for opaque values.
-    pub spliced: Option<Spliced>,
-    /// Whether the value is encrypted at rest: then the plaintext is in memory only.
-    pub sealed: bool,
+    layout: Layout,
     /// Digest of key, stored bytes and revisions: a summand of [`Snapshot::hash`](crate::Snapshot::hash).
     pub digest: u128,
     /// See [`Entry::forms`]. The outer box makes the pointer a thin one.
-    forms: OnceLock<Box<Box<dyn Any + Send + Sync>>>,
+    forms: OnceBox<Box<dyn Any + Send + Sync>>,
 }
 
-// With the counts of its `Arc` this fills a size class of the allocator. One more byte would cost 32 for each key.
-const _: () = assert!(size_of::<Entry>() <= 112);
+// With the counts of its `Arc` this fills a size class of the allocator. One more byte would cost 16 for each key.
+const _: () = assert!(size_of::<Entry>() <= 96);
 
 enum StoredValue {
     Whole(Box<[u8]>),
@@ -61,31 +58,52 @@ struct SharedValue {
     length: usize,
 }
 
+/// The kind of a value's payload in the lowest bits, and above them the offset of the resource version in an object.
+#[derive(Clone, Copy)]
+struct Layout(u32);
+
+impl Layout {
+    const OPAQUE: Self = Self(0);
+    const OBJECT: u32 = 1;
+    const SEALED: u32 = 2;
+    const OFFSET_UNIT: u32 = 4;
+
+    fn object(splice_at: u32, is_sealed: bool) -> Option<Self> {
+        Some(Self(splice_at.checked_mul(Self::OFFSET_UNIT)? | Self::OBJECT | if is_sealed { Self::SEALED } else { 0 }))
+    }
+}
+
 /// The position of the spliced resource version in a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spliced {
     /// Byte offset in the value.
     pub at: u32,
-    len: NonZeroU32,
+    len: u32,
 }
 
 impl Spliced {
     /// Its bytes in the value, with the trailing comma.
     pub fn range(self) -> Range<usize> {
-        self.at as usize..self.at as usize + self.len.get() as usize
+        self.at as usize..self.at as usize + self.len as usize
     }
 }
 
 impl Entry {
     /// Makes the entry of a stored version. `None` for a deletion, or when the value cannot be decrypted.
-    pub fn from_record(at: RevisionKey, record: &VersionRecord, keyring: &dyn Keyring) -> Option<Self> {
+    pub fn from_record<B: Deref<Target = [u8]>>(
+        at: RevisionKey,
+        record: &VersionRecord<B>,
+        keyring: &dyn Keyring,
+    ) -> Option<Self> {
         let revision = at.revision;
-        let payload = record.payload.as_ref()?;
-        let (value, spliced) = match payload {
-            Payload::Opaque(bytes) => (StoredValue::Whole(bytes[..].into()), None),
-            Payload::Object { json, splice_at } => splice(json, *splice_at, revision)?,
+        let (value, layout) = match record.payload.as_ref()? {
+            Payload::Opaque(bytes) => (StoredValue::Whole(bytes[..].into()), Layout::OPAQUE),
+            Payload::Object { json, splice_at } => {
+                (splice(json, *splice_at, revision)?, Layout::object(*splice_at, false)?)
+            }
             Payload::Sealed { key_id, nonce, ciphertext, splice_at } => {
-                splice(&keyring.open(&record.key, *key_id, nonce, ciphertext)?, *splice_at, revision)?
+                let json = keyring.open(&record.key, *key_id, nonce, ciphertext)?;
+                (splice(&json, *splice_at, revision)?, Layout::object(*splice_at, true)?)
             }
         };
         Some(Self {
@@ -96,17 +114,31 @@ impl Entry {
             sub: at.sub,
             version: record.version,
             lease: record.lease,
-            spliced,
-            sealed: matches!(payload, Payload::Sealed { .. }),
+            layout,
             digest: record.digest(revision)?,
-            forms: OnceLock::new(),
+            forms: OnceBox::new(),
         })
     }
 
     /// This version with other JSON, as [`Payload::Object`] has it. `None` when the offset is outside of it.
     pub fn with_json(&self, json: &[u8], splice_at: u32) -> Option<Self> {
-        let (value, spliced) = splice(json, splice_at, self.mod_revision)?;
-        Some(Self { key: self.key.clone(), value, spliced, forms: OnceLock::new(), ..*self })
+        let (value, layout) =
+            (splice(json, splice_at, self.mod_revision)?, Layout::object(splice_at, self.is_sealed())?);
+        Some(Self { key: self.key.clone(), value, layout, forms: OnceBox::new(), ..*self })
+    }
+
+    /// Position of the spliced bytes `"resourceVersion":"N",` in the value; `None` for opaque values.
+    pub fn spliced(&self) -> Option<Spliced> {
+        const AROUND_DIGITS: u32 = r#""resourceVersion":"","#.len() as u32;
+        (self.layout.0 & Layout::OBJECT != 0).then(|| {
+            let digits = self.mod_revision.checked_ilog10().unwrap_or(0) + 1;
+            Spliced { at: self.layout.0 / Layout::OFFSET_UNIT, len: AROUND_DIGITS + digits }
+        })
+    }
+
+    /// Whether the value is encrypted at rest: then the plaintext is in memory only.
+    pub fn is_sealed(&self) -> bool {
+        self.layout.0 & Layout::SEALED != 0
     }
 
     /// The value that readers get: JSON with `metadata.resourceVersion` spliced in, or opaque bytes. It may be put together for
@@ -159,12 +191,12 @@ impl Entry {
     /// This entry as its deletion event shows it: with the deletion's revision.
     #[must_use]
     pub fn deleted_at(&self, at: RevisionKey) -> Self {
-        let (value, spliced) = self.read_unspliced(|head, tail| match self.spliced {
-            None => (StoredValue::Whole(head.into()), None),
-            Some(spliced) => join(head, tail, spliced.at, at.revision),
+        let value = self.read_unspliced(|head, tail| match self.spliced() {
+            None => StoredValue::Whole(head.into()),
+            Some(_) => join(head, tail, at.revision),
         });
-        let (key, forms) = (self.key.clone(), OnceLock::new());
-        Self { key, value, mod_revision: at.revision, sub: at.sub, spliced, digest: 0, forms, ..*self }
+        let (key, forms) = (self.key.clone(), OnceBox::new());
+        Self { key, value, mod_revision: at.revision, sub: at.sub, digest: 0, forms, ..*self }
     }
 
     /// Other forms of this entry (decoded, table rows …), computed on first use and shared by all readers. Each entry has one type
@@ -173,7 +205,7 @@ impl Entry {
     /// # Panics
     /// When two callers ask for different types.
     pub fn forms<T: Any + Send + Sync>(&self, make: impl FnOnce(&Entry) -> T) -> &T {
-        let forms: &(dyn Any + Send + Sync) = &***self.forms.get_or_init(|| Box::new(Box::new(make(self))));
+        let forms: &(dyn Any + Send + Sync) = &**self.forms.get_or_init(|| Box::new(Box::new(make(self))));
         forms.downcast_ref().expect("one type of forms per entry")
     }
 
@@ -185,14 +217,14 @@ impl Entry {
     /// Reads the parts of the value before and after the spliced resource version.
     pub(crate) fn read_unspliced<T>(&self, read: impl FnOnce(&[u8], &[u8]) -> T) -> T {
         let value = self.value();
-        let spliced = self.spliced.map_or(value.len()..value.len(), Spliced::range);
+        let spliced = self.spliced().map_or(value.len()..value.len(), Spliced::range);
         read(value.get(..spliced.start).unwrap_or_default(), value.get(spliced.end..).unwrap_or_default())
     }
 
     /// Recomputes the digest from the bytes in memory. For an encrypted version, whose stored form is not in memory, the
     /// digest is the remembered one.
     pub(crate) fn recomputed_digest(&self) -> u128 {
-        if self.sealed {
+        if self.is_sealed() {
             return self.digest;
         }
         let numbers = [self.mod_revision, self.create_revision, self.version, self.lease.cast_unsigned()];
@@ -207,33 +239,25 @@ impl Entry {
     }
 }
 
-fn splice(json: &[u8], at: u32, revision: Revision) -> Option<(StoredValue, Option<Spliced>)> {
+fn splice(json: &[u8], at: u32, revision: Revision) -> Option<StoredValue> {
     let (head, tail) = json.split_at_checked(at as usize)?;
-    Some(join(head, tail, at, revision))
+    Some(join(head, tail, revision))
 }
 
-fn join(head: &[u8], tail: &[u8], at: u32, revision: Revision) -> (StoredValue, Option<Spliced>) {
+fn join(head: &[u8], tail: &[u8], revision: Revision) -> StoredValue {
     let revision = if planted!(ResourceVersionSplicedWrong) { revision - 1 } else { revision };
     let member = format!("\"resourceVersion\":\"{revision}\",");
-    let spliced = NonZeroU32::new(member.len() as u32).map(|len| Spliced { at, len });
-    (StoredValue::Whole([head, member.as_bytes(), tail].concat().into()), spliced)
+    StoredValue::Whole([head, member.as_bytes(), tail].concat().into())
 }
 
 /// Digest of a live version. It covers the stored form, so that replicas agree whichever encryption keys they hold.
 fn digest(key: &[u8], numbers: [u64; 4], stored: [&[u8]; 2]) -> u128 {
-    let mut hasher = Xxh3::new();
-    hasher.update(&(key.len() as u64).to_le_bytes());
-    hasher.update(key);
-    for number in numbers {
-        hasher.update(&number.to_le_bytes());
-    }
-    for part in stored {
-        hasher.update(part);
-    }
-    hasher.digest128()
+    let (length, numbers) = ((key.len() as u64).to_le_bytes(), numbers.map(u64::to_le_bytes));
+    // For a value of some kilobytes, a copy costs less than a streaming hasher.
+    xxh3_128(&[&length, key, numbers.as_flattened(), stored[0], stored[1]].concat())
 }
 
-impl VersionRecord {
+impl<B: Deref<Target = [u8]>> VersionRecord<B> {
     /// The digest that this version adds to the state's hash while it is live; a deletion has none.
     pub fn digest(&self, revision: Revision) -> Option<u128> {
         let stored: [&[u8]; 2] = match self.payload.as_ref()? {
@@ -281,5 +305,16 @@ pub(crate) mod tests {
     /// The JSON begins with its metadata.
     pub(crate) fn object(key: &str, json: &str, revision: Revision) -> Entry {
         entry(key, Payload::Object { json: json.to_owned().into(), splice_at: 13 }, revision)
+    }
+
+    #[test]
+    fn the_resource_version_is_found_whatever_its_digits() {
+        for revision in [0, 9, 10, 99_999, 100_000, Revision::MAX] {
+            let created = object("k", r#"{"metadata":{"name":"a"}}"#, 5);
+            let entry = created.deleted_at(RevisionKey { revision, sub: 0 });
+            let member = format!(r#""resourceVersion":"{revision}","#);
+            assert_eq!(&entry.value()[entry.spliced().unwrap().range()], member.as_bytes());
+            assert_eq!(entry.proposed(), created.proposed());
+        }
     }
 }

@@ -14,6 +14,7 @@ pub mod apply;
 pub mod cluster_metadata;
 pub mod command;
 pub mod entry;
+mod entry_tree;
 pub mod event;
 pub mod history;
 pub mod keyring;

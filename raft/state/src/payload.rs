@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A value without its revision, which apply splices in.
+/// A value without its revision, which apply splices in. `B` is `&[u8]` where it borrows from a stored record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Payload {
+pub enum Payload<B = Bytes> {
     /// JSON of an object in its storage version, without `metadata.resourceVersion`.
     Object {
         /// The JSON.
-        json: Bytes,
+        json: B,
         /// Byte offset just after the `{` of `metadata`, where `"resourceVersion":"N",` is spliced in at apply.
         /// `metadata` is never empty: it has a name.
         splice_at: u32,
@@ -21,12 +21,12 @@ pub enum Payload {
         /// Drawn before the proposal, so that all replicas store the same bytes.
         nonce: [u8; 12],
         /// Ciphertext with its authentication tag; the associated data is the entry's key.
-        ciphertext: Bytes,
+        ciphertext: B,
         /// Offset in the *plaintext* at which the revision is spliced in.
         splice_at: u32,
     },
     /// Opaque bytes, written through etcd's API. Never spliced.
-    Opaque(Bytes),
+    Opaque(B),
 }
 
 impl Payload {

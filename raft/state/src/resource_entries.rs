@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
-
 use crate::entry::Entry;
+use crate::entry_tree::EntryTree;
 
 /// The live entries of one resource at one revision. O(1) to take and to clone.
 #[derive(Clone, Debug, Default)]
-pub struct ResourceEntries(pub(crate) OrdMap<Arc<[u8]>, Arc<Entry>>);
+pub struct ResourceEntries(pub(crate) EntryTree);
 
 impl ResourceEntries {
     /// Whether both are known to hold the same entries, in O(1). Equal ones from different sources count as different.
     pub fn is_same(&self, other: &Self) -> bool {
-        self.0.ptr_eq(&other.0) || (self.0.is_empty() && other.0.is_empty())
+        self.0.is_same(&other.0)
     }
 
     /// The entry before and after, of every key that differs, in key order. Takes time proportional to the difference.
@@ -22,11 +20,7 @@ impl ResourceEntries {
         &'a self,
         old: &'a Self,
     ) -> impl Iterator<Item = (Option<&'a Arc<Entry>>, Option<&'a Arc<Entry>>)> {
-        old.0.diff(&self.0).map(|item| match item {
-            DiffItem::Add(_, new) => (None, Some(new)),
-            DiffItem::Update { old, new } => (Some(old.1), Some(new.1)),
-            DiffItem::Remove(_, old) => (Some(old), None),
-        })
+        self.0.changes_since(&old.0)
     }
 }
 

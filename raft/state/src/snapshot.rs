@@ -1,5 +1,6 @@
 //! Snapshots: immutable views of the keyspace at one revision.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::cluster_metadata::ClusterMetadata;
 use crate::entry::Entry;
+use crate::entry_tree::{self, EntryTree};
 use crate::event::Event;
 use crate::keys::{KeyRange, RangeEnd};
 use crate::lease::Lease;
@@ -16,12 +18,12 @@ use crate::{Epoch, Revision};
 
 /// The state at one revision. O(1) to take and to clone; readers need no lock.
 ///
-/// The keys of a resource, `/registry/<group>/<resource>/…`, share a persistent ordered map, so that writes to one resource
+/// The keys of a resource, `/registry/<group>/<resource>/…`, share a persistent tree, so that writes to one resource
 /// do not slow another. All other keys share one more.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     pub(crate) scalars: Scalars,
-    partitions: OrdMap<Bytes, OrdMap<Arc<[u8]>, Arc<Entry>>>,
+    partitions: OrdMap<Bytes, EntryTree>,
     leases: OrdMap<i64, Lease>,
     /// Keys by the lease that they are attached to.
     attached: OrdSet<(i64, Bytes)>,
@@ -156,7 +158,6 @@ impl Snapshot {
 
     /// Live entries of a range, in key order.
     pub fn between<'a>(&'a self, keys: &KeyRange) -> Box<dyn Iterator<Item = &'a Arc<Entry>> + Send + 'a> {
-        use std::ops::Bound;
         if keys.is_single() {
             return Box::new(self.get(&keys.start).into_iter());
         }
@@ -207,7 +208,7 @@ impl Snapshot {
     /// How many live entries start with `prefix`: O(1) for a whole resource, else O(matches).
     pub fn count(&self, prefix: &[u8]) -> usize {
         if partition(prefix) == prefix && !prefix.is_empty() {
-            return self.partitions.get(prefix).map_or(0, OrdMap::len);
+            return self.partitions.get(prefix).map_or(0, EntryTree::len);
         }
         self.range(prefix, None).count()
     }
@@ -217,12 +218,8 @@ impl Snapshot {
         let home = partition(&entry.key);
         let (key, lease) = (entry.key.clone(), entry.lease);
         let replaced = match self.partitions.get_mut(home) {
-            Some(entries) => entries.insert(key.clone(), entry),
-            None => {
-                let home = Bytes::copy_from_slice(home);
-                self.partitions.insert(home, OrdMap::unit(key.clone(), entry));
-                None
-            }
+            Some(entries) => entries.insert(entry),
+            None => self.partitions.entry(Bytes::copy_from_slice(home)).or_default().insert(entry),
         };
         if let Some(replaced) = &replaced {
             self.scalars.hash = self.scalars.hash.wrapping_sub(replaced.digest);
@@ -273,28 +270,20 @@ impl Snapshot {
     }
 }
 
-fn inside<'a>(
-    entries: &'a OrdMap<Arc<[u8]>, Arc<Entry>>,
-    keys: &KeyRange,
-) -> impl Iterator<Item = &'a Arc<Entry>> + Send + use<'a> {
-    let start = std::ops::Bound::Included(&keys.start[..]);
-    entries.range::<_, [u8]>((start, keys.upper())).map(|(_, entry)| entry)
+fn inside<'a>(entries: &'a EntryTree, keys: &KeyRange) -> entry_tree::Range<'a> {
+    entries.range(Bound::Included(&keys.start), keys.upper())
 }
 
 fn within<'a>(
-    entries: &'a OrdMap<Arc<[u8]>, Arc<Entry>>,
+    entries: &'a EntryTree,
     prefix: &'a [u8],
-    after: Option<&'a [u8]>,
-) -> impl Iterator<Item = &'a Arc<Entry>> + Send + 'a {
-    use std::ops::Bound;
+    after: Option<&[u8]>,
+) -> impl Iterator<Item = &'a Arc<Entry>> + use<'a> {
     let start = match after {
         Some(after) if after >= prefix => Bound::Excluded(after),
         _ => Bound::Included(prefix),
     };
-    entries
-        .range::<_, [u8]>((start, Bound::Unbounded))
-        .map(|(_, entry)| entry)
-        .take_while(move |e| e.key.starts_with(prefix))
+    entries.range(start, Bound::Unbounded).take_while(move |entry| entry.key.starts_with(prefix))
 }
 
 #[cfg(test)]

@@ -15,13 +15,13 @@ pub struct RevisionKey {
     pub sub: u32,
 }
 
-/// One version of a key, or its deletion, as stored under its [`RevisionKey`].
+/// One version of a key, or its deletion, as stored under its [`RevisionKey`]. `B` is that of [`Payload`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionRecord {
+pub struct VersionRecord<B = Bytes> {
     /// The key.
-    pub key: Bytes,
+    pub key: B,
     /// The value as proposed, encrypted if it was; `None` for a deletion.
-    pub payload: Option<Payload>,
+    pub payload: Option<Payload<B>>,
     /// Revision at which the key was created.
     pub create_revision: Revision,
     /// 1 at creation, then counting up; for a deletion, that of the deleted version.

@@ -54,7 +54,7 @@ async fn next_page(
     let snapshot = store.read(ReadLevel::Linearizable, deadline).await.map_err(unavailable)?;
     let (after, mut commands, mut bytes) = (progress.after.clone(), Vec::new(), 0);
     let left = snapshot.range(b"/registry/", Some(after.as_bytes()).filter(|after| !after.is_empty()));
-    for entry in left.filter(|entry| entry.sealed) {
+    for entry in left.filter(|entry| entry.is_sealed()) {
         // The new version stands in for the old one in the history too, and stays readable when the old key is retired.
         commands.extend(rewrite(entry, &*keyring).map(|command| api.as_heartbeat(command)));
         progress = Progress { after: String::from_utf8_lossy(&entry.key).into_owned(), count: progress.count + 1 };
@@ -75,7 +75,7 @@ async fn next_page(
 }
 
 fn rewrite(entry: &Entry, keyring: &dyn Keyring) -> Option<Command> {
-    let action = Action::Put(keyring.seal(&entry.key, &entry.proposed(), entry.spliced?.at));
+    let action = Action::Put(keyring.seal(&entry.key, &entry.proposed(), entry.spliced()?.at));
     Some(Command::Object(ObjectCommand {
         key: entry.key_bytes(),
         epoch: None,

@@ -239,7 +239,7 @@ impl Items {
             let Some(key) = KeyParts::of(&change.key).filter(|_| reader.covers(change)) else { continue };
             // The live object has the uid too, if it is the same one. Whether a version can be decrypted, only that one tells.
             let live = reader.live().get(&change.key);
-            let same = live.filter(|live| !has_objects && !live.sealed && live.create_revision <= change.revision);
+            let same = live.filter(|live| !has_objects && !live.is_sealed() && live.create_revision <= change.revision);
             let mut version = |is_wanted: bool, revision| match is_wanted && same.is_none() {
                 true => reader.version_at(&change.key, revision, keyring),
                 false => Ok(PastVersion::Absent),

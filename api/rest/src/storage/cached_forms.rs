@@ -68,7 +68,7 @@ pub(super) fn labels_of(entry: &Entry) -> &[Label] {
     entry.forms(|_| CachedForms::default()).labels.get_or_init(|| {
         let json = entry.value_without_managed_fields();
         // The revision follows the metadata's brace.
-        let metadata = match entry.spliced.and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..)) {
+        let metadata = match entry.spliced().and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..)) {
             Some(from) => Metadata::deserialize(&mut api_json::Deserializer::from_slice(from)),
             None => api_json::from_slice(&json).map(|head: LabelsOnly| head.metadata),
         };

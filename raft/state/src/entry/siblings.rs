@@ -28,7 +28,7 @@ impl Siblings {
     pub(crate) fn share(&mut self, mut entry: Entry) -> Arc<Entry> {
         let length = entry.value_len();
         // A deleted Secret must not stay in memory as a base.
-        let is_shareable = entry.spliced.is_some() && !entry.sealed && length <= VALUE_BYTES_MAX;
+        let is_shareable = entry.spliced().is_some() && !entry.is_sealed() && length <= VALUE_BYTES_MAX;
         let Some(family) = family(&entry.key).filter(|_| is_shareable) else { return Arc::new(entry) };
         self.0.resize(SLOTS, Weak::new());
         let slot = &mut self.0[xxh3_64_with_seed(family, (length / SHAPE_BYTES) as u64) as usize % SLOTS];
@@ -56,6 +56,7 @@ fn family(key: &[u8]) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::entry::Layout;
     use crate::entry::tests::object;
 
     fn text(name: &str, numbers: std::ops::Range<u32>) -> String {
@@ -77,7 +78,8 @@ mod tests {
             let base = siblings.share(object("/registry/core/pods/a/web-1", &text("web-1", 100..200), 2));
             let json = text(&key[key.len() - 4..], numbers);
             let whole = object(key, &json, 3);
-            let entry = siblings.share(Entry { sealed: is_sealed, ..object(key, &json, 3) });
+            let entry =
+                siblings.share(Entry { layout: Layout::object(13, is_sealed).unwrap(), ..object(key, &json, 3) });
             drop(base);
             assert_eq!(matches!(entry.value, StoredValue::Shared(_)), is_shared, "{what}");
             assert_eq!((entry.value(), entry.value_len()), (whole.value(), whole.value_len()), "{what}");

@@ -77,7 +77,7 @@ impl Chain {
 pub(super) fn keep(previous: &Entry, written: Option<&Entry>) -> Replaced {
     let is_due = previous.version.is_multiple_of(CHANGES_MAX);
     let is_base = |written: &&Entry| {
-        let is_plain = !previous.sealed && !written.sealed && !has_heartbeats(&written.key);
+        let is_plain = !previous.is_sealed() && !written.is_sealed() && !has_heartbeats(&written.key);
         !is_due && is_plain && written.lease == previous.lease
     };
     let delta_of = |written: &Entry| {
@@ -105,7 +105,7 @@ fn earlier(version: VersionRecord, replaced: &Replaced) -> Option<VersionRecord>
 
 /// A version as it is stored; `None` for an encrypted one.
 fn stored_form(entry: &Entry) -> Option<VersionRecord> {
-    let splice_at = entry.spliced.filter(|_| !entry.sealed)?.at;
+    let splice_at = entry.spliced().filter(|_| !entry.is_sealed())?.at;
     Some(VersionRecord {
         key: entry.key_bytes(),
         payload: Some(Payload::Object { json: entry.proposed().into(), splice_at }),

@@ -55,7 +55,7 @@ impl Recorder {
             return;
         }
         for (position, event) in events.iter().enumerate() {
-            let is_object = event.entry.spliced.is_some();
+            let is_object = event.entry.spliced().is_some();
             let is_heartbeat = attribution.is_some_and(|by| by.is_heartbeat) && has_heartbeats(&event.entry.key);
             if !is_object || is_heartbeat || self.coverage.floor_of(&event.entry.key).is_none() {
                 continue;

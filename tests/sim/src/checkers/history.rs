@@ -24,7 +24,7 @@ impl Checker for History {
         let users: BTreeMap<_, _> = attributed.collect();
         for list in &history.change_lists {
             let events = log.events.range(list.after + 1..list.until + 1).flat_map(|(_, events)| events);
-            let objects = events.filter(|event| event.entry.spliced.is_some());
+            let objects = events.filter(|event| event.entry.spliced().is_some());
             let expected: Vec<_> =
                 objects.map(|event| (event.revision, &event.entry.key[..], operation(event))).collect();
             let found: Vec<_> =

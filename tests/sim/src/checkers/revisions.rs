@@ -21,7 +21,7 @@ impl Checker for Revisions {
                 violations.push(format!("revision {} follows {}", event.revision, self.0));
             }
             self.0 = event.revision;
-            let Some(spliced) = event.entry.spliced else { continue };
+            let Some(spliced) = event.entry.spliced() else { continue };
             let wanted = format!("\"resourceVersion\":\"{}\",", event.revision);
             let value = event.entry.value();
             if value.get(spliced.range()) != Some(wanted.as_bytes()) {
