@@ -2,8 +2,7 @@
 //!
 //! bincode is no longer maintained. The version byte lets another codec follow it.
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
@@ -38,13 +37,13 @@ fn append<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
 ///
 /// # Errors
 /// On another version, or bytes that are no `T`. `what` names the value in the message.
-pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, Error> {
+pub fn decode<'a, T: Deserialize<'a>>(what: &'static str, bytes: &'a [u8]) -> Result<T, Error> {
     let damaged = |detail: String| Error::Damaged { what, detail };
     let (version, body) = bytes.split_first().ok_or_else(|| damaged("it is empty".to_owned()))?;
     if *version != VERSION {
         return Err(Error::UnknownVersion { what, found: *version, supported: VERSION });
     }
-    let (value, used) = bincode::serde::decode_from_slice(body, bincode::config::standard())
+    let (value, used) = bincode::serde::borrow_decode_from_slice(body, bincode::config::standard())
         .map_err(|error| damaged(error.to_string()))?;
     if used != body.len() {
         return Err(damaged(format!("{} bytes too many", body.len() - used)));

@@ -15,6 +15,7 @@ mod data_folder;
 mod database;
 mod error;
 mod history_table;
+mod huge_pages;
 mod identity;
 mod log;
 mod log_format;

@@ -218,7 +218,7 @@ impl StateStore {
         for item in db.iterator_cf(versions, IteratorMode::From(&first, Direction::Forward)) {
             let (key, stored) = item?;
             let Some(at) = parse_version_key(&key).filter(|at| at.revision <= to) else { break };
-            let record = read_record(at, &stored)?;
+            let record = read_record::<&[u8]>(at, &stored)?;
             if let Some(previous) = record.previous {
                 batch.delete_cf(versions, version_key(previous));
             }

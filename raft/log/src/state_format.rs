@@ -84,11 +84,14 @@ pub(crate) fn encoded_size(record: &VersionRecord) -> usize {
     record.key.len() + record.payload.as_ref().map_or(0, Payload::len) + 96
 }
 
-pub(crate) fn read_record(at: RevisionKey, stored: &[u8]) -> Result<VersionRecord, Error> {
+pub(crate) fn read_record<'a, B: Deserialize<'a>>(
+    at: RevisionKey,
+    stored: &'a [u8],
+) -> Result<VersionRecord<B>, Error> {
     codec::decode("a stored version", codec::verify_checksum("a stored version", at.revision, stored)?)
 }
 
-pub(crate) fn read_version(key: &[u8], stored: &[u8]) -> Result<(RevisionKey, VersionRecord), Error> {
+pub(crate) fn read_version<'a>(key: &[u8], stored: &'a [u8]) -> Result<(RevisionKey, VersionRecord<&'a [u8]>), Error> {
     let at = parse_version_key(key)
         .ok_or_else(|| Error::Damaged { what: "the state", detail: "a version without a revision".to_owned() })?;
     Ok((at, read_record(at, stored)?))
@@ -128,7 +131,7 @@ pub(crate) fn hash_contribution(db: &DB, name: &str, key: &[u8], value: &[u8]) -
             let Some(previous) = record.previous else { return Ok(own) };
             // A version that compaction has deleted contributes nothing of its own.
             let Some(stored) = db.get_cf(family(db, VERSIONS), version_key(previous))? else { return Ok(own) };
-            let superseded = read_record(previous, &stored)?.digest(previous.revision).unwrap_or(0);
+            let superseded = read_record::<&[u8]>(previous, &stored)?.digest(previous.revision).unwrap_or(0);
             Ok(own.wrapping_sub(superseded))
         }
         _ => Ok(0),

@@ -1,12 +1,18 @@
 //! Reads all versions of the state at a start. Several threads read, check and decode stretches of revisions in turns, and the caller
 //! builds the maps.
 
+use std::fs::File;
+use std::num::NonZeroU64;
+use std::path::PathBuf;
 use std::sync::mpsc;
 
-use raft_state::{Entry, Keyring, Refusal, Revision, RevisionKey, State, VersionRecord};
+use raft_state::{Entry, Keyring, Refusal, Revision, RevisionKey, State};
 use rocksdb::DB;
+use rocksdb::properties::LIVE_SST_FILES_SIZE;
+use rustix::fs::{Advice, fadvise};
 
 use crate::Error;
+use crate::huge_pages::HugePages;
 use crate::scan::uncached_reads;
 use crate::state_format::{VERSIONS, family, parse_version_key, read_version, version_key};
 
@@ -14,16 +20,38 @@ use crate::state_format::{VERSIONS, family, parse_version_key, read_version, ver
 const READERS_MAX: usize = 4;
 
 /// A stretch takes about so much of the disk.
-const STRETCH_BYTES: usize = 4 << 20;
-const READ_AHEAD_BYTES: usize = 256 << 10;
+const STRETCH_BYTES: u64 = 4 << 20;
+
+/// The kernel reads no more ahead for one advice than its window, which is 128 KiB by default.
+const ADVICE_BYTES: usize = 128 << 10;
+
+/// A state of so many bytes on disk is loaded into huge pages. A few of these stay partly empty.
+const HUGE_PAGES_BYTES_MIN: u64 = 64 << 20;
 
 /// A reader hands over so many bytes at a time, and is so many batches ahead at most.
 const BATCH_BYTES: usize = 256 << 10;
 const BATCHES_AHEAD: usize = 32;
 
+/// The versions from a revision up to the next stretch, and about where they are stored.
+struct Stretch {
+    start: Revision,
+    table: Option<(PathBuf, u64)>,
+}
+
+impl Stretch {
+    /// Has the kernel read it in the background. It is read again if that fails.
+    fn prefetch(&self) {
+        let Some((path, offset)) = &self.table else { return };
+        let Ok(file) = File::open(path) else { return };
+        for at in (*offset..offset + STRETCH_BYTES).step_by(ADVICE_BYTES) {
+            let _ = fadvise(&file, at, NonZeroU64::new(ADVICE_BYTES as u64), Advice::WillNeed);
+        }
+    }
+}
+
 enum Version {
     Put(Entry),
-    Deletion(RevisionKey, VersionRecord),
+    Deletion(Box<[u8]>),
 }
 
 /// Versions, and whether their stretch ends with them.
@@ -31,31 +59,35 @@ type Batch = Result<(Vec<Version>, bool), Error>;
 
 /// Loads each version into the state, in the order of the revisions, until the first error.
 pub(crate) fn load_all(db: &DB, state: &mut State) -> Result<(), Error> {
-    let (starts, keyring) = (&stretch_starts(db)?, &*state.keyring().clone());
+    let (stretches, keyring) = (&stretches(db)?, &*state.keyring().clone());
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let count = cores.min(READERS_MAX).min(starts.len());
+    let count = cores.min(READERS_MAX).min(stretches.len());
+    let bytes = db.property_int_value_cf(family(db, VERSIONS), LIVE_SST_FILES_SIZE)?.unwrap_or(0);
+    let huge_pages = &(bytes >= HUGE_PAGES_BYTES_MIN).then(HugePages::default);
     std::thread::scope(|scope| {
         let mut readers = Vec::new();
         for first in 0..count {
             let (sender, batches) = mpsc::sync_channel(BATCHES_AHEAD);
             let work = move || {
-                let mut own = (first..starts.len()).step_by(count);
-                own.all(|at| read(db, keyring, starts[at], starts.get(at + 1).copied(), &sender))
+                let mut own = (first..stretches.len()).step_by(count);
+                own.all(|at| {
+                    stretches.get(at + count).into_iter().for_each(Stretch::prefetch);
+                    let end = stretches.get(at + 1).map(|next| next.start);
+                    read(db, keyring, huge_pages.as_ref(), stretches[at].start, end, &sender)
+                })
             };
             let reader = std::thread::Builder::new().name("load".to_owned()).spawn_scoped(scope, work);
             reader.map_err(Error::file(db.path()))?;
             readers.push(batches);
         }
         // An error drops the receivers, which ends the readers. One that has panicked makes the scope panic.
-        for batches in readers.iter().cycle().take(starts.len()) {
+        for batches in readers.iter().cycle().take(stretches.len()) {
             for batch in batches {
                 let (versions, is_last) = batch?;
                 for version in versions {
                     match version {
                         Version::Put(entry) => state.load_entry(entry),
-                        Version::Deletion(at, record) => {
-                            state.load_record(at, &record).map_err(|why| refused(at, &why))?
-                        }
+                        Version::Deletion(key) => state.load_deletion(&key),
                     }
                 }
                 if is_last {
@@ -67,31 +99,35 @@ pub(crate) fn load_all(db: &DB, state: &mut State) -> Result<(), Error> {
     })
 }
 
-/// The first revision of each stretch, ascending from 0. It assumes that a table's bytes are spread evenly over its revisions.
-fn stretch_starts(db: &DB) -> Result<Vec<Revision>, Error> {
-    let mut starts = vec![0];
+/// The stretches, ascending from revision 0. It assumes that a table's bytes are spread evenly over its revisions.
+fn stretches(db: &DB) -> Result<Vec<Stretch>, Error> {
+    let mut stretches = vec![Stretch { start: 0, table: None }];
     for table in db.live_files()?.iter().filter(|table| table.column_family_name == VERSIONS) {
         let revision = |key: &Option<Vec<u8>>| Some(parse_version_key(key.as_ref()?)?.revision);
         let Some((first, last)) = revision(&table.start_key).zip(revision(&table.end_key)) else { continue };
-        let parts = table.size.div_ceil(STRETCH_BYTES) as u64;
-        starts.extend((0..parts).map(|part| first + last.saturating_sub(first) / parts * part));
+        let parts = (table.size as u64).div_ceil(STRETCH_BYTES);
+        let path = db.path().join(table.name.trim_start_matches('/'));
+        stretches.extend((0..parts).map(|part| Stretch {
+            start: first + last.saturating_sub(first) / parts * part,
+            table: Some((path.clone(), table.size as u64 / parts * part)),
+        }));
     }
-    starts.sort_unstable();
-    starts.dedup();
-    Ok(starts)
+    stretches.sort_by_key(|stretch| stretch.start);
+    stretches.dedup_by_key(|stretch| stretch.start);
+    Ok(stretches)
 }
 
 /// Reads one stretch; false when nothing more is to be read.
 fn read(
     db: &DB,
     keyring: &dyn Keyring,
+    huge_pages: Option<&HugePages>,
     start: Revision,
     end: Option<Revision>,
     batches: &mpsc::SyncSender<Batch>,
 ) -> bool {
     let key_of = |revision| version_key(RevisionKey { revision, sub: 0 });
     let mut options = uncached_reads();
-    options.set_readahead_size(READ_AHEAD_BYTES);
     if let Some(end) = end {
         options.set_iterate_upper_bound(key_of(end));
     }
@@ -106,11 +142,17 @@ fn read(
             let (at, record) = read_version(key, stored)?;
             versions.push(match Entry::from_record(at, &record, keyring) {
                 Some(entry) => Version::Put(entry),
-                None if record.payload.is_none() => Version::Deletion(at, record),
-                None => return Err(refused(at, &Refusal::NotDecryptable)),
+                None if record.payload.is_none() => Version::Deletion(record.key.into()),
+                None => {
+                    let detail = format!("revision {}: {}", at.revision, Refusal::NotDecryptable);
+                    return Err(Error::Damaged { what: "the state", detail });
+                }
             });
             bytes += stored.len();
             rows.next();
+        }
+        if let (Some(pages), Some(Version::Put(entry))) = (huge_pages, versions.last()) {
+            pages.advise_after(&entry.value());
         }
         rows.status()?;
         Ok((versions, !rows.valid()))
@@ -123,8 +165,4 @@ fn read(
             (sent, is_last) => return sent.is_ok() && is_last.is_some(),
         }
     }
-}
-
-fn refused(at: RevisionKey, why: &Refusal) -> Error {
-    Error::Damaged { what: "the state", detail: format!("revision {}: {why}", at.revision) }
 }

@@ -117,12 +117,13 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
                 (LogDisk::new(log, recovered)?, None, (storage, state, applied))
             }
             None => {
-                let disk = LogDisk::open(&folder.join("log"), move || {
-                    if let Some(faults) = &faults {
-                        faults.wait_for_disk(id);
-                    }
-                })?;
-                let (database, state, applied) = machine::load(&folder, keyring.clone())?;
+                let before_write = move || faults.iter().for_each(|faults| faults.wait_for_disk(id));
+                let (disk, loaded) = std::thread::scope(|scope| {
+                    let log = scope.spawn(|| LogDisk::open(&folder.join("log"), before_write));
+                    let loaded = machine::load(&folder, keyring.clone());
+                    (log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), loaded)
+                });
+                let (disk, (database, state, applied)) = (disk?, loaded?);
                 (disk, Some(database.clone()), (database, state, applied))
             }
         };
