@@ -154,7 +154,8 @@ mod tests {
 
     fn quota(key: &'static str, version: u64) -> Entry {
         let payload = Some(Payload::Opaque("{}".into()));
-        let record = VersionRecord { key: key.into(), payload, create_revision: 2, version, lease: 0, previous: None };
+        let record: VersionRecord =
+            VersionRecord { key: key.into(), payload, create_revision: 2, version, lease: 0, previous: None };
         Entry::from_record(RevisionKey::default(), &record, &TestKeyring).unwrap()
     }
 
