@@ -1,7 +1,7 @@
 //! A persistent B+ tree of entries, ordered by their keys.
 //!
 //! A clone is O(1), and a change copies the nodes on its path that a clone still holds. Entries have their keys, so a leaf is only
-//! pointers to them: that takes a fifth of the memory of a general map, and a copy touches half as many reference counts.
+//! pointers to them: that takes a quarter of the memory of a general map, and a copy touches half as many reference counts.
 
 mod diff;
 
