@@ -34,6 +34,9 @@ const BESIDE_VERSION_BYTES: usize = 512;
 /// Versions are read in long runs, and neighbours are alike: large blocks compress to a fraction, in less time.
 const VERSION_BLOCK_BYTES: usize = 16 << 10;
 
+/// With any limit of open files, RocksDB opens a table when it is read, and not all at once. This is the lowest that it takes.
+const LAZY_OPEN_FILES: i32 = 20;
+
 /// The applied state on disk. All methods but [`History::after`] may block on the disk.
 ///
 /// The database is in one of the folders `state-<n>`. The file `current` names it, so that an installed snapshot replaces it
@@ -258,10 +261,14 @@ impl StateStore {
         let db = self.db();
         self.report_damage(flush(&db))?;
         Checkpoint::new(&**db)?.create_checkpoint(path)?;
-        Self::inspect(path)
+        // A large state has a thousand tables, and the mark is in the newest one.
+        let mut lazy = options();
+        lazy.set_max_open_files(LAZY_OPEN_FILES);
+        lazy.set_skip_stats_update_on_db_open(true);
+        Ok(read_applied_mark(&DB::open_cf_for_read_only(&lazy, path, [META], false)?)?.applied)
     }
 
-    /// Reads the last applied entry of a checkpoint.
+    /// Opens all files of a checkpoint, and reads its last applied entry.
     ///
     /// # Errors
     /// When it is damaged or has another format.
