@@ -24,7 +24,6 @@ use crate::state::hash_history::HashHistory;
 use crate::state::machine::{self, ApplyListeners, OpenedState};
 use crate::state::pending_proposals::PendingProposals;
 use crate::state::removed_ids::RemovedIds;
-use crate::threads;
 
 /// Parts of a member that exist before its data folder is opened.
 pub(crate) struct SharedParts {
@@ -143,8 +142,6 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
     }
     let (done, opened) = oneshot::channel();
     std::thread::Builder::new().name("open".to_owned()).spawn(move || {
-        // The threads that the database and the state machine start inherit the priority.
-        threads::lower_priority();
         // An error: the caller has given up.
         drop(done.send(work()));
     })?;

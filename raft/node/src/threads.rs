@@ -1,4 +1,6 @@
 //! The threads of a member: a runtime for Raft and the peer port alone, so that no load on the API delays a heartbeat.
+//!
+//! They have the priority of all others: `docs/decisions/raft/batching-under-cpu-pressure.md`.
 
 use std::io;
 
@@ -11,16 +13,6 @@ const THREADS_MAX: usize = 2;
 /// One thread for so many cores.
 const CORES_PER_THREAD: usize = 2;
 
-/// Raft's threads run at a higher priority, where the system allows it.
-const NICENESS: i32 = -10;
-
-/// Gives the calling thread the default priority. Threads that Raft's threads start inherit theirs, and work on the
-/// disk does not need it.
-pub(crate) fn lower_priority() {
-    // Lowering the priority is always allowed.
-    let _ = rustix::process::setpriority_process(None, 0);
-}
-
 /// Makes the runtime of the member with this name.
 pub(crate) fn runtime(name: &str) -> io::Result<Runtime> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -28,9 +20,5 @@ pub(crate) fn runtime(name: &str) -> io::Result<Runtime> {
         .worker_threads((cores / CORES_PER_THREAD).clamp(1, THREADS_MAX))
         .thread_name(format!("raft-{name}"))
         .enable_all()
-        .on_thread_start(|| {
-            // Only root may; without it the threads have the default priority.
-            let _ = rustix::process::setpriority_process(None, NICENESS);
-        })
         .build()
 }

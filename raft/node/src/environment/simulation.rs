@@ -75,6 +75,14 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
+/// As [`run_blocking`], without waiting for the work. A runtime that stops may drop it; without a runtime it runs here.
+pub(crate) fn spawn_blocking(work: impl FnOnce() + Send + 'static) {
+    match tokio::runtime::Handle::try_current() {
+        Ok(runtime) if !is_simulated() => drop(runtime.spawn_blocking(work)),
+        _ => work(),
+    }
+}
+
 /// Runs work on a thread of its own, and does not wait for it.
 ///
 /// # Errors

@@ -14,11 +14,10 @@ use raft_state::Keyring;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use crate::environment::simulation::{is_simulated, run_blocking, spawn_thread};
+use crate::environment::simulation::{is_simulated, run_blocking, spawn_blocking, spawn_thread};
 use crate::environment::state_storage::StateStorage;
 use crate::metrics::Metrics;
 use crate::state::applied::decode_applied;
-use crate::threads;
 use crate::types::{LogId, SnapshotMeta, TypeConfig};
 
 /// A checkpoint: a folder with the files of the state at one applied index. Clones share it.
@@ -36,12 +35,17 @@ struct Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        if self.obsolete.load(Ordering::Acquire)
-            && let Err(e) = remove(&self.path)
-            && e.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!("removing the old snapshot {}: {e}", self.path.display());
+        if !self.obsolete.load(Ordering::Acquire) {
+            return;
         }
+        let path = std::mem::take(&mut self.path);
+        // Its last user is mostly a task of Raft's. What a member leaves when it stops, its next start removes.
+        spawn_blocking(move || match remove(&path) {
+            Err(e) if e.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!("removing the old snapshot {}: {e}", path.display());
+            }
+            _ => {}
+        });
     }
 }
 
@@ -79,7 +83,6 @@ impl Checkpoint {
     ) -> io::Result<VerifiedCheckpoint> {
         let (path, (done, examined)) = (self.path().to_owned(), oneshot::channel());
         spawn_thread("examine", move || {
-            threads::lower_priority();
             // An error: the caller has given up.
             drop(done.send(storage.verify_checkpoint(&path, keyring)));
         })?;
@@ -294,8 +297,26 @@ mod tests {
             disk.purged.send_replace(purged.map(|index| log_id(1, 1, index)));
             assert_eq!(current(&disk.open()).await, Some(expected), "purged up to {purged:?}");
         }
-        let there = fs::read_dir(disk.folder.path().join("snapshots")).expect("a folder").count();
-        assert_eq!(there, 1, "the old one is removed");
+    }
+
+    #[test]
+    fn a_replaced_checkpoint_is_removed_on_another_thread() {
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().expect("a runtime");
+        runtime.block_on(async {
+            let disk = Disk::new();
+            let checkpoints = disk.open();
+            let old = checkpoints.build().await.expect("a snapshot").snapshot;
+            disk.apply(5);
+            checkpoints.build().await.expect("a snapshot");
+            let there = || fs::read_dir(disk.folder.path().join("snapshots")).expect("a folder").count();
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            tokio::task::spawn_blocking(move || released.recv());
+            drop(old);
+            assert_eq!(there(), 2, "the other thread is busy");
+            drop(release);
+            run_blocking(|| Ok(())).await.expect("its next job");
+            assert_eq!(there(), 1);
+        });
     }
 
     #[tokio::test]
