@@ -44,9 +44,12 @@ const LOOK_AFTER: Duration = Duration::from_millis(2);
 /// each time. For so long openraft's applied index is ahead of the state, but never at the commit index or at a change of members.
 const JOBS_AHEAD: usize = 8;
 
+/// Gets the result of a job.
+type Done = oneshot::Sender<io::Result<()>>;
+
 enum Job {
-    Apply(Vec<Entry>, oneshot::Sender<io::Result<()>>),
-    Install(Checkpoint, oneshot::Sender<io::Result<()>>),
+    Apply(Vec<Entry>, Done),
+    Install(Checkpoint, Done),
 }
 
 /// openraft's handle of the thread that applies.
@@ -186,7 +189,7 @@ struct Applier {
 impl Applier {
     fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
         let mut pressure = CpuPressure::of_this_thread();
-        while jobs.blocking_recv().is_some_and(|job| self.run_job(job, &mut pressure)) {}
+        while jobs.blocking_recv().is_some_and(|job| self.run_job(job, &mut jobs, &mut pressure)) {}
     }
 
     /// The same as a task, in a simulation.
@@ -194,21 +197,34 @@ impl Applier {
         let mut pressure = CpuPressure::of_this_thread();
         while let Some(job) = jobs.recv().await {
             simulated_delay().await;
-            if !self.run_job(job, &mut pressure) {
+            if !self.run_job(job, &mut jobs, &mut pressure) {
                 return;
             }
         }
     }
 
     /// False after an error: the jobs that are queued behind it must not run.
-    fn run_job(&mut self, job: Job, pressure: &mut CpuPressure) -> bool {
-        let (result, done) = match job {
-            Job::Apply(run, done) => (self.apply(run), done),
-            Job::Install(checkpoint, done) => (self.install(checkpoint), done),
+    ///
+    /// Applies that are queued run as one. Each would publish a snapshot and wake the callers, so a thread that is behind would stay behind.
+    fn run_job(&mut self, job: Job, queued: &mut mpsc::UnboundedReceiver<Job>, pressure: &mut CpuPressure) -> bool {
+        let (mut result, callers) = match job {
+            Job::Apply(mut run, done) => {
+                let mut callers = vec![done];
+                while let Ok(job) = queued.try_recv() {
+                    let Job::Apply(more, done) = job else { unreachable!("an install waits for all applies") };
+                    run.extend(more);
+                    callers.push(done);
+                }
+                (self.apply(run), callers)
+            }
+            Job::Install(checkpoint, done) => (self.install(checkpoint), vec![done]),
         };
         let is_ok = result.is_ok();
-        // An error: the caller has stopped. The state is applied all the same.
-        drop(done.send(result));
+        // After an error, the others learn that the thread is gone.
+        for done in callers.into_iter().take(if is_ok { usize::MAX } else { 1 }) {
+            // An error: the caller has stopped. The state is applied all the same.
+            drop(done.send(std::mem::replace(&mut result, Ok(()))));
+        }
         self.metrics.is_cpu_pressure_high.store(pressure.is_high(), Ordering::Relaxed);
         is_ok
     }
