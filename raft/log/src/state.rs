@@ -261,19 +261,28 @@ impl StateStore {
         let db = self.db();
         self.report_damage(flush(&db))?;
         Checkpoint::new(&**db)?.create_checkpoint(path)?;
-        // A large state has a thousand tables, and the mark is in the newest one.
-        let mut lazy = options();
-        lazy.set_max_open_files(LAZY_OPEN_FILES);
-        lazy.set_skip_stats_update_on_db_open(true);
-        Ok(read_applied_mark(&DB::open_cf_for_read_only(&lazy, path, [META], false)?)?.applied)
+        Self::inspect(path)
     }
 
-    /// Opens all files of a checkpoint, and reads its last applied entry.
+    /// Reads the last applied entry of a checkpoint. Of its other tables, which can be thousands, only the sizes are checked.
     ///
     /// # Errors
     /// When it is damaged or has another format.
     pub fn inspect(path: &Path) -> Result<LastApplied, Error> {
-        Ok(read_applied_mark(&open_checkpoint(path)?)?.applied)
+        let mut lazy = options();
+        lazy.set_max_open_files(LAZY_OPEN_FILES);
+        lazy.set_skip_stats_update_on_db_open(true);
+        let db = open_read_only(path, &lazy)?;
+        for table in db.live_files()? {
+            let file = path.join(table.name.trim_start_matches('/'));
+            if fs::metadata(&file).map_err(Error::file(&file))?.len() != table.size as u64 {
+                return Err(Error::Damaged {
+                    what: "the snapshot",
+                    detail: format!("{} has another size", file.display()),
+                });
+            }
+        }
+        Ok(read_applied_mark(&db)?.applied)
     }
 
     /// Reads and verifies a complete checkpoint, so that a damaged one is refused before it replaces the state.
@@ -336,8 +345,12 @@ impl std::fmt::Debug for VerifiedCheckpoint {
 
 /// Opens a checkpoint read-only.
 pub(crate) fn open_checkpoint(path: &Path) -> Result<DB, Error> {
+    open_read_only(path, &options())
+}
+
+fn open_read_only(path: &Path, options: &Options) -> Result<DB, Error> {
     wal::check_record_types(path)?;
-    let db = DB::open_cf_for_read_only(&options(), path, FAMILIES, false)?;
+    let db = DB::open_cf_for_read_only(options, path, FAMILIES, false)?;
     match db.get_cf(family(&db, META), FORMAT)? {
         Some(found) if found == [LAYOUT] => Ok(db),
         None => Err(Error::Damaged { what: "the snapshot", detail: "it has no format version".to_owned() }),

@@ -153,6 +153,29 @@ fn examined(received: &Path) -> VerifiedCheckpoint {
 }
 
 #[test]
+fn inspecting_a_checkpoint_finds_each_missing_or_short_table() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut world, _) = World::open(&folder.path().join("state"));
+    for number in 0..8 {
+        world.put(&format!("key-{number}"), plain("value"));
+        world.store.flush().unwrap();
+    }
+    let (checkpoint, aside) = (folder.path().join("checkpoint"), folder.path().join("aside"));
+    world.store.checkpoint(&checkpoint).unwrap();
+    let files = std::fs::read_dir(&checkpoint).unwrap().map(|file| file.unwrap().path());
+    let tables: Vec<_> = files.filter(|file| file.extension().is_some_and(|it| it == "sst")).collect();
+    assert!(tables.len() >= 8, "{tables:?}");
+    for table in tables {
+        std::fs::rename(&table, &aside).unwrap();
+        assert!(StateStore::inspect(&checkpoint).is_err(), "{table:?} is missing");
+        std::fs::write(&table, "short").unwrap();
+        assert!(StateStore::inspect(&checkpoint).is_err(), "{table:?} is short");
+        std::fs::rename(&aside, &table).unwrap();
+        assert_eq!(StateStore::inspect(&checkpoint).unwrap().index, world.index);
+    }
+}
+
+#[test]
 fn a_checkpoint_is_installed_in_one_step() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (mut world, _) = World::open(from.path());
