@@ -1,7 +1,7 @@
 //! Bursts: requests that are ready at the same time reach Raft's thread in one message.
 //!
-//! Raft's thread has priority. Woken by the first request of a burst, it would take the processor, and begin a round for that
-//! one alone. So a caller first lets the other ready tasks of its runtime run. Even without such tasks that wakes
+//! Woken by the first request of a burst, Raft's thread would begin a round for that one alone.
+//! So a caller first lets the other ready tasks of its runtime run. Even without such tasks that wakes
 //! another thread of the runtime, so callers that keep coming alone do it only now and then.
 
 use std::sync::Arc;

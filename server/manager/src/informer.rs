@@ -21,7 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The most changed objects that are not applied yet. Many objects change again and again, and only the last event of each is
 /// parsed. Applying this many takes some ten milliseconds at the start of an epoch.
-const PENDING_MAX: usize = 4096;
+const PENDING_MAX: usize = 2560;
+/// Beyond that, the oldest are applied until so many are left. All at once would hold up this master's clients.
+const PENDING_KEPT: usize = 2048;
 
 /// The view and the scheduler, some moments behind the state.
 pub(super) struct Informer {
@@ -71,7 +73,7 @@ impl Informer {
                 return false;
             }
         }
-        self.apply_pending(store);
+        self.apply_pending(store, 0);
         true
     }
 
@@ -95,14 +97,14 @@ impl Informer {
         }
         self.progress = self.progress.max(batch.progress);
         if self.pending.len() > PENDING_MAX {
-            self.apply_pending(store);
+            self.apply_pending(store, PENDING_KEPT);
         }
         Some(count)
     }
 
-    /// Applies all pending events.
-    fn apply_pending(&mut self, store: &Arc<dyn Store>) {
-        for event in std::mem::take(&mut self.pending).into_values() {
+    /// Applies the pending events, but for the latest `kept` at most. The view is whole only when none is kept.
+    fn apply_pending(&mut self, store: &Arc<dyn Store>, kept: usize) {
+        for event in take_oldest(&mut self.pending, kept) {
             self.apply(&event);
         }
         self.view.advance(self.progress, store.snapshot());
@@ -111,5 +113,29 @@ impl Informer {
     fn apply(&mut self, event: &Event) {
         self.view.update(event);
         self.scheduler.on_event(event);
+    }
+}
+
+/// Takes all but the latest `kept` events at most, in the order of their keys.
+fn take_oldest(pending: &mut BTreeMap<Bytes, Event>, kept: usize) -> Vec<Event> {
+    let mut revisions: Vec<Revision> = pending.values().map(|event| event.revision).collect();
+    let Some(last) = revisions.len().checked_sub(kept + 1) else { return Vec::new() };
+    let through = *revisions.select_nth_unstable(last).1;
+    pending.extract_if(.., |_, event| event.revision <= through).map(|(_, event)| event).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_events_are_taken_and_a_revision_is_not_split() {
+        for (kept, expected) in [(0, "abcd"), (1, "bcd"), (2, "bcd"), (3, "c"), (4, ""), (5, "")] {
+            let events =
+                [("a", 9), ("b", 7), ("c", 2), ("d", 7)].map(|(key, at)| tests_solo::event(key, "", at, false));
+            let mut pending = BTreeMap::from(events.map(|event| (event.entry.key_bytes(), event)));
+            let taken: Vec<u8> = take_oldest(&mut pending, kept).iter().map(|event| event.entry.key[0]).collect();
+            assert_eq!((&*taken, pending.len()), (expected.as_bytes(), 4 - expected.len()), "{kept} kept");
+        }
     }
 }
