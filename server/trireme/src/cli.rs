@@ -91,6 +91,7 @@ pub fn run() -> Result<()> {
     let line: Vec<_> = std::env::args_os().collect();
     if let Some(program) = trireme_envtest::program(&line) {
         start_logging(std::env::var("TRIREME_LOG").as_deref().unwrap_or(DEFAULT_LOG), false);
+        trireme_process::open_files::raise_limit();
         return block_on(program);
     }
     let line = crate::settings::merge(&Cli::command(), line)?;
@@ -98,6 +99,10 @@ pub fn run() -> Result<()> {
     // The log of a rehearsal's master would hide its report.
     let is_quiet = matches!(cli.command, Command::Import(_)) && cli.log == DEFAULT_LOG;
     start_logging(if is_quiet { "error" } else { &cli.log }, cli.log_json);
+    // The programs that a node starts would inherit it.
+    if !matches!(cli.command, Command::Agent(_) | Command::Network(_)) {
+        trireme_process::open_files::raise_limit();
+    }
     block_on(async {
         match cli.command {
             Command::Install(args) => trireme_install::run(*args).await,

@@ -285,3 +285,18 @@ async fn top_refreshes_at_a_terminal_until_q() -> Result<()> {
     ensure!(status.success() && terminal.text.contains("\x1b[?1049h"), "{status}");
     Ok(())
 }
+
+#[test]
+fn a_low_soft_limit_of_open_files_is_raised() -> Result<()> {
+    let cluster = Cluster::up(1, 0)?;
+    for name in ["m1", "front"] {
+        cluster.kill(name)?;
+        let mut start = Command::new("prlimit");
+        start.arg("--nofile=128:1000").arg(binary()).args(["local", "--dir"]).arg(cluster.dir());
+        ensure!(start.args(["start", name]).status()?.success());
+        let limits = std::fs::read_to_string(format!("/proc/{}/limits", cluster.pid(name)?))?;
+        let limit = limits.lines().find_map(|line| line.strip_prefix("Max open files")).context("no limit")?;
+        assert_eq!(limit.split_whitespace().collect::<Vec<_>>(), ["1000", "1000", "files"], "{name}");
+    }
+    Ok(())
+}
