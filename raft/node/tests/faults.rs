@@ -211,6 +211,27 @@ async fn a_leader_whose_entries_reach_nobody_hands_over() {
     }
 }
 
+/// The turn of each other survivor to stand comes while it writes its vote for the first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn survivors_of_a_killed_leader_do_not_stand_against_the_candidate_they_vote_for() {
+    let mut cluster = Cluster::start(5).await;
+    let old = cluster.leader().await;
+    let name = cluster.create_one(old).await;
+    let survivors: Vec<u64> = (1..=5).rev().filter(|id| *id != old).collect();
+    for id in &survivors {
+        assert!(sees(cluster.node(*id), &name).await, "{name} at {id}");
+    }
+    for id in &survivors[1..] {
+        cluster.faults.slow_disk(*id, Duration::from_millis(40));
+    }
+    let term = cluster.node(old).status().borrow().term;
+    cluster.kill(old).await;
+    cluster.create_one(survivors[0]).await;
+    let now = cluster.node(survivors[0]).status().borrow().clone();
+    assert_eq!(now.term, term + 1, "{:?}", cluster.statuses());
+    cluster.faults.heal();
+}
+
 /// Five members that have written once: the leader and one other, and the rest.
 async fn two_and_three() -> (Cluster, [u64; 2], Vec<u64>) {
     let cluster = Cluster::start(5).await;

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::Instant;
 
 use crate::leader::{LeaderContact, LeaderView};
 use crate::peer::connections::Peers;
-use crate::raft::Raft;
+use crate::raft::{Raft, read_state};
+use crate::types::Vote;
 
 /// No member has this id: a transfer of leadership to it only ends the lease.
 const NOBODY: u64 = 0;
@@ -29,12 +30,19 @@ const STEP: Duration = Duration::from_millis(12);
 /// Attempts before the election timeout takes over.
 const ATTEMPTS: u32 = 6;
 
+/// Held while a request for this member's vote is with the Raft core, and while this member decides to stand.
+///
+/// openraft stands in the term after whichever vote it has when it is told to. Told right after it has granted one, it
+/// would unseat the candidate that is winning with it, and lack that leader's first entry to win itself.
+pub(crate) type VoteLock = Arc<Mutex<()>>;
+
 /// Stands for election in place of a leader whose process is dead.
 pub(crate) struct FastFailover {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
     pub(crate) leader: watch::Receiver<LeaderView>,
     pub(crate) leader_contact: Arc<LeaderContact>,
+    pub(crate) vote_lock: VoteLock,
 }
 
 impl FastFailover {
@@ -85,10 +93,18 @@ impl FastFailover {
         let rank = voters.iter().filter(|voter| **voter > id && **voter != dead).count();
         tokio::time::sleep(STEP / 4 + STEP * u32::try_from(rank).unwrap_or(1)).await;
         for _ in 0..ATTEMPTS {
-            if metrics.borrow_watched().vote != vote || self.raft.trigger().elect(true).await.is_err() {
+            if !self.stand_if_vote_is(vote).await {
                 return;
             }
             tokio::time::sleep(STEP * u32::try_from(voters.len()).unwrap_or(3)).await;
         }
+    }
+
+    /// Begins a pre-vote unless this member has voted anew. Returns whether it did.
+    async fn stand_if_vote_is(&self, vote: Vote) -> bool {
+        let _deciding = self.vote_lock.lock().await;
+        // The metrics show a vote only once it is on the disk.
+        read_state(&self.raft, |state| *state.vote_ref()).await == Some(vote)
+            && self.raft.trigger().elect(true).await.is_ok()
     }
 }
