@@ -4,11 +4,10 @@ use std::io;
 use std::sync::Arc;
 
 use raft_log::{Identity, StateStore};
-use tokio::sync::oneshot;
 
 use crate::certificates::revocations::Revocations;
 use crate::config::NodeConfig;
-use crate::environment::simulation::{is_simulated, run_blocking};
+use crate::environment::simulation::run_blocking;
 use crate::environment::{Hooks, OpenedStorage};
 use crate::fence::{self, Fence};
 use crate::log::disk::LogDisk;
@@ -88,7 +87,7 @@ impl OpenedData {
     }
 }
 
-/// Opens a data folder, on a thread of its own, for all of the state is read.
+/// Opens a data folder, and reads all of its state.
 pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<OpenedData, OpenError> {
     let config = config.clone();
     let (id, folder, keyring) = (config.id, config.data_dir.clone(), config.keyring.clone());
@@ -137,13 +136,5 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
             SnapshotReceiver::new(folder.join("incoming"), state.storage.clone(), keyring, metrics)?;
         Ok(OpenedData { lock, identity, log_is_empty, log, state, database, snapshot_receiver })
     };
-    if is_simulated() {
-        return work();
-    }
-    let (done, opened) = oneshot::channel();
-    std::thread::Builder::new().name("open".to_owned()).spawn(move || {
-        // An error: the caller has given up.
-        drop(done.send(work()));
-    })?;
-    opened.await.map_err(|gone| OpenError::Other(io::Error::other(gone))).flatten()
+    run_blocking(move || Ok(work())).await?
 }
