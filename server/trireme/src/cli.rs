@@ -100,7 +100,7 @@ pub fn run() -> Result<()> {
     let is_quiet = matches!(cli.command, Command::Import(_)) && cli.log == DEFAULT_LOG;
     start_logging(if is_quiet { "error" } else { &cli.log }, cli.log_json);
     // The programs that a node starts would inherit it.
-    if !matches!(cli.command, Command::Agent(_) | Command::Network(_)) {
+    if !matches!(cli.command, Command::Agent(_) | Command::Network(_) | Command::Local(_)) {
         trireme_process::open_files::raise_limit();
     }
     block_on(async {
