@@ -62,7 +62,7 @@ async fn refusals(channel: Channel) -> [Option<Code>; 5] {
     ]
 }
 
-/// The peer port's authorization is tested in raft/node/tests/protocol.rs.
+/// The peer port's authorization is tested in raft/node/tests/clusters/protocol.rs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn administrative_calls_need_an_authorized_identity() -> Result<()> {
     let store = Cluster::store(1, "http")?;

@@ -1,18 +1,15 @@
 //! Writes and reads on three members, also while members stop, are killed and restart.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, TIMEOUT, create, create_command, key, sees};
 use raft_node::Node;
 use raft_state::store::{Interruption, ProposeError, ReadError, ReadLevel, Rejection, Store};
 use raft_state::{Command, Outcome};
+
+use crate::cluster::{Cluster, TIMEOUT, create, create_command, key, sees};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_leads_at_once() {
@@ -332,7 +329,7 @@ async fn a_proposal_beyond_the_limit_is_refused() {
     cluster.create_one(1).await;
 }
 
-/// Not a check but a measurement: `cargo test --release -p raft-node --test replication -- --ignored --nocapture`.
+/// Not a check but a measurement: `cargo test --release -p raft-node --test clusters replication -- --ignored --nocapture`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn throughput() {

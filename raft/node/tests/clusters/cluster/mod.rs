@@ -1,6 +1,6 @@
 //! A cluster in one process, on loopback. Each member has a data folder and a certificate of its own.
 
-#![allow(dead_code, missing_docs, unreachable_pub)]
+#![allow(unreachable_pub)]
 
 mod delay_proxy;
 

@@ -1,17 +1,14 @@
 //! Damaged disks: members are fenced and rebuilt.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::{Cluster, TIMEOUT, sees, wait_for};
 use raft_node::{Scrub, StartError};
 use raft_state::store::Store;
+
+use crate::cluster::{Cluster, TIMEOUT, sees, wait_for};
 
 /// The newest file in a folder whose name ends so.
 fn newest(folder: &Path, end: &str) -> PathBuf {

@@ -1,17 +1,14 @@
 //! Leases on three members: renewed at any of them, expired on time, never early.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster::{Cluster, TIMEOUT};
 use raft_node::Node;
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{Command, Outcome, Txn};
+
+use crate::cluster::{Cluster, TIMEOUT};
 
 const TTL: Duration = Duration::from_secs(2);
 

@@ -1,14 +1,11 @@
 //! Rollback detection: disks that went back in time, as a restored VM snapshot or volume does.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, TIMEOUT, copy_folder, sees, wait_for};
 use raft_state::store::Store;
+
+use crate::cluster::{Cluster, TIMEOUT, copy_folder, sees, wait_for};
 
 /// Copies the data folder of a member, and writes more with it. It is stopped in the end.
 async fn copy_and_write_more(cluster: &mut Cluster, victim: u64) -> PathBuf {

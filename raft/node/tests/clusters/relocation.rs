@@ -1,16 +1,13 @@
 //! Relocation: members that restart with other addresses, all at once, find each other, and the membership gets the new
 //! addresses.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::{Cluster, TIMEOUT, sees};
 use raft_node::{Node, NodeConfig};
 use raft_state::store::{Member, MemberKind, Store, StoreStatus};
+
+use crate::cluster::{Cluster, TIMEOUT, sees};
 
 type Addresses = BTreeMap<u64, (String, String)>;
 

@@ -1,16 +1,13 @@
 //! The errors of writes when a member stops or has no quorum: whether they may still be applied.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, TIMEOUT, create, sees};
 use raft_node::Node;
 use raft_state::store::{Interruption, ProposeError, Rejection, Store};
 use tokio::task::JoinHandle;
+
+use crate::cluster::{Cluster, TIMEOUT, create, sees};
 
 /// A write in progress.
 struct Writing {

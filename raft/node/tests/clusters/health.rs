@@ -1,18 +1,15 @@
 //! Diverged states, full disks, disks that stall.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::path::{Path, PathBuf};
 use std::process::Command as Process;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Exits, TIMEOUT, create, create_command, key, sees, wait_for};
 use raft_node::Limits;
 use raft_state::store::{ProposeError, ReadLevel, RefusalReason, Rejection, Store};
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome};
 use rand::distr::{Alphanumeric, SampleString};
+
+use crate::cluster::{Cluster, Exits, TIMEOUT, create, create_command, key, sees, wait_for};
 
 /// Three members that may end their process without failing the test.
 async fn start_with_exits() -> (Cluster, Exits) {

@@ -1,17 +1,14 @@
 //! Members that are killed while they install a snapshot.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use cluster::{Cluster, TIMEOUT, copy_folder, create, sees, wait_for};
 use raft_node::recover;
 use raft_state::store::Store;
+
+use crate::cluster::{Cluster, TIMEOUT, copy_folder, create, sees, wait_for};
 
 /// Three members with small logs. One was killed after it had installed the state of a received snapshot, and before it
 /// removed its own older snapshot or purged its log. It is not running.

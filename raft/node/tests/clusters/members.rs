@@ -1,17 +1,14 @@
 //! Members that join, are promoted, replaced, removed, emptied and recovered, under load and during failures.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, TIMEOUT, create, key, sees};
 use raft_node::{AdminError, Node, REVISION_BUMP, inspect, recover};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store, StoreStatus};
+
+use crate::cluster::{Cluster, TIMEOUT, create, key, sees};
 
 fn deadline() -> Instant {
     Instant::now() + TIMEOUT

@@ -1,15 +1,10 @@
 //! The peer port refuses wrong headers and certificates, and leaves out answers that nobody needs.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::sync::Arc;
 
 use api_proto::peer::append_response::Result as Answer;
 use api_proto::peer::peer_client::PeerClient;
 use api_proto::peer::{AppendRequest, AppendResponse, Ballot, Header, VoteRequest};
-use cluster::Cluster;
 use futures::TryStreamExt;
 use raft_node::{MASTERS_GROUP, PEER_NAME, PROTOCOL_VERSION};
 use rustls::pki_types::pem::PemObject;
@@ -20,6 +15,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
+
+use crate::cluster::Cluster;
 
 async fn client(cluster: &Cluster, organization: &str) -> PeerClient<Channel> {
     let tls = cluster.authority.issue(organization);

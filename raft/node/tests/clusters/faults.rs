@@ -1,14 +1,11 @@
 //! Partitions, slow disks, and peers of another cluster.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, TIMEOUT, create, sees};
 use raft_state::store::{ReadLevel, Store};
+
+use crate::cluster::{Cluster, TIMEOUT, create, sees};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_back_from_a_partition_causes_no_election() {

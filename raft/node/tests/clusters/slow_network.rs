@@ -1,13 +1,10 @@
 //! Clusters on a slow network: a round trip takes longer than the heartbeat interval.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, TIMEOUT, wait_for};
 use raft_state::store::{ReadLevel, Store};
+
+use crate::cluster::{Cluster, TIMEOUT, wait_for};
 
 const DELAY: Duration = Duration::from_millis(20);
 

@@ -1,17 +1,14 @@
 //! Restore: clusters that begin with the state of a backup.
 
-#![allow(missing_docs)]
-
-mod cluster;
-
 use std::time::Instant;
 
 use bytes::Bytes;
-use cluster::{Cluster, TIMEOUT, key, keyring, sees};
 use raft_log::Identity;
 use raft_node::{RestoreError, RestoredState, restore};
 use raft_state::store::{ReadError, ReadLevel, Store, WatchError};
 use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
+
+use crate::cluster::{Cluster, TIMEOUT, key, keyring, sees};
 
 const REVISION: u64 = 1_000_000_500;
 

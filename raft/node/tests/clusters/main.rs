@@ -1,0 +1,18 @@
+//! Clusters of real members in one process. One program for all: each links RocksDB and compiles the harness.
+
+#![allow(missing_docs)]
+
+mod cluster;
+mod damage;
+mod faults;
+mod health;
+mod leases;
+mod members;
+mod outcomes;
+mod protocol;
+mod relocation;
+mod replication;
+mod restore;
+mod rollback;
+mod slow_network;
+mod snapshots;
