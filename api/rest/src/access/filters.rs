@@ -113,6 +113,10 @@ impl Filters<'_> {
         if self.path != HISTORY_PATH {
             authorize(self.api, &identity, self.attributes, connects, &mut self.barrier).await?;
         }
+        // What a node may write without a barrier are its heartbeats and reports, which must not wait.
+        if self.attributes.is_write() && identity.node().is_none() {
+            self.barrier.before_admitting(self.api).await.map_err(|error| Status::from_read_error(&error, None))?;
+        }
         if self.barrier.is_passed() {
             request.extensions_mut().insert(Confirmed);
         }

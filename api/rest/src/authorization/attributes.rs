@@ -34,6 +34,12 @@ impl<'a> Attributes<'a> {
         matches!(self.verb, "get" | "list" | "watch")
     }
 
+    /// Whether it asks to change stored objects. Reviews and connections are posted too, and change none.
+    pub(crate) fn is_write(&self) -> bool {
+        let is_review = matches!(self.group, "authentication.k8s.io" | "authorization.k8s.io");
+        self.is_resource() && !self.is_read() && !self.is_long_running() && !is_review
+    }
+
     /// Whether the response is a stream without an end of its own.
     pub(crate) fn is_long_running(&self) -> bool {
         self.verb == "watch" || matches!(self.subresource, "attach" | "exec" | "log" | "portforward" | "proxy")

@@ -9,7 +9,7 @@ use raft_state::store::{ReadError, ReadLevel};
 
 use crate::Api;
 
-/// How old a confirmation may be for [`Freshness::Recent`]: with the time of the request, less than a second.
+/// How old a confirmation may be for [`Freshness::Recent`], and for admission: with the time of the request, less than a second.
 const RECENT: Duration = Duration::from_millis(500);
 /// How long [`Freshness::BestEffort`] waits: longer than an election takes.
 const BEST_EFFORT_LIMIT: Duration = Duration::from_secs(1);
@@ -39,12 +39,21 @@ impl ReadBarrier {
 
     /// Waits until this member's state is current enough to allow the request.
     pub(crate) async fn before_allowing(&mut self, api: &Api) -> Result<(), ReadError> {
-        let is_recent = || api.authorization.confirmed_at.lock().is_some_and(|at| at.elapsed() < RECENT);
         match self.freshness {
-            Freshness::Recent if is_recent() => Ok(()),
+            Freshness::Recent if is_recent(api) => Ok(()),
             Freshness::BestEffort => self.before_refusing(api).await.or(Ok(())),
             _ => self.before_refusing(api).await,
         }
+    }
+
+    /// Waits until this member's state is recent enough to admit a write whose rights need no barrier. A member that replays its log,
+    /// or was cut off, would not know the quotas, webhooks and policies.
+    pub(crate) async fn before_admitting(&mut self, api: &Api) -> Result<(), ReadError> {
+        // A member with a full disk may never catch up, and has its answer ready.
+        if is_recent(api) || api.store.status().borrow().refusal.is_some() {
+            return Ok(());
+        }
+        self.before_refusing(api).await
     }
 
     /// Waits until this member's state is current enough to refuse the request: what is missing may have just been made.
@@ -52,14 +61,14 @@ impl ReadBarrier {
         if let Some(outcome) = &self.outcome {
             return outcome.clone();
         }
-        let begun = Instant::now();
+        let asked_at = tokio::time::Instant::now();
         let deadline = match self.freshness {
-            Freshness::BestEffort => self.deadline.min(begun + BEST_EFFORT_LIMIT),
+            Freshness::BestEffort => self.deadline.min(Instant::now() + BEST_EFFORT_LIMIT),
             _ => self.deadline,
         };
         let outcome = api.store.read(ReadLevel::Linearizable, deadline).await.map(drop);
         if outcome.is_ok() {
-            *api.authorization.confirmed_at.lock() = Some(begun);
+            *api.authorization.confirmed_at.lock() = Some(asked_at);
         }
         self.outcome.insert(outcome).clone()
     }
@@ -68,4 +77,8 @@ impl ReadBarrier {
     pub(crate) fn is_passed(&self) -> bool {
         matches!(self.outcome, Some(Ok(())))
     }
+}
+
+fn is_recent(api: &Api) -> bool {
+    api.authorization.confirmed_at.lock().is_some_and(|at| at.elapsed() < RECENT)
 }

@@ -1,10 +1,10 @@
 //! What a member's authorizers keep between requests.
 
 use std::sync::OnceLock;
-use std::time::Instant;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::node::graph::Graph;
 use super::rbac::policy::Policy;

@@ -10,7 +10,7 @@ use crate::server::Server;
 
 const MAP: &str = "/api/v1/namespaces/default/configmaps/wanted";
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_update_is_repeated_after_a_conflict_without_a_quorum() {
     let store = Solo::new();
     let contended = FollowerStore::of(store.clone());

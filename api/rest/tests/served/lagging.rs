@@ -1,7 +1,8 @@
-//! Requests to a member whose snapshot is old.
+//! Requests to a member whose snapshot is old. The clock stands still, so that a member's last confirmation stays recent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use api_json::{Value, json};
 use http::StatusCode;
@@ -35,7 +36,7 @@ impl Scene {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_back_is_written_when_the_snapshot_is_old() {
     let scene = Scene::new().await;
     scene.create(json!({}), "before").await;
@@ -48,7 +49,7 @@ async fn a_change_back_is_written_when_the_snapshot_is_old() {
     assert_eq!(now["metadata"]["resourceVersion"], done["metadata"]["resourceVersion"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_recreated_object_is_deleted_when_the_snapshot_is_old() {
     let scene = Scene::new().await;
     scene.create(json!({"finalizers": ["example.com/x"]}), "first").await;
@@ -61,7 +62,7 @@ async fn a_recreated_object_is_deleted_when_the_snapshot_is_old() {
     assert_eq!(scene.server.get(MAP).await.code, StatusCode::NOT_FOUND);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_is_judged_by_the_object_that_there_is() {
     let scene = Scene::new().await;
     scene.create(json!({}), "first").await;
@@ -76,7 +77,7 @@ async fn a_change_is_judged_by_the_object_that_there_is() {
     scene.server.patch(MAP, "application/json-patch+json", &tested).await.ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_released_address_is_free_when_the_snapshot_is_old() {
     let scene = Scene::new().await;
     let services = "/api/v1/namespaces/default/services";
@@ -90,7 +91,7 @@ async fn a_released_address_is_free_when_the_snapshot_is_old() {
     assert_eq!(second["spec"]["clusterIP"], address.as_str());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_quorum_confirms_only_answers_without_a_write() {
     let scene = Scene::new().await;
     scene.create(json!({}), "1").await;
@@ -106,4 +107,41 @@ async fn a_quorum_confirms_only_answers_without_a_write() {
     assert_eq!(asked(), 0, "a deletion");
     scene.server.delete(MAP, &json!({})).await.refusal();
     assert_eq!(asked(), 1, "nothing to delete");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_administrators_write_is_not_admitted_by_an_old_state() {
+    let namespace = "/api/v1/namespaces/default";
+    let quota = json!({"metadata": {"name": "q"}, "status": {"hard": {"pods": "0"}, "used": {"pods": "0"}}});
+    let label = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    for (path, patch, refusal) in
+        [("/resourcequotas/q/status", quota, "exceeded quota"), ("", label, "violates PodSecurity")]
+    {
+        for has_just_started in [true, false] {
+            let store = Solo::new();
+            let (server, follower) =
+                (Server::over(store.clone(), store.clone()).await, FollowerStore::of(store.clone()));
+            let lagging = server.member(follower.clone(), |_| {}).await;
+            server.post(&format!("{namespace}/serviceaccounts"), &json!({"metadata": {"name": "default"}})).await.ok();
+            if !has_just_started {
+                lagging.post(MAPS, &json!({"metadata": {"name": "earlier"}})).await.ok();
+                tokio::time::advance(Duration::from_millis(500)).await;
+            }
+            follower.lag_at(store.snapshot());
+            server.post(&format!("{namespace}/resourcequotas"), &json!({"metadata": {"name": "q"}})).await.ok();
+            server.patch(&format!("{namespace}{path}"), MERGE, &patch).await.ok();
+            let (code, _, message) = lagging.post(&format!("{namespace}/pods"), &pod).await.refusal();
+            assert!(code == 403 && message.contains(refusal), "{code} {message}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_quorum_an_administrator_gets_reviews_and_no_writes() {
+    let scene = Scene::new().await;
+    tokio::time::advance(Duration::from_millis(500)).await;
+    scene.follower.is_cut_off.store(true, Ordering::SeqCst);
+    scene.server.post("/apis/authentication.k8s.io/v1/selfsubjectreviews", &json!({})).await.ok();
+    assert_eq!(scene.server.post(MAPS, &json!({"metadata": {"name": "wanted"}})).await.code, 504);
 }

@@ -51,7 +51,7 @@ async fn only_a_stored_object_is_charged() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lagging_master_cannot_take_room_that_is_gone() {
     for is_atomic in [true, false] {
         let store = Solo::new();
@@ -70,13 +70,13 @@ async fn a_lagging_master_cannot_take_room_that_is_gone() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_loser_of_the_last_place_is_refused_without_another_round() {
     let store = Solo::new();
     let follower = FollowerStore::of(store.clone());
     let server = Server::over(store.clone(), store.clone()).await;
     let loser = server.member(follower.clone(), |_| {}).await;
-    limit(&server, "small", "1").await;
+    limit(&loser, "small", "1").await;
     follower.lag_at(store.snapshot());
     assert_eq!(create(&server, "a", "").await, 201);
     let reads = follower.linearizable_reads.load(Ordering::SeqCst);
