@@ -279,7 +279,8 @@ fn run(
     let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
     let JoinOutcome { identity, first_members } = joined;
     let (leader_sender, leader) = watch::channel(LeaderView::default());
-    let status = StoreStatus { id: identity.member, name: config.name.clone(), ..StoreStatus::default() };
+    let status =
+        StoreStatus { id: identity.member, name: config.name.clone(), is_catching_up: true, ..StoreStatus::default() };
     let (status_sender, status) = watch::channel(status);
     let (exit, leader_contact) = (hooks.exit, Arc::default());
     let context = Context { config, raft, peers, reader, applied, leader, leader_contact, status, metrics, exit };

@@ -73,7 +73,7 @@ impl StatusPublisher {
         let metrics = raft.metrics();
         // What the log held at the start must be applied before this member serves.
         let start = metrics.borrow_watched().last_log_index;
-        let mut is_recovered = false;
+        let (started, mut is_recovered, mut was_ready) = (Instant::now(), false, false);
         let out_of_touch = timing.election_max * OUT_OF_TOUCH;
         let (mut last_in_touch, mut last_run) = (None, Instant::now());
         let mut readiness = Readiness::new(self.read_index.clone(), self.context.applied.clone());
@@ -118,8 +118,11 @@ impl StatusPublisher {
                 readiness.reset();
             }
             let is_ready = is_recovered && in_touch && readiness.check();
+            was_ready |= is_ready;
+            let is_catching_up =
+                !was_ready && (in_touch || now.last_applied.is_none() || started.elapsed() < out_of_touch);
             applied.mark_unchanged();
-            let is_changed = self.publish(&now, is_ready);
+            let is_changed = self.publish(&now, is_ready, is_catching_up);
             // A leader that was woken between two heartbeats has heard the answers before the next one.
             let is_answered = is_heard || (was_heard && is_leader(&now));
             was_heard = is_heard;
@@ -177,7 +180,7 @@ impl StatusPublisher {
     }
 
     /// Returns whether the status has changed.
-    fn publish(&self, now: &RaftMetrics, is_ready: bool) -> bool {
+    fn publish(&self, now: &RaftMetrics, is_ready: bool, is_catching_up: bool) -> bool {
         let metrics = &self.context.metrics;
         let membership = now.membership_config.membership();
         let is_leader = is_leader(now);
@@ -212,6 +215,7 @@ impl StatusPublisher {
             term: now.current_term,
             leads,
             ready: is_ready && !removed,
+            is_catching_up,
             applied_index: applied.index,
             revision: applied.revision,
             epoch: applied.epoch,

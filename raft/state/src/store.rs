@@ -115,6 +115,9 @@ pub struct StoreStatus {
     pub leads: bool,
     /// Whether this member can serve: it has applied the log that it started with, and knows a leader with a quorum.
     pub ready: bool,
+    /// Whether this member was not ready since its start, and is about to be. Its state may be empty or old, so clients must wait.
+    /// One that has a state and finds no leader is not: it serves what it has.
+    pub is_catching_up: bool,
     /// The highest log index applied by this member.
     pub applied_index: u64,
     /// This member's revision.

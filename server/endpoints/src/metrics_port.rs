@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
+use trireme_api_port::catch_up::CatchUpGate;
 use trireme_api_port::client_authentication::ServerTls;
 use trireme_api_port::https_server;
 use trireme_pki::certificates::ActiveCertificates;
@@ -63,6 +64,7 @@ impl Args {
             listener,
             tls,
             raft_node::Revocations::default(),
+            CatchUpGate::default(),
             monitoring::metrics_router(registry),
             stop,
         ));

@@ -51,10 +51,30 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: fmt::Display,
     {
+        if self.headers.status.borrow().is_catching_up
+            && let Err(status) = Box::pin(self.catch_up(&parts)).await
+        {
+            return grpc::status_response(&status);
+        }
         if self.auth.is_auth_enabled(|| self.store.snapshot()) {
             return Box::pin(self.guarded(parts, body)).await;
         }
         self.dispatch(parts, body).await
+    }
+
+    /// Holds a call until this member has caught up after its start: in an old state, authentication may still be off.
+    async fn catch_up(&self, parts: &Parts) -> Result<(), Status> {
+        if parts.uri.path().starts_with("/grpc.health.v1.Health/") {
+            return Ok(());
+        }
+        if grpc::require_leader(&parts.headers) {
+            return Err(Status::NO_LEADER);
+        }
+        let (mut status, deadline) = (self.store_status(), crate::api::deadline(grpc::timeout(&parts.headers)));
+        let caught_up = tokio::time::timeout_at(deadline.into(), status.wait_for(|status| !status.is_catching_up));
+        caught_up.await.map_err(|_| Status::TIMEOUT)?.map_err(|_| Status::STOPPED)?;
+        self.auth.expire();
+        Ok(())
     }
 
     /// Answers a gRPC call whose permissions are checked. Streams check each of their requests themselves.

@@ -35,11 +35,12 @@ use api_rest::token::Issuer;
 use futures::future::BoxFuture;
 use futures::future::LocalBoxFuture;
 use raft_node::{Autopilot, Compaction, Limits, NodeConfig, PeerTls, Scrub, Timing};
-use raft_state::store::MemberKind;
+use raft_state::store::{MemberKind, Store};
 use rustls::ServerConfig;
 use server_manager::selection::Selection;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
+use trireme_api_port::catch_up::CatchUpGate;
 use trireme_api_port::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
 use trireme_api_port::{https_server, middleware};
 use trireme_endpoints::monitoring::MasterStatus;
@@ -346,12 +347,13 @@ pub fn start(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'st
             Some(tracing) => middleware::trace(api.router, tracing),
             None => api.router,
         };
+        let (revocations, gate) = (node.revocations().clone(), CatchUpGate::of(node.status()));
         if let Some((listener, pair)) = second_api_port {
             let (_, tls) = watch::channel(ApiTls::build(&credentials.ca_pem, &pair, &access.authorities)?);
-            let (revocations, router) = (node.revocations().clone(), router.clone());
-            tasks.spawn_server(|stop| https_server::serve(listener, tls, revocations, router, stop));
+            let (revocations, gate, router) = (revocations.clone(), gate.clone(), router.clone());
+            tasks.spawn_server(|stop| https_server::serve(listener, tls, revocations, gate, router, stop));
         }
-        tasks.spawn_server(|stop| https_server::serve(api_listener, tls, node.revocations().clone(), router, stop));
+        tasks.spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, router, stop));
         if let Some(port) = etcd {
             let member = EtcdMember { node: node.clone(), data_dir: data_dir.clone() };
             let etcd_api =

@@ -23,7 +23,7 @@ pub(crate) struct AuthCache {
     cached: Mutex<(Revision, Arc<Store>)>,
     start: Instant,
     /// When `is_enabled` was read, in milliseconds since `start`; 0 to read it again.
-    pub(super) checked_ms: AtomicU64,
+    checked_ms: AtomicU64,
     is_enabled: AtomicBool,
 }
 
@@ -45,6 +45,11 @@ impl AuthCache {
             *cached = (revision, Arc::new(read(state)?));
         }
         Ok(cached.1.clone())
+    }
+
+    /// Makes the next call read whether authentication is enabled.
+    pub(crate) fn expire(&self) {
+        self.checked_ms.store(0, Ordering::Relaxed);
     }
 
     /// Whether authentication is enabled, or was at most [`ENABLED_TTL_MS`] ago.

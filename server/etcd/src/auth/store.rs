@@ -3,7 +3,6 @@
 //! No request of etcd's API can name that key, and no range includes it. Yet it is replicated, backed up and hashed as any
 //! other, also by earlier builds (`docs/decisions/api/etcd-users-and-roles.md`).
 
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use api_proto::etcd::authpb::Store;
@@ -48,7 +47,7 @@ impl EtcdApi {
             match self.propose(Command::EtcdTxn(txn), deadline).await? {
                 Outcome::Txn { succeeded: true, revision, .. } => {
                     // This member must see at once whether authentication is enabled.
-                    self.auth.checked_ms.store(0, Ordering::Relaxed);
+                    self.auth.expire();
                     return Ok(Some(self.header(revision)));
                 }
                 Outcome::Txn { .. } => {}

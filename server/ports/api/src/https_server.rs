@@ -21,6 +21,7 @@ use trireme_net::cork::cork;
 use trireme_net::graceful_shutdown::{self, LastAnswer, first_bytes};
 use trireme_net::{is_grpc, tcp};
 
+use crate::catch_up::CatchUpGate;
 use crate::client_authentication::ServerTls;
 use crate::connection_identity::ConnectionIdentity;
 use crate::containment::{self, StreamExecutor};
@@ -53,13 +54,14 @@ pub fn serve(
     listener: TcpListener,
     tls: watch::Receiver<Arc<dyn ServerTls>>,
     revocations: Revocations,
+    gate: CatchUpGate,
     router: Router,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let connections = graceful_shutdown::accept(listener, stop.clone(), |socket| {
             let tls = tls.borrow().clone();
-            connection(socket, tls, revocations.clone(), router.clone(), stop.clone())
+            connection(socket, tls, revocations.clone(), gate.clone(), router.clone(), stop.clone())
         });
         connections.await.drain(DRAIN_LIMIT).await;
     })
@@ -69,6 +71,7 @@ async fn connection(
     socket: TcpStream,
     tls: Arc<dyn ServerTls>,
     revocations: Revocations,
+    gate: CatchUpGate,
     router: Router,
     mut stop: watch::Receiver<bool>,
 ) -> Result<()> {
@@ -93,7 +96,19 @@ async fn connection(
             last_answer.mark(&mut response);
             response
         });
-    let service = service_fn(move |request| containment::respond(is_grpc(&request), service.clone().oneshot(request)));
+    let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
+        let (is_grpc, service) = (is_grpc(&request), service.clone());
+        let held = gate.holds(request.uri().path()).then(|| Box::pin(gate.clone().refusal(is_grpc)));
+        async move {
+            // Before the request gets its identity: the certificate may turn out to be revoked.
+            if let Some(held) = held
+                && let Some(refusal) = held.await
+            {
+                return Ok(refusal);
+            }
+            containment::respond(is_grpc, service.oneshot(request)).await
+        }
+    });
     let streams = OpenStreams::default();
     let mut builder = Builder::new(StreamExecutor(streams.clone()));
     builder
@@ -161,7 +176,14 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let stop = watch::Sender::new(false);
             let router = Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
-            let ended = tokio::spawn(serve(listener, config, Revocations::default(), router, stop.subscribe()));
+            let ended = tokio::spawn(serve(
+                listener,
+                config,
+                Revocations::default(),
+                CatchUpGate::default(),
+                router,
+                stop.subscribe(),
+            ));
             Self { address, ca_pem: authority.cert_pem, stop, ended }
         }
 

@@ -3,6 +3,7 @@
 //! All of it runs for every connection or request. No public function is generic, and the server's future is boxed: hyper's and axum's
 //! generic code is compiled here, at this crate's level of optimisation, and in no caller.
 
+pub mod catch_up;
 pub mod client_authentication;
 pub mod connection_identity;
 mod containment;
