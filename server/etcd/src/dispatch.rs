@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -25,6 +26,10 @@ use crate::status::{Code, Status};
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
+
+fn error_response(is_grpc: bool, status: &Status) -> Response<Body> {
+    if is_grpc { grpc::status_response(status) } else { gateway::error_response(status) }
+}
 
 impl EtcdApi {
     /// Answers a request: gRPC by its content type, the JSON gateway or an HTTP endpoint by its path.
@@ -51,30 +56,10 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: fmt::Display,
     {
-        if self.headers.status.borrow().is_catching_up
-            && let Err(status) = Box::pin(self.catch_up(&parts)).await
-        {
-            return grpc::status_response(&status);
-        }
         if self.auth.is_auth_enabled(|| self.store.snapshot()) {
             return Box::pin(self.guarded(parts, body)).await;
         }
         self.dispatch(parts, body).await
-    }
-
-    /// Holds a call until this member has caught up after its start: in an old state, authentication may still be off.
-    async fn catch_up(&self, parts: &Parts) -> Result<(), Status> {
-        if parts.uri.path().starts_with("/grpc.health.v1.Health/") {
-            return Ok(());
-        }
-        if grpc::require_leader(&parts.headers) {
-            return Err(Status::NO_LEADER);
-        }
-        let (mut status, deadline) = (self.store_status(), crate::api::deadline(grpc::timeout(&parts.headers)));
-        let caught_up = tokio::time::timeout_at(deadline.into(), status.wait_for(|status| !status.is_catching_up));
-        caught_up.await.map_err(|_| Status::TIMEOUT)?.map_err(|_| Status::STOPPED)?;
-        self.auth.expire();
-        Ok(())
     }
 
     /// Answers a gRPC call whose permissions are checked. Streams check each of their requests themselves.
@@ -109,16 +94,36 @@ impl EtcdApi {
         grpc::stream_response(Box::new(UntilStopped { source, stopped: Box::pin(stopped) }))
     }
 
+    /// What a call must await while this member catches up after its start, before its caller is known: in an old state, authentication
+    /// may be off and a certificate not revoked. It ends with a refusal when that takes too long.
+    pub fn hold<B>(self: &Arc<Self>, request: &Request<B>) -> Option<BoxFuture<'static, Option<Response<Body>>>> {
+        if !self.headers.status.borrow().is_catching_up {
+            return None;
+        }
+        let (path, is_grpc) = (request.uri().path(), is_grpc(request));
+        let is_call = if is_grpc { !path.starts_with("/grpc.health.v1.Health/") } else { gateway::is_gateway(path) };
+        let (api, mut status) = (self.clone(), self.store_status());
+        let (deadline, failure) = match grpc::require_leader(request.headers()) {
+            true => (Instant::now(), Status::NO_LEADER),
+            false => (crate::api::deadline(grpc::timeout(request.headers())), Status::TIMEOUT),
+        };
+        let held = async move {
+            let caught_up = tokio::time::timeout_at(deadline.into(), status.wait_for(|status| !status.is_catching_up));
+            let has_caught_up = matches!(caught_up.await, Ok(Ok(_)));
+            api.auth.expire();
+            (!has_caught_up).then(|| error_response(is_grpc, &failure))
+        };
+        is_call.then(|| held.boxed())
+    }
+
     /// The response to a client that may not use this API.
     pub fn deny<B>(request: &Request<B>) -> Response<Body> {
-        let status = Status::new(Code::PermissionDenied, "etcdserver: permission denied");
-        if is_grpc(request) { grpc::status_response(&status) } else { gateway::error_response(&status) }
+        error_response(is_grpc(request), &Status::new(Code::PermissionDenied, "etcdserver: permission denied"))
     }
 
     /// The response to a call that panicked.
     pub fn panicked(is_grpc: bool, panic: Panic) -> Response<Body> {
-        let status = Status::from(panic);
-        if is_grpc { grpc::status_response(&status) } else { gateway::error_response(&status) }
+        error_response(is_grpc, &Status::from(panic))
     }
 
     async fn call_put<B>(&self, body: B, deadline: Instant) -> Result<pb::PutResponse, Status>

@@ -87,11 +87,6 @@ impl Solo {
         Arc::new(Self { state: Mutex::new((state, 0)), versions, watch_cache, status: watch::Sender::new(status) })
     }
 
-    /// Lets the status say that this member has just started and catches up, or no longer.
-    pub fn set_catching_up(&self, is_catching_up: bool) {
-        self.status.send_modify(|status| status.is_catching_up = is_catching_up);
-    }
-
     /// Drops old events from memory, as a member does periodically.
     pub fn drop_old(&self) {
         self.watch_cache.drop_old();

@@ -5,9 +5,7 @@ use api_proto::etcd::authpb::{Permission, UserAddOptions};
 use api_proto::etcd::etcdserverpb as pb;
 use bytes::Bytes;
 use prost::Message;
-use raft_state::store::Store;
 use server_etcd::Status;
-use tests_solo::{FollowerStore, Solo};
 
 use crate::client::{Failed, TestServer, failed};
 
@@ -148,25 +146,6 @@ async fn enable(server: &TestServer) -> Result<(), Failed> {
 async fn token(server: &TestServer, name: &str, password: &str) -> Result<String, Failed> {
     let request = pb::AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
     call::<pb::AuthenticateResponse>(server, "Authenticate", request).await.map(|answer| answer.token)
-}
-
-#[tokio::test]
-async fn a_member_that_catches_up_does_not_take_authentication_for_off() {
-    let store = Solo::new();
-    let (server, follower) = (TestServer::over(store.clone(), None), FollowerStore::of(store.clone()));
-    follower.lag_at(store.snapshot());
-    add_user(&server, "root").await.unwrap();
-    grant_role(&server, "root", "root").await.unwrap();
-    enable(&server).await.unwrap();
-    store.set_catching_up(true);
-    let joiner = TestServer::over(follower.clone(), None);
-    let put = pb::PutRequest { key: Bytes::from_static(b"a"), ..Default::default() };
-    let catch_up = async {
-        follower.lag_at(store.snapshot());
-        store.set_catching_up(false);
-    };
-    let (answer, ()) = tokio::join!(biased; joiner.call::<pb::PutResponse>("/etcdserverpb.KV/Put", put), catch_up);
-    assert_eq!(answer.map(drop), Err(failed(&Status::USER_EMPTY)));
 }
 
 #[tokio::test]

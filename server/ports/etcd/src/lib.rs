@@ -168,19 +168,18 @@ where
     let Some((protocol, first)) = first_bytes(&mut stream, SILENCE_MAX, &mut stop).await? else { return Ok(()) };
     let last_answer = LastAnswer::new(protocol, &stop);
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let (api, last_answer) = (api.clone(), last_answer.clone());
+        let (api, last_answer, client) = (api.clone(), last_answer.clone(), client.clone());
         let span = tracing.as_ref().and_then(|tracing| tracing.begin_call(&request));
-        let (is_refused, is_certified) = match &client {
-            Client::Unknown => (false, false),
-            Client::Certified(validity) if validity.is_valid() => (false, true),
-            Client::Certified(_) | Client::Refused => (true, false),
-        };
         async move {
-            if is_refused {
-                return Ok::<_, Infallible>(EtcdApi::deny(&request));
+            if let Some(held) = api.hold(&request)
+                && let Some(refusal) = held.await
+            {
+                return Ok::<_, Infallible>(refusal);
             }
-            if is_certified {
-                request.extensions_mut().insert(Certified);
+            match client {
+                Client::Unknown => {}
+                Client::Certified(validity) if validity.is_valid() => _ = request.extensions_mut().insert(Certified),
+                Client::Certified(_) | Client::Refused => return Ok(EtcdApi::deny(&request)),
             }
             let is_grpc = is_grpc(&request);
             let call = pin!(api.call(request));

@@ -149,31 +149,6 @@ async fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
     assert!(refused.contains("add another master first"), "{refused}");
 }
 
-/// As an informer lists, which would take all that is missing for deleted.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_master_with_an_emptied_folder_lists_nothing_until_it_has_caught_up() {
-    let cluster = Arc::new(Cluster::up(3, 0).expect("a cluster"));
-    let client = cluster.client(0).await.expect("m1");
-    for number in 0..300 {
-        let object = json!({"metadata": {"generateName": "kept-", "labels": {"kept": number.to_string()}}});
-        client.post(PATH, &object).await.expect("an answer").ok().expect("a write");
-    }
-    cluster.kill("m3").expect("a kill");
-    std::fs::remove_dir_all(cluster.dir().join("m3/data")).expect("an emptied folder");
-    let starter = cluster.clone();
-    let start = tokio::task::spawn_blocking(move || starter.start("m3"));
-    let first = loop {
-        let is_started = start.is_finished();
-        match cluster.client(2).await {
-            Ok(client) => break client.get(&format!("{PATH}?resourceVersion=0&labelSelector=kept")).await,
-            Err(error) => assert!(!is_started, "{error}"),
-        }
-    };
-    let list = first.expect("an answer").success().expect("a list");
-    assert_eq!(list["items"].as_array().map(Vec::len), Some(300));
-    start.await.expect("a task").expect("it serves");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_recovers_from_lost_disks_and_from_one_disk() {
     let cluster = Arc::new(Cluster::up(3, 0).expect("a cluster"));

@@ -2,6 +2,8 @@
 
 #![allow(missing_docs)]
 
+#[path = "trust/catching_up.rs"]
+mod catching_up;
 #[path = "trust/joining.rs"]
 mod joining;
 #[path = "trust/removal.rs"]
