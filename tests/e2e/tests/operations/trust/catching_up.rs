@@ -59,7 +59,7 @@ async fn no_list_is_short_and_no_revoked_certificate_counts() -> Result<()> {
             .range(range())
             .await
     };
-    let (list, api, etcd) = while_m3_starts(&cluster, async { tokio::join!(list, api, etcd) }).await?;
+    let (list, api, etcd) = while_m3_starts(&cluster, Box::pin(async { tokio::join!(list, api, etcd) })).await?;
     // The revocation may also close a connection.
     let served = (api.is_ok_and(|reply| reply.status != 401), etcd.is_ok());
     assert_eq!((list?.success()?["items"].as_array().map(Vec::len), served), (Some(WRITES), (false, false)));
