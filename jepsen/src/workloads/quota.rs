@@ -16,9 +16,6 @@ use crate::round::{NAMESPACE, Round};
 /// The Secrets that the quota allows: fewer than there are clients. No other workload makes any.
 pub const LIMIT: usize = 2;
 
-/// Masters admit an administrator's writes by a state that may be this old.
-const ADMISSION_LAG: Duration = Duration::from_millis(500);
-
 /// The workload.
 pub static WORKLOAD: Workload = Workload {
     name: "quota",
@@ -55,7 +52,6 @@ async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
         let (master, name) = (random.random_range(0..round.cluster.masters()), random.random_range(0..3 * LIMIT));
         if !is_enforced {
             is_enforced = set_quota(&mut session, master).await;
-            round.pause(ADMISSION_LAG).await;
         } else if random.random_bool(0.5) {
             let ticket = round.recorder.invoke(call("take", master));
             let answer = session.post(master, &secrets, &json!({"metadata": {"name": name.to_string()}})).await;
