@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use planted_bugs::planted;
 
 use crate::environment::simulation::run_blocking;
+use crate::leader::LeaderContact;
 use crate::log::disk::LogDisk;
 use crate::log::entry::entry_size;
 use crate::log::pending_writes::PendingWrites;
@@ -24,7 +25,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// The size of the cache. Followers that lag further are served from the disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// Entries stay in the cache this long, or up to twice as long: by then every healthy member has applied them.
+/// Entries stay in the cache about this long, or up to twice as long: by then every healthy member has applied them.
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 
 /// The cache keeps room for so many entries when it shrinks.
@@ -59,9 +60,9 @@ pub(crate) struct CacheTrimmer(Arc<Mutex<EntryCache>>);
 
 impl CacheTrimmer {
     /// Drops old durable entries for as long as the member runs. They would otherwise stay until newer ones fill the cache.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self, leader_contact: Arc<LeaderContact>) {
         loop {
-            tokio::time::sleep(TRIM_EVERY).await;
+            leader_contact.sleep(TRIM_EVERY).await;
             self.0.lock().trim();
         }
     }

@@ -6,12 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use raft_state::store::StoreStatus;
-use tokio::sync::watch;
-
+use crate::context::Context;
 use crate::environment::faults::Faults;
 use crate::environment::simulation::run_blocking;
-use crate::state::applied::AppliedState;
 
 /// Interval between checks. Meanwhile a fast disk writes a quarter of the reserve at most.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -52,20 +49,20 @@ impl DiskSpace {
     }
 
     /// Checks for as long as the member runs.
-    pub(crate) async fn watch(
-        self: Arc<Self>,
-        id: u64,
-        mut applied: watch::Receiver<AppliedState>,
-        status: watch::Receiver<StoreStatus>,
-        faults: Option<Arc<Faults>>,
-    ) {
+    pub(crate) async fn watch(self: Arc<Self>, context: Context, faults: Option<Arc<Faults>>) {
+        let id = context.id();
+        let Context { mut applied, status, leader_contact, .. } = context;
         let mut ticks = tokio::time::interval(CHECK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
             // One that is not ready has just started, or may be writing a snapshot.
             if status.borrow().ready && self.free() == FreeSpace::Enough {
-                let _ = tokio::time::timeout(IDLE_PAUSE, applied.changed()).await;
+                tokio::select! {
+                    biased;
+                    _ = applied.changed() => {}
+                    () = leader_contact.sleep(IDLE_PAUSE) => {}
+                }
             }
             let injected = faults.as_ref().and_then(|faults| faults.free_bytes(id));
             // On another thread: a disk that hangs must not delay heartbeats.

@@ -42,7 +42,7 @@ pub(crate) fn responder(
 ) -> Arc<HashResponder> {
     let config = &context.config;
     let disk_space = Arc::new(DiskSpace::new(&config.data_dir, config.limits.reserve_bytes));
-    tokio::spawn(disk_space.clone().watch(context.id(), context.applied.clone(), context.status.clone(), faults));
+    tokio::spawn(disk_space.clone().watch(context.clone(), faults));
     Arc::new(HashResponder {
         hash_history,
         disk_space,
@@ -57,10 +57,10 @@ pub(crate) fn responder(
 /// history.
 pub(crate) fn start(context: &Context, maintained: Maintained, responder: Arc<HashResponder>, store: Weak<dyn Store>) {
     let Maintained { log_size, log_cache, retention, scrubber } = maintained;
-    let Context { config, raft, peers, reader, applied, leader_contact, status, metrics, .. } = context.clone();
-    tokio::spawn(snapshot_policy::run(raft.clone(), log_size, config.limits, metrics, retention, applied.clone()));
+    let Context { config, raft, peers, reader, applied, leader_contact, status, .. } = context.clone();
+    tokio::spawn(snapshot_policy::run(context.clone(), log_size, retention));
     tokio::spawn(watch_progress::run(reader, applied));
-    tokio::spawn(log_cache.run());
+    tokio::spawn(log_cache.run(leader_contact.clone()));
     if let Some(scrubber) = scrubber {
         tokio::spawn(scrubber.run());
     }

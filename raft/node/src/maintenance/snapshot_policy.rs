@@ -5,14 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::watch;
 
-use crate::config::Limits;
+use crate::context::Context;
 use crate::log::retention::LogRetention;
 use crate::log::size::LogSize;
-use crate::metrics::{Metrics, increment};
-use crate::raft::Raft;
-use crate::state::applied::AppliedState;
+use crate::metrics::increment;
 
 /// Interval between checks of the log.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -24,14 +21,9 @@ const IDLE_PAUSE: Duration = Duration::from_secs(3);
 const RETAINED_MAX_TIMES: u64 = 4;
 
 /// Runs for as long as Raft does.
-pub(crate) async fn run(
-    raft: Raft,
-    size: Arc<LogSize>,
-    limits: Limits,
-    metrics: Arc<Metrics>,
-    retention: LogRetention,
-    mut progress: watch::Receiver<AppliedState>,
-) {
+pub(crate) async fn run(context: Context, size: Arc<LogSize>, retention: LogRetention) {
+    let (limits, raft, metrics) = (context.config.limits, &context.raft, &context.metrics);
+    let mut progress = context.applied.clone();
     let retained_max =
         limits.keep_log_bytes.saturating_add(limits.snapshot_log_bytes).saturating_mul(RETAINED_MAX_TIMES);
     let raft_metrics = raft.metrics();
@@ -41,7 +33,11 @@ pub(crate) async fn run(
     let mut requested: Option<u64> = None;
     loop {
         if requested.is_none() {
-            let _ = tokio::time::timeout(IDLE_PAUSE, progress.changed()).await;
+            tokio::select! {
+                biased;
+                _ = progress.changed() => {}
+                () = context.leader_contact.sleep(IDLE_PAUSE) => {}
+            }
         }
         ticks.tick().await;
         let (snapshot, applied, purged) = {

@@ -60,9 +60,9 @@ pub(crate) fn start(
     is_removed: Arc<AtomicBool>,
     closed: watch::Receiver<bool>,
 ) {
-    let Context { config, raft, peers, status, .. } = context.clone();
+    let Context { config, raft, peers, status, leader_contact, .. } = context.clone();
     let (changes, observer) = (admin.handler.changes.clone(), admin.handler.observer.clone());
-    tokio::spawn(autopilot::run(changes, observer, status.clone(), config.autopilot));
+    tokio::spawn(autopilot::run(changes, observer, status.clone(), config.autopilot, leader_contact));
     if peers.has_connections() {
         tokio::spawn(relocation::announce(admin.clone(), config.this_member(), status.clone()));
     }
