@@ -22,7 +22,7 @@ const EVENTS_MAX: usize = 1024;
 /// The interval of the claim repair: as that of kube-apiserver's repair loops for Service addresses and ports.
 const CLAIM_REPAIR_INTERVAL: Duration = Duration::from_secs(180);
 
-/// The interval at which queue lengths are updated in the metrics, and the members are checked for changes.
+/// So long after any activity, queue lengths are updated in the metrics, and the members are checked for changes.
 const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The longest sleep. A timer can stand for any time that an object names, which no `Instant` has to hold.
@@ -59,6 +59,7 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
     let mut scheduling = Scheduling::new(scheduler, options, &executor, &completions);
     let mut claim_timer = runtime.sleep(Duration::ZERO);
     let mut metrics_timer = runtime.sleep(Duration::ZERO);
+    let (mut status, mut is_idle) = (options.store.status(), false);
     loop {
         scheduling.run();
         loop {
@@ -75,44 +76,49 @@ pub(super) async fn run(options: &Options, epoch: Epoch, mut informer: Informer)
                 .min(SLEEP_MAX)
         });
         tokio::select! {
-                    // Completions come before events: under a constant stream of events, plans would stay in flight for ever.
-                    biased;
-                    () = &mut claim_timer => {
-                        let repair = claim_repair::release_orphaned_claims(options.clone(), executor.clone());
-        runtime.spawn(Box::pin(async { drop(contain_future(Part::Controller, repair).await) }));
-                        claim_timer = runtime.sleep(CLAIM_REPAIR_INTERVAL);
-                    }
-                    () = &mut metrics_timer => {
-                        options.metrics.queues(runner.depths(), scheduling.scheduler.depths());
-                        bootstrap_controller.check_members(options);
-                        metrics_timer = runtime.sleep(METRICS_INTERVAL);
-                    }
-                    Some(completion) = inbox.recv() => {
-                        let mut next = Some(completion);
-                        while let Some(completion) = next {
-                            match completion {
-                                Completion::Plan(row, key, result) => {
-                                    runner.done(row, key, result, executor.moment().steady_us);
-                                }
-                                Completion::Scheduler(outcome) => {
-                                    scheduling.scheduler.finish(outcome, executor.moment().steady_us);
-                                }
-                                Completion::PodsSettled(pods) => scheduling.settled(pods),
-                                Completion::EpochEnded(reason) => return reason,
-                            }
-                            next = inbox.try_recv().ok();
+            // Completions come before events: under a constant stream of events, plans would stay in flight for ever.
+            biased;
+            () = &mut claim_timer => {
+                let repair = claim_repair::release_orphaned_claims(options.clone(), executor.clone());
+                runtime.spawn(Box::pin(async { drop(contain_future(Part::Controller, repair).await) }));
+                claim_timer = runtime.sleep(CLAIM_REPAIR_INTERVAL);
+            }
+            () = &mut metrics_timer, if !is_idle => {
+                options.metrics.queues(runner.depths(), scheduling.scheduler.depths());
+                bootstrap_controller.check_members(options);
+                is_idle = true;
+                continue;
+            }
+            Ok(()) = status.changed(), if is_idle => {}
+            Some(completion) = inbox.recv() => {
+                let mut next = Some(completion);
+                while let Some(completion) = next {
+                    match completion {
+                        Completion::Plan(row, key, result) => {
+                            runner.done(row, key, result, executor.moment().steady_us);
                         }
-                    }
-                    batch = cursor.next(EVENTS_MAX) => {
-                        let Ok(batch) = batch else { return "the watch ended" };
-                        for event in &batch.events {
-                            runner.on_event(event);
-                            scheduling.on_event(event);
-                            bootstrap_controller.on_change(&event.entry.key);
+                        Completion::Scheduler(outcome) => {
+                            scheduling.scheduler.finish(outcome, executor.moment().steady_us);
                         }
-                        runner.advance(batch.progress, options.store.snapshot());
+                        Completion::PodsSettled(pods) => scheduling.settled(pods),
+                        Completion::EpochEnded(reason) => return reason,
                     }
-                    () = runtime.sleep(sleep.max(Duration::from_millis(1))) => {}
+                    next = inbox.try_recv().ok();
                 }
+            }
+            batch = cursor.next(EVENTS_MAX) => {
+                let Ok(batch) = batch else { return "the watch ended" };
+                for event in &batch.events {
+                    runner.on_event(event);
+                    scheduling.on_event(event);
+                    bootstrap_controller.on_change(&event.entry.key);
+                }
+                runner.advance(batch.progress, options.store.snapshot());
+            }
+            () = runtime.sleep(sleep.max(Duration::from_millis(1))) => {}
+        }
+        if std::mem::take(&mut is_idle) {
+            metrics_timer = runtime.sleep(METRICS_INTERVAL);
+        }
     }
 }
