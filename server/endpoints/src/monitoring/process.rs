@@ -48,11 +48,17 @@ impl ProcessUsage {
 
 /// Reads `/proc/self`.
 pub fn usage() -> ProcessUsage {
+    let mut usage = usage_without_descriptors();
+    usage.open_fds = std::fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
+    usage.max_fds = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(0);
+    usage
+}
+
+/// The same, but for the descriptors: counting them takes time in proportion to the connections.
+pub(super) fn usage_without_descriptors() -> ProcessUsage {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let mut usage = parse_stat(&stat, ticks(), units::page_bytes()).unwrap_or_default();
     usage.started_at += booted_at();
-    usage.open_fds = std::fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
-    usage.max_fds = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(0);
     usage
 }
 

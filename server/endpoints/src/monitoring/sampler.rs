@@ -75,7 +75,7 @@ impl Counters {
             entries: metrics.applied_entries.load(Ordering::Relaxed),
             requests: requests.answered(),
             failed: requests.failed(),
-            usage: process::usage(),
+            usage: process::usage_without_descriptors(),
         }
     }
 }
